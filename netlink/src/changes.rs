@@ -1,12 +1,13 @@
 //! Wakes the readers that a change concerns, and no others.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::Notify;
 
-use crate::address::Vip;
+use crate::address::{Vip, address_bits};
 use crate::error::{Error, Operation};
 use crate::prefix::covers;
 use crate::tables::Touched;
@@ -50,7 +51,11 @@ impl Changes {
 
 /// All readers that want to be woken.
 #[derive(Debug, Default)]
-pub(crate) struct Readers(Vec<Reader>);
+pub(crate) struct Readers {
+    /// By their addresses, and by the order in which they were added.
+    all: BTreeMap<(IpAddr, u64), Reader>,
+    added: u64,
+}
 
 #[derive(Debug)]
 struct Reader {
@@ -64,22 +69,32 @@ impl Readers {
     /// is.
     pub(crate) fn add(&mut self, interface: &str, address: IpAddr) -> Changes {
         // Looking through all readers each time would take long if there are thousands.
-        if self.0.len() == self.0.capacity() {
-            self.0
-                .retain(|reader| Arc::strong_count(&reader.wake_up) > 1);
+        if self.all.len().is_power_of_two() {
+            self.all
+                .retain(|_, reader| Arc::strong_count(&reader.wake_up) > 1);
         }
         let bell = Arc::<WakeUp>::default();
-        self.0.push(Reader {
-            interface: interface.to_owned(),
-            address,
-            wake_up: Arc::clone(&bell),
-        });
+        self.added += 1;
+        self.all.insert(
+            (address, self.added),
+            Reader {
+                interface: interface.to_owned(),
+                address,
+                wake_up: Arc::clone(&bell),
+            },
+        );
         Changes(bell)
     }
 
     /// Wakes the readers that the change concerns.
     pub(crate) fn wake(&self, touched: &Touched) {
-        for reader in &self.0 {
+        let readers = match touched {
+            Touched::Address(place) if place.prefix == address_bits(place.address) => self
+                .all
+                .range((place.address, 0)..=(place.address, u64::MAX)),
+            Touched::Address(_) | Touched::Interface(_) => self.all.range(..),
+        };
+        for (_, reader) in readers {
             if reader.cares_for(touched) {
                 reader.wake_up.notify.notify_one();
             }
@@ -88,7 +103,7 @@ impl Readers {
 
     /// Wakes all readers, because it is not known what has changed.
     pub(crate) fn wake_all(&self) {
-        for reader in &self.0 {
+        for reader in self.all.values() {
             reader.wake_up.notify.notify_one();
         }
     }

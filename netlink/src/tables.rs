@@ -97,11 +97,8 @@ impl Tables {
     /// Returns the interfaces that have `address` with [`crate::PROTOCOL_MARK`]: those to which
     /// this process, or an earlier one, has added it.
     pub fn carriers_of(&self, address: IpAddr) -> impl Iterator<Item = &Link> {
-        let ours = self
-            .addresses
-            .iter()
-            .filter(move |(_, found)| found.address == address && found.is_ours());
-        ours.filter_map(|(place, _)| self.links.get(&place.index))
+        self.links()
+            .filter(move |link| self.at(link.index, address).any(Address::is_ours))
     }
 
     /// Returns how many entries an address has on all interfaces together, whoever added them.

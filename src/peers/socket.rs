@@ -35,6 +35,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use std::{fmt, io};
 
+use nix::sys::socket::setsockopt;
+use nix::sys::socket::sockopt::{RcvBuf, RcvBufForce};
 use thiserror::Error;
 use tokio::net::UdpSocket;
 use tokio::time::sleep;
@@ -56,6 +58,10 @@ use crate::lock::lock;
 use crate::peers::Heard;
 use crate::peers::wire::list::{self, Part};
 use crate::peers::wire::{Key, Sealed, SecretId, vouch};
+
+/// The size of the socket's buffer in bytes. The usual one is full after 250 datagrams, and a host sends one
+/// for each address when it lists their clients. Heartbeats must find room among them.
+const BUFFER: usize = 1 << 20;
 
 /// How many datagrams are read before other tasks get their turn.
 const TURN: usize = 32;
@@ -167,6 +173,9 @@ impl PeerSocket {
         };
         let failed = |source| BindError { listen, source };
         let socket = bound.map_err(failed)?;
+        // Without a capability, the buffer gets as large as the system's limit allows. A small one works, too.
+        let _ = setsockopt(&socket, RcvBufForce, &BUFFER)
+            .or_else(|_| setsockopt(&socket, RcvBuf, &BUFFER));
         // Before the socket was writable once, an attempt to send would fail without asking the
         // kernel.
         socket.writable().await.map_err(failed)?;
@@ -299,11 +308,12 @@ impl PeerSocket {
     fn dispatch(&self, bytes: &[u8], from: SocketAddr) {
         let mut slots = self.inboxes();
         if let Some(sealed) = vouch::Sealed::parse(bytes) {
-            let inboxes = slots.values().flat_map(SharedInboxes::open);
             return match self.vouching.open(&sealed) {
                 Some((by, said)) => {
                     count(&self.counts.heard, 1);
-                    vouching::deliver(inboxes, by, &said);
+                    for slot in slots.values() {
+                        vouching::deliver(slot, by, &said);
+                    }
                 }
                 None => count(&self.counts.refused, 1),
             };

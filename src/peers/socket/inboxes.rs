@@ -113,7 +113,7 @@ impl SharedInboxes {
         self.of(group).next().is_some()
     }
 
-    fn of(&self, group: GroupId) -> impl Iterator<Item = Arc<InboxState>> {
+    pub(super) fn of(&self, group: GroupId) -> impl Iterator<Item = Arc<InboxState>> {
         let inboxes = self.inboxes.range((group, 0)..=(group, u64::MAX));
         inboxes.filter_map(|(_, inside)| inside.upgrade())
     }

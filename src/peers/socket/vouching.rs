@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use super::inboxes::InboxState;
+use super::inboxes::SharedInboxes;
 use super::{Inbox, PeerSocket};
 use crate::clock;
 use crate::election::candidate::Secret;
@@ -90,8 +90,8 @@ impl Vouching {
 
 /// Passes what a host has said to the groups that it vouches for. A question that was not asked yet
 /// is forged, and the group ignores it.
-pub(super) fn deliver(inboxes: impl Iterator<Item = Arc<InboxState>>, by: Secret, said: &Vouch) {
-    for inside in inboxes.filter(|inside| said.groups.contains(&inside.group)) {
+pub(super) fn deliver(inboxes: &SharedInboxes, by: Secret, said: &Vouch) {
+    for inside in said.groups.iter().flat_map(|group| inboxes.of(*group)) {
         let mut vouches = lock(&inside.vouches);
         let newest = vouches.entry(by).or_insert((0, said.voter));
         if newest.0 < said.question {
