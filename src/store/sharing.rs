@@ -248,6 +248,13 @@ impl Sharing {
         self.calls.insert(ticket, asked);
         match (&call, class) {
             (Call::Read, _) => self.read(ticket, group),
+            (Call::Change(Change::HandOver { .. } | Change::Release { .. }), _)
+                if self.changes.len() > OPERATIONS && self.calls.changes_of(group) == 1 =>
+            {
+                // The address is on no host meanwhile, so this does not wait for a long queue. It overtakes no
+                // change of its own group.
+                self.changes.insert(OPERATIONS, ticket);
+            }
             (Call::Change(_), _) => self.changes.push_back(ticket),
             (Call::DestroySession(session) | Call::Depose(session), _)
                 if self.sessions.has_ended(session) =>

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::Folder;
 use crate::consul::client::Client;
@@ -84,6 +84,7 @@ impl Folder {
     /// Lists the folder until nobody waits any more, or a listing fails.
     async fn list_for_all(self: Arc<Self>, client: Client) {
         while let Some(all) = self.refresh.next() {
+            let begun = Instant::now();
             let groups = u32::try_from(self.keys().groups()).unwrap_or(u32::MAX);
             let listing = client.watch_folder(
                 &self.name,
@@ -112,6 +113,10 @@ impl Folder {
             if is_over {
                 return;
             }
+            // While thousands of groups hand over, there is always one that has just begun. The slower
+            // Consul is, the more rarely it is asked.
+            let pause = (begun.elapsed() * 2).min(*lock(&self.pause));
+            sleep(pause).await;
         }
     }
 }

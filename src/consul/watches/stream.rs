@@ -26,6 +26,9 @@ const PAUSE_AFTER_NEWS: Duration = Duration::from_millis(10);
 /// folder each time, to each host.
 const PER_KIB: Duration = Duration::from_micros(250);
 
+/// A folder counts as long if the pause after its listing is longer than this.
+const PAUSE_IF_LONG: Duration = Duration::from_millis(250);
+
 /// The pause after a failure.
 const PAUSE: Duration = Duration::from_millis(500);
 
@@ -62,7 +65,7 @@ impl Stream {
                         self.folder.refused.store(true, Ordering::Relaxed);
                         return;
                     }
-                    PAUSE
+                    PAUSE.max(*lock(&self.folder.pause))
                 }
             };
             sleep(pause).await;
@@ -75,6 +78,17 @@ impl Stream {
         let place = self.place().await;
         // What the raft leader has already shown is not news.
         let waits_on = place.waits_on((*index).max(self.folder.keys().index()));
+        if waits_on > 0 && *lock(&self.folder.pause) > PAUSE_IF_LONG {
+            // A read whose time is over returns the whole folder, although nothing has changed. The names
+            // alone are much shorter.
+            let (name, room) = (&self.folder.name, self.folder.room());
+            let names =
+                self.client
+                    .watch_names(name, waits_on, Consistency::Stale, room, WATCH_TIMEOUT);
+            if names.await? == waits_on {
+                return Ok(PACE.saturating_sub(begun.elapsed()));
+            }
+        }
         let listing = self
             .client
             .watch_folder(

@@ -36,12 +36,22 @@ impl PendingCalls {
 
     /// Removes the calls of a group, except those to keep.
     pub(super) fn remove_group(&mut self, group: LocalGroupId, keeps: impl Fn(Ticket) -> bool) {
-        let own = (group, Ticket(0))..=(group, Ticket(u64::MAX));
-        let own = self.of_groups.range(own).map(|(_, ticket)| *ticket);
-        let own: Vec<Ticket> = own.filter(|ticket| !keeps(*ticket)).collect();
+        let own: Vec<Ticket> = self.of(group).filter(|ticket| !keeps(*ticket)).collect();
         for ticket in own {
             self.remove(ticket);
         }
+    }
+
+    /// Returns how many changes a group has asked for.
+    pub(super) fn changes_of(&self, group: LocalGroupId) -> usize {
+        let own = self.of(group).filter_map(|ticket| self.get(ticket));
+        own.filter(|asked| matches!(asked.call, Call::Change(_)))
+            .count()
+    }
+
+    fn of(&self, group: LocalGroupId) -> impl Iterator<Item = Ticket> {
+        let own = (group, Ticket(0))..=(group, Ticket(u64::MAX));
+        self.of_groups.range(own).map(|(_, ticket)| *ticket)
     }
 
     pub(super) fn get(&self, ticket: Ticket) -> Option<&PendingCall> {

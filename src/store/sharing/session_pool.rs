@@ -12,6 +12,11 @@ use crate::election::time::Timestamp;
 /// timeout of a renewal. This is safe because a session is renewed long before it ends.
 const FRESH: Duration = Duration::from_secs(1);
 
+/// For how long it counts while other sessions of its class are renewed. A group renews so often only to learn that
+/// the store answers, which any renewal shows. Each handover may leave a process with one more session, and
+/// these should not multiply its requests. The shortest TTL is 10 s, and a group asks three times in it.
+const FRESH_AMONG_OTHERS: Duration = Duration::from_secs(3);
+
 /// How many sessions that have ended are remembered.
 const ENDED: usize = 64;
 
@@ -178,11 +183,14 @@ impl SessionPool {
                 message: format!("cannot renew session {session}: it has ended"),
             }));
         }
-        let fresh = |at: Timestamp| now.since(at) < FRESH.min(timeout / 2);
-        shared
-            .renewed_at
-            .is_some_and(fresh)
-            .then_some(Ok(Answer::Done))
+        let within =
+            |one: &SharedSession, time| one.renewed_at.is_some_and(|at| now.since(at) < time);
+        let mut class = self
+            .sessions
+            .values()
+            .filter(|one| one.class == shared.class);
+        let store_answers = class.any(|one| within(one, FRESH.min(timeout / 2)));
+        (store_answers && within(shared, FRESH_AMONG_OTHERS)).then_some(Ok(Answer::Done))
     }
 
     /// Records that a renewal that was sent at `at` was carried out.
@@ -195,6 +203,10 @@ impl SessionPool {
     pub(super) fn mark_gone(&mut self, session: &SessionId) {
         if let Some(shared) = self.sessions.get_mut(session) {
             shared.gone = true;
+        }
+        // What has ended this session may have ended the others, too.
+        for shared in self.sessions.values_mut() {
+            shared.renewed_at = None;
         }
     }
 
@@ -287,5 +299,33 @@ impl SessionPool {
                 renewed_at: None,
                 gone: false,
             })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_many_sessions_one_is_renewed_each_second_and_each_every_three() {
+        let mut pool = SessionPool::default();
+        let sessions = ["a", "b", "c", "d"].map(SessionId::new);
+        for session in &sessions {
+            pool.adopt(session, LocalGroupId(1), SessionClass(1));
+        }
+        let requests = |pool: &mut SessionPool, second| {
+            let now = Timestamp::from_boot(Duration::from_secs(second));
+            let mut sent = 0;
+            for session in &sessions {
+                if pool.renewed(now, session, FRESH).is_none() {
+                    pool.record_renewal(now, session);
+                    sent += 1;
+                }
+            }
+            sent
+        };
+        assert_eq!([0, 1, 2, 3].map(|at| requests(&mut pool, at)), [4, 1, 1, 4]);
+        pool.mark_gone(&sessions[0]);
+        assert_eq!(requests(&mut pool, 4), 3, "the others may be gone, too");
     }
 }

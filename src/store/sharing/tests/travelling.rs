@@ -410,3 +410,19 @@ fn a_renewal_counts_for_whoever_wants_one_soon_after() {
     // A renewal that failed does not count for other groups.
     bench.by_request(A, renew("s1"), Ok(Answer::Done));
 }
+
+#[test]
+fn a_release_overtakes_a_long_queue_but_no_change_of_its_own_group() {
+    let groups: Vec<_> = (1..=1000).map(LocalGroupId).collect();
+    let mut bench = Bench::sharing(&groups, "s");
+    for group in groups[1..].iter().rev() {
+        bench.ask(*group, Call::Change(Change::UnregisterCandidate(id("s"))));
+    }
+    bench.ask(A, release("s"));
+    bench.ask(B, release("s"));
+    let sent = bench.sent();
+    let is_sent = |group| {
+        sent.iter().any(|batch| matches!(&batch.kind, BatchKind::Change(all) if all.iter().any(|(of, _)| *of == group)))
+    };
+    assert_eq!([A, B].map(is_sent), [true, false]);
+}
