@@ -355,7 +355,7 @@ impl<S: Store, C: Clock, M: Memory, O: Peers> Driver<S, C, M, O> {
             let turns = &self.turns;
             self.turn
                 .get_or_insert_with(|| Turn::Awaited(Arc::clone(turns).acquire_owned().boxed()));
-        } else if !self.machine.is_giving_up_the_lock() {
+        } else if !self.machine.uses_turn() {
             self.turn = None;
         }
     }

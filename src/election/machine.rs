@@ -25,6 +25,7 @@ mod joining;
 mod leading;
 mod liveness;
 mod member;
+mod notice;
 mod params;
 mod peers;
 mod preflight;
@@ -128,7 +129,10 @@ impl Machine {
                     self.core.actions.push(Action::Vouch { to: from, question });
                 }
                 let own = self.session();
-                if self.core.is_handover_notice(own.as_ref(), &said) {
+                if let State::Resigning(resigning) = &mut self.state {
+                    resigning.heard(&self.core, now, &said);
+                }
+                if self.core.accept_notice(own.as_ref(), &said) {
                     if let State::Member(member) = &mut self.state {
                         member.look_again(now);
                     }
@@ -219,14 +223,15 @@ impl Machine {
         self.core.vip.as_ref().map(|vip| vip.order)
     }
 
-    /// Returns whether this host wants to give up the lock, and waits for [`Event::Turn`]. It leads until then.
+    /// Returns whether this host wants to give up the lock or its candidacy, and waits for [`Event::Turn`].
+    /// It keeps both until then.
     pub const fn wants_turn(&self) -> bool {
         self.core.wants_turn
     }
 
-    /// Returns whether this host is giving up the lock, and still has it.
-    pub fn is_giving_up_the_lock(&self) -> bool {
-        matches!(&self.state, State::Resigning(resigning) if resigning.holds_the_lock())
+    /// Returns whether this host is still doing what it has waited for its turn for.
+    pub fn uses_turn(&self) -> bool {
+        matches!(&self.state, State::Resigning(resigning) if resigning.uses_turn())
     }
 
     /// Returns the state of the machine, as other parts of the daemon see it.

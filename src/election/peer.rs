@@ -70,8 +70,8 @@ pub enum Message {
         /// How long ago the sender last heard the leader.
         ago: Duration,
     },
-    /// The sender has led, and has given this group's lock to the session that the datagram is
-    /// about.
+    /// This group's lock was given to the session that the datagram is about. The last leader sends
+    /// this as a notice, and that session itself as a receipt.
     Given {
         /// The group whose lock was given.
         group: GroupId,

@@ -77,7 +77,7 @@ impl Candidacy {
         let index = self.index;
         // The first read does not wait for a change.
         let timeout = if index == 0 {
-            CALL_TIMEOUT
+            core.queued_timeout(CALL_TIMEOUT)
         } else {
             WATCH_TIMEOUT
         };
@@ -88,7 +88,7 @@ impl Candidacy {
             && let Attempt::Due(_) = self.entry
         {
             let timeout = match core.params.options.in_crowd {
-                true => TIMEOUT_IN_CROWD,
+                true => core.queued_timeout(TIMEOUT_IN_CROWD),
                 false => CALL_TIMEOUT,
             };
             self.entry.send_if_due(core, now, timeout, || {
@@ -117,9 +117,11 @@ impl Candidacy {
         core.stands() && !self.left_out
     }
 
-    /// Returns whether the entry must be written or deleted.
+    /// Returns whether the entry must be written or deleted. A group that waits for its turn deletes it then:
+    /// if all did so now, the first handovers would wait behind them, with their addresses on no host.
     fn is_wrong(&self, core: &Core) -> bool {
-        self.stands(core) != self.registered || self.outdated && self.registered
+        let differs = self.stands(core) != self.registered || self.outdated && self.registered;
+        differs && !core.wants_turn
     }
 
     /// Handles an answer. Returns whether `op` is the id of one of the requests for the candidates.

@@ -249,7 +249,10 @@ impl Core {
 
     /// Returns whether this host is fit to lead, and nothing prevents it from holding the address.
     pub(super) fn may_lead(&self) -> bool {
-        !self.params.options.witness && self.fitness() == Health::Good && self.blocker().is_none()
+        !self.params.options.witness
+            && !self.stopping
+            && self.fitness() == Health::Good
+            && self.blocker().is_none()
     }
 
     /// Returns how fit this host is, including whether it is drained. A drain counts as bad health.

@@ -170,7 +170,10 @@ impl Member {
     pub(super) fn send(&mut self, core: &mut Core, now: Timestamp) {
         let id = &self.session.id;
         match &self.position {
-            Position::Leading(_) => core.beat(now, id),
+            Position::Leading(_) => {
+                core.beat(now, id);
+                core.send_receipt(now, id);
+            }
             Position::Standby(_) if core.carried.is_some() => {}
             Position::Standby(standby) => {
                 core.listen(now, id, standby.seen_leader());
@@ -243,12 +246,14 @@ impl Member {
                 core.campaign_after = now + jitter(DELAY_AFTER_SETBACK, &mut core.rng);
                 Some(give_up(HandoverPlan::default()))
             }
-            Position::Standby(standby) if core.stopping && standby.may_hold() => {
+            Position::Standby(standby) if core.stopping => {
+                if core.params.options.in_crowd {
+                    core.take_turn(self.session.is_proof_old(core, now))?;
+                }
                 core.ending = Some(Ending::Stopping);
-                Some(give_up(HandoverPlan::default()))
-            }
-            Position::Standby(_) if core.stopping => {
-                core.ending = Some(Ending::Stopping);
+                if standby.may_hold() {
+                    return Some(give_up(HandoverPlan::default()));
+                }
                 let session = self.session.id.clone();
                 Some(State::Resigning(match registered {
                     true => Resigning::of_a_candidate(&self.session.name, session, now),
@@ -404,6 +409,12 @@ impl Member {
 }
 
 impl Session {
+    /// Returns whether another renewal should have been answered by now.
+    fn is_proof_old(&self, core: &Core, now: Timestamp) -> bool {
+        self.proven_at
+            .is_none_or(|at| now >= at + core.renewal_interval() * 2)
+    }
+
     /// Renews the session if that is due. A renewal may take as long as a leader's confirm, so that
     /// a host which is able to lead can keep its session, too.
     fn renew(&mut self, core: &mut Core, now: Timestamp) {

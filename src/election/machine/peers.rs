@@ -363,35 +363,6 @@ impl Core {
         self.peers.due = self.peers.due.map(|due| due.max(now));
     }
 
-    /// Tells the next leader that the lock is now its own. Its own watch would show that later.
-    pub(super) fn notify_successor(&mut self, now: Timestamp, own: &SessionId, to: &SessionId) {
-        let next = self.group.by_session(to);
-        let contact = next.and_then(|candidate| candidate.contact);
-        let (Some(contact), Some(_)) = (contact, self.peer_interval()) else {
-            return;
-        };
-        let datagram = Datagram {
-            from: own.clone(),
-            leader: to.clone(),
-            sequence: now.sequence(),
-            message: Message::Given {
-                group: self.params.group,
-            },
-        };
-        self.say(contact, datagram);
-    }
-
-    /// Returns whether the leader that we see says that it has given the lock to `own`. It says so
-    /// at most once, because its session never leads again. So the same datagram means nothing once
-    /// another leader is seen.
-    pub(super) fn is_handover_notice(&self, own: Option<&SessionId>, said: &Datagram) -> bool {
-        let group = self.params.group;
-        let leader = self.peers.hearing.as_ref().map(|hearing| &hearing.leader);
-        said.message == Message::Given { group }
-            && own == Some(&said.leader)
-            && leader.is_some_and(|leader| leader.session == said.from)
-    }
-
     /// Handles a datagram from another host. It is ignored if it is old, or does not fit the
     /// current state.
     pub(super) fn heard(
@@ -418,7 +389,7 @@ impl Core {
             return;
         };
         match said.message {
-            // `is_given` has already handled the ones that matter.
+            // `accept_notice` has already handled the ones that matter.
             Message::Given { .. } | Message::Asked { .. } => {}
             Message::Heartbeat { patience, .. } => {
                 if said.from == said.leader {

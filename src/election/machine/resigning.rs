@@ -13,10 +13,12 @@ use super::attempt::Attempt;
 use super::joining::Joining;
 use super::leading::HandoverPlan;
 use super::member::Member;
+use super::notice::Notice;
 use super::{CALL_TIMEOUT, Core, DeadlineReason, LOW_PRIORITY_DELAY, State};
 use crate::election::backoff::Backoff;
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind, OpId, Successor};
 use crate::election::note::Note;
+use crate::election::peer::Datagram;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
 use crate::election::status::{Doing, Outcome};
@@ -52,6 +54,8 @@ pub(super) struct Resigning {
     hurried: bool,
     /// Until when heartbeats tell the other hosts that the process is alive, if it sends any.
     heard_until: Option<Timestamp>,
+    /// Whether the store has carried out the handover or the release.
+    has_given_away: bool,
 }
 
 #[derive(Debug)]
@@ -74,6 +78,8 @@ enum Step {
     /// Waiting until it is written down that the session is spent.
     Spend(OpId),
     HandOver(Successor, Attempt),
+    /// Waiting until the successor says that it leads.
+    Receipt(Notice),
     Release(Attempt),
     Destroy(Attempt),
     /// The process is stopping, and removes its liveness check.
@@ -100,6 +106,7 @@ impl Resigning {
             backoff: Backoff::default(),
             tries: 0,
             hurried: false,
+            has_given_away: false,
         }
     }
 
@@ -114,6 +121,7 @@ impl Resigning {
             backoff: Backoff::default(),
             tries: 0,
             hurried: false,
+            has_given_away: false,
             heard_until: None,
         }
     }
@@ -135,6 +143,7 @@ impl Resigning {
     pub(super) fn deadline(&self, core: &Core) -> Option<(Timestamp, DeadlineReason)> {
         let next = match &self.step {
             Step::AddressOff { .. } | Step::Spend(_) => None,
+            Step::Receipt(notice) => Some((notice.due, DeadlineReason::Retry)),
             Step::Withdraw { attempt, .. }
             | Step::Look { attempt, .. }
             | Step::HandOver(_, attempt)
@@ -163,9 +172,24 @@ impl Resigning {
             Step::AddressOff { .. } | Step::Spend(_) | Step::HandOver(..) | Step::Release(_) => {
                 true
             }
-            Step::Withdraw { .. } | Step::Look { .. } | Step::Destroy(_) | Step::Deregister(_) => {
-                false
-            }
+            Step::Withdraw { .. }
+            | Step::Look { .. }
+            | Step::Receipt(_)
+            | Step::Destroy(_)
+            | Step::Deregister(_) => false,
+        }
+    }
+
+    /// Returns whether other groups should wait: the store or the successor is still busy with this one. Nobody
+    /// waits for a group that has to try again.
+    pub(super) fn uses_turn(&self) -> bool {
+        matches!(self.step, Step::Receipt(_)) || !self.has_given_away && self.tries == 0
+    }
+
+    /// Goes on if this datagram is the successor's receipt.
+    pub(super) fn heard(&mut self, core: &Core, now: Timestamp, said: &Datagram) {
+        if matches!(&self.step, Step::Receipt(notice) if notice.is_answered_by(core, said)) {
+            self.step = Step::Destroy(Attempt::Due(now));
         }
     }
 
@@ -200,20 +224,26 @@ impl Resigning {
             // A process that was frozen may have missed the last heartbeat. It is not due any more.
             self.heard_until = None;
         }
+        if let Step::Receipt(notice) = &mut self.step
+            && !notice.repeat(core, now, &self.session)
+        {
+            self.step = Step::Destroy(Attempt::Due(now));
+        }
+        let withdraw_timeout = core.queued_timeout(WITHDRAW_TIMEOUT).min(MANY_TIMEOUT);
         let (session, registered) = (&self.session, self.registered);
         let timeout = match core.params.options.one_of_many {
-            true => MANY_TIMEOUT,
+            true => core.queued_timeout(MANY_TIMEOUT),
             false => CALL_TIMEOUT / 2,
         };
         match &mut self.step {
-            Step::AddressOff { .. } | Step::Spend(_) => {}
+            Step::AddressOff { .. } | Step::Spend(_) | Step::Receipt(_) => {}
             Step::Withdraw { attempt, .. } => {
-                attempt.send_if_due(core, now, WITHDRAW_TIMEOUT, || {
+                attempt.send_if_due(core, now, withdraw_timeout, || {
                     Call::Change(Change::UnregisterCandidate(session.clone()))
                 });
             }
             Step::Look { attempt, .. } => {
-                attempt.send_if_due(core, now, WITHDRAW_TIMEOUT, || Call::Read);
+                attempt.send_if_due(core, now, withdraw_timeout, || Call::Read);
             }
             Step::HandOver(successor, attempt) => {
                 attempt.send_if_due(core, now, timeout, || {
@@ -293,7 +323,7 @@ impl Resigning {
         result: Result<Answer, Failure>,
     ) -> Option<State> {
         match &self.step {
-            Step::AddressOff { .. } | Step::Spend(_) => None,
+            Step::AddressOff { .. } | Step::Spend(_) | Step::Receipt(_) => None,
             Step::Withdraw { name, attempt } => {
                 attempt.answered_by(op)?;
                 self.step = match result {
@@ -329,14 +359,17 @@ impl Resigning {
             Step::HandOver(successor, attempt) => {
                 attempt.answered_by(op)?;
                 core.note(Doing::Locking, &result);
+                self.has_given_away = result.is_ok();
                 if let Some(role) = self.lead_again(core, now, &result) {
                     return Some(role);
                 }
                 self.step = match &result {
                     Ok(_) => {
                         core.handed_to = Some(successor.value.clone());
-                        core.notify_successor(now, &self.session, &successor.session);
-                        Step::Destroy(Attempt::Due(now + LOW_PRIORITY_DELAY))
+                        match core.notify_successor(now, &self.session, &successor.session) {
+                            Some(notice) => Step::Receipt(notice),
+                            None => Step::Destroy(Attempt::Due(now + LOW_PRIORITY_DELAY)),
+                        }
                     }
                     // The handover may have been carried out, or may still be.
                     Err(failure) if failure.kind == FailureKind::Unavailable => {
@@ -349,6 +382,7 @@ impl Resigning {
             Step::Release(attempt) => {
                 attempt.answered_by(op)?;
                 core.note(Doing::Locking, &result);
+                self.has_given_away = result.is_ok();
                 if let Some(role) = self.lead_again(core, now, &result) {
                     return Some(role);
                 }

@@ -27,6 +27,9 @@ use crate::election::status::{self, Doing, Ending, Feature, Holder, Trouble};
 use crate::election::target::{Blocker, VipOrder, VipReport, VipTarget};
 use crate::election::time::Timestamp;
 
+/// How long a request may wait for those of other groups at most, with its answer.
+const LONGEST_QUEUE: Duration = Duration::from_secs(10);
+
 /// The state that all roles share.
 #[derive(Debug)]
 pub(super) struct Core {
@@ -39,6 +42,8 @@ pub(super) struct Core {
     pub(super) stopping: bool,
     /// Whether one of several groups wants to give up its lock, and whether it may.
     pub(super) wants_turn: bool,
+    /// The last leader, if it waits to hear that this host leads.
+    pub(super) receipt_to: Option<Contact>,
     pub(super) has_turn: bool,
     /// `None` if this daemon does not manage the address.
     pub(super) vip: Option<Vip>,
@@ -109,6 +114,7 @@ impl Core {
             leftover,
             stopping: false,
             wants_turn: false,
+            receipt_to: None,
             has_turn: false,
             vip,
             campaign_after: now,
@@ -208,6 +214,17 @@ impl Core {
         };
         vip.order.version += u64::from(kind(&target) != kind(&vip.order.target));
         vip.order.target = target;
+    }
+
+    /// Returns the timeout of a request that usually has this one. In a crowd, it may wait behind those of all
+    /// other groups. To give it up and ask again would only be more work for a store that is slow already.
+    pub(super) fn queued_timeout(&self, usual: Duration) -> Duration {
+        match self.params.options.in_crowd {
+            true => usual
+                .max(self.params.terms.lock_delay() / 2)
+                .min(LONGEST_QUEUE),
+            false => usual,
+        }
     }
 
     /// Returns `None` if other groups of the process have to give up their locks first. A thousand locks are

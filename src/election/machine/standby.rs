@@ -273,7 +273,8 @@ impl Standby {
             }),
             Request::Free { index } => Call::Change(Change::Free { index }),
         };
-        self.under_way = Some((core.call(now, CALL_TIMEOUT, call), request));
+        let timeout = core.queued_timeout(CALL_TIMEOUT);
+        self.under_way = Some((core.call(now, timeout, call), request));
     }
 
     /// Returns the next request, when to send it, and why then.

@@ -3,6 +3,7 @@
 mod adoption;
 mod answers;
 mod bench;
+mod crowd;
 mod drain;
 mod lock_delay;
 mod peers;

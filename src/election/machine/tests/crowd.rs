@@ -1,0 +1,106 @@
+//! Tests of a group that is one of hundreds in its process, and takes turns with the others.
+
+use super::peers::FROM;
+use super::takeover::{options, others};
+use super::*;
+use crate::election::peer::Message;
+
+const GIVEN: Message = Message::Given { group: GroupId(1) };
+
+fn crowd() -> Options {
+    Options {
+        peer_interval: Some(ms(100)),
+        one_of_many: true,
+        in_crowd: true,
+        ..options()
+    }
+}
+
+fn registered(mut bench: Bench) -> Bench {
+    bench.answer("RegisterCandidate", Ok(Answer::Done));
+    bench
+}
+
+fn hear_given(bench: &mut Bench, from: &str, to: &str) {
+    let said = Datagram {
+        from: SessionId::new(from),
+        leader: SessionId::new(to),
+        sequence: 9,
+        message: GIVEN,
+    };
+    let (at, from) = (bench.now, FROM);
+    bench.step(Event::Heard { at, from, said });
+}
+
+/// Returns the sessions of which this host has said that they were given the lock.
+fn said_given(bench: &Bench) -> Vec<&str> {
+    let given = bench.sent.iter().filter(|said| said.message == GIVEN);
+    given.map(|said| said.leader.as_str()).collect()
+}
+
+fn handed_over() -> Bench {
+    let mut bench = Bench::leading(crowd(), others());
+    bench.step(Event::Stop);
+    bench.step(Event::Turn);
+    bench.off();
+    bench.answer("HandOver", Ok(Answer::Done));
+    bench
+}
+
+#[test]
+fn a_leader_that_waits_for_its_turn_leaves_its_entry_to_the_handover() {
+    for reason in [Event::Stop, Event::Health(Health::Drained)] {
+        let mut bench = registered(Bench::leading(crowd(), others()));
+        bench.step(reason);
+        bench.pass(ms(300));
+        assert!(bench.leads() && !bench.asks("UnregisterCandidate"));
+        bench.step(Event::Turn);
+        bench.off();
+        assert!(format!("{:?}", bench.under_way).contains("registered: true"));
+    }
+}
+
+#[test]
+fn a_turn_lasts_until_the_successor_says_that_it_leads() {
+    let mut bench = handed_over();
+    hear_given(&mut bench, "of web2", "of web2");
+    bench.pass(ms(100));
+    assert!(bench.machine.uses_turn());
+    hear_given(&mut bench, "of web3", "of web3");
+    assert!(!bench.machine.uses_turn() && bench.asks("DestroySession"));
+}
+
+#[test]
+fn a_successor_that_says_nothing_is_told_again_and_not_waited_for_long() {
+    let mut bench = handed_over();
+    bench.pass(ms(600));
+    assert_eq!(said_given(&bench), ["of web3"; 3]);
+    assert!(!bench.machine.uses_turn() && bench.asks("DestroySession"));
+}
+
+#[test]
+fn a_successor_sends_one_receipt_after_its_proof_even_to_a_leader_that_it_has_not_seen() {
+    let mut bench = Bench::with(crowd(), others());
+    hear_given(&mut bench, "of a stranger", "ours");
+    assert!(!bench.asks("Read"));
+    hear_given(&mut bench, "of web2", "ours");
+    assert!(!bench.leads() && said_given(&bench).is_empty());
+    bench.answer_read(held(9, "ours"));
+    bench.pass(ms(1_000));
+    assert_eq!(said_given(&bench), ["ours"]);
+}
+
+#[test]
+fn a_standby_that_stops_takes_no_lock_and_waits_for_its_turn_unless_the_store_is_silent() {
+    for has_turn in [true, false] {
+        let mut bench = registered(Bench::with(crowd(), others()));
+        bench.step(Event::Stop);
+        bench.answer("Watch {", Ok(Answer::Lock(released(7))));
+        assert!(!bench.asks("UnregisterCandidate") && !bench.asks("Acquire"));
+        match has_turn {
+            true => bench.step(Event::Turn),
+            false => bench.pass(T),
+        }
+        assert!(bench.asks("UnregisterCandidate"));
+    }
+}
