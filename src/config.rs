@@ -27,6 +27,7 @@ mod probe;
 mod process;
 mod relations;
 mod report;
+mod scale;
 mod session;
 pub(crate) mod text;
 pub(crate) mod token;
@@ -51,9 +52,9 @@ pub use self::origin::Origin;
 pub use self::peers::Peers;
 pub use self::probe::{Probe, ProbeTarget};
 use self::process::Process;
-pub use self::relations::{MANY_GROUPS, MANY_IPV6_ADDRESSES};
 use self::report::Findings;
 pub use self::report::{Caution, Fault, Problem, Problems, Report, Warning};
+pub use self::scale::{LongTimes, MANY_GROUPS};
 pub use self::usable::load_usable;
 use crate::cli::Cli;
 use crate::config::consul::Access;
@@ -65,14 +66,6 @@ pub const MOST_PROMPT_GROUPS: usize = 100;
 /// How many groups of a process vouch for leaders and rely on that. With more, the lists of voters would
 /// be more work for Consul than the elections.
 pub const MOST_VOUCHING_GROUPS: usize = 2000;
-
-/// The lock-delay where nobody has chosen one, for a process with more than [`MANY_GROUPS`] groups or
-/// [`MANY_IPV6_ADDRESSES`].
-pub const LOCK_DELAY_OF_MANY: Duration = Duration::from_secs(10);
-
-/// The shortest TTL of the liveness check for such a process. By then, the other hosts have long missed its
-/// heartbeats, and each group would renew the session three times as often for it.
-pub const LIVENESS_TTL_OF_MANY: Duration = Duration::from_secs(9);
 
 /// A valid configuration.
 #[derive(Clone, Debug)]
@@ -169,6 +162,8 @@ pub struct Session {
     pub lock_delay: Duration,
     /// Whether somebody has chosen the lock-delay. If not, it may be shorter for a while.
     pub chose_lock_delay: bool,
+    /// Whether somebody has set the TTL.
+    pub chose_ttl: bool,
     /// The ID of the Consul check that must pass for this host to lead.
     pub check_id: Option<String>,
 }
@@ -264,11 +259,12 @@ pub fn load(cli: &Cli, sources: &Sources<'_>) -> Result<Config, Problems> {
     let manage_vip = process.manages();
     let has_address = manage_vip && !address_options.is_witness();
     let groups = group::resolve(&layers, manage_vip, has_address, &mut findings);
-    relations::check(&process, &groups, probe.as_ref(), &mut findings);
+    let long_times = relations::check(&process, &groups, probe.as_ref(), &mut findings);
+    let long_times = long_times.filter(|_| manage_vip);
 
     let groups = groups
         .into_iter()
-        .map(|group| group.finish(manage_vip, &process, &mut lines))
+        .map(|group| group.finish(manage_vip, long_times, &process, &mut lines))
         .map(|group| group.map(Arc::new));
     let groups = groups.collect::<Option<Vec<_>>>().map(|mut groups| {
         // The vector would otherwise keep the capacity of the drafts, which were much larger.

@@ -9,13 +9,14 @@ mod peer_network;
 mod reload;
 mod reservations;
 mod spread;
+mod stop;
 mod supervisor;
 mod threads;
 mod words;
 
 use std::io;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use nix::sys::signal::{SigSet, Signal as Number};
@@ -35,6 +36,7 @@ use self::peer_network::PeerNetwork;
 use self::reload::Reloading;
 pub use self::reload::Reread;
 use self::reservations::AddressReservations;
+use self::stop::{Stop, stalled};
 use self::supervisor::FailurePolicy;
 use crate::clock::BootClock;
 use crate::config::{Config, KernelLease, MOST_PROMPT_GROUPS};
@@ -57,16 +59,6 @@ use crate::store::hub::Hub;
 use crate::systemd::{Notification, Systemd};
 use crate::vip::kernel::marks_addresses;
 use crate::vip::shared_kernel::SharedKernel;
-
-/// How long a stop may take. After that the process exits anyway: the session then ends in Consul
-/// by itself, and the address expires in the kernel, except with `--kernel-lease=off`.
-const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// How much longer a stop may take for each group. Its address stays until its turn has come.
-const STOP_TIMEOUT_OF_GROUP: Duration = Duration::from_millis(5);
-
-/// The longest time for all groups. The hooks need the rest of the unit's `TimeoutStopSec=`.
-const LONGEST_STOP: Duration = Duration::from_secs(20);
 
 /// How long the process waits, before it exits, to close connections to addresses that another host
 /// has taken over.
@@ -220,7 +212,7 @@ async fn supervise(
         presence,
         socket: StatusSocket::new(board.clone()),
         groups: AtomicUsize::new(0),
-        needs_long_leases: AtomicBool::new(false),
+        long_times: Mutex::default(),
         turns: Arc::new(Semaphore::new(common::HANDOVERS)),
     };
     let (name, failing) = match (config.groups.as_slice(), &config.directory) {
@@ -265,11 +257,9 @@ async fn supervise(
     }
     systemd.tell(&Notification::Ready);
     let mut ended = Ok(());
-    let (stop, stopping) = watch::channel(None);
-    let too_long = too_long(stopping);
-    tokio::pin!(too_long);
+    let mut stop: Option<Stop> = None;
     loop {
-        let is_stopping = stop.borrow().is_some();
+        let is_stopping = stop.is_some();
         tokio::select! {
             done = groups.ended(), if is_stopping || groups.are_there() => {
                 let went_on = match done {
@@ -278,6 +268,9 @@ async fn supervise(
                     None => break,
                 };
                 ended = went_on.and(ended);
+                if let Some(stop) = &mut stop {
+                    stop.progress(&systemd);
+                }
             }
             Ok(()) = newest.changed(), if !is_stopping => {
                 let wanted = newest.borrow_and_update().clone();
@@ -289,12 +282,17 @@ async fn supervise(
                 }
                 info!(signal = name, "stopping");
                 systemd.tell(&Notification::Stopping);
-                stop.send_replace(Some(stop_timeout(groups.stop())));
+                stop = Some(Stop::of(groups.stop()));
             }
-            () = &mut too_long => return Err(Error::LeftAtOnce),
+            () = stalled(stop.as_ref()) => {
+                error!(
+                    "stopping takes too long, and is cut short; see above whether consul or the kernel did not answer"
+                );
+                return Err(Error::LeftAtOnce);
+            }
         }
-        if ended.is_err() {
-            stop.send_replace(Some(stop_timeout(groups.stop())));
+        if ended.is_err() && stop.is_none() {
+            stop = Some(Stop::of(groups.stop()));
         }
     }
     if let Some(clients) = clients {
@@ -373,25 +371,6 @@ impl Signals {
             _ = self.interrupt.recv() => "SIGINT",
         }
     }
-}
-
-/// Returns how long a stop of so many groups may take.
-fn stop_timeout(groups: usize) -> Duration {
-    let groups = u32::try_from(groups).unwrap_or(u32::MAX);
-    let timeout = STOP_TIMEOUT_OF_GROUP.saturating_mul(groups);
-    STOP_TIMEOUT.saturating_add(timeout).min(LONGEST_STOP)
-}
-
-/// Returns when a stop has taken longer than it may.
-async fn too_long(mut stopping: watch::Receiver<Option<Duration>>) {
-    let timeout = match stopping.wait_for(Option::is_some).await {
-        Ok(timeout) => timeout.unwrap_or(STOP_TIMEOUT),
-        Err(_) => STOP_TIMEOUT,
-    };
-    tokio::time::sleep(timeout).await;
-    error!(
-        "stopping takes too long, and is cut short; see above whether consul or the kernel did not answer"
-    );
 }
 
 fn setup(what: &'static str) -> impl Fn(io::Error) -> Error {

@@ -45,6 +45,8 @@ pub enum Notification<'a> {
     Reloading(Duration),
     /// The service is stopping.
     Stopping,
+    /// The stop makes progress, and may take this long from now on.
+    ExtendTimeout(Duration),
     /// The service is alive. This feeds the watchdog.
     Alive,
     /// A line for `systemctl status`.
@@ -59,6 +61,7 @@ impl fmt::Display for Notification<'_> {
                 write!(f, "RELOADING=1\nMONOTONIC_USEC={}", since.as_micros())
             }
             Self::Stopping => f.write_str("STOPPING=1"),
+            Self::ExtendTimeout(time) => write!(f, "EXTEND_TIMEOUT_USEC={}", time.as_micros()),
             Self::Alive => f.write_str("WATCHDOG=1"),
             // A second line would be read as another assignment.
             Self::Status(line) => write!(f, "STATUS={}", line.replace('\n', " ")),

@@ -58,6 +58,7 @@ fn look(agent: &Agent, daemon: &[u8]) {
             ttl: Duration::from_secs(10),
             lock_delay: Duration::from_secs(1),
             chose_lock_delay: false,
+            chose_ttl: false,
             check_id: Some(CHECK.to_owned()),
         },
         liveness_ttl: None,

@@ -95,6 +95,8 @@ impl Group {
                     ttl,
                     lock_delay,
                     chose_lock_delay,
+                    // To write the default down is not worth a new session.
+                    chose_ttl: _,
                     check_id,
                 },
             liveness_ttl,

@@ -11,6 +11,7 @@ use super::layers::{ConfigLayers, OF_ONE_GROUP, filled_flag};
 use super::origin::{Origin, Sourced, Written};
 use super::process::Process;
 use super::report::{Caution, Fault, Findings};
+use super::scale::LongTimes;
 use super::session::SessionOptions;
 use super::{Group, announce, files};
 
@@ -79,6 +80,7 @@ impl Draft {
     pub(super) fn finish(
         self,
         manage_vip: bool,
+        long_times: Option<LongTimes>,
         process: &Process,
         lines: &mut Lines,
     ) -> Option<Group> {
@@ -90,7 +92,8 @@ impl Draft {
                 _ => address.describe_briefly(lines),
             }
         }
-        self.terms.describe(process.check_mode.as_ref(), lines);
+        self.terms
+            .describe(process.check_mode.as_ref(), long_times, lines);
         if manage_vip {
             self.terms.describe_managed(lines);
         }

@@ -14,6 +14,7 @@ use super::option::Time;
 use super::origin::{Origin, Sourced, Written};
 use super::process::Process;
 use super::report::{Caution, Fault, Findings};
+use super::scale::{LongTimes, MANY_GROUPS, MANY_IPV6_ADDRESSES};
 use super::session::SessionOptions;
 use super::{KernelLease, Probe, ProbeTarget};
 use crate::election::lease::{self, MAX_LOCK_DELAY, STRICT_LOCK_DELAY};
@@ -32,21 +33,13 @@ const MIN_LOCK_DELAY_MANAGED: Duration = Duration::from_secs(1);
 /// agent accepts 200 of those.
 const MANY_FOLDERS: usize = 8;
 
-/// The highest number of groups without a warning. With more, a Consul on two cores that it shared with
-/// three hosts was too slow for leases of three seconds, so they are longer.
-pub const MANY_GROUPS: usize = 2_000;
-
-/// The highest number of IPv6 addresses without a warning. Linux looks at all of them whenever it is given one
-/// again. With 1,000 of them, it was too slow for leases of three seconds.
-pub const MANY_IPV6_ADDRESSES: usize = 500;
-
-/// Checks all relations between values.
+/// Checks all relations between values. Returns the longer times that so many groups need, if they do.
 pub(super) fn check(
     process: &Process,
     groups: &[Draft],
     probe: Option<&Sourced<Probe>>,
     findings: &mut Findings,
-) {
+) -> Option<LongTimes> {
     if let Some(lease) = process.kernel_lease.as_ref().filter(|_| process.manages())
         && lease.value == KernelLease::Off
     {
@@ -64,17 +57,32 @@ pub(super) fn check(
         check_probe(probe, &earlier, findings);
     }
     check_folders(groups, findings);
-    if groups.len() > MANY_GROUPS {
-        let (groups, most) = (groups.len(), MANY_GROUPS);
-        let caution = Caution::ManyGroups { groups, most };
+    let ipv6 = earlier.addresses.keys().filter(|address| address.is_ipv6());
+    let ipv6 = if process.manages() { ipv6.count() } else { 0 };
+    check_counts(groups.len(), ipv6, findings)
+}
+
+/// Warns of so many groups or IPv6 addresses that a dead leader is replaced much later, and returns their times.
+fn check_counts(groups: usize, addresses: usize, findings: &mut Findings) -> Option<LongTimes> {
+    let times = LongTimes::of_counts(groups, addresses)?;
+    let lock_delay = Go(times.lock_delay);
+    if groups > MANY_GROUPS {
+        let caution = Caution::ManyGroups {
+            groups,
+            most: MANY_GROUPS,
+            lock_delay,
+        };
         findings.warning_at("trigger-key", &Origin::Default, caution);
     }
-    let ipv6 = earlier.addresses.keys().filter(|address| address.is_ipv6());
-    let (addresses, most) = (ipv6.count(), MANY_IPV6_ADDRESSES);
-    if process.manages() && addresses > most {
-        let caution = Caution::ManyIpv6Addresses { addresses, most };
+    if addresses > MANY_IPV6_ADDRESSES {
+        let caution = Caution::ManyIpv6Addresses {
+            addresses,
+            most: MANY_IPV6_ADDRESSES,
+            lock_delay,
+        };
         findings.warning_at("ip", &Origin::Default, caution);
     }
+    Some(times)
 }
 
 /// What the groups have that were checked before.

@@ -9,7 +9,7 @@ use super::layers::{ConfigLayers, filled_flag, flag};
 use super::option::{Resolver, Time, boolean, number_within, time_within};
 use super::origin::{Origin, Sourced};
 use super::report::{Caution, Findings};
-use super::{CheckMode, Session};
+use super::{CheckMode, LongTimes, Session};
 use crate::election::lease::MAX_LOCK_DELAY;
 
 /// The options as they were read. A field is `None` only if a problem was reported, except for
@@ -126,6 +126,7 @@ impl SessionOptions {
             ttl: self.ttl.as_ref()?.value.duration,
             lock_delay: self.lock_delay.as_ref()?.value.duration,
             chose_lock_delay: self.lock_delay.as_ref()?.origin != Origin::Default,
+            chose_ttl: self.ttl.as_ref()?.origin != Origin::Default,
             check_id: check_id.map(|check_id| check_id.value.clone()),
         })
     }
@@ -154,14 +155,33 @@ impl SessionOptions {
     }
 
     /// Describes the options below the group's line. `mode` is the check mode of the process.
-    pub(super) fn describe(&self, mode: Option<&Sourced<CheckMode>>, lines: &mut Lines) {
+    pub(super) fn describe(
+        &self,
+        mode: Option<&Sourced<CheckMode>>,
+        long_times: Option<LongTimes>,
+        lines: &mut Lines,
+    ) {
         lines.add("  check-id", self.check_id.as_ref(), Clone::clone);
         if self.check_id.is_some() {
             lines.add("  check-mode", mode, |mode| mode.name().to_owned());
         }
-        lines.add("  ttl", self.ttl.as_ref(), Time::show);
-        lines.add("  lock-delay", self.lock_delay.as_ref(), Time::show);
-        lines.add("  liveness-ttl", self.liveness_ttl.as_ref(), Time::show);
+        if let Some(mut session) = self.session() {
+            let mut liveness_ttl = self.liveness_ttl();
+            if let Some(times) = long_times {
+                times.lengthen(&mut session, &mut liveness_ttl);
+            }
+            for (name, written, time) in [
+                ("  ttl", &self.ttl, session.ttl),
+                ("  lock-delay", &self.lock_delay, session.lock_delay),
+                (
+                    "  liveness-ttl",
+                    &self.liveness_ttl,
+                    liveness_ttl.unwrap_or_default(),
+                ),
+            ] {
+                lines.add(name, written.as_ref(), |_| Go(time).to_string());
+            }
+        }
         lines.add("  priority", self.priority.as_ref(), i32::to_string);
         lines.add("  preempt", self.preempt.as_ref(), bool::to_string);
         if self.preempts() {

@@ -1,8 +1,8 @@
 //! Wires what all groups of the process share into the runtime of each group.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 
 use tokio::sync::{Semaphore, watch};
 use tracing::{info, warn};
@@ -14,8 +14,8 @@ use super::reservations::{AddressReservation, AddressReservations};
 use super::{Error, setup};
 use crate::clock::BootClock;
 use crate::config::{
-    CheckMode, Config, Group, Hooks, KernelLease, LIVENESS_TTL_OF_MANY, LOCK_DELAY_OF_MANY,
-    MANY_GROUPS, MANY_IPV6_ADDRESSES, MOST_PROMPT_GROUPS, MOST_VOUCHING_GROUPS, Session,
+    CheckMode, Config, Group, Hooks, KernelLease, LongTimes, MOST_PROMPT_GROUPS,
+    MOST_VOUCHING_GROUPS, Session,
 };
 use crate::consul::head_start::ProvenLock;
 use crate::consul::{Binding, BindingSettings, Client, ConsulBackend};
@@ -26,6 +26,7 @@ use crate::election::machine::Options;
 use crate::election::note::PreviousSession;
 use crate::election::voters::MachineId;
 use crate::error_chain::Chain;
+use crate::lock::lock;
 use crate::runtime::disk::Disk;
 use crate::runtime::lock::{self, GroupLock};
 use crate::runtime::secret::SecretFile;
@@ -37,8 +38,11 @@ use crate::store::hub::Hub;
 use crate::store::sharing::{CHANGES, OPERATIONS};
 use crate::vip::shared_kernel::SharedKernel;
 
-/// At how many instants in each confirm interval the groups confirm at most.
-const MOST_CONFIRM_SLOTS: u32 = 4;
+/// At how many instants in each confirm interval hundreds of groups confirm.
+const CONFIRM_SLOTS: u32 = 4;
+
+/// How many requests the confirms of one instant may need. The proof of a new leader waits behind them.
+const REQUESTS_OF_SLOT: u32 = 4;
 
 /// How many groups of a process give up their locks at a time. The others keep leading meanwhile, so that each
 /// address is on no host only as long as its own handover takes.
@@ -71,8 +75,8 @@ pub(super) struct Common {
     pub(super) socket: StatusSocket,
     /// How many groups the newest configuration has.
     pub(super) groups: AtomicUsize,
-    /// Whether these [`need_long_leases`].
-    pub(super) needs_long_leases: AtomicBool,
+    /// The longer times that so many groups need, if they do.
+    pub(super) long_times: Mutex<Option<LongTimes>>,
     /// Permits to give up locks: [`HANDOVERS`].
     pub(super) turns: Arc<Semaphore>,
 }
@@ -81,8 +85,7 @@ impl Common {
     /// Records how many groups there are, before any of them starts.
     pub(super) fn expect_groups(&self, groups: &[Arc<Group>]) {
         self.groups.store(groups.len(), Ordering::Relaxed);
-        self.needs_long_leases
-            .store(need_long_leases(groups), Ordering::Relaxed);
+        *lock(&self.long_times) = LongTimes::of(groups).filter(|_| self.config.manage_vip);
     }
 
     /// Returns whether a group that starts now is one of too many to hear and answer every heartbeat.
@@ -93,9 +96,10 @@ impl Common {
     /// Returns at how many instants the groups confirm: at one, if a single request can read all keys.
     fn confirm_slots(&self) -> u32 {
         let requests = self.groups.load(Ordering::Relaxed).div_ceil(OPERATIONS);
-        u32::try_from(requests)
-            .unwrap_or(u32::MAX)
-            .clamp(1, MOST_CONFIRM_SLOTS)
+        let requests = u32::try_from(requests).unwrap_or(u32::MAX);
+        requests
+            .clamp(1, CONFIRM_SLOTS)
+            .max(requests / REQUESTS_OF_SLOT)
     }
 
     /// Returns the machine that this host runs on, if a group that starts now vouches for leaders.
@@ -121,9 +125,15 @@ impl Common {
             Some(_) | None => None,
         };
         let configured = group;
-        let group = &self.with_times(group);
+        let (group, before) = match alone {
+            Some(_) => self.resume(group).await?,
+            None => (self.with_times(group), PreviousSession::Nothing),
+        };
+        let group = &group;
         let options = self.options(group);
         let terms = self.terms(group, options.in_crowd);
+        snapshot_tx
+            .send_if_modified(|seen| std::mem::replace(&mut seen.about.terms, terms) != terms);
         let peers = self.peer_network.of(group, secret, options.in_crowd).await;
         let contact = match &peers {
             Some(peers) => peers.contact(),
@@ -148,11 +158,6 @@ impl Common {
             }),
             None => None,
         };
-        let before = match memory.clone() {
-            Some(SessionWriter { file, disk }) => disk.run(move || file.before()).await,
-            None => None,
-        };
-        let before = before.unwrap_or(PreviousSession::Nothing);
         let terms_of_session = BindingSettings {
             key: group.trigger_key.clone(),
             value: group.trigger_value.clone(),
@@ -212,23 +217,39 @@ impl Common {
         }
     }
 
-    /// Returns the group with the times that it runs with. If nobody has chosen a lock-delay, those of thousands
-    /// of groups are longer: so many proofs need more time than a short lease has.
-    fn with_times(&self, group: &Arc<Group>) -> Arc<Group> {
-        let needs_long_leases = self.needs_long_leases.load(Ordering::Relaxed);
-        if !needs_long_leases || group.session.chose_lock_delay || !self.config.manage_vip {
-            return Arc::clone(group);
+    /// Returns the group with the times that it runs with, and what the previous process has left of its session.
+    /// That process may have had another number of groups, or been another version. If only its default times
+    /// differ, the group keeps them: with others, it could not adopt the session, and its address would move.
+    async fn resume(&self, group: &Arc<Group>) -> Result<(Arc<Group>, PreviousSession), Error> {
+        let wanted = self.with_times(group);
+        let before = self.previous_session(&wanted).await?;
+        if matches!(before, PreviousSession::Leftover { .. }) {
+            let longer = LongTimes::all().map(|times| times.apply(group));
+            let earlier: Vec<_> = [Arc::clone(group)].into_iter().chain(longer).collect();
+            for group in earlier {
+                let before = self.previous_session(&group).await?;
+                if matches!(before, PreviousSession::Adoptable { .. }) {
+                    return Ok((group, before));
+                }
+            }
         }
-        let mut group = Group::clone(group);
-        group.session.lock_delay = group.session.ttl.min(LOCK_DELAY_OF_MANY);
-        let liveness_ttl = group.liveness_ttl;
-        group.liveness_ttl = liveness_ttl.map(|ttl| ttl.max(LIVENESS_TTL_OF_MANY));
-        Arc::new(group)
+        Ok((wanted, before))
+    }
+
+    async fn previous_session(&self, group: &Group) -> Result<PreviousSession, Error> {
+        let file = self.session_file(group)?;
+        let before = self.disk.run(move || file.before()).await;
+        Ok(before.unwrap_or(PreviousSession::Nothing))
+    }
+
+    /// Returns the group with the times for as many groups as there are now.
+    pub(super) fn with_times(&self, group: &Arc<Group>) -> Arc<Group> {
+        lock(&self.long_times).map_or_else(|| Arc::clone(group), |times| times.apply(group))
     }
 
     /// Returns the terms of a group's lease on this host.
-    pub(super) fn terms(&self, group: &Arc<Group>, in_crowd: bool) -> LeaseTerms {
-        let terms = terms(&self.config, &self.with_times(group));
+    pub(super) fn terms(&self, group: &Group, in_crowd: bool) -> LeaseTerms {
+        let terms = terms(&self.config, group);
         let has_fence = |kernel: &Arc<SharedKernel>| kernel.fence.is_some();
         if !self.kernel.as_ref().is_some_and(has_fence) {
             return terms;
@@ -271,14 +292,6 @@ fn addresses_id(group: &Group) -> Option<AddressesId> {
     (!addresses.is_empty()).then(|| AddressesId(checksum(&format!("{addresses:?}"))))
 }
 
-/// Returns whether these are more groups than Consul, or more addresses than the kernel, can be asked about
-/// within short leases.
-fn need_long_leases(groups: &[Arc<Group>]) -> bool {
-    let addresses = groups.iter().flat_map(|group| &group.vips);
-    let ipv6 = addresses.filter(|vip| vip.address.is_ipv6()).count();
-    groups.len() > MANY_GROUPS || ipv6 > MANY_IPV6_ADDRESSES
-}
-
 /// Returns what a session was created for, as text. The next process adopts the session only if its
 /// own text is the same. If not, the address that belonged to the session is removed, or expires,
 /// while the old lock-delay runs. A change to this text therefore makes an upgrade cost a failover.
@@ -287,6 +300,7 @@ fn session_terms(config: &Config, group: &Group) -> String {
         ttl,
         lock_delay,
         chose_lock_delay: _,
+        chose_ttl: _,
         check_id,
     } = &group.session;
     let vips = group.vips.iter();
@@ -346,18 +360,20 @@ mod tests {
     }
 
     #[test]
-    fn leases_are_longer_for_thousands_of_groups_and_for_hundreds_of_ipv6_addresses() {
-        let need = |address: &str, number: usize| {
-            let group = &config_with(address).groups[0];
-            need_long_leases(&vec![Arc::clone(group); number])
+    fn leases_get_longer_with_the_number_of_groups_and_of_ipv6_addresses() {
+        let span = |settings: &str, number: usize| {
+            let config = config_with(settings);
+            let group = &config.groups[0];
+            let times = LongTimes::of(&vec![Arc::clone(group); number]);
+            let group = times.map_or_else(|| Arc::clone(group), |times| times.apply(group));
+            terms(&config, &group).span().as_secs()
         };
         let (ipv4, ipv6) = ("ip: 10.77.0.100, netmask: 24", "ip: 'fd00::9', netmask: 64");
-        let limits = [(ipv4, MANY_GROUPS), (ipv6, MANY_IPV6_ADDRESSES)];
-        for (address, most) in limits {
-            assert_eq!(
-                [most, most + 1].map(|number| need(address, number)),
-                [false, true]
-            );
+        for (address, limits) in [(ipv4, [250, 2000, 4000]), (ipv6, [125, 500, 2000])] {
+            assert_eq!(limits.map(|most| span(address, most)), [3, 5, 10]);
+            assert_eq!(limits.map(|most| span(address, most + 1)), [5, 10, 20]);
         }
+        let chosen = |time: &str| span(&format!("{ipv4}, vip-elector: {{{time}}}"), 10_000);
+        assert_eq!(["lock-delay: 3s", "ttl: 10s"].map(chosen), [3, 10]);
     }
 }

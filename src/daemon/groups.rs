@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 
 use super::Error;
-use super::common::Common;
+use super::common::{Common, HANDOVERS};
 use super::supervisor::{FailurePolicy, GroupSupervisor, about};
 use crate::clock;
 use crate::config::{Group, Hooks};
@@ -155,15 +155,17 @@ impl Groups {
         }
     }
 
-    /// Asks all groups to stop, one after the other, so that the first ones go on meanwhile. Returns how many
+    /// Asks all groups to stop, some at a time, so that the first ones go on meanwhile. Returns how many
     /// there are.
     pub(super) fn stop(&mut self) -> usize {
         self.is_stopping = true;
         let groups = self.groups.iter().map(|handle| handle.wanted.clone());
         let groups: Vec<_> = groups.collect();
         tokio::spawn(async move {
-            for wanted in groups {
-                wanted.send_replace(None);
+            for some in groups.chunks(HANDOVERS) {
+                for wanted in some {
+                    wanted.send_replace(None);
+                }
                 tokio::task::yield_now().await;
             }
         });

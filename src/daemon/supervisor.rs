@@ -319,7 +319,7 @@ pub(super) fn about(common: &Common, group: &Arc<Group>) -> About {
         group: group.name().to_owned(),
         value: group.trigger_value.clone(),
         priority: group.priority,
-        terms: common.terms(group, common.is_crowded()),
+        terms: common.terms(&common.with_times(group), common.is_crowded()),
         vips: group.vips.clone(),
         address_counters: Arc::new(AddressCounters::default()),
         hooks: Arc::new(HookRuns::default()),

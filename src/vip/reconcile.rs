@@ -41,8 +41,8 @@ use crate::vip::pace::Pace;
 /// kernel may be 20 ms early, and we may be late.
 const REFRESH_AHEAD: Duration = Duration::from_millis(300);
 
-/// How long before its end a lifetime is prolonged by a new confirm. The kernel looks at all addresses of an
-/// interface whenever it prolongs one, so a host with thousands of them does not do that more often.
+/// How long before its end a lifetime is prolonged by a new confirm; a long one when a third of it is left. The
+/// kernel looks at all addresses of an interface whenever it prolongs one, so that is not done more often.
 const CONFIRMED_AHEAD: Duration = Duration::from_secs(3);
 
 /// The pause before a failed step is tried again.
@@ -416,9 +416,9 @@ impl Reconciler {
                 }
                 ends.before(REFRESH_AHEAD).min(last)
             }
-            Some(given_lifetime) => given_lifetime
-                .ends
-                .map_or(Timestamp::ZERO, |ends| ends.before(CONFIRMED_AHEAD)),
+            Some(given_lifetime) => given_lifetime.ends.map_or(Timestamp::ZERO, |ends| {
+                ends.before(CONFIRMED_AHEAD.max(ends.since(given_lifetime.at) / 3))
+            }),
             None => Timestamp::ZERO,
         }
     }

@@ -37,7 +37,35 @@ pub(crate) fn trials() -> Vec<Trial> {
         Trial::test("many_groups_cost_consul_little_more_than_one", || {
             cost().map_err(|error| Failed::from(error.to_string()))
         }),
+        Trial::test("a_restart_with_other_default_times_keeps_the_lock", || {
+            restarted_with_more().map_err(|error| Failed::from(error.to_string()))
+        }),
     ]
+}
+
+/// The next process has so many groups that its leases are longer, as may those of another version be.
+fn restarted_with_more() -> Result<(), Box<dyn Error>> {
+    // Nobody ends the session meanwhile, however long the start takes.
+    let program = Program::manager(DAEMON).args(["--peer-watch=off", "--liveness-ttl=0s"]);
+    let setup = Setup::new().groups(2).daemon(program);
+    Ok(setup.run(|cluster, leader| {
+        let host = cluster.host(leader)?;
+        for group in (3..=251).map(Group::numbered) {
+            std::fs::write(host.directory().join(group.file()), group.yaml(leader))?;
+        }
+        let (log, agent) = (host.log().clone(), host.agent());
+        let before = agent.key(cluster.key())?.and_then(|key| key.session);
+        let mark = log.len();
+        cluster.kill_daemon(leader)?;
+        cluster.start_daemon(leader)?;
+        log.wait_for("lock_delay=5s", mark, LIMIT)?;
+        log.wait_for("went on with the session", mark, LIMIT)?;
+        assert_eq!(
+            agent.key(cluster.key())?.and_then(|key| key.session),
+            before
+        );
+        Ok(())
+    })?)
 }
 
 /// A small version of `cargo lab chaos --groups 200`.

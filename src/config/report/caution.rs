@@ -77,14 +77,22 @@ pub enum Caution {
     ManyFolders { folders: usize },
     #[error(
         "is set for {groups} groups; with more than {most}, hosts do not vouch for a leader while consul is silent, and a \
-         lock-delay that is not set is 10s"
+         lock-delay that is not set is {lock_delay}"
     )]
-    ManyGroups { groups: usize, most: usize },
+    ManyGroups {
+        groups: usize,
+        most: usize,
+        lock_delay: Go,
+    },
     #[error(
         "is an IPv6 address {addresses} times; with more than {most}, Linux needs so long to prolong them that a \
-         lock-delay that is not set is 10s; one host has held 2000"
+         lock-delay that is not set is {lock_delay}; one host has held 2000"
     )]
-    ManyIpv6Addresses { addresses: usize, most: usize },
+    ManyIpv6Addresses {
+        addresses: usize,
+        most: usize,
+        lock_delay: Go,
+    },
     #[error(
         "has a path, which is left out, as vip-manager does; where a proxy in front of Consul needs it, write the \
          address as `addr` below `vip-elector:`"

@@ -1,0 +1,79 @@
+//! Pure: the longer default times of a process with many groups.
+//!
+//! Each lease needs proofs from Consul, and the kernel has to prolong its address. Linux looks at all addresses
+//! of the interface for that, and takes much longer with those of IPv6. A host that cannot keep up loses
+//! addresses, and to add them again is more work still. So leases get longer with their number, and leave a
+//! host that leads all groups enough time to hand them over as well.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{Group, Session};
+
+/// The highest number of groups without a warning.
+pub const MANY_GROUPS: usize = 2_000;
+
+/// The highest number of IPv6 addresses without a warning.
+pub(super) const MANY_IPV6_ADDRESSES: usize = 500;
+
+/// The times for more than so many groups, or more than so many IPv6 addresses. The longest come first.
+const STEPS: [(usize, usize, LongTimes); 3] = [
+    (4_000, 2_000, LongTimes::seconds(20, 18)),
+    (MANY_GROUPS, MANY_IPV6_ADDRESSES, LongTimes::seconds(10, 9)),
+    (250, 125, LongTimes::seconds(5, 0)),
+];
+
+/// The times of groups for which nobody has chosen a lock-delay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LongTimes {
+    /// The lock-delay. The session's TTL is at least as long, because no lease outlasts it.
+    pub lock_delay: Duration,
+    /// The shortest TTL of the liveness check. Each group wakes up three times in it, and the other hosts miss
+    /// the heartbeats of a dead daemon much earlier anyway.
+    liveness_ttl: Duration,
+}
+
+impl LongTimes {
+    /// Returns the times for a process with these groups; `None` if the usual ones do.
+    pub fn of(groups: &[Arc<Group>]) -> Option<Self> {
+        let addresses = groups.iter().flat_map(|group| &group.vips);
+        let ipv6 = addresses.filter(|vip| vip.address.is_ipv6());
+        Self::of_counts(groups.len(), ipv6.count())
+    }
+
+    /// Returns the times for every number of groups.
+    pub fn all() -> impl Iterator<Item = Self> {
+        STEPS.into_iter().map(|(.., times)| times)
+    }
+
+    pub(super) fn of_counts(groups: usize, ipv6_addresses: usize) -> Option<Self> {
+        let mut steps = STEPS.into_iter();
+        let step = steps.find(|(most, most_ipv6, _)| groups > *most || ipv6_addresses > *most_ipv6);
+        step.map(|(.., times)| times)
+    }
+
+    /// Returns the group with these times, as far as nobody has chosen others.
+    pub fn apply(self, group: &Arc<Group>) -> Arc<Group> {
+        let mut group = Group::clone(group);
+        self.lengthen(&mut group.session, &mut group.liveness_ttl);
+        Arc::new(group)
+    }
+
+    pub(super) fn lengthen(self, session: &mut Session, liveness_ttl: &mut Option<Duration>) {
+        if session.chose_lock_delay {
+            return;
+        }
+        if !session.chose_ttl {
+            session.ttl = session.ttl.max(self.lock_delay);
+        }
+        session.lock_delay = session.ttl.min(self.lock_delay);
+        *liveness_ttl = liveness_ttl.map(|ttl| ttl.max(self.liveness_ttl));
+    }
+
+    const fn seconds(lock_delay: u64, liveness_ttl: u64) -> Self {
+        Self {
+            lock_delay: Duration::from_secs(lock_delay),
+            liveness_ttl: Duration::from_secs(liveness_ttl),
+        }
+    }
+}

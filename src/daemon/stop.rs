@@ -1,0 +1,89 @@
+//! Driver: the time limit of a stop. It counts anew whenever a group has ended, so that a host which is still
+//! handing over is not cut short, however many groups it has.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep_until};
+
+use crate::systemd::{Notification, Systemd};
+
+/// How long a stop may go on without any group ending. After that the process exits anyway: the session then
+/// ends in Consul by itself, and the address expires in the kernel, except with `--kernel-lease=off`.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// How much longer for each group, and the longest time. Many groups wait longer for Consul.
+const PATIENCE_OF_GROUP: Duration = Duration::from_millis(5);
+const LONGEST_PATIENCE: Duration = Duration::from_secs(20);
+
+/// How much time systemd is asked for, and how often. It is the `TimeoutStopSec=` of the units: the hooks need
+/// what is left after the longest patience.
+const EXTENSION: Duration = Duration::from_secs(30);
+const EXTENSION_PACE: Duration = Duration::from_secs(1);
+
+/// A stop that has begun.
+pub(super) struct Stop {
+    patience: Duration,
+    progress_at: Instant,
+    extended_at: Instant,
+}
+
+impl Stop {
+    /// Begins the stop of so many groups.
+    pub(super) fn of(groups: usize) -> Self {
+        let more = PATIENCE_OF_GROUP.saturating_mul(u32::try_from(groups).unwrap_or(u32::MAX));
+        let now = Instant::now();
+        Self {
+            patience: PATIENCE.saturating_add(more).min(LONGEST_PATIENCE),
+            progress_at: now,
+            extended_at: now,
+        }
+    }
+
+    /// Records that a group has ended.
+    pub(super) fn progress(&mut self, systemd: &Systemd) {
+        self.progress_at = Instant::now();
+        if self.progress_at >= self.extended_at + EXTENSION_PACE {
+            self.extended_at = self.progress_at;
+            systemd.tell(&Notification::ExtendTimeout(EXTENSION));
+        }
+    }
+}
+
+/// Returns when the stop has made no progress for too long; never without a stop. Cancel safe.
+pub(super) async fn stalled(stop: Option<&Stop>) {
+    match stop {
+        Some(stop) => sleep_until(stop.progress_at + stop.patience).await,
+        None => std::future::pending().await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::net::UnixDatagram;
+
+    use tokio::time::timeout;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stop_goes_on_while_groups_end_and_systemd_is_asked_to_wait() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("notify");
+        let manager = UnixDatagram::bind(&path).unwrap();
+        manager.set_nonblocking(true).unwrap();
+        let systemd = Systemd::find(|name| (name == "NOTIFY_SOCKET").then(|| path.clone().into()));
+        let mut stop = Stop::of(10_000);
+        let mut said = [0; 64];
+        for _ in 0..10 {
+            let waited = timeout(Duration::from_secs(19), stalled(Some(&stop))).await;
+            assert!(waited.is_err());
+            stop.progress(&systemd);
+            stop.progress(&systemd);
+            let length = manager.recv(&mut said).unwrap();
+            assert_eq!(&said[..length], b"EXTEND_TIMEOUT_USEC=30000000");
+            assert!(manager.recv(&mut said).is_err(), "once a second at most");
+        }
+        let waited = timeout(Duration::from_secs(21), stalled(Some(&stop))).await;
+        assert!(waited.is_ok());
+    }
+}
