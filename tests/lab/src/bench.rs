@@ -65,17 +65,17 @@ pub(super) struct Arguments {
     #[arg(long)]
     ipv6: bool,
     /// Measure one process with this many groups instead, each number in a cluster of its own; with
-    /// --peers also a process for each group, and keepalived
+    /// --peers also a process for each group, and keepalived [without numbers: 1 to 10,000 groups on 3 to
+    /// 30 hosts, with one Consul server]
     #[arg(
         long,
         value_name = "N",
         value_delimiter = ',',
         num_args = 0..=1,
-        default_missing_value = "1,10,100,1000,10000",
         value_parser = clap::value_parser!(u16).range(1..=10_000)
     )]
     groups: Option<Vec<u16>>,
-    /// How many hosts there are with --groups
+    /// How many hosts there are with the numbers of --groups
     #[arg(
         long,
         value_name = "N",
@@ -112,11 +112,10 @@ How fast a thousand connections follow a planned move (5 minutes):
   cargo lab bench --clients 1000 --faults stop,switchover --stacks ours
 Memory, processor time and requests:
   cargo lab bench --runs 0 --weight --peers
-Many groups (20 minutes; with --peers 45), into groups.json and groups.md:
+Many groups and hosts (half an hour; with --peers an hour), into groups.json and groups.md:
   cargo lab bench --groups
-Many hosts (10 minutes):
-  cargo lab bench --groups 100 --hosts 3,10,30
-  cargo lab bench --groups 10000 --servers 1
+Sizes of your own:
+  cargo lab bench --groups 20,200 --hosts 3,5
 Everything (hours), on a machine that does nothing else:
   cargo lab bench --peers --weight
 
@@ -137,7 +136,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
         let plan = scale::Plan {
             groups,
             hosts: &arguments.hosts,
-            servers: arguments.servers,
+            servers: arguments.servers.or(groups.is_empty().then_some(1)),
             time: Duration::from_secs(arguments.seconds),
             peers: arguments.peers,
         };

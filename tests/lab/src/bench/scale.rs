@@ -18,9 +18,21 @@ use super::stack::Programs;
 use super::table;
 use crate::screen::Screen;
 
+/// The numbers of groups and hosts that are measured if none are named. Two cores carry each of them.
+const SIZES: [(u16, u8); 8] = [
+    (1, 3),
+    (10, 3),
+    (100, 3),
+    (1000, 3),
+    (3000, 3),
+    (10_000, 3),
+    (100, 10),
+    (10, 30),
+];
+
 /// What to measure.
 pub(super) struct Plan<'a> {
-    /// The numbers of groups in one process, each of which is measured.
+    /// The numbers of groups in one process, each of which is measured. If empty, [`SIZES`] are.
     pub(super) groups: &'a [u16],
     /// The numbers of hosts, each of which is measured with each number of groups.
     pub(super) hosts: &'a [u8],
@@ -84,7 +96,9 @@ fn rows(plan: &Plan<'_>) -> Vec<(Deployment, u16, u8)> {
     if plan.peers {
         carriers.extend([Deployment::Each, Deployment::Keepalived]);
     }
-    carriers
+    let usual = SIZES.into_iter().filter(|_| plan.groups.is_empty());
+    let usual = usual.map(|(groups, hosts)| (Deployment::One, groups, hosts));
+    let named = carriers
         .into_iter()
         .flat_map(|carrier| {
             let groups = carrier.groups().unwrap_or(plan.groups);
@@ -94,8 +108,8 @@ fn rows(plan: &Plan<'_>) -> Vec<(Deployment, u16, u8)> {
             plan.hosts
                 .iter()
                 .map(move |hosts| (carrier, groups, *hosts))
-        })
-        .collect()
+        });
+    usual.chain(named).collect()
 }
 
 fn keep(figures: &Figures, out: &Path) -> anyhow::Result<()> {

@@ -144,7 +144,8 @@ impl Figures {
         let ours: Vec<&Row> = ours.collect();
         let from = ours.iter().find(|row| row.groups >= 10);
         let to = ours
-            .last()
+            .iter()
+            .max_by_key(|row| row.groups)
             .filter(|last| from.is_some_and(|from| last.groups > from.groups));
         let memory = from.zip(to).into_iter().flat_map(|(from, to)| {
             [("leading", leading as Of), ("standing by", standing_by)].map(|(role, of)| {

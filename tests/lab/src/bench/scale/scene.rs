@@ -27,6 +27,9 @@ const CALM: Duration = Duration::from_secs(10);
 /// How often the leader is asked to stop. The median counts.
 const STOPS: usize = 3;
 
+/// With more groups, it is asked once: to gather them again takes minutes.
+const MOST_GROUPS_FOR_STOPS: u16 = 1000;
+
 /// How often connections are counted.
 const LOOKS: u32 = 10;
 
@@ -61,7 +64,14 @@ pub(super) fn measure(
         let times = times.into_iter().map(milliseconds).collect();
         row.floor = Some(Floor::new(times, bare::AT_ONCE));
     }
-    let stops = repeat_n(Ending::Stop, STOPS);
+    let stops = repeat_n(
+        Ending::Stop,
+        if groups > MOST_GROUPS_FOR_STOPS {
+            1
+        } else {
+            STOPS
+        },
+    );
     for ending in stops.chain([Ending::Kill, Ending::Crash]) {
         if ending == Ending::Kill && !carrier.promises() {
             // The address of a killed keepalived stays on its host for ever.

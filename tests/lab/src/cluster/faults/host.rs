@@ -18,7 +18,7 @@ impl Cluster {
     /// Stops the daemon with SIGTERM, and waits for its end. No supervisor restarts it.
     pub fn stop_daemon(&mut self, host: &str) -> Result<ExitStatus, Error> {
         let host = self.host(host)?;
-        host.daemon().stop(Signal::SIGTERM, STOP_LIMIT)
+        host.daemon().stop(Signal::SIGTERM, self.stop_limit())
     }
 
     /// Stops the daemon as [`stop_daemon`](Self::stop_daemon) does, but does not wait for its end.
@@ -28,7 +28,12 @@ impl Cluster {
 
     /// Waits for the end of a daemon that was sent SIGTERM.
     pub fn wait_for_daemon(&mut self, host: &str) -> Result<ExitStatus, Error> {
-        self.host(host)?.daemon().wait(STOP_LIMIT)
+        self.host(host)?.daemon().wait(self.stop_limit())
+    }
+
+    /// Returns how long a daemon may need to hand all its groups over.
+    fn stop_limit(&self) -> Duration {
+        STOP_LIMIT + Duration::from_millis(10 * self.groups().len() as u64)
     }
 
     /// Kills the daemon. No supervisor restarts it.
