@@ -181,6 +181,6 @@ mod tests {
         for _ in 0..1000 {
             readers.add("eth0", "192.0.2.9".parse().unwrap());
         }
-        assert!(readers.0.len() < 10, "{}", readers.0.len());
+        assert!(readers.all.len() < 10, "{}", readers.all.len());
     }
 }
