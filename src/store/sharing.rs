@@ -29,7 +29,8 @@
 //! - No candidate entry offers the session to a leader that hands over.
 //! - An acquire that is still under way will find another index, and fail.
 //!
-//! The proof is the answer to the release, or a read and then a transaction that checks what the
+//! The proof is the answer to the release, or those to a candidate that withdraws
+//! (`sharing/withdrawals.rs`), or a read and then a transaction that checks what the
 //! read has shown (`sharing/detaching.rs`). If this transaction unlocks the key, the value that it
 //! writes does not say that the address is off, so every host waits out the lock-delay. If a key is
 //! seen to be held by a session of this process that the key's group does not use, the group
@@ -44,6 +45,7 @@ mod session_pool;
 mod shared_calls;
 #[cfg(test)]
 mod tests;
+mod withdrawals;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -53,6 +55,7 @@ use self::pending_calls::{PendingCall, PendingCalls};
 use self::service::Service;
 use self::session_pool::SessionPool;
 use self::shared_calls::SharedCalls;
+use self::withdrawals::Withdrawals;
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind, VotersChange};
 use crate::election::note::PreviousSession;
 use crate::election::rules::Rule;
@@ -123,6 +126,7 @@ pub struct Sharing {
     /// When a new session was last refused because of its health checks, and why.
     refusals: BTreeMap<SessionClass, (Timestamp, Failure)>,
     detaches: PendingDetaches,
+    withdrawals: Withdrawals,
     shared_calls: SharedCalls,
     calls: PendingCalls,
     reads: VecDeque<Ticket>,
@@ -181,6 +185,7 @@ impl Sharing {
     /// Removes a group that has ended. Its calls are dropped, except those by which it detaches
     /// from a session.
     pub fn depart(&mut self, group: LocalGroupId) {
+        self.withdrawals.forget(group);
         let detaches = &self.detaches;
         self.calls
             .remove_group(group, |ticket| detaches.has(ticket));
@@ -246,6 +251,9 @@ impl Sharing {
             timeout,
         };
         self.calls.insert(ticket, asked);
+        if let Call::Change(change) = &call {
+            self.withdrawals.changing(group, change);
+        }
         match (&call, class) {
             (Call::Read, _) => self.read(ticket, group),
             (Call::Change(Change::HandOver { .. } | Change::Release { .. }), _)
@@ -270,7 +278,9 @@ impl Sharing {
                     || !self.keeps(Rule::OneGroupEndsNoOther)
                 {
                     self.shared_calls.ask(ticket, group, class, call, timeout);
-                } else if self.sessions.has_left_cleanly(group, &session) {
+                } else if self.sessions.has_left_cleanly(group, &session)
+                    || self.withdrawals.is_proven(group, &session)
+                {
                     self.detached(group, &session);
                     self.answers.push((ticket, Ok(Answer::Done)));
                 } else {
@@ -494,7 +504,14 @@ impl Sharing {
         };
         let group = asked.group;
         match (&asked.call, &result) {
+            (Call::Change(Change::UnregisterCandidate(session)), Ok(_))
+                if self.sessions.was_created_here(session) && self.calls.changes_of(group) == 1 =>
+            {
+                self.withdrawals
+                    .withdrew(group, session.clone(), Ticket(self.numbers));
+            }
             (Call::Read, Ok(Answer::Lock(read))) => {
+                self.withdrawals.read(group, ticket, &read.state);
                 let holder = read.state.holder().cloned();
                 let timeout = asked.timeout;
                 if let Some(holder) = holder {

@@ -123,6 +123,12 @@ impl SessionPool {
         shared.gone
     }
 
+    pub(super) fn was_created_here(&self, session: &SessionId) -> bool {
+        self.sessions
+            .get(session)
+            .is_some_and(|shared| shared.liveness.is_some())
+    }
+
     pub(super) fn leaves_cleanly(&mut self, group: LocalGroupId, session: SessionId) {
         self.cleanly_left.insert((group, session));
     }

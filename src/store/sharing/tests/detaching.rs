@@ -297,7 +297,9 @@ fn nothing_grows() {
             now: _,
             numbers: _,
             broken: _,
+            withdrawals,
         } = &bench.sharing;
+        assert!(withdrawals.size() <= 2 * classes.len());
         format!(
             "{} {} {} {} {} {} {} {} {} {} {}",
             classes.len(),
@@ -346,4 +348,52 @@ fn nothing_grows() {
         sizes.push(size(&bench));
     }
     assert_eq!(sizes[100], sizes[998]);
+}
+
+#[test]
+fn a_candidate_that_has_withdrawn_and_looked_leaves_a_free_lock_alone() {
+    let done = |change| (Call::Change(change), Ok(Answer::Done));
+    let withdraw = || done(Change::UnregisterCandidate(id("s")));
+    let free = || (Call::Read, shown(LockState::Released { index: 7 }));
+    let acquire = |index| {
+        let change = Change::Acquire {
+            session: id("s"),
+            index,
+            voters: VotersChange::Ignored,
+        };
+        (Call::Change(change), failed(FailureKind::Unavailable))
+    };
+    let ours = (Call::Read, shown(lock(Some("s"), 7)));
+    let register = done(Change::RegisterCandidate(id("s")));
+    for (calls, has_left) in [
+        (vec![withdraw(), free()], true),
+        (vec![acquire(6), withdraw(), free()], true),
+        (vec![acquire(7), withdraw(), free()], false),
+        (vec![free(), withdraw()], false),
+        (vec![withdraw(), ours], false),
+        (vec![withdraw(), free(), register], false),
+    ] {
+        let mut bench = Bench::sharing(&[A, B], "s");
+        for (call, result) in calls.clone() {
+            let ticket = bench.ask(A, call);
+            let batch = bench.only();
+            bench.done(&batch, vec![result]);
+            assert!(bench.answer(ticket).is_some());
+        }
+        let leaving = bench.ask(A, destroy("s"));
+        assert_eq!(bench.answer(leaving).is_some(), has_left, "{calls:?}");
+    }
+}
+
+#[test]
+fn a_read_from_before_a_withdrawal_does_not_prove_it() {
+    let mut bench = Bench::sharing(&[A, B], "s");
+    bench.ask(A, Call::Read);
+    let read = bench.only();
+    bench.ask(A, Call::Change(Change::UnregisterCandidate(id("s"))));
+    let withdrawal = bench.only();
+    bench.done(&withdrawal, vec![Ok(Answer::Done)]);
+    bench.done(&read, vec![shown(lock(Some("theirs"), 7))]);
+    let leaving = bench.ask(A, destroy("s"));
+    assert_eq!(bench.answer(leaving), None);
 }
