@@ -25,6 +25,9 @@ use crate::election::voters::{Host, ListNumber, VoterKind, Voters};
 /// answers again before that.
 const SILENT_FOR: Duration = Duration::from_secs(2);
 
+/// By how much a host's last answer must be older than another's before a handover avoids that host.
+const FALLEN_SILENT: Duration = Duration::from_secs(1);
+
 /// The shortest time between two changes of the list.
 const LIST_PACE: Duration = Duration::from_secs(1);
 
@@ -89,6 +92,15 @@ impl Backing {
     pub(super) fn is_beside_store_leader(&self, value: &str) -> bool {
         let mut known = self.known.iter();
         known.any(|known| known.host.value == value && !known.is_apart())
+    }
+
+    /// Returns whether the host with this trigger value has vouched after `since`, and then stopped while another
+    /// one went on. It is probably dead, which the store notices only seconds later.
+    pub(super) fn has_fallen_silent(&self, value: &str, since: Option<Timestamp>) -> bool {
+        let newest = self.known.iter().filter_map(|known| known.answered).max();
+        let own = self.known.iter().filter(|known| known.host.value == value);
+        let last = own.filter_map(|known| known.answered).max();
+        last >= since && last.is_some_and(|at| Some(at + FALLEN_SILENT) < newest)
     }
 
     /// Records that a proof has shown the lock as ours. Requests that check an older index are void.

@@ -206,7 +206,7 @@ impl Core {
     }
 
     /// Returns the candidate that should get the lock from `own`: the one with the trigger value
-    /// `to`, or else the best.
+    /// `to`, or else the best. One that has fallen silent is the worst.
     ///
     /// Of equally good candidates, it is the one that came last: if all hosts are restarted one after
     /// the other, that one has had its turn, and the address moves once or twice instead of each time.
@@ -220,11 +220,13 @@ impl Core {
             .filter(|candidate| !self.has_other_addresses(candidate))
             .filter(|candidate| to.is_none_or(|to| candidate.value == to))
             .min_by_key(|candidate| {
+                let since = group.since_of(&candidate.session);
                 (
+                    self.backing.has_fallen_silent(&candidate.value, since),
                     Reverse(candidate.priority),
                     group.is_restless(&candidate.value),
                     self.backing.is_beside_store_leader(&candidate.value),
-                    Reverse(group.since_of(&candidate.session)),
+                    Reverse(since),
                     &candidate.value,
                 )
             })?;

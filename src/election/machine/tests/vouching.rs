@@ -498,3 +498,14 @@ fn a_leader_is_listened_to_after_its_session_has_ended_and_ours_too() {
     bench.answer("RenewSession", Err(failure(FailureKind::SessionGone)));
     assert_eq!(bench.machine.listens_to(), Some(&theirs));
 }
+
+#[test]
+fn a_host_that_has_stopped_vouching_is_not_handed_the_lock() {
+    for alive in [2, 3] {
+        let (mut bench, _) = backed();
+        silence(&mut bench, ms(1_200), &[alive]);
+        bench.step(Event::Stop);
+        bench.off();
+        assert_eq!(successor(&bench), Some(format!("web{alive}")));
+    }
+}
