@@ -38,11 +38,8 @@ use crate::store::hub::Hub;
 use crate::store::sharing::{CHANGES, OPERATIONS};
 use crate::vip::shared_kernel::SharedKernel;
 
-/// At how many instants in each confirm interval hundreds of groups confirm.
-const CONFIRM_SLOTS: u32 = 4;
-
-/// How many requests the confirms of one instant may need. The proof of a new leader waits behind them.
-const REQUESTS_OF_SLOT: u32 = 4;
+/// How many groups confirm at the same instant. The proof of a new leader waits behind their requests.
+const CONFIRMS_AT_ONCE: usize = 4 * OPERATIONS;
 
 /// How many groups of a process give up their locks at a time. The others keep leading meanwhile, so that each
 /// address is on no host only as long as its own handover takes.
@@ -93,13 +90,13 @@ impl Common {
         self.groups.load(Ordering::Relaxed) > MOST_PROMPT_GROUPS
     }
 
-    /// Returns at how many instants the groups confirm: at one, if a single request can read all keys.
+    /// Returns at how many instants in each confirm interval the groups confirm.
     fn confirm_slots(&self) -> u32 {
-        let requests = self.groups.load(Ordering::Relaxed).div_ceil(OPERATIONS);
-        let requests = u32::try_from(requests).unwrap_or(u32::MAX);
-        requests
-            .clamp(1, CONFIRM_SLOTS)
-            .max(requests / REQUESTS_OF_SLOT)
+        let slots = self
+            .groups
+            .load(Ordering::Relaxed)
+            .div_ceil(CONFIRMS_AT_ONCE);
+        u32::try_from(slots).unwrap_or(u32::MAX).max(1)
     }
 
     /// Returns the machine that this host runs on, if a group that starts now vouches for leaders.
