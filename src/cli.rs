@@ -212,7 +212,7 @@ pub struct Flags {
     #[arg(long, value_name = "DURATION", help_heading = "Election")]
     pub preempt_delay: Option<String>,
 
-    /// Hand groups to hosts of the same priority that lead fewer
+    /// After 10 minutes, hand groups to equal hosts that lead fewer
     #[arg(
         long,
         value_name = "BOOL",

@@ -232,16 +232,20 @@ fn judge_foreign(facts: &Facts, carried: &VipCopy, findings: &mut Findings) {
     let VipCopy {
         interface, prefix, ..
     } = carried;
+    let result = match facts.leader {
+        Some((_, true)) => "it stays there when another host leads",
+        Some((_, false)) | None => "this host does not campaign",
+    };
     match own_address_reason(facts, carried) {
         Some(why) => findings.problem(
             "address",
-            format!("{address} is this host's own address ({why}), and can be no virtual IP: this host does not campaign"),
+            format!("{address} is this host's own address ({why}), and can be no virtual IP: {result}"),
             "choose another virtual IP, and write it into the file as ip",
         ),
         None => findings.problem(
             "address",
             format!(
-                "{address} is on {interface} already, and vip-elector did not put it there: this host does not campaign"
+                "{address} is on {interface} already, and vip-elector did not put it there: {result}"
             ),
             format!("stop what adds it, then ip address del {address}/{prefix} dev {interface}"),
         ),

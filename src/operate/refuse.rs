@@ -78,7 +78,7 @@ pub(super) fn is_passing(view: &GroupView, to: Option<&str>) -> bool {
 
 /// What is most likely true of a host that takes part in other groups, and not in this one.
 pub(super) const TAKES_NO_PART: &str = "it takes no part, most likely because it has no file for this group, or was not \
-     reloaded since that came; else its log says why";
+     reloaded since that came; else status on that host says why";
 
 /// Returns why a host cannot lead a group next. `None` if it can, or if it leads the group.
 pub(super) fn why_not_ready(view: &GroupView, host: &str) -> Option<String> {

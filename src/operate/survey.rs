@@ -186,18 +186,20 @@ fn view(
     check_id: Option<&str>,
     seen: &GroupData,
 ) -> HostView {
+    let daemon = seen.daemon.as_ref().filter(|_| here);
+    // A session that groups share is named after one of them, so only the daemon knows it for the others.
+    let has_session = !part.sessions.is_empty() || daemon.is_some_and(|own| own.session.is_some());
     let role = if leads {
         HostRole::Leader
     } else if part.candidate.is_some() {
         HostRole::Candidate
     } else if part.is_witness {
         HostRole::Witness
-    } else if part.sessions.is_empty() {
+    } else if !has_session {
         HostRole::Absent
     } else {
         HostRole::Standby
     };
-    let daemon = seen.daemon.as_ref().filter(|_| here);
     let (fit, health) = health(value, part, role, check_id, seen, daemon);
     let told = daemon.filter(|daemon| (daemon.role == Own::Leader) == leads);
     let since = match told {
@@ -289,6 +291,10 @@ fn health(
         HostRole::Leader | HostRole::Candidate => (true, "healthy".to_owned()),
         HostRole::Witness => (true, "vouches for the leader, and never leads".to_owned()),
         HostRole::Standby | HostRole::Absent => {
+            let own = daemon.filter(|daemon| !daemon.candidate && part.sessions.is_empty());
+            if let Some(why) = own.and_then(|daemon| daemon.why.as_ref()) {
+                return (false, sentence(why));
+            }
             let why = match (&part.why_not_leading, role, part.alive) {
                 (Some(word), _, Some(true)) => since_when(&sentence(&word.why), &word.since),
                 (_, HostRole::Standby, _) => {

@@ -91,6 +91,15 @@ fn examined(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     address("del")?;
 
     let mut daemon = lead(host, &["--lock-delay=20s", "--ttl=20s"])?;
+    address("add")?;
+    let (_, found) = doctor(host)?;
+    has(
+        &found,
+        "problem",
+        "address",
+        "stays there when another host",
+    );
+    address("del")?;
     let before = (shown(host)?.len(), host.agent().key(cluster.key())?);
     let (code, found) = doctor(host)?;
     let held = format!("is on eth0, held by process {}", daemon.process.id());

@@ -135,7 +135,8 @@ impl KernelView {
         let is_ours = |own: &Address| own.is_ours() || (recorded && own.valid.is_some());
         let carried = tables.links().filter_map(|link| {
             let here: Vec<_> = tables.at(link.index, address).collect();
-            let shown = here.iter().find(|own| is_ours(own)).or(here.first())?;
+            // A copy beside ours would stay when another host leads.
+            let shown = here.iter().find(|own| !is_ours(own)).or(here.first())?;
             Some(VipCopy {
                 interface: link.name.clone(),
                 prefix: shown.prefix,

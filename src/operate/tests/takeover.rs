@@ -75,3 +75,20 @@ fn how_soon_a_dead_leader_is_replaced() {
     ];
     insta::assert_snapshot!("takeover", all.join("\n"));
 }
+
+#[test]
+fn a_daemon_whose_session_is_named_after_another_group_says_itself_why_it_is_no_candidate() {
+    let own = GroupReport {
+        session: Some("shared".to_owned()),
+        candidate: false,
+        ..daemon("web9", Own::Standby, Some("eth0 is down"))
+    };
+    let view = seen(
+        "web9",
+        GroupData {
+            daemon: Some(own),
+            ..usual()
+        },
+    );
+    assert_eq!(view.here().unwrap().health, "eth0 is down");
+}
