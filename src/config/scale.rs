@@ -18,7 +18,7 @@ pub(super) const MANY_IPV6_ADDRESSES: usize = 500;
 
 /// The times for more than so many groups, or more than so many IPv6 addresses. The longest come first.
 const STEPS: [(usize, usize, LongTimes); 3] = [
-    (4_000, 2_000, LongTimes::seconds(20, 18)),
+    (7_500, 2_000, LongTimes::seconds(20, 18)),
     (MANY_GROUPS, MANY_IPV6_ADDRESSES, LongTimes::seconds(10, 9)),
     (250, 125, LongTimes::seconds(5, 0)),
 ];

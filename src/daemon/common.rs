@@ -366,7 +366,7 @@ mod tests {
             terms(&config, &group).span().as_secs()
         };
         let (ipv4, ipv6) = ("ip: 10.77.0.100, netmask: 24", "ip: 'fd00::9', netmask: 64");
-        for (address, limits) in [(ipv4, [250, 2000, 4000]), (ipv6, [125, 500, 2000])] {
+        for (address, limits) in [(ipv4, [250, 2000, 7500]), (ipv6, [125, 500, 2000])] {
             assert_eq!(limits.map(|most| span(address, most)), [3, 5, 10]);
             assert_eq!(limits.map(|most| span(address, most + 1)), [5, 10, 20]);
         }
