@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 use libtest_mimic::{Failed, Trial};
 use nix::sys::signal::Signal;
 use vip_lab::chaos::{self, Fault, Kind, Target};
-use vip_lab::cluster::{Cluster, Group, Host, LOCAL_URL, Program, SETTLE_LIMIT, Setup};
+use vip_lab::cluster::{Cluster, Group, LOCAL_URL, Program, SETTLE_LIMIT, Setup};
 use vip_lab::exodus::{self, Ending};
 use vip_lab::observer::AddressEvent;
 use vip_lab::time::until;
-use vip_lab::usage::{self, connections, requests};
+use vip_lab::usage::{self, all_requests, connections};
 
 use crate::DAEMON;
 
@@ -179,9 +179,9 @@ fn costs_of(groups: u16) -> Result<Costs, Box<dyn Error>> {
         .daemon(Program::manager(DAEMON))
         .run(|cluster, leader| {
             exodus::gather(cluster, leader)?;
-            let (start, before) = (Instant::now(), asked(cluster)?);
+            let (start, before) = (Instant::now(), all_requests(cluster)?);
             std::thread::sleep(REST);
-            let asked = (asked(cluster)? - before) / start.elapsed().as_secs_f64();
+            let asked = (all_requests(cluster)? - before) / start.elapsed().as_secs_f64();
             let connections = cluster.hosts().iter().map(connections);
             let connections = connections.collect::<Result<Vec<_>, _>>()?;
             let exodus = exodus::run(cluster, leader, Ending::Stop)?;
@@ -193,10 +193,4 @@ fn costs_of(groups: u16) -> Result<Costs, Box<dyn Error>> {
             Ok(())
         })?;
     costs.ok_or_else(|| "nothing was measured".into())
-}
-
-fn asked(cluster: &Cluster) -> Result<f64, Box<dyn Error>> {
-    let asked = cluster.hosts().iter().map(Host::agent);
-    let asked = asked.map(|agent| requests(&agent));
-    Ok(asked.sum::<Result<f64, _>>()?)
 }

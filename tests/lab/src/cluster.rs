@@ -20,6 +20,7 @@ mod setup;
 pub(crate) mod tasks;
 mod unit;
 
+use std::collections::HashSet;
 use std::io;
 use std::net::IpAddr;
 use std::ops::Range;
@@ -291,11 +292,19 @@ impl Cluster {
 
     /// Returns whether any virtual IP was removed from a host within `window`, however briefly.
     pub fn has_lost_an_address(&self, window: Range<Instant>) -> Result<bool, Error> {
-        let ours = |address| self.groups.iter().any(|group| group.address() == address);
+        Ok(self.removals(window)? > 0)
+    }
+
+    /// Returns how often a virtual IP was removed from a host within `window`.
+    pub fn removals(&self, window: Range<Instant>) -> Result<usize, Error> {
+        let ours: HashSet<IpAddr> = self.groups.iter().map(Group::address).collect();
         let events = self.addresses.events()?;
-        Ok(events.iter().any(|event| {
-            event.change == Change::Gone && window.contains(&event.at) && ours(event.address)
-        }))
+        let removals = events.iter().filter(|event| {
+            event.change == Change::Gone
+                && window.contains(&event.at)
+                && ours.contains(&event.address)
+        });
+        Ok(removals.count())
     }
 
     /// Returns the longest time, within `window`, during which one of the clients got no answer.

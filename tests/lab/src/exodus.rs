@@ -84,6 +84,9 @@ pub fn gather(cluster: &mut Cluster, host: &str) -> Result<(), Error> {
 /// Ends a host that leads every group, or its daemon, and watches until the other hosts have every
 /// address or the time is up. Does not start the host or the daemon again.
 pub fn run(cluster: &mut Cluster, host: &str, ending: Ending) -> Result<GroupMoves, Error> {
+    if ending == Ending::Kill {
+        cluster.ask_for_all(host);
+    }
     let start = Instant::now();
     match ending {
         Ending::Stop => cluster.begin_to_stop_daemon(host)?,

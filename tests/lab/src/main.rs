@@ -4,6 +4,8 @@ mod bench;
 mod broken_rules;
 mod compile;
 mod demo;
+mod fleet;
+mod growth;
 mod mixed;
 mod pictures;
 mod rounds;
@@ -64,6 +66,9 @@ enum Command {
     /// open files, threads, sessions, services, keys, or the log of an election
     #[command(after_help = soak::HELP)]
     Soak(soak::Arguments),
+    /// Do to many groups on many hosts what their operators do, and fail if that costs more than it
+    /// should
+    Fleet(fleet::Arguments),
     /// Draw the pictures of the README (about two minutes)
     Pictures(pictures::Arguments),
 }
@@ -77,6 +82,7 @@ fn main() -> ExitCode {
         Command::Mixed(arguments) => mixed(&arguments),
         Command::Silence(arguments) => silence(&arguments),
         Command::Soak(arguments) => soak(&arguments),
+        Command::Fleet(arguments) => fleet(&arguments),
         Command::Pictures(arguments) => pictures(&arguments).map(|()| true),
     };
     match done {
@@ -123,6 +129,11 @@ fn silence(arguments: &silence::Arguments) -> anyhow::Result<bool> {
 fn soak(arguments: &soak::Arguments) -> anyhow::Result<bool> {
     let (_, daemon) = prepare(arguments.daemon.clone())?;
     soak::run(arguments, daemon)
+}
+
+fn fleet(arguments: &fleet::Arguments) -> anyhow::Result<bool> {
+    let (_, daemon) = prepare(Some(arguments.daemon()?))?;
+    fleet::run(arguments, daemon)
 }
 
 fn pictures(arguments: &pictures::Arguments) -> anyhow::Result<()> {

@@ -172,6 +172,9 @@ fn run_series(
     let mut cluster = setup(daemon, series, screen)?
         .start()
         .context("the cluster did not start")?;
+    for host in cluster.hosts() {
+        cluster.ask_for_all(host.name());
+    }
     let (start, before) = (Instant::now(), results.all().len());
     let ended = rounds(&mut cluster, screen, series, first, start + time, results);
     let breaches = cluster.breaches(start..Instant::now())?;

@@ -1,10 +1,6 @@
 //! Driver: `cargo lab soak`: runs elections as fast as possible, and checks whether anything grows
 //! with their number.
 
-mod judge;
-mod sample;
-mod table;
-
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -13,7 +9,8 @@ use vip_lab::chain;
 use vip_lab::cluster::{Cluster, Host, LOCAL_URL, Program, SETTLE_LIMIT, Setup};
 use vip_lab::time::until;
 
-use self::judge::Measures;
+use crate::growth::judge::Measures;
+use crate::growth::{sample, table};
 use crate::screen::Screen;
 use crate::table::milliseconds;
 
@@ -127,7 +124,7 @@ impl Soak {
             wait_for_candidates(cluster, &leader)?;
             let alive: Vec<_> = cluster.others(RESTARTED_HOST).map(process).collect();
             anyhow::ensure!(alive == immortal, "a daemon died by itself");
-            let sample = sample::take(cluster, RESTARTED_HOST)?;
+            let sample = sample::take(cluster, cluster.others(RESTARTED_HOST))?;
             self.samples += 1;
             self.measures.add(self.elections, sample);
             if said.elapsed() > Duration::from_secs(60) {

@@ -7,4 +7,4 @@ mod requests;
 
 pub use connections::connections;
 pub use processes::{Usage, usage};
-pub use requests::{COUNTERS, requests};
+pub use requests::{COUNTERS, all_requests, requests};

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::setup::MANY_GROUPS;
 use super::{Cluster, Error};
 use crate::process::{Log, Process};
 
@@ -20,21 +21,28 @@ pub(super) struct OperatorCommand {
 }
 
 impl Cluster {
-    /// Runs the daemon's program on a host with these arguments, after all earlier commands have
-    /// ended.
+    /// Runs the daemon's program on a host with these arguments, for [the selected
+    /// group](Self::group), after all earlier commands have ended.
     ///
     /// # Errors
     /// If it does not start, or an earlier command does not end in time.
     pub fn run_command(&mut self, host: &str, words: &[&str]) -> Result<(), Error> {
+        let config = format!("--vip-manager-config={{directory}}/{}", self.group().file());
+        self.run_with(host, words, &config)
+    }
+
+    /// Does the same for all of many groups.
+    pub fn run_command_for_all(&mut self, host: &str, words: &[&str]) -> Result<(), Error> {
+        self.run_with(host, words, MANY_GROUPS)
+    }
+
+    fn run_with(&mut self, host: &str, words: &[&str], config: &str) -> Result<(), Error> {
         for order in &mut self.orders {
             order.process.wait(LIMIT)?;
         }
         let log = Log::default();
-        let group = self.probes[self.selected_probe].group;
         let host = self.host(host)?;
-        let config = &host.place().configurations()[group];
-        let config = format!("--vip-manager-config={}", config.display());
-        let arguments = words.iter().copied().chain([config.as_str()]);
+        let arguments = words.iter().copied().chain([config]);
         let daemon = host.daemon();
         let process = daemon.run_aside(arguments, &log, COMMAND_LOG)?;
         self.orders.push(OperatorCommand {

@@ -8,9 +8,11 @@ use super::{Cluster, Error, Group, GroupClient, Host};
 use crate::observer::RollCall;
 use crate::observer::measure::{self, Span};
 
-/// The hosts are asked for the addresses of all groups, if there are no more than this. So many groups
-/// of a process have addresses that are mute before they are removed.
+/// All hosts are asked for the addresses of so many groups. More would disturb what is measured.
 const ASKED: usize = 16;
+
+/// In a process with more groups, no address is mute before it is removed.
+const MOST_MUTED: usize = 100;
 
 /// Starts asking each host whether it answers for the virtual IPs that clients ask for, and for those
 /// of the first groups.
@@ -30,6 +32,23 @@ impl Cluster {
     /// Returns the observer that asks each host whether it answers for the virtual IPs.
     pub fn roll_call(&self) -> &RollCall {
         &self.roll_call
+    }
+
+    /// Asks a host from now on for every address that its kernel may mute. Call it before the host's
+    /// daemon dies or hangs: an address that nobody asks for counts as answering.
+    pub fn ask_for_all(&self, host: &str) {
+        if (ASKED + 1..=MOST_MUTED).contains(&self.groups.len()) {
+            self.roll_call
+                .ask_also(host, self.groups.iter().map(Group::address));
+            // Only who has answered can fall mute.
+            std::thread::sleep(10 * RollCall::INTERVAL);
+        }
+    }
+
+    /// Returns the longest time, within `window`, during which a virtual IP was on no host.
+    pub fn gap(&self, window: Range<Instant>) -> Result<Duration, Error> {
+        let gaps = self.for_each_group(|_, tenures| measure::gap(tenures, window.clone()))?;
+        Ok(longest(&gaps))
     }
 
     /// Returns for how long, within `window`, the promise was broken: more than one living host had

@@ -31,7 +31,7 @@ pub const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 200);
 const VIP6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x77, 0, 0, 0, 0, 0, 0x200);
 /// The daemon's argument for a single group, and the one for many groups.
 const ONE_GROUP: &str = "--vip-manager-config={config}";
-const MANY_GROUPS: &str = "--config-dir={directory}/groups";
+pub(super) const MANY_GROUPS: &str = "--config-dir={directory}/groups";
 /// The largest number of groups that get a client.
 const ASKED: usize = 10;
 const START_LIMIT: Duration = Duration::from_secs(60);

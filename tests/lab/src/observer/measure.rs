@@ -117,6 +117,17 @@ pub fn overlap(tenures: &[Span], dead: &[Span], window: Range<Instant>) -> Durat
     pairs.map(|pair| pair[1] - pair[0]).sum()
 }
 
+/// Returns the longest time, within `window`, during which no host had the address. `tenures` are in
+/// the order in which they began.
+pub fn gap(tenures: &[Span], window: Range<Instant>) -> Duration {
+    let (mut longest, mut held_until) = (Duration::ZERO, window.start);
+    for tenure in tenures.iter().filter(|tenure| tenure.from < window.end) {
+        longest = longest.max(tenure.from.saturating_duration_since(held_until));
+        held_until = held_until.max(tenure.until.unwrap_or(window.end));
+    }
+    longest.max(window.end.saturating_duration_since(held_until))
+}
+
 /// Returns the first answer after `fault` from a host other than `old`.
 pub fn successor<'a>(answers: &'a [Answer], fault: Instant, old: &str) -> Option<&'a Answer> {
     answers
@@ -271,5 +282,19 @@ mod tests {
         let found = successor(&answers, clock.at(12), "a").map(|answer| answer.at);
         assert_eq!(found, Some(clock.at(60)));
         assert_eq!(successor(&answers, clock.at(61), "a"), None);
+    }
+
+    #[test]
+    fn a_gap_is_the_longest_time_without_a_holder_also_at_the_ends() {
+        let clock = Clock(Instant::now());
+        let tenures = [
+            clock.span("a", 40, Some(200)),
+            clock.span("b", 50, Some(60)),
+            clock.span("b", 230, Some(300)),
+        ];
+        for (from, until, expected) in [(50, 200, 0), (50, 300, 30), (0, 300, 40), (50, 390, 90)] {
+            let found = gap(&tenures, clock.window(from, until));
+            assert_eq!(found, Duration::from_millis(expected));
+        }
     }
 }

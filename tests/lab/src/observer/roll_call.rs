@@ -5,7 +5,7 @@
 //! sent into the cable of one host, to that host's hardware address. A host that is cut off from the
 //! network is asked as well.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -22,10 +22,15 @@ use crate::worker::{Stop, Worker, raise_priority};
 /// The interface that connects every host with its clients.
 const INTERFACE: &str = "eth0";
 
+/// After so many questions the answers are read. One that the socket had no room for would make its
+/// host seem mute.
+const AT_ONCE: usize = 32;
+
 /// The hosts that answer for some addresses, since the beginning.
 #[derive(Debug)]
 pub struct RollCall {
     questions: History<Instant>,
+    hosts: Arc<[Asked]>,
     answers: Arc<Mutex<Answers>>,
     _worker: Worker,
 }
@@ -34,10 +39,13 @@ pub struct RollCall {
 type Answers = HashMap<IpAddr, Vec<Series>>;
 
 /// A host that is asked.
+#[derive(Debug)]
 struct Asked {
     name: Arc<str>,
     hardware: [u8; 6],
     cable: OwnedFd,
+    /// None is ever taken out: a host that is no longer asked would seem mute.
+    addresses: Mutex<BTreeSet<IpAddr>>,
 }
 
 impl RollCall {
@@ -50,31 +58,39 @@ impl RollCall {
         hosts: &[(Namespace, Port)],
         addresses: impl IntoIterator<Item = IpAddr>,
     ) -> Result<Self, Error> {
+        let addresses = BTreeSet::from_iter(addresses);
         let asked = |(host, port): &(Namespace, Port)| {
             introduce(host, INTERFACE)?;
             Ok(Asked {
                 name: host.name().into(),
                 hardware: hardware(host)?,
                 cable: port.tap(echo::RECEIVER)?,
+                addresses: Mutex::new(addresses.clone()),
             })
         };
-        let hosts = hosts.iter().map(asked).collect::<Result<Vec<_>, Error>>()?;
-        let answers: Answers = addresses
-            .into_iter()
-            .map(|address| (address, Vec::new()))
-            .collect();
-        let addresses: Vec<IpAddr> = answers.keys().copied().collect();
-        let (questions, answers) = (History::default(), Arc::new(Mutex::new(answers)));
-        let records = (questions.clone(), Arc::clone(&answers));
+        let hosts = hosts
+            .iter()
+            .map(asked)
+            .collect::<Result<Arc<[_]>, Error>>()?;
+        let (questions, answers) = (History::default(), Arc::default());
+        let shared = (Arc::clone(&hosts), questions.clone(), Arc::clone(&answers));
         let worker = Worker::start("roll-call", move |stop| {
-            call_until(&stop, &hosts, &addresses, &records.0, &records.1);
+            call_until(&stop, &shared.0, &shared.1, &shared.2);
         })
         .map_err(|cause| Error::Socket("start a thread for", cause))?;
         Ok(Self {
             questions,
+            hosts,
             answers,
             _worker: worker,
         })
+    }
+
+    /// Asks one of the hosts for these addresses as well, from now on.
+    pub fn ask_also(&self, host: &str, addresses: impl IntoIterator<Item = IpAddr>) {
+        if let Some(host) = self.hosts.iter().find(|asked| *asked.name == *host) {
+            lock(&host.addresses).extend(addresses);
+        }
     }
 
     /// Returns the times during which each host certainly answered for `address`: each from the
@@ -120,7 +136,6 @@ pub(crate) fn introduce(host: &Namespace, interface: &str) -> Result<(), netns::
 fn call_until(
     stop: &Stop,
     hosts: &[Asked],
-    addresses: &[IpAddr],
     questions: &History<Instant>,
     answers: &Mutex<Answers>,
 ) {
@@ -132,24 +147,31 @@ fn call_until(
         let number = questions.len();
         questions.push(Instant::now());
         for host in hosts {
-            for address in addresses {
-                let question = echo::question(host.hardware, *address, number as u64);
-                let sent = send(host.cable.as_raw_fd(), &question, MsgFlags::MSG_DONTWAIT);
-                // The host has no carrier.
-                if sent.is_err()
-                    && let Some(series) = lock(answers).get_mut(address)
-                {
-                    measure::note_unasked(series, &host.name, number);
-                }
+            let addresses = Vec::from_iter(lock(&host.addresses).iter().copied());
+            for some in addresses.chunks(AT_ONCE) {
+                host.ask(some, number, answers);
+                // The kernel usually delivers a question and its answer before `send` returns. An
+                // answer that takes longer is read after the next question.
+                host.listen(answers);
             }
-            // The kernel usually delivers a question and its answer before `send` returns. An answer
-            // that takes longer is read after the next question.
-            host.listen(answers);
         }
     }
 }
 
 impl Asked {
+    fn ask(&self, addresses: &[IpAddr], number: usize, answers: &Mutex<Answers>) {
+        for address in addresses {
+            let question = echo::question(self.hardware, *address, number as u64);
+            let sent = send(self.cable.as_raw_fd(), &question, MsgFlags::MSG_DONTWAIT);
+            // The host has no carrier.
+            if sent.is_err()
+                && let Some(series) = lock(answers).get_mut(address)
+            {
+                measure::note_unasked(series, &self.name, number);
+            }
+        }
+    }
+
     /// Records all answers that have arrived.
     fn listen(&self, answers: &Mutex<Answers>) {
         let mut frame = [0; 128];
@@ -157,18 +179,18 @@ impl Asked {
         while let Ok(length) = recv(self.cable.as_raw_fd(), &mut frame, MsgFlags::MSG_DONTWAIT) {
             let answer = frame.get(..length).and_then(echo::answer);
             if let Some((address, number)) = answer
-                && let Some(series) = answers.get_mut(&address)
                 && let Ok(number) = number.try_into()
             {
+                let series = answers.entry(address).or_default();
                 measure::note(series, &self.name, number, Instant::now());
             }
         }
     }
 }
 
-fn lock(answers: &Mutex<Answers>) -> MutexGuard<'_, Answers> {
-    // The data is valid even after a panic: each answer is recorded at once.
-    answers.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock<T>(data: &Mutex<T>) -> MutexGuard<'_, T> {
+    // The data is valid even after a panic: each entry is added at once.
+    data.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Returns the hardware address of the interface that connects a host with its clients.

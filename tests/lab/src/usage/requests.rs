@@ -1,6 +1,6 @@
 //! Applier: reads how many requests an agent has answered, from the agent's own counters.
 
-use crate::cluster::{Agent, Error};
+use crate::cluster::{Agent, Cluster, Error};
 
 /// The part of an agent's configuration that makes it keep counters that only grow.
 pub const COUNTERS: &str = r#"{ "telemetry": { "prometheus_retention_time": "1h" } }"#;
@@ -11,6 +11,12 @@ pub fn requests(agent: &Agent) -> Result<f64, Error> {
     agent
         .text("/v1/agent/metrics?format=prometheus")
         .map(|text| count(&text))
+}
+
+/// Returns how many requests all agents of a cluster have answered.
+pub fn all_requests(cluster: &Cluster) -> Result<f64, Error> {
+    let hosts = cluster.hosts().iter();
+    hosts.map(|host| requests(&host.agent())).sum()
 }
 
 /// Returns the sum of the counters of all endpoints: `consul_http_METHOD_PATH_count`, or from

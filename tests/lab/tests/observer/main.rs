@@ -49,6 +49,9 @@ fn main() -> ExitCode {
             Trial::test("a_mute_host_does_not_overlap", || {
                 check(roll_call::knows_who_is_mute)
             }),
+            Trial::test("a_host_that_is_not_asked_is_not_mute", || {
+                check(roll_call::asks_one_host_for_more)
+            }),
             Trial::test("a_host_without_a_carrier_is_not_mute", || {
                 check(roll_call::accuses_nobody_without_a_carrier)
             }),

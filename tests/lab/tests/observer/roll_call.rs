@@ -75,6 +75,20 @@ pub(super) fn knows_who_is_mute() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
+pub(super) fn asks_one_host_for_more() -> Result<(), Box<dyn Error>> {
+    let stage = Stage::new()?;
+    let more = || (100..200).map(|last| IpAddr::from([10, 77, 0, last]));
+    let vip = more().next_back().ok_or("no address")?;
+    set(&stage.left, "add", vip)?;
+    set(&stage.right, "add", vip)?;
+    stage.roll_call.ask_also("left", more());
+    wait_heard(&stage, vip, "left")?;
+    std::thread::sleep(KNOWN);
+    assert_eq!(last(&stage, vip, "right"), None);
+    assert_eq!(stage.roll_call.mute(vip, &tenures(&stage, vip)?), []);
+    Ok(())
+}
+
 /// Nobody can ask a host without a carrier, so it counts as before.
 pub(super) fn accuses_nobody_without_a_carrier() -> Result<(), Box<dyn Error>> {
     let (stage, vip) = (Stage::new()?, VIP.into());

@@ -43,6 +43,8 @@ pub(super) struct Row {
     pub(super) leading: Option<Weight>,
     /// The resource usage of a host that leads none.
     pub(super) standing_by: Option<Weight>,
+    /// How often the leader lost an address while nothing happened.
+    pub(super) dropped: Option<usize>,
     /// Requests to all agents together, per second.
     pub(super) requests: Option<f64>,
     /// Processor time of all agents together per minute, in seconds.
@@ -177,6 +179,7 @@ impl Row {
             servers: None,
             leading: None,
             standing_by: None,
+            dropped: None,
             requests: None,
             consul_seconds: None,
             floor: None,
@@ -260,7 +263,17 @@ impl Row {
                 "{groups} groups: handed over in {ratio:.1} times what a bare client needs, of {RATIO:.0} at most"
             ),
         });
-        endings.chain(connections).chain(ratio).collect()
+        let dropped = self.dropped.map(|dropped| Verdict {
+            good: dropped == 0,
+            text: format!(
+                "{groups} groups: the leader lost {dropped} addresses while nothing happened"
+            ),
+        });
+        endings
+            .chain(dropped)
+            .chain(connections)
+            .chain(ratio)
+            .collect()
     }
 }
 
@@ -386,6 +399,7 @@ mod tests {
         one.stops[0].overlap = 0.5;
         one.crash = None;
         one.leading.as_mut().unwrap().connections = 33;
-        assert_eq!(bad(vec![one]).len(), 4);
+        one.dropped = Some(1);
+        assert_eq!(bad(vec![one]).len(), 5);
     }
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use vip_lab::cluster::{Cluster, Host, SETTLE_LIMIT};
 use vip_lab::exodus::{self, Ending};
-use vip_lab::usage::{Usage, connections, requests, usage};
+use vip_lab::usage::{Usage, all_requests, connections, usage};
 
 use super::bare;
 use super::carrier::Deployment;
@@ -131,8 +131,9 @@ fn half_way(cluster: &Cluster) -> anyhow::Result<String> {
 fn weigh(cluster: &Cluster, leader: &str, time: Duration, row: &mut Row) -> anyhow::Result<()> {
     let standby = cluster.others(leader).next().context("no standby")?;
     let hosts = [cluster.host(leader)?, standby];
+    let gathered = Instant::now();
     std::thread::sleep(CALM);
-    let (start, asked) = (Instant::now(), asked(cluster));
+    let (start, asked) = (Instant::now(), all_requests(cluster).ok());
     let consul = use_of_consul(cluster)?;
     let before = [use_of(hosts[0])?, use_of(hosts[1])?];
     let mut most = [0, 0];
@@ -145,13 +146,14 @@ fn weigh(cluster: &Cluster, leader: &str, time: Duration, row: &mut Row) -> anyh
     let after = [use_of(hosts[0])?, use_of(hosts[1])?];
     let seconds = start.elapsed().as_secs_f64();
     let weight = |host: usize| Weight::of(&before[host], &after[host], seconds / 60.0, most[host]);
+    row.dropped = Some(cluster.removals(gathered..Instant::now())?);
     row.leading = Some(weight(0));
     row.standing_by = Some(weight(1));
     if cluster.elects() {
         let spent = use_of_consul(cluster)?.own_seconds - consul.own_seconds;
         row.consul_seconds = Some(spent * 60.0 / seconds);
         row.requests = asked
-            .zip(self::asked(cluster))
+            .zip(all_requests(cluster).ok())
             .map(|(before, after)| (after - before) / seconds);
     }
     Ok(())
@@ -165,10 +167,4 @@ fn use_of(host: &Host) -> anyhow::Result<Usage> {
 fn use_of_consul(cluster: &Cluster) -> anyhow::Result<Usage> {
     let agents = cluster.hosts().iter().filter_map(|host| host.consul().id());
     Ok(usage(&agents.collect::<Vec<_>>())?)
-}
-
-/// Returns how many requests all agents have answered so far; `None` if they do not count them.
-fn asked(cluster: &Cluster) -> Option<f64> {
-    let agents = cluster.hosts().iter().map(Host::agent);
-    agents.map(|agent| requests(&agent).ok()).sum()
 }

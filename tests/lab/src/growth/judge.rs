@@ -28,6 +28,12 @@ const LOGGED: Tolerance = Tolerance {
     more: 0.0,
 };
 
+/// With many groups, the connections and the sessions of a process depend on what it has just done.
+const A_FEW: Tolerance = Tolerance {
+    share: 0.0,
+    more: 5.0,
+};
+
 /// The warm-up is the first of this many equal parts of the samples.
 const WARM: usize = 4;
 
@@ -40,11 +46,12 @@ const FEWEST: usize = 12;
 
 /// All measured values, by their row in the table and their name.
 #[derive(Debug, Default)]
-pub(super) struct Measures {
+pub(crate) struct Measures {
     all: BTreeMap<(usize, String), Measure>,
     /// The number of elections at the last sample, and how many bytes each daemon had logged by
     /// then.
     last: Option<(usize, Vec<usize>)>,
+    many_groups: bool,
 }
 
 /// All samples of one value.
@@ -62,34 +69,43 @@ struct Point {
 
 /// The judgement of one value.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Judged {
+pub(crate) struct Judged {
     /// The name of the value.
-    pub(super) name: String,
+    pub(crate) name: String,
     /// Its median after the warm-up, its median at the end, and the limit for that; `None` if there
     /// are too few samples.
-    pub(super) figures: Option<Figures>,
+    pub(crate) figures: Option<Figures>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Figures {
-    pub(super) early: f64,
-    pub(super) late: f64,
-    pub(super) limit: f64,
+pub(crate) struct Figures {
+    pub(crate) early: f64,
+    pub(crate) late: f64,
+    pub(crate) limit: f64,
     /// How much it grew per thousand elections.
-    pub(super) growth: f64,
+    pub(crate) growth: f64,
 }
 
 impl Judged {
     /// Returns whether the value is known not to grow.
-    pub(super) fn is_flat(&self) -> bool {
+    pub(crate) fn is_flat(&self) -> bool {
         self.figures
             .is_some_and(|figures| figures.late <= figures.limit)
     }
 }
 
 impl Measures {
+    /// Returns the measures of daemons with many groups, to which different things happen between two
+    /// samples. What they log for an election is not compared.
+    pub(crate) fn of_many_groups() -> Self {
+        Self {
+            many_groups: true,
+            ..Self::default()
+        }
+    }
+
     /// Adds a sample that was taken after this many elections.
-    pub(super) fn add(&mut self, elections: usize, sample: Sample) {
+    pub(crate) fn add(&mut self, elections: usize, sample: Sample) {
         let mut add = |row: usize, name: String, tolerance, value: f64| {
             let measure = self.all.entry((row, name)).or_insert(Measure {
                 tolerance,
@@ -100,6 +116,10 @@ impl Measures {
                 value,
             });
         };
+        let (files, sessions) = match self.many_groups {
+            true => (A_FEW, A_FEW),
+            false => (ONE, NONE),
+        };
         let logged: Vec<usize> = sample.daemons.iter().map(|daemon| daemon.logged).collect();
         for (number, daemon) in sample.daemons.iter().enumerate() {
             let host = &daemon.host;
@@ -109,10 +129,16 @@ impl Measures {
                 MEMORY,
                 daemon.memory as f64,
             );
-            add(1, format!("open files of {host}"), ONE, daemon.files as f64);
+            add(
+                1,
+                format!("open files of {host}"),
+                files,
+                daemon.files as f64,
+            );
             add(2, format!("threads of {host}"), NONE, daemon.threads as f64);
             if let Some((before, logged)) = &self.last
                 && elections > *before
+                && !self.many_groups
             {
                 let new = daemon.logged.saturating_sub(logged[number]) as f64;
                 let each = new / (elections - before) as f64;
@@ -124,14 +150,14 @@ impl Measures {
                 );
             }
         }
-        add(4, "sessions".to_owned(), NONE, sample.sessions as f64);
+        add(4, "sessions".to_owned(), sessions, sample.sessions as f64);
         add(5, "services".to_owned(), NONE, sample.services as f64);
         add(6, "keys".to_owned(), ONE, sample.keys as f64);
         self.last = Some((elections, logged));
     }
 
     /// Judges all values, in the order of the table.
-    pub(super) fn judge(&self) -> Vec<Judged> {
+    pub(crate) fn judge(&self) -> Vec<Judged> {
         self.all
             .iter()
             .map(|((_, name), measure)| Judged {

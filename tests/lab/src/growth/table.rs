@@ -15,7 +15,7 @@ const HEADINGS: [&str; 6] = [
 const FIRST_NUMBER: usize = 2;
 
 /// Returns the table's lines, headings first.
-pub(super) fn render(judged: &[Judged]) -> Vec<String> {
+pub(crate) fn render(judged: &[Judged]) -> Vec<String> {
     let rows: Vec<[String; 6]> = std::iter::once(HEADINGS.map(str::to_owned))
         .chain(judged.iter().map(row))
         .collect();

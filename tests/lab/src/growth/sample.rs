@@ -7,41 +7,41 @@ use vip_lab::cluster::{Cluster, Host};
 
 /// All values at one moment.
 #[derive(Clone, Debug)]
-pub(super) struct Sample {
+pub(crate) struct Sample {
     /// The daemons that run all the time, in the order of their hosts.
-    pub(super) daemons: Vec<Daemon>,
+    pub(crate) daemons: Vec<Daemon>,
     /// The number of sessions in Consul.
-    pub(super) sessions: usize,
+    pub(crate) sessions: usize,
     /// The number of services of vip-elector in Consul.
-    pub(super) services: usize,
+    pub(crate) services: usize,
     /// The number of keys in Consul.
-    pub(super) keys: usize,
+    pub(crate) keys: usize,
 }
 
 /// The values of one daemon.
 #[derive(Clone, Debug)]
-pub(super) struct Daemon {
-    pub(super) host: String,
+pub(crate) struct Daemon {
+    pub(crate) host: String,
     /// Resident memory, in KiB.
-    pub(super) memory: u64,
+    pub(crate) memory: u64,
     /// The number of open files.
-    pub(super) files: usize,
+    pub(crate) files: usize,
     /// The number of threads.
-    pub(super) threads: u64,
+    pub(crate) threads: u64,
     /// How much it has logged so far, in bytes.
-    pub(super) logged: usize,
+    pub(crate) logged: usize,
 }
 
-/// Takes a sample of Consul, and of every daemon except that of the host `mortal`.
-pub(super) fn take(cluster: &Cluster, mortal: &str) -> anyhow::Result<Sample> {
+/// Takes a sample of Consul, and of the daemons of these hosts.
+pub(crate) fn take<'a>(
+    cluster: &Cluster,
+    hosts: impl Iterator<Item = &'a Host>,
+) -> anyhow::Result<Sample> {
     let agent = cluster.hosts()[0].agent();
     let services: Vec<serde_json::Value> = agent.get("/v1/catalog/service/vip-elector")?;
     let keys: Vec<String> = agent.get("/v1/kv/?keys")?;
     Ok(Sample {
-        daemons: cluster
-            .others(mortal)
-            .map(daemon)
-            .collect::<Result<_, _>>()?,
+        daemons: hosts.map(daemon).collect::<Result<_, _>>()?,
         sessions: agent.sessions()?.len(),
         services: services.len(),
         keys: keys.len(),

@@ -1,0 +1,73 @@
+//! Driver: `cargo lab fleet`: the planned work of operators on many groups and hosts.
+
+mod churn;
+mod rest;
+mod restart;
+mod site;
+
+use std::path::PathBuf;
+
+use self::site::Site;
+use crate::compile::{self, Profile};
+
+/// The arguments of `cargo lab fleet`.
+#[derive(Debug, clap::Args)]
+pub(super) struct Arguments {
+    #[command(subcommand)]
+    work: Work,
+    /// How many hosts [default: 10 for restart, else 5]
+    #[arg(long, global = true, value_name = "N", value_parser = clap::value_parser!(u8).range(3..=100))]
+    hosts: Option<u8>,
+    /// How many groups [default: 100 for restart, else 200]
+    #[arg(long, global = true, value_name = "N", value_parser = clap::value_parser!(u16).range(2..=10_000))]
+    groups: Option<u16>,
+    /// What the random choices are drawn from
+    #[arg(long, global = true, default_value_t = 1)]
+    seed: u64,
+    /// Run this program instead of building a release of the daemon
+    #[arg(long, global = true, value_name = "PATH")]
+    daemon: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, clap::Subcommand)]
+enum Work {
+    /// Restart one host after the other; fail if an address moves more than 1.5 times on average, or
+    /// is on no host for as long as a failover takes
+    Restart,
+    /// Start, stop, drain, reload and switch over at random; fail if an address is on no host for more
+    /// than 10 s, or if memory, open files, sessions or keys grow
+    Churn {
+        /// For how many minutes
+        #[arg(long, value_name = "M", default_value_t = 10)]
+        minutes: u64,
+    },
+    /// Count the requests at rest before and after switchovers and changes of single groups; fail if
+    /// they have grown by more than one a second for each host
+    Rest,
+}
+
+impl Arguments {
+    /// Builds or finds the daemon.
+    pub(super) fn daemon(&self) -> anyhow::Result<PathBuf> {
+        let release = || compile::daemon(Profile::Release);
+        self.daemon.clone().map_or_else(release, Ok)
+    }
+}
+
+/// Does the work. Returns whether it was within its limits, and no address was ever on two hosts.
+pub(super) fn run(arguments: &Arguments, daemon: PathBuf) -> anyhow::Result<bool> {
+    let (hosts, groups) = match arguments.work {
+        Work::Restart => (10, 100),
+        Work::Churn { .. } | Work::Rest => (5, 200),
+    };
+    let hosts = arguments.hosts.unwrap_or(hosts);
+    let groups = arguments.groups.unwrap_or(groups);
+    let mut site = Site::start(daemon, hosts, groups, arguments.seed)?;
+    let done = site.spread().and_then(|()| match arguments.work {
+        Work::Restart => restart::run(&mut site),
+        Work::Churn { minutes } => churn::run(&mut site, minutes),
+        Work::Rest => rest::run(&mut site),
+    });
+    let good = done.inspect_err(|_| site.screen.plain(&site.cluster.logs()))?;
+    Ok(site.judge_overlap()? && good)
+}

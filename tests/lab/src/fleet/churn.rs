@@ -1,0 +1,139 @@
+//! Driver: starts, stops, drains, reloads and switchovers in random order, and what they leave behind.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use super::site::Site;
+use crate::growth::judge::{Judged, Measures};
+use crate::growth::{sample, table};
+use crate::table::milliseconds;
+
+/// For how long an address may be on no host.
+const GAP: Duration = Duration::from_secs(10);
+
+/// How many operations are drawn between two samples.
+const ROUND: usize = 12;
+
+/// The longest pause between two operations, in milliseconds. None waits until the cluster has settled.
+const PAUSE: u64 = 1000;
+
+/// How long a daemon gets to set up its signals, which would end it before.
+const START: Duration = Duration::from_millis(300);
+
+/// The daemons of the first hosts are never stopped, so that a leak adds up in them.
+const LASTING: usize = 2;
+
+/// So many hosts are always running and not drained.
+const FIT: usize = 2;
+
+/// Works for so many minutes. Returns whether no address was away for too long, and nothing grew.
+pub(super) fn run(site: &mut Site, minutes: u64) -> anyhow::Result<bool> {
+    let start = Instant::now();
+    let (mut churn, mut measures) = (Churn::default(), Measures::of_many_groups());
+    let mut moves = 0;
+    while start.elapsed().as_secs() < 60 * minutes {
+        let round = Instant::now();
+        for _ in 0..ROUND {
+            churn.operate(site)?;
+        }
+        churn.restore(site)?;
+        let sample = sample::take(&site.cluster, site.cluster.hosts().iter().take(LASTING))?;
+        moves = site.cluster.removals(start..Instant::now())?;
+        let gap = milliseconds(site.cluster.gap(round..Instant::now())?);
+        let sessions = sample.sessions;
+        site.screen.good(&format!(
+            "settled: on no host for {gap} at most, {sessions} sessions"
+        ));
+        measures.add(moves, sample);
+    }
+    let judged = measures.judge();
+    site.screen.table(&table::render(&judged));
+    let gap = site.cluster.gap(start..Instant::now())?;
+    let good = gap <= GAP && !judged.is_empty() && judged.iter().all(Judged::is_flat);
+    let text = format!(
+        "{} operations, {} of them refused, {moves} moves, on no host for {} at most",
+        churn.operations,
+        churn.refused,
+        milliseconds(gap)
+    );
+    site.screen.verdict(good, &text);
+    Ok(good)
+}
+
+#[derive(Default)]
+struct Churn {
+    stopped: BTreeSet<String>,
+    drained: BTreeSet<String>,
+    operations: usize,
+    refused: usize,
+}
+
+impl Churn {
+    /// Draws a host and an operation, and carries it out if it makes sense for that host.
+    fn operate(&mut self, site: &mut Site) -> anyhow::Result<()> {
+        let (host, group) = (site.any_host(), site.any_group());
+        let can_spare = site.hosts.len() - self.stopped.union(&self.drained).count() > FIT;
+        let is_drained = self.drained.contains(&host);
+        match site.random.below(8) {
+            _ if self.stopped.contains(&host) => self.start(site, &host)?,
+            0 | 1 if can_spare && !site.hosts[..LASTING].contains(&host) => {
+                self.announce(site, &format!("stop {host}"));
+                site.stop(&host)?;
+                self.stopped.insert(host);
+            }
+            2 | 3 => {
+                self.announce(site, &format!("reload {host}, with {group} changed"));
+                site.change(&host, &group)?;
+            }
+            _ if is_drained => self.resume(site, &host)?,
+            4 if can_spare => {
+                self.command(site, &["drain", &host])?;
+                self.drained.insert(host);
+            }
+            5 => self.command(site, &["switchover", &host])?,
+            6 => self.command(site, &["rebalance"])?,
+            _ => self.command(site, &["switchover", &host, group.key()])?,
+        }
+        std::thread::sleep(Duration::from_millis(site.random.below(PAUSE)));
+        Ok(())
+    }
+
+    /// Brings every host back, and spreads the groups, so that the samples can be compared.
+    fn restore(&mut self, site: &mut Site) -> anyhow::Result<()> {
+        for host in self.stopped.clone() {
+            self.start(site, &host)?;
+        }
+        for host in self.drained.clone() {
+            self.resume(site, &host)?;
+        }
+        site.spread()
+    }
+
+    fn start(&mut self, site: &mut Site, host: &str) -> anyhow::Result<()> {
+        self.announce(site, &format!("start {host}"));
+        self.stopped.remove(host);
+        site.cluster.start_daemon(host)?;
+        std::thread::sleep(START);
+        Ok(())
+    }
+
+    fn resume(&mut self, site: &mut Site, host: &str) -> anyhow::Result<()> {
+        self.drained.remove(host);
+        self.command(site, &["resume", host])
+    }
+
+    /// Runs a command. It may be refused: a host that has just started is no candidate yet.
+    fn command(&mut self, site: &mut Site, words: &[&str]) -> anyhow::Result<()> {
+        self.announce(site, &words.join(" "));
+        if let Some(refusal) = site.command(words)? {
+            self.refused += 1;
+            site.screen.fault(&refusal);
+        }
+        Ok(())
+    }
+
+    fn announce(&mut self, site: &Site, operation: &str) {
+        self.operations += 1;
+        site.screen.note(operation);
+    }
+}

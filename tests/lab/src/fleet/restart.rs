@@ -1,0 +1,34 @@
+//! Driver: a rolling restart, and how often it moves each address.
+
+use std::time::{Duration, Instant};
+
+use super::site::Site;
+use crate::table::milliseconds;
+
+/// How often an address may move on average. Each moves at least once, and those of the first host twice.
+const MOVES: f64 = 1.5;
+
+/// The shortest lock-delay. An address that is back sooner has not waited for one.
+const GAP: Duration = Duration::from_millis(500);
+
+/// Restarts each host as soon as the last one is ready again. Returns whether that was within the limits.
+pub(super) fn run(site: &mut Site) -> anyhow::Result<bool> {
+    let start = Instant::now();
+    for host in site.hosts.clone() {
+        let stopped = Instant::now();
+        site.stop(&host)?;
+        site.cluster.start_daemon(&host)?;
+        site.settle()?;
+        let moved = site.cluster.removals(stopped..Instant::now())?;
+        site.screen
+            .note(&format!("{host} is restarted: {moved} moves"));
+    }
+    let window = start..Instant::now();
+    let moves = site.cluster.removals(window.clone())? as f64 / site.cluster.groups().len() as f64;
+    let gap = site.cluster.gap(window)?;
+    let good = moves <= MOVES && gap < GAP;
+    let gap = milliseconds(gap);
+    let text = format!("{moves:.2} moves for each address, on no host for {gap} at most");
+    site.screen.verdict(good, &text);
+    Ok(good)
+}
