@@ -9,6 +9,7 @@ use std::path::PathBuf;
 
 use self::site::Site;
 use crate::compile::{self, Profile};
+use crate::logs;
 
 /// The arguments of `cargo lab fleet`.
 #[derive(Debug, clap::Args)]
@@ -68,6 +69,10 @@ pub(super) fn run(arguments: &Arguments, daemon: PathBuf) -> anyhow::Result<bool
         Work::Churn { minutes } => churn::run(&mut site, minutes),
         Work::Rest => rest::run(&mut site),
     });
-    let good = done.inspect_err(|_| site.screen.plain(&site.cluster.logs()))?;
-    Ok(site.judge_overlap()? && good)
+    let good = site.judge_overlap()? && matches!(done, Ok(true));
+    if !good {
+        let kept = logs::keep(&site.cluster, "fleet")?;
+        site.screen.plain(&format!("the logs: {}", kept.display()));
+    }
+    done.map(|_| good)
 }

@@ -6,6 +6,7 @@ mod compile;
 mod demo;
 mod fleet;
 mod growth;
+mod logs;
 mod mixed;
 mod pictures;
 mod rounds;

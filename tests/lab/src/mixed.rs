@@ -10,7 +10,7 @@ use anyhow::Context;
 use vip_lab::chaos::{self, Fault, Kind, Outcome, Target};
 use vip_lab::cluster::{Cluster, LOCAL_URL, Program, SETTLE_LIMIT, Setup};
 
-use crate::rounds::logs;
+use crate::logs;
 use crate::screen::Screen;
 use crate::table::{align, milliseconds};
 

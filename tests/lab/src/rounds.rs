@@ -1,7 +1,6 @@
 //! Driver: `cargo lab chaos`: runs rounds of faults until the time is up, and prints a line for
 //! each, and a table.
 
-pub(super) mod logs;
 mod results;
 mod table;
 
@@ -19,6 +18,7 @@ use vip_lab::random::Random;
 
 use self::results::Results;
 
+use crate::logs;
 use crate::screen::Screen;
 use crate::table::milliseconds;
 

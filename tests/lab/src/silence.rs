@@ -10,7 +10,7 @@ use clap::ValueEnum;
 use nix::sys::signal::Signal;
 use vip_lab::cluster::{Cluster, Program, SETTLE_LIMIT, Setup};
 
-use crate::rounds::logs;
+use crate::logs;
 use crate::screen::Screen;
 use crate::table::{align, milliseconds};
 

@@ -40,9 +40,9 @@ pub(super) fn run(site: &mut Site, minutes: u64) -> anyhow::Result<bool> {
         let sample = sample::take(&site.cluster, site.cluster.hosts().iter().take(LASTING))?;
         moves = site.cluster.removals(start..Instant::now())?;
         let gap = milliseconds(site.cluster.gap(round..Instant::now())?);
-        let sessions = sample.sessions;
+        let (sessions, memory) = (sample.sessions, sample.daemons[0].memory);
         site.screen.good(&format!(
-            "settled: on no host for {gap} at most, {sessions} sessions"
+            "settled: on no host for {gap} at most, {sessions} sessions, {memory} KiB"
         ));
         measures.add(moves, sample);
     }

@@ -14,21 +14,31 @@ const GAP: Duration = Duration::from_millis(500);
 /// Restarts each host as soon as the last one is ready again. Returns whether that was within the limits.
 pub(super) fn run(site: &mut Site) -> anyhow::Result<bool> {
     let start = Instant::now();
+    let mut needless = 0;
     for host in site.hosts.clone() {
+        let led = led_by(site, &host);
         let stopped = Instant::now();
         site.stop(&host)?;
         site.cluster.start_daemon(&host)?;
         site.settle()?;
         let moved = site.cluster.removals(stopped..Instant::now())?;
-        site.screen
-            .note(&format!("{host} is restarted: {moved} moves"));
+        needless += moved.saturating_sub(led);
+        site.screen.note(&format!(
+            "{host} led {led} groups, and its restart has moved {moved}"
+        ));
     }
     let window = start..Instant::now();
     let moves = site.cluster.removals(window.clone())? as f64 / site.cluster.groups().len() as f64;
     let gap = site.cluster.gap(window)?;
-    let good = moves <= MOVES && gap < GAP;
+    let good = moves <= MOVES && gap < GAP && needless == 0;
     let gap = milliseconds(gap);
     let text = format!("{moves:.2} moves for each address, on no host for {gap} at most");
     site.screen.verdict(good, &text);
     Ok(good)
+}
+
+fn led_by(site: &Site, host: &str) -> usize {
+    let groups = site.cluster.groups().iter();
+    let holders = groups.flat_map(|group| site.cluster.addresses().holders(group.address()));
+    holders.filter(|holder| **holder == *host).count()
 }
