@@ -37,6 +37,7 @@
 //! detaches from that session in the same way.
 #![deny(clippy::disallowed_types, clippy::disallowed_methods)]
 
+mod batches;
 mod detaching;
 mod pending_calls;
 mod results;
@@ -50,13 +51,14 @@ mod withdrawals;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use self::batches::UnderWay;
 use self::detaching::{DETACH_TIMEOUT, PendingDetaches};
 use self::pending_calls::{PendingCall, PendingCalls};
 use self::service::Service;
 use self::session_pool::SessionPool;
 use self::shared_calls::SharedCalls;
 use self::withdrawals::Withdrawals;
-use crate::election::call::{Answer, Call, Change, Failure, FailureKind, VotersChange};
+use crate::election::call::{Answer, Call, Change, Failure};
 use crate::election::note::PreviousSession;
 use crate::election::rules::Rule;
 use crate::election::time::Timestamp;
@@ -65,16 +67,8 @@ use crate::election::time::Timestamp;
 /// 1.15, and 128 since then; etcd accepts 128.
 pub const OPERATIONS: usize = 64;
 
-/// How many requests of each kind are under way at most. Calls that are made meanwhile are combined
-/// into the next request.
-const READS: usize = 3;
+/// How many transactions with changes are under way at most.
 pub const CHANGES: usize = 4;
-const OTHERS: usize = 6;
-
-/// How many overdue requests may be under way in addition to these. A request is overdue when a
-/// group that waits for it has made the same call again. It may be slow, and its answer still
-/// counts. It may also never be answered, so it must not hold up other requests.
-const OVERDUE: usize = 8;
 
 /// The number of a group in this process. It is never used for another group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -137,22 +131,6 @@ pub struct Sharing {
     now: Timestamp,
     numbers: u64,
     broken: Option<Rule>,
-}
-
-/// The calls that a request under way answers.
-#[derive(Debug)]
-enum UnderWay {
-    Read(PendingRead),
-    Change(Vec<Ticket>),
-    One,
-}
-
-/// A read of the trigger keys of these groups. Each group may have asked for it more than once.
-#[derive(Debug)]
-struct PendingRead {
-    groups: Vec<LocalGroupId>,
-    tickets: Vec<Ticket>,
-    overdue: bool,
 }
 
 impl Sharing {
@@ -255,7 +233,7 @@ impl Sharing {
             self.withdrawals.changing(group, change);
         }
         match (&call, class) {
-            (Call::Read, _) => self.read(ticket, group),
+            (Call::Read, _) => self.queue_read(ticket, group),
             (Call::Change(Change::HandOver { .. } | Change::Release { .. }), _)
                 if self.changes.len() > OPERATIONS && self.calls.changes_of(group) == 1 =>
             {
@@ -344,76 +322,6 @@ impl Sharing {
         self.calls.remove(ticket);
     }
 
-    /// Returns the next request to send, if there is one. Calls that are made at the same instant
-    /// should all be recorded before this is called, so that they are combined.
-    pub fn next_batch(&mut self) -> Option<Batch> {
-        let under_way =
-            |kind: fn(&UnderWay) -> bool| self.under_way.values().filter(|it| kind(it)).count();
-        let reads = under_way(|kind| matches!(kind, UnderWay::Read(_)));
-        let overdue = under_way(|kind| matches!(kind, UnderWay::Read(reading) if reading.overdue));
-        let changes = under_way(|kind| matches!(kind, UnderWay::Change(_)));
-        if reads - overdue.min(OVERDUE) < READS
-            && let Some(batch) = self.next_reads()
-        {
-            return Some(batch);
-        }
-        if changes < CHANGES
-            && let Some(batch) = self.next_changes()
-        {
-            return Some(batch);
-        }
-        if self.shared_calls.under_way(OVERDUE) < OTHERS {
-            let id = BatchId(self.number());
-            let calls = &self.calls;
-            let (group, call, timeout) = self
-                .shared_calls
-                .next(id, self.now, |ticket| calls.has(ticket))?;
-            self.under_way.insert(id, UnderWay::One);
-            let what = BatchKind::One(group, call);
-            return Some(Batch {
-                id,
-                timeout,
-                kind: what,
-            });
-        }
-        None
-    }
-
-    /// Records the results of a request: one for each group in it, in the same order.
-    pub fn done(&mut self, now: Timestamp, id: BatchId, results: Vec<Result<Answer, Failure>>) {
-        self.now = now;
-        match self.under_way.remove(&id) {
-            Some(UnderWay::Read(PendingRead {
-                groups, tickets, ..
-            })) => {
-                let results: BTreeMap<LocalGroupId, _> = groups.into_iter().zip(results).collect();
-                for ticket in tickets {
-                    let group = self.calls.get(ticket).map(|asked| asked.group);
-                    if let Some(result) = group.and_then(|group| results.get(&group)) {
-                        self.completed(now, ticket, result.clone());
-                    }
-                }
-            }
-            Some(UnderWay::Change(tickets)) => {
-                for (ticket, result) in tickets.into_iter().zip(results) {
-                    self.completed(now, ticket, result);
-                }
-            }
-            Some(UnderWay::One) => {
-                let (Some(result), Some(shared)) =
-                    (results.into_iter().next(), self.shared_calls.done(id))
-                else {
-                    return;
-                };
-                self.apply_result(now, &shared, &result);
-                for ticket in shared.tickets {
-                    self.answer(ticket, result.clone());
-                }
-            }
-            None => {}
-        }
-    }
-
     /// Removes and returns the answers that have arrived. There is none for a call that nobody
     /// waits for any more.
     pub fn answers(&mut self) -> Vec<(Ticket, Result<Answer, Failure>)> {
@@ -421,134 +329,6 @@ impl Sharing {
             self.calls.remove(*ticket);
         }
         std::mem::take(&mut self.answers)
-    }
-
-    fn read(&mut self, ticket: Ticket, group: LocalGroupId) {
-        for kind in self.under_way.values_mut() {
-            if let UnderWay::Read(reading) = kind {
-                reading.overdue |= reading.groups.contains(&group);
-            }
-        }
-        self.reads.push_back(ticket);
-    }
-
-    fn next_reads(&mut self) -> Option<Batch> {
-        let (mut tickets, mut groups, mut timeout) = (Vec::new(), Vec::new(), Duration::ZERO);
-        while groups.len() < OPERATIONS
-            && let Some(ticket) = self.reads.pop_front()
-        {
-            let Some(asked) = self.calls.get(ticket) else {
-                continue;
-            };
-            timeout = timeout.max(asked.timeout);
-            if !groups.contains(&asked.group) {
-                groups.push(asked.group);
-            }
-            tickets.push(ticket);
-        }
-        if tickets.is_empty() {
-            return None;
-        }
-        let what = BatchKind::Read(groups.clone());
-        let reading = PendingRead {
-            groups,
-            tickets,
-            overdue: false,
-        };
-        Some(self.send(UnderWay::Read(reading), timeout, what))
-    }
-
-    fn next_changes(&mut self) -> Option<Batch> {
-        let (mut tickets, mut changes, mut timeout) = (Vec::new(), Vec::new(), Duration::ZERO);
-        let mut operations = 0;
-        while let Some(ticket) = self.changes.front() {
-            let Some(asked) = self.calls.get(*ticket) else {
-                self.changes.pop_front();
-                continue;
-            };
-            let Call::Change(change) = &asked.call else {
-                self.changes.pop_front();
-                continue;
-            };
-            operations += most_operations(change);
-            // If two changes of one group were in the same transaction, both would be refused.
-            let twice = changes.iter().any(|(group, _)| *group == asked.group);
-            if operations > OPERATIONS || twice {
-                break;
-            }
-            timeout = timeout.max(asked.timeout);
-            changes.push((asked.group, change.clone()));
-            tickets.extend(self.changes.pop_front());
-        }
-        let what = BatchKind::Change(changes);
-        (!tickets.is_empty()).then(|| self.send(UnderWay::Change(tickets), timeout, what))
-    }
-
-    fn send(&mut self, kind: UnderWay, timeout: Duration, what: BatchKind) -> Batch {
-        let id = BatchId(self.number());
-        self.under_way.insert(id, kind);
-        Batch {
-            id,
-            timeout,
-            kind: what,
-        }
-    }
-
-    fn completed(&mut self, now: Timestamp, ticket: Ticket, result: Result<Answer, Failure>) {
-        if let Some(detach) = self.detaches.take(ticket) {
-            self.calls.remove(ticket);
-            return self.continue_detach(now, detach, result);
-        }
-        let Some(asked) = self.calls.get(ticket) else {
-            return;
-        };
-        let group = asked.group;
-        match (&asked.call, &result) {
-            (Call::Change(Change::UnregisterCandidate(session)), Ok(_))
-                if self.sessions.was_created_here(session) && self.calls.changes_of(group) == 1 =>
-            {
-                self.withdrawals
-                    .withdrew(group, session.clone(), Ticket(self.numbers));
-            }
-            (Call::Read, Ok(Answer::Lock(read))) => {
-                self.withdrawals.read(group, ticket, &read.state);
-                let holder = read.state.holder().cloned();
-                let timeout = asked.timeout;
-                if let Some(holder) = holder {
-                    self.sessions.lives(&holder);
-                    self.detach_foreign(group, holder, timeout);
-                }
-            }
-            (Call::Change(Change::RegisterCandidate(_)), Err(failure))
-                if failure.kind == FailureKind::Held =>
-            {
-                let timeout = asked.timeout;
-                self.sessions.all_may_live();
-                // Only this host writes its candidate entry. So a session that other groups keep
-                // alive holds it, because this host has written the entry with that session before,
-                // or in a request that took effect very late.
-                if let Some(session) = self.sessions.others(group) {
-                    self.detach(group, session, None, timeout);
-                }
-            }
-            (
-                Call::Change(Change::Release {
-                    session,
-                    registered: true,
-                })
-                | Call::Change(Change::HandOver {
-                    session,
-                    registered: true,
-                    ..
-                }),
-                Ok(_),
-            ) => {
-                let session = session.clone();
-                self.sessions.leaves_cleanly(group, session);
-            }
-            (_, _) => {}
-        }
-        self.answer(ticket, result);
     }
 
     fn answer(&mut self, ticket: Ticket, result: Result<Answer, Failure>) {
@@ -564,25 +344,5 @@ impl Sharing {
     fn number(&mut self) -> u64 {
         self.numbers += 1;
         self.numbers
-    }
-}
-
-/// Returns how many operations a change takes in a transaction, at most.
-fn most_operations(change: &Change) -> usize {
-    match change {
-        Change::RegisterCandidate(_) => 1,
-        Change::MarkAbandoned { voters, .. } | Change::Acquire { voters, .. } => {
-            2 + usize::from(*voters != VotersChange::Ignored)
-        }
-        Change::Free { .. } => 3,
-        Change::SetVoters { .. } => 4,
-        Change::Restore(_) | Change::UnregisterCandidate(_) | Change::DropSwitchover { .. } => 2,
-        Change::Release { registered, .. } => 2 + 2 * usize::from(*registered),
-        Change::HandOver {
-            registered,
-            request,
-            ..
-        } => 4 + usize::from(*registered) + 2 * usize::from(request.is_some()),
-        Change::DetachSession { registered, .. } => 3 + usize::from(*registered),
     }
 }

@@ -1,10 +1,10 @@
-//! Pure: what the result of a shared call shows about the sessions and the services.
+//! Pure: what the result of a call shows about the sessions and the services.
 
 use std::time::Duration;
 
 use super::shared_calls::SharedCall;
-use super::{SessionClass, Sharing};
-use crate::election::call::{Answer, Call, Failure, FailureKind};
+use super::{SessionClass, Sharing, Ticket};
+use crate::election::call::{Answer, Call, Change, Failure, FailureKind};
 use crate::election::time::Timestamp;
 
 /// For how long the refusal of a session because of a missing or critical check counts for all
@@ -16,6 +16,69 @@ impl Sharing {
     pub(super) fn refusal(&self, now: Timestamp, class: SessionClass) -> Option<Failure> {
         let (at, failure) = self.refusals.get(&class)?;
         (now.since(*at) < REFUSAL_LASTS).then(|| failure.clone())
+    }
+
+    /// Passes the result of a read or a change on, and records what it shows about the sessions.
+    pub(super) fn completed(
+        &mut self,
+        now: Timestamp,
+        ticket: Ticket,
+        result: Result<Answer, Failure>,
+    ) {
+        if let Some(detach) = self.detaches.take(ticket) {
+            self.calls.remove(ticket);
+            return self.continue_detach(now, detach, result);
+        }
+        let Some(asked) = self.calls.get(ticket) else {
+            return;
+        };
+        let group = asked.group;
+        match (&asked.call, &result) {
+            (Call::Change(Change::UnregisterCandidate(session)), Ok(_))
+                if self.sessions.was_created_here(session) && self.calls.changes_of(group) == 1 =>
+            {
+                self.withdrawals
+                    .withdrew(group, session.clone(), Ticket(self.numbers));
+            }
+            (Call::Read, Ok(Answer::Lock(read))) => {
+                self.withdrawals.read(group, ticket, &read.state);
+                let holder = read.state.holder().cloned();
+                let timeout = asked.timeout;
+                if let Some(holder) = holder {
+                    self.sessions.lives(&holder);
+                    self.detach_foreign(group, holder, timeout);
+                }
+            }
+            (Call::Change(Change::RegisterCandidate(_)), Err(failure))
+                if failure.kind == FailureKind::Held =>
+            {
+                let timeout = asked.timeout;
+                self.sessions.all_may_live();
+                // Only this host writes its candidate entry. So a session that other groups keep
+                // alive holds it, because this host has written the entry with that session before,
+                // or in a request that took effect very late.
+                if let Some(session) = self.sessions.others(group) {
+                    self.detach(group, session, None, timeout);
+                }
+            }
+            (
+                Call::Change(Change::Release {
+                    session,
+                    registered: true,
+                })
+                | Call::Change(Change::HandOver {
+                    session,
+                    registered: true,
+                    ..
+                }),
+                Ok(_),
+            ) => {
+                let session = session.clone();
+                self.sessions.leaves_cleanly(group, session);
+            }
+            (_, _) => {}
+        }
+        self.answer(ticket, result);
     }
 
     /// Updates the sessions and the services with the result of a shared call.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::*;
-use crate::election::call::Change;
+use crate::election::call::{Change, FailureKind, VotersChange};
 use crate::election::lock::{LockRead, LockState};
 use crate::election::session::SessionId;
 

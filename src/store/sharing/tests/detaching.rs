@@ -1,7 +1,6 @@
 //! Tests of how a group detaches from a session that other groups go on using.
 
 use super::*;
-use crate::election::call::VotersChange;
 
 #[test]
 fn the_last_one_ends_the_session() {

@@ -2,7 +2,7 @@
 //! are sent separately.
 
 use super::*;
-use crate::election::call::VotersChange;
+use crate::store::sharing::batches::{OTHERS, OVERDUE, READS, most_operations};
 
 #[test]
 fn what_is_read_at_one_instant_is_read_in_one_request() {
