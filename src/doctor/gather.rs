@@ -10,6 +10,7 @@ mod host;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use crate::config::Config;
@@ -23,8 +24,11 @@ use crate::peers::own;
 const SETTLED: Duration = Duration::from_secs(5);
 
 /// How many groups are looked at at the same time. Whether somebody has an address that nobody leads takes
-/// more than a second to find out.
-const GROUPS_AT_ONCE: usize = 16;
+/// more than a second to find out, and a place in the kernel's neighbour table.
+const GROUPS_AT_ONCE: usize = 64;
+
+/// How many of them ask Consul at the same time.
+const READS_AT_ONCE: usize = 16;
 
 /// What is known about a virtual IP, or why nothing could be found out.
 type Address = Result<doctor::address::Facts, String>;
@@ -39,10 +43,11 @@ pub(super) struct Facts {
     pub(super) groups: Vec<(group::Facts, Vec<Address>)>,
 }
 
-/// Collects all facts, which takes a minute at most.
+/// Collects all facts.
 pub(super) async fn look(config: &Config, client: &Client, host_name: &str) -> Facts {
     let host = host::look(config);
-    let own = address::addresses().await;
+    let netlink = &address::open();
+    let own = address::addresses(netlink).await;
     let runs = |(_, daemon): &(String, DaemonProcess)| matches!(daemon, Ok(Some(_)) | Err(_));
     let lacks_token = config.access.token.is_none() && host.daemons.iter().any(runs);
     let consul = consul::shared(config, client, own.as_deref(), lacks_token).await;
@@ -53,9 +58,12 @@ pub(super) async fn look(config: &Config, client: &Client, host_name: &str) -> F
         (false, _) => Vouching::NotNeeded,
     };
     let patience = consul::patience(&consul.endpoints);
+    let turns = &Semaphore::new(READS_AT_ONCE);
     let looks = config.groups.iter().zip(&host.daemons);
     let looks = looks.map(|(group, (_, daemon))| async move {
+        let turn = turns.acquire().await;
         let facts = consul::group(group, host_name, client, lacks_token, vouching, patience).await;
+        drop(turn);
         let leader = facts.leader().or(facts.leader_without_session());
         let leader = leader.map(|leader| {
             let here = leader == group.trigger_value;
@@ -66,6 +74,7 @@ pub(super) async fn look(config: &Config, client: &Client, host_name: &str) -> F
         for vip in &group.vips {
             addresses.push(
                 address::look(
+                    netlink,
                     group,
                     vip,
                     daemon.clone(),

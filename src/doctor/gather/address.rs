@@ -48,6 +48,11 @@ const CONFIGURATIONS: [&str; 10] = [
 /// The size limit for a configuration file, in bytes; larger files are skipped.
 const MOST_READ: u64 = 256 * 1024;
 
+/// Opens the socket for all questions to the kernel. Each socket lists all addresses of the host once.
+pub(super) fn open() -> Result<Netlink, String> {
+    Netlink::open().map_err(|error| Chain(&error).to_string())
+}
+
 /// Collects the facts about one virtual IP of a group. It asks the network who has the address only
 /// when it is known that nobody should have it.
 ///
@@ -55,6 +60,7 @@ const MOST_READ: u64 = 256 * 1024;
 ///
 /// The kernel's error message, when the kernel does not show its interfaces and addresses.
 pub(super) async fn look(
+    netlink: &Result<Netlink, String>,
     group: &Group,
     vip: &Vip,
     daemon: DaemonProcess,
@@ -62,7 +68,7 @@ pub(super) async fn look(
     lost_leader: Option<String>,
     knows_leader: bool,
 ) -> Result<Facts, String> {
-    let netlink = Netlink::open().map_err(|error| Chain(&error).to_string())?;
+    let netlink = netlink.as_ref()?;
     let recorded = !marks_addresses() && is_recorded(group, vip);
     let seen = netlink
         .look(|tables| KernelView::of(tables, vip, recorded))
@@ -76,7 +82,7 @@ pub(super) async fn look(
         carried,
     } = seen.map_err(|error| Chain(&error).to_string())?;
     let answers = match &leader {
-        None if knows_leader && carried.is_empty() => answers(&netlink, vip.address).await,
+        None if knows_leader && carried.is_empty() => answers(netlink, vip.address).await,
         None | Some(_) => None,
     };
     let (named_in, unread) = named_in(vip.address);
@@ -106,8 +112,8 @@ pub(super) async fn look(
 }
 
 /// Returns all addresses of this host; `None` where they cannot be read.
-pub(super) async fn addresses() -> Option<Vec<IpAddr>> {
-    let netlink = Netlink::open().ok()?;
+pub(super) async fn addresses(netlink: &Result<Netlink, String>) -> Option<Vec<IpAddr>> {
+    let netlink = netlink.as_ref().ok()?;
     let all = |tables: &Tables| {
         let links = tables.links();
         let addresses = links.flat_map(|link| tables.addresses(link.index));
