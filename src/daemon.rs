@@ -282,7 +282,7 @@ async fn supervise(
                 }
                 info!(signal = name, "stopping");
                 systemd.tell(&Notification::Stopping);
-                stop = Some(Stop::of(groups.stop()));
+                stop = Some(Stop::of(groups.stop(), groups.hook_timeout()));
             }
             () = stalled(stop.as_ref()) => {
                 error!(
@@ -292,7 +292,7 @@ async fn supervise(
             }
         }
         if ended.is_err() && stop.is_none() {
-            stop = Some(Stop::of(groups.stop()));
+            stop = Some(Stop::of(groups.stop(), groups.hook_timeout()));
         }
     }
     if let Some(clients) = clients {

@@ -223,6 +223,10 @@ impl Groups {
         while self.hooks.join_next().await.is_some() {}
     }
 
+    pub(super) fn hook_timeout(&self) -> Duration {
+        self.common.hooks.borrow().timeout
+    }
+
     async fn begin(&mut self, group: &Arc<Group>) -> Result<(GroupHandle, GroupSupervisor), Error> {
         let common = Arc::clone(&self.common);
         let begun = Snapshot::new(about(&common, group), SystemTime::now(), clock::now());

@@ -15,7 +15,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const PATIENCE_OF_GROUP: Duration = Duration::from_millis(5);
 const LONGEST_PATIENCE: Duration = Duration::from_secs(20);
 
-/// How much time systemd is asked for, and how often. It is the `TimeoutStopSec=` of the units: the hooks need
+/// How much time systemd is asked for at least, and how often. It is the `TimeoutStopSec=` of the units: the hooks need
 /// what is left after the longest patience.
 const EXTENSION: Duration = Duration::from_secs(30);
 const EXTENSION_PACE: Duration = Duration::from_secs(1);
@@ -23,17 +23,19 @@ const EXTENSION_PACE: Duration = Duration::from_secs(1);
 /// A stop that has begun.
 pub(super) struct Stop {
     patience: Duration,
+    extension: Duration,
     progress_at: Instant,
     extended_at: Instant,
 }
 
 impl Stop {
-    /// Begins the stop of so many groups.
-    pub(super) fn of(groups: usize) -> Self {
+    /// Begins the stop of so many groups. Two hooks may still have to run after the last one has ended.
+    pub(super) fn of(groups: usize, hook_timeout: Duration) -> Self {
         let more = PATIENCE_OF_GROUP.saturating_mul(u32::try_from(groups).unwrap_or(u32::MAX));
         let now = Instant::now();
         Self {
             patience: PATIENCE.saturating_add(more).min(LONGEST_PATIENCE),
+            extension: EXTENSION.max(2 * hook_timeout + PATIENCE),
             progress_at: now,
             extended_at: now,
         }
@@ -44,7 +46,7 @@ impl Stop {
         self.progress_at = Instant::now();
         if self.progress_at >= self.extended_at + EXTENSION_PACE {
             self.extended_at = self.progress_at;
-            systemd.tell(&Notification::ExtendTimeout(EXTENSION));
+            systemd.tell(&Notification::ExtendTimeout(self.extension));
         }
     }
 }
@@ -72,7 +74,7 @@ mod tests {
         let manager = UnixDatagram::bind(&path).unwrap();
         manager.set_nonblocking(true).unwrap();
         let systemd = Systemd::find(|name| (name == "NOTIFY_SOCKET").then(|| path.clone().into()));
-        let mut stop = Stop::of(10_000);
+        let mut stop = Stop::of(10_000, Duration::from_secs(20));
         let mut said = [0; 64];
         for _ in 0..10 {
             let waited = timeout(Duration::from_secs(19), stalled(Some(&stop))).await;
@@ -80,7 +82,7 @@ mod tests {
             stop.progress(&systemd);
             stop.progress(&systemd);
             let length = manager.recv(&mut said).unwrap();
-            assert_eq!(&said[..length], b"EXTEND_TIMEOUT_USEC=30000000");
+            assert_eq!(&said[..length], b"EXTEND_TIMEOUT_USEC=45000000");
             assert!(manager.recv(&mut said).is_err(), "once a second at most");
         }
         let waited = timeout(Duration::from_secs(21), stalled(Some(&stop))).await;
