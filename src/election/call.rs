@@ -153,6 +153,9 @@ pub enum Change {
         session: SessionId,
         /// The state of the lock that a consistent read has shown.
         seen: LockState,
+        /// Whether a free lock gets another index, because an acquire may still be under way. Other hosts
+        /// wait for a lock-delay then.
+        bumps_index: bool,
         /// Whether to delete our candidate entry in the same transaction.
         registered: bool,
     },

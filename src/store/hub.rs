@@ -100,7 +100,7 @@ impl<B: Backend> Hub<B> {
             first.add_to_class(&group);
         }
         let class = SessionClass(u64::try_from(class).unwrap_or(u64::MAX));
-        state.sharing.enter(id, class, previous);
+        state.sharing.enter(id, group.key(), class, previous);
         state.groups.insert(id, Arc::clone(&group));
         self.0.backend.enter(&group);
         drop(state);

@@ -17,8 +17,8 @@
 //! ([`Rule::SpentSessionNeverLeads`]). This rule is kept for each group separately. A group that
 //! gives up a session has *left* it, and is never given it again
 //! ([`Rule::LeftSessionIsNotReturned`]). If a release takes effect late, it then finds that the key
-//! has another session, and fails. After a group that used a session has ended, no new group is
-//! given this session either, because the new group may be the old one that has come back.
+//! has another session, and fails. After a group that used a session has ended, no new group
+//! with its trigger key is given this session either.
 //!
 //! A group that gives up a session which other groups go on using *detaches* from it. It must not
 //! end the session ([`Rule::OneGroupEndsNoOther`]). It must not leave its key locked either,
@@ -143,7 +143,14 @@ impl Sharing {
 
     /// Adds a group, with the session that the previous process has left for it. If several groups
     /// are to adopt the same session, all of them must be added before any group makes a call.
-    pub fn enter(&mut self, group: LocalGroupId, class: SessionClass, before: &PreviousSession) {
+    pub fn enter(
+        &mut self,
+        group: LocalGroupId,
+        key: &str,
+        class: SessionClass,
+        before: &PreviousSession,
+    ) {
+        self.sessions.enter(group, key);
         self.classes.insert(group, class);
         match before {
             PreviousSession::Adoptable { session, .. } => {

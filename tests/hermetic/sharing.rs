@@ -55,17 +55,10 @@ fn what_groups_share_breaks_no_promise_of_any() {
     assert!(sessions * 3 < groups * 2, "{sessions} of {groups}");
 }
 
-/// `cargo lab simulate --many --rules` prints the first schedule for each rule. Only one is noticed after many.
+/// `cargo lab simulate --many --rules` prints the first schedule for each rule.
 #[test]
 fn every_rule_of_what_is_shared_is_missed_where_it_is_broken() {
-    let is_caught = |rule: &Rule| {
-        let begin = match *rule == Rule::LeftSessionIsNotReturned {
-            true => 2_000,
-            false => SLICE.start,
-        };
-        let swept = many::sweep(begin..begin + SLICE.end, Some(*rule), 1);
-        !swept.failures.is_empty()
-    };
+    let is_caught = |rule: &Rule| !many::sweep(SLICE, Some(*rule), 1).failures.is_empty();
     let missed: Vec<Rule> = Rule::SHARED
         .into_iter()
         .filter(|rule| !is_caught(rule))

@@ -314,6 +314,7 @@ impl<'a> Transaction<'a> {
             Change::DetachSession {
                 session,
                 seen,
+                bumps_index,
                 registered,
             } => {
                 // Writing the same value over a free lock would not be a change, and the lock would
@@ -335,6 +336,11 @@ impl<'a> Transaction<'a> {
                     // acquire of ours that is still under way fails. If the key is not a lock,
                     // nobody tries to acquire it.
                     LockState::Held { index, .. } | LockState::NotALock { index, .. } => {
+                        vec![Op::CheckIndex(key, *index)]
+                    }
+                    LockState::Released { index } | LockState::Abandoned { index, .. }
+                        if !bumps_index =>
+                    {
                         vec![Op::CheckIndex(key, *index)]
                     }
                     LockState::Released { index } => again(index, None, b""),

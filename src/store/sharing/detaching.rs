@@ -7,13 +7,14 @@
 //! - It unlocks the key if the session holds it.
 //! - It deletes the candidate entry, because another host could use it to hand the lock over to the
 //!   session.
-//! - It gives the key a new index if the lock is free, so that an acquire that is under way fails.
+//! - It gives the key a new index if the lock is free and an acquire may be under way, so that this fails.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{LocalGroupId, PendingCall, Sharing, Ticket};
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind};
+use crate::election::lock::LockState;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
@@ -190,8 +191,15 @@ impl Sharing {
     ) {
         match result {
             Ok(Answer::Lock(read)) => {
+                let may_acquire = !self.sessions.knows_all_calls(detach.group, &detach.session)
+                    || self.withdrawals.may_acquire(detach.group, &read.state);
+                let is_free = matches!(
+                    read.state,
+                    LockState::Released { .. } | LockState::Abandoned { .. }
+                );
                 let let_go = Call::Change(Change::DetachSession {
                     session: detach.session.clone(),
+                    bumps_index: may_acquire && is_free,
                     seen: read.state,
                     registered: detach.registered,
                 });

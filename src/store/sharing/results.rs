@@ -35,7 +35,8 @@ impl Sharing {
         let group = asked.group;
         match (&asked.call, &result) {
             (Call::Change(Change::UnregisterCandidate(session)), Ok(_))
-                if self.sessions.was_created_here(session) && self.calls.changes_of(group) == 1 =>
+                if self.sessions.knows_all_calls(group, session)
+                    && self.calls.changes_of(group) == 1 =>
             {
                 self.withdrawals
                     .withdrew(group, session.clone(), Ticket(self.numbers));

@@ -1,6 +1,7 @@
 //! Pure: the sessions of a process, and which groups use them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::{LocalGroupId, SessionClass};
@@ -20,8 +21,13 @@ const FRESH_AMONG_OTHERS: Duration = Duration::from_secs(3);
 /// How many sessions that have ended are remembered.
 const ENDED: usize = 64;
 
+/// A session that so many groups have ended with is given to no further one, so that their keys do not add up.
+const MOST_BARRED: usize = 10_000;
+
 #[derive(Debug, Default)]
 pub(super) struct SessionPool {
+    /// The trigger key of each group that runs.
+    keys: BTreeMap<LocalGroupId, Arc<str>>,
     sessions: BTreeMap<SessionId, SharedSession>,
     /// Sessions that must not be given to the group again: it has left the session, or has sent a
     /// release with it.
@@ -43,9 +49,9 @@ struct SharedSession {
     liveness: Option<bool>,
     /// The groups that still use this session.
     users: BTreeSet<LocalGroupId>,
-    /// Whether a group that used the session has ended. It may come back under another
-    /// [`LocalGroupId`], and must not be given the session again. So no further group is given it.
-    closed: bool,
+    /// The trigger keys of the groups that used the session and have ended. Each may come back under
+    /// another [`LocalGroupId`], and must not be given the session again.
+    barred: BTreeSet<Arc<str>>,
     /// A number that is higher for each newer session.
     number: u64,
     renewed_at: Option<Timestamp>,
@@ -53,6 +59,10 @@ struct SharedSession {
 }
 
 impl SessionPool {
+    pub(super) fn enter(&mut self, group: LocalGroupId, key: &str) {
+        self.keys.insert(group, key.into());
+    }
+
     /// Records that a group goes on with a session of the previous process.
     pub(super) fn adopt(&mut self, session: &SessionId, group: LocalGroupId, class: SessionClass) {
         self.shared(session, class, None).users.insert(group);
@@ -96,13 +106,14 @@ impl SessionPool {
         liveness: bool,
         returns: bool,
     ) -> Option<SessionId> {
-        let spent = &self.spent;
+        let (spent, key) = (&self.spent, self.keys.get(&group)?);
         let (id, shared) = self
             .sessions
             .iter_mut()
             .filter(|(_, shared)| shared.class == class && shared.liveness == Some(liveness))
             .filter(|(id, shared)| {
-                let fresh = || !shared.closed && !spent.contains(&(group, (*id).clone()));
+                let is_barred = shared.barred.contains(key) || shared.barred.len() >= MOST_BARRED;
+                let fresh = || !is_barred && !spent.contains(&(group, (*id).clone()));
                 !shared.gone && (returns || fresh())
             })
             .max_by_key(|(_, shared)| shared.number)?;
@@ -123,10 +134,11 @@ impl SessionPool {
         shared.gone
     }
 
-    pub(super) fn was_created_here(&self, session: &SessionId) -> bool {
-        self.sessions
-            .get(session)
-            .is_some_and(|shared| shared.liveness.is_some())
+    /// Returns whether everything that was ever asked for the group's key with this session was asked by
+    /// the group as it runs now: not by an earlier process, and not before the group started over.
+    pub(super) fn knows_all_calls(&self, group: LocalGroupId, session: &SessionId) -> bool {
+        let known = self.sessions.get(session).zip(self.keys.get(&group));
+        known.is_some_and(|(shared, key)| shared.liveness.is_some() && !shared.barred.contains(key))
     }
 
     pub(super) fn leaves_cleanly(&mut self, group: LocalGroupId, session: SessionId) {
@@ -242,10 +254,13 @@ impl SessionPool {
     /// Removes a group that has ended. Returns the sessions that it has not left and that other
     /// groups use. A session that nobody else uses ends by itself.
     pub(super) fn depart(&mut self, group: LocalGroupId) -> Vec<SessionId> {
+        let key = self.keys.remove(&group);
         let mut kept = Vec::new();
         for (id, shared) in &mut self.sessions {
             let used = shared.users.contains(&group);
-            shared.closed |= used || self.spent.contains(&(group, id.clone()));
+            if used || self.spent.contains(&(group, id.clone())) {
+                shared.barred.extend(key.clone());
+            }
             if used && shared.users.len() > 1 {
                 kept.push(id.clone());
             } else {
@@ -273,7 +288,8 @@ impl SessionPool {
     pub(super) fn size(&self) -> String {
         let users = self.sessions.values().map(|shared| shared.users.len());
         format!(
-            "{} {} {} {}",
+            "{} {} {} {} {}",
+            self.keys.len(),
             users.sum::<usize>(),
             self.spent.len(),
             self.cleanly_left.len(),
@@ -300,7 +316,7 @@ impl SessionPool {
                 class,
                 liveness,
                 users: BTreeSet::new(),
-                closed: false,
+                barred: BTreeSet::new(),
                 number: self.made,
                 renewed_at: None,
                 gone: false,

@@ -35,7 +35,7 @@ impl Bench {
     pub(super) fn of(groups: &[LocalGroupId]) -> Self {
         let mut bench = Self::default();
         for group in groups {
-            bench.sharing.enter(*group, ONE, &PreviousSession::Nothing);
+            bench.enter(*group, ONE, &PreviousSession::Nothing);
         }
         bench
     }
@@ -54,6 +54,17 @@ impl Bench {
             assert_eq!(bench.answer(ticket), Some(created(session)));
         }
         bench
+    }
+
+    /// Adds a group whose trigger key is its number.
+    pub(super) fn enter(
+        &mut self,
+        group: LocalGroupId,
+        class: SessionClass,
+        before: &PreviousSession,
+    ) {
+        self.sharing
+            .enter(group, &group.0.to_string(), class, before);
     }
 
     pub(super) fn breaking(mut self, rule: Rule) -> Self {
@@ -191,6 +202,7 @@ pub(super) fn detach(session: &str, seen: LockState) -> Change {
     Change::DetachSession {
         session: id(session),
         seen,
+        bumps_index: false,
         registered: true,
     }
 }

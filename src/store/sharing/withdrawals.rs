@@ -55,11 +55,16 @@ impl Withdrawals {
 
     /// Records the answer to a consistent read.
     pub(super) fn read(&mut self, group: LocalGroupId, ticket: Ticket, state: &LockState) {
+        let may_acquire = self.may_acquire(group, state);
         if let Some(one) = self.withdrawn.get_mut(&group) {
-            one.is_proven = ticket > one.after
-                && state.holder() != Some(&one.session)
-                && state.index() > self.acquired_at.get(&group).copied();
+            one.is_proven =
+                ticket > one.after && state.holder() != Some(&one.session) && !may_acquire;
         }
+    }
+
+    /// Returns whether an acquire that the group has asked for could succeed in this state of its key.
+    pub(super) fn may_acquire(&self, group: LocalGroupId, state: &LockState) -> bool {
+        state.index() <= self.acquired_at.get(&group).copied()
     }
 
     pub(super) fn is_proven(&self, group: LocalGroupId, session: &SessionId) -> bool {

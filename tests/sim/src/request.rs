@@ -277,9 +277,10 @@ pub fn transaction(change: &Change, key: &str, standing: Standing) -> Vec<Op> {
         Change::DetachSession {
             session,
             seen,
+            bumps_index,
             registered,
         } => {
-            let mut operations = detach(session, seen, &write);
+            let mut operations = detach(session, seen, *bumps_index, &write);
             operations.extend(registered.then(|| Op::Delete(entry())));
             operations
         }
@@ -287,7 +288,12 @@ pub fn transaction(change: &Change, key: &str, standing: Standing) -> Vec<Op> {
 }
 
 /// Returns the operations with which a group detaches from a session that other groups go on using.
-fn detach(session: &SessionId, seen: &LockState, write: &impl Fn(&[u8]) -> Write) -> Vec<Op> {
+fn detach(
+    session: &SessionId,
+    seen: &LockState,
+    bumps_index: bool,
+    write: &impl Fn(&[u8]) -> Write,
+) -> Vec<Op> {
     let key = || write(b"").key;
     let again = |index: u64, list: Option<ListNumber>, value: &[u8]| {
         let mut same = write(value);
@@ -305,6 +311,9 @@ fn detach(session: &SessionId, seen: &LockState, write: &impl Fn(&[u8]) -> Write
             Op::Unlock(write(VACANT.as_bytes()), session.clone()),
         ],
         LockState::Held { index, .. } | LockState::NotALock { index, .. } => {
+            vec![Op::CheckIndex(key(), *index)]
+        }
+        LockState::Released { index } | LockState::Abandoned { index, .. } if !bumps_index => {
             vec![Op::CheckIndex(key(), *index)]
         }
         LockState::Released { index } => again(*index, None, b""),

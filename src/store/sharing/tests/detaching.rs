@@ -173,6 +173,7 @@ fn without_the_right_to_the_entry_it_is_left_without() {
         let expected = Change::DetachSession {
             session: id("s1"),
             seen: MISSING,
+            bumps_index: false,
             registered,
         };
         assert_eq!(call, expected);
@@ -265,7 +266,7 @@ fn a_session_that_turns_up_again_is_left_again() {
 fn what_a_group_had_before_it_came_is_let_go_of_too() {
     let held = || lock(Some("s1"), 8);
     let mut bench = Bench::sharing(&[A], "s1");
-    bench.sharing.enter(B, ONE, &PreviousSession::Nothing);
+    bench.enter(B, ONE, &PreviousSession::Nothing);
     // The session that A keeps alive holds B's key: the previous process used it for both groups.
     bench.by_request(B, Call::Read, shown(held()));
     bench.detaches(B, "s1", held());
@@ -327,7 +328,9 @@ fn nothing_grows() {
         // Another group begins, gets a new session that the first group then shares, and ends while
         // it waits for an answer.
         let guest = LocalGroupId(100 + round);
-        bench.sharing.enter(guest, ONE, &PreviousSession::Nothing);
+        bench
+            .sharing
+            .enter(guest, "3", ONE, &PreviousSession::Nothing);
         session = format!("s{round}");
         bench.by_request(guest, create(), created(&session));
         assert_eq!(bench.at_once(group, create()), created(&session));
@@ -338,7 +341,9 @@ fn nothing_grows() {
         bench.by_request(group, destroy(&session), Ok(Answer::Done));
         bench.sharing.depart(group);
         group = LocalGroupId(10_000 + round);
-        bench.sharing.enter(group, ONE, &PreviousSession::Nothing);
+        bench
+            .sharing
+            .enter(group, "1", ONE, &PreviousSession::Nothing);
         session = format!("t{round}");
         bench.by_request(group, create(), created(&session));
         bench.by_request(B, renew("s0"), Ok(Answer::Done));
@@ -395,4 +400,45 @@ fn a_read_from_before_a_withdrawal_does_not_prove_it() {
     bench.done(&read, vec![shown(lock(Some("theirs"), 7))]);
     let leaving = bench.ask(A, destroy("s"));
     assert_eq!(bench.answer(leaving), None);
+}
+
+#[test]
+fn a_free_lock_gets_another_index_only_if_an_acquire_may_be_under_way() {
+    let bumps = |mut bench: Bench| {
+        let read = bench.only();
+        bench.done(&read, vec![shown(LockState::Released { index: 7 })]);
+        matches!(
+            bench.only_change().1,
+            Change::DetachSession {
+                bumps_index: true,
+                ..
+            }
+        )
+    };
+    let after_acquire = |index| {
+        let mut bench = Bench::sharing(&[A, B], "s");
+        let (session, voters) = (id("s"), VotersChange::Ignored);
+        let acquire = Call::Change(Change::Acquire {
+            session,
+            index,
+            voters,
+        });
+        bench.by_request(A, acquire, failed(FailureKind::Unavailable));
+        bench
+    };
+    for (index, expected) in [(6, false), (7, true)] {
+        let mut bench = after_acquire(index);
+        bench.ask(A, destroy("s"));
+        assert_eq!(bumps(bench), expected, "{index}");
+    }
+    let mut ended = after_acquire(7);
+    ended.sharing.depart(A);
+    assert!(bumps(ended), "what it has asked for is forgotten");
+    let mut adopted = Bench::default();
+    for group in [A, B] {
+        let (name, session) = ("old".to_owned(), id("s"));
+        adopted.enter(group, ONE, &PreviousSession::Adoptable { name, session });
+    }
+    adopted.ask(A, destroy("s"));
+    assert!(bumps(adopted), "the last process may have asked");
 }

@@ -5,17 +5,15 @@ use super::*;
 #[test]
 fn a_group_that_comes_later_gets_the_session_of_its_bond() {
     let mut bench = Bench::sharing(&[A], "s1");
-    bench.sharing.enter(B, ONE, &PreviousSession::Nothing);
-    bench.sharing.enter(C, TWO, &PreviousSession::Nothing);
+    bench.enter(B, ONE, &PreviousSession::Nothing);
+    bench.enter(C, TWO, &PreviousSession::Nothing);
     assert_eq!(bench.at_once(B, create()), created("s1"));
     bench.by_request(C, create(), created("s2"));
     let bound = Call::CreateSession {
         name: "p-1".to_owned(),
         liveness: true,
     };
-    bench
-        .sharing
-        .enter(LocalGroupId(9), ONE, &PreviousSession::Nothing);
+    bench.enter(LocalGroupId(9), ONE, &PreviousSession::Nothing);
     bench.by_request(LocalGroupId(9), bound, created("s3"));
 }
 
@@ -24,7 +22,7 @@ fn the_newest_session_is_given() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     bench.leaves(A, "s1", MISSING);
     bench.by_request(A, create(), created("s2"));
-    bench.sharing.enter(C, ONE, &PreviousSession::Nothing);
+    bench.enter(C, ONE, &PreviousSession::Nothing);
     assert_eq!(bench.at_once(C, create()), created("s2"));
 }
 
@@ -51,7 +49,10 @@ fn nor_is_it_when_it_comes_back_as_another() {
             bench.detaches(A, "s1", lock(Some("s1"), 4));
         }
         // A release of the old group may still be under way.
-        bench.sharing.enter(C, ONE, &PreviousSession::Nothing);
+        bench.sharing.enter(C, "1", ONE, &PreviousSession::Nothing);
+        // It cannot touch another key, so groups that come and go do not get a session each.
+        bench.enter(LocalGroupId(9), ONE, &PreviousSession::Nothing);
+        assert_eq!(bench.at_once(LocalGroupId(9), create()), created("s1"));
         bench.by_request(C, create(), created("s2"));
         // The other group goes on with its session.
         assert!(!bench.sharing.sessions.is_used_only_by_others(B, &id("s1")));
@@ -66,9 +67,9 @@ fn a_session_of_the_process_before_is_given_to_those_who_adopt_it() {
         session: id("s0"),
     };
     let mut bench = Bench::default();
-    bench.sharing.enter(A, ONE, &adoptable);
-    bench.sharing.enter(B, ONE, &adoptable);
-    bench.sharing.enter(C, ONE, &PreviousSession::Nothing);
+    bench.enter(A, ONE, &adoptable);
+    bench.enter(B, ONE, &adoptable);
+    bench.enter(C, ONE, &PreviousSession::Nothing);
     let tickets = [A, B].map(|group| bench.ask(group, find("s0")));
     let batch = bench.only();
     bench.done(&batch, vec![found("s0")]);
@@ -91,15 +92,13 @@ fn a_leftover_that_others_adopt_is_left_and_not_ended() {
         session: Some(session.clone()),
     };
     let mut bench = Bench::default();
-    bench.sharing.enter(A, ONE, &leftover);
-    bench
-        .sharing
-        .enter(B, ONE, &PreviousSession::Adoptable { name, session });
+    bench.enter(A, ONE, &leftover);
+    bench.enter(B, ONE, &PreviousSession::Adoptable { name, session });
     bench.by_request(A, find("s0"), found("s0"));
     bench.leaves(A, "s0", lock(Some("s0"), 5));
     // If no group adopts the session, it is ended.
     let mut alone = Bench::default();
-    alone.sharing.enter(A, ONE, &leftover);
+    alone.enter(A, ONE, &leftover);
     alone.by_request(A, find("s0"), found("s0"));
     alone.by_request(A, destroy("s0"), Ok(Answer::Done));
 }
@@ -118,11 +117,9 @@ fn a_leftover_is_let_go_of_also_where_the_group_ends_before_it_looks() {
         },
     ] {
         let mut bench = Bench::default();
-        bench.sharing.enter(A, ONE, &before);
+        bench.enter(A, ONE, &before);
         let (name, session) = (name.clone(), session.clone());
-        bench
-            .sharing
-            .enter(B, ONE, &PreviousSession::Adoptable { name, session });
+        bench.enter(B, ONE, &PreviousSession::Adoptable { name, session });
         bench.sharing.depart(A);
         assert!(bench.sharing.is_detaching(A));
         bench.detaches(A, "s0", lock(Some("s0"), 5));
@@ -138,7 +135,7 @@ fn what_is_not_found_is_used_by_nobody() {
     };
     let mut bench = Bench::default();
     for group in [A, B] {
-        bench.sharing.enter(group, ONE, &adoptable);
+        bench.enter(group, ONE, &adoptable);
     }
     for group in [A, B] {
         bench.ask(group, find("s0"));
@@ -173,9 +170,7 @@ fn news_that_a_session_is_gone_are_news_to_all_who_use_it() {
     let tickets = [A, B].map(|group| bench.ask(group, destroy("s1")));
     let batch = bench.only();
     assert_eq!(batch.kind, BatchKind::One(A, destroy("s1")));
-    bench
-        .sharing
-        .enter(LocalGroupId(9), ONE, &PreviousSession::Nothing);
+    bench.enter(LocalGroupId(9), ONE, &PreviousSession::Nothing);
     bench.by_request(LocalGroupId(9), create(), created("s2"));
     bench.done(&batch, vec![Ok(Answer::Done)]);
     for ticket in tickets {
@@ -190,7 +185,7 @@ fn what_is_being_ended_is_given_to_nobody() {
     let mut bench = Bench::sharing(&[A], "s1");
     let ticket = bench.ask(A, destroy("s1"));
     let batch = bench.only();
-    bench.sharing.enter(B, ONE, &PreviousSession::Nothing);
+    bench.enter(B, ONE, &PreviousSession::Nothing);
     bench.by_request(B, create(), created("s2"));
     bench.done(&batch, vec![failed(FailureKind::Unavailable)]);
     assert_eq!(bench.answer(ticket), Some(failed(FailureKind::Unavailable)));
@@ -290,7 +285,7 @@ fn a_check_that_is_missing_is_missing_for_all_groups_for_a_moment() {
     for kind in [FailureKind::CheckMissing, FailureKind::CheckCritical] {
         let mut bench = Bench::default();
         for (group, class) in [(A, ONE), (B, ONE), (C, TWO)] {
-            bench.sharing.enter(group, class, &PreviousSession::Nothing);
+            bench.enter(group, class, &PreviousSession::Nothing);
         }
         bench.by_request(A, create(), failed(kind));
         assert_eq!(bench.at_once(B, create()), failed(kind));
@@ -312,7 +307,7 @@ fn a_check_that_is_missing_is_missing_for_all_groups_for_a_moment() {
 fn what_else_a_session_is_refused_for_is_asked_anew() {
     let mut bench = Bench::default();
     for group in [A, B] {
-        bench.sharing.enter(group, ONE, &PreviousSession::Nothing);
+        bench.enter(group, ONE, &PreviousSession::Nothing);
     }
     bench.by_request(A, create(), failed(FailureKind::Unavailable));
     bench.by_request(B, create(), created("s1"));

@@ -348,7 +348,7 @@ fn who_wants_the_same_has_it_asked_once() {
     ] {
         for under_way in [false, true] {
             let mut bench = Bench::of(&[A, B]);
-            bench.sharing.enter(C, TWO, &PreviousSession::Nothing);
+            bench.enter(C, TWO, &PreviousSession::Nothing);
             bench.ask(A, call.clone());
             let mut sent = 0;
             if under_way {

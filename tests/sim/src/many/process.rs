@@ -146,9 +146,12 @@ impl World<'_> {
                     process.groups_by_local_id.insert(local_id, group);
                     let class =
                         u64::try_from(self.schedule.session_classes[group]).unwrap_or_default();
-                    process
-                        .sharing
-                        .enter(local_id, SessionClass(class), &before);
+                    process.sharing.enter(
+                        local_id,
+                        &group.to_string(),
+                        SessionClass(class),
+                        &before,
+                    );
                 }
                 (group, local_id, before)
             })
