@@ -248,14 +248,9 @@ impl PeerSocket {
         let inside = Arc::new(state);
         let mut slots = self.inboxes();
         slots.retain(|_, slot| slot.open().next().is_some());
-        let slot = slots.entry(key.id()).or_insert_with(|| SharedInboxes {
-            key,
-            interval,
-            inboxes: BTreeMap::new(),
-            has_prompt: false,
-            added: 0,
-            heartbeats: Arc::default(),
-        });
+        let slot = slots
+            .entry(key.id())
+            .or_insert_with(|| SharedInboxes::new(key, interval));
         slot.add(&inside);
         Inbox {
             heartbeats: Arc::clone(&slot.heartbeats),

@@ -5,11 +5,11 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use super::inboxes::{InboxState, LatestHeartbeat, ROOM};
+use super::inboxes::{InboxState, LatestHeartbeat};
 use super::listeners::Listeners;
 use super::{LONGEST_CROWD_BEAT, PeerSocket, Question, REMEMBERED, Repeat};
 use crate::clock;
-use crate::election::candidate::Contact;
+use crate::election::candidate::{Contact, GroupRead};
 use crate::election::peer::{Datagram, Message};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
@@ -19,6 +19,10 @@ use crate::peers::{Heard, News};
 
 /// For how many intervals the heartbeat of a group is repeated that sends one in each interval itself.
 const PROMPT_REPEATS: u32 = 5;
+
+/// How many questions are remembered in each direction: one for each candidate and each witness. With fewer, every
+/// group would ask every host itself.
+const QUESTIONS: usize = 2 * GroupRead::MAX_CANDIDATES;
 
 /// A group's access to the other hosts: receives their datagrams, and sends its own.
 #[derive(Debug)]
@@ -76,7 +80,7 @@ impl Inbox {
                 }
             }
             None => {
-                if questions.len() >= ROOM {
+                if questions.len() >= QUESTIONS {
                     questions.pop_front();
                 }
                 questions.push_back(Question {
@@ -98,7 +102,7 @@ impl Inbox {
         if answered.contains(&one) {
             return;
         }
-        if answered.len() >= ROOM {
+        if answered.len() >= QUESTIONS {
             answered.pop_front();
         }
         answered.push_back(one);

@@ -1,6 +1,6 @@
 //! The inboxes of the groups that share a secret, and which datagram goes into which of them.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
@@ -18,10 +18,13 @@ use crate::peers::Heard;
 use crate::peers::wire::Key;
 
 /// How many datagrams an inbox holds. A full one drops the oldest, which is the least useful.
-pub(super) const ROOM: usize = 64;
+const ROOM: usize = 64;
 
-/// From how many leaders heartbeats are kept, for the groups of one secret.
-const LEADERS: usize = 64;
+/// Each group may have another leader. Heartbeats are kept from so many more, whom a group may be about to see.
+const SPARE_LEADERS: usize = 64;
+
+/// For how long the last heartbeat of a leader is kept.
+const KEPT: Duration = Duration::from_secs(60);
 
 /// Of a crowd, each question about a leader is given to one group of so many. All of them know the same, but
 /// some may not know who asks; the next question goes to others.
@@ -35,11 +38,11 @@ pub(super) struct SharedInboxes {
     pub(super) interval: Option<Duration>,
     /// The inboxes by group. A group that starts again may open a new one before the old one is gone, so
     /// each has a number as well.
-    pub(super) inboxes: BTreeMap<(GroupId, u64), Weak<InboxState>>,
+    inboxes: BTreeMap<(GroupId, u64), Weak<InboxState>>,
     /// Whether any group was ever to be woken for each heartbeat.
-    pub(super) has_prompt: bool,
+    has_prompt: bool,
     /// How many inboxes were ever added.
-    pub(super) added: u64,
+    added: u64,
     /// The newest heartbeat of each leader.
     pub(super) heartbeats: Arc<Mutex<BTreeMap<SessionId, LatestHeartbeat>>>,
 }
@@ -75,6 +78,17 @@ pub(super) struct InboxState {
 }
 
 impl SharedInboxes {
+    pub(super) fn new(key: Key, interval: Option<Duration>) -> Self {
+        Self {
+            key,
+            interval,
+            inboxes: BTreeMap::new(),
+            has_prompt: false,
+            added: 0,
+            heartbeats: Arc::default(),
+        }
+    }
+
     /// Puts a datagram into the inboxes that it is for. Returns how many older ones were dropped to
     /// make room.
     pub(super) fn put(&mut self, heard: Heard) -> u64 {
@@ -84,9 +98,12 @@ impl SharedInboxes {
         }
         match heard.said.message {
             Message::Heartbeat { .. } => {
+                let leader = heard.said.leader.clone();
                 let wakes_all = self.beat(heard);
                 if let Some(wakes_all) = wakes_all.filter(|all| *all || self.has_prompt) {
-                    let woken = self.open().filter(|inside| wakes_all || inside.is_prompt);
+                    let woken = self
+                        .listening_to(&leader)
+                        .filter(|inside| wakes_all || inside.is_prompt);
                     woken.for_each(|inside| inside.wakeup.notify_one());
                 }
                 0
@@ -95,10 +112,12 @@ impl SharedInboxes {
                 let turn = heard.said.sequence;
                 let is_asked = |inside: &Arc<InboxState>| {
                     let has_turn = inside.group.0.wrapping_add(turn).is_multiple_of(ASKED);
-                    (inside.is_prompt || has_turn)
-                        && lock(&inside.listens_to).as_ref() == Some(&heard.said.leader)
+                    inside.is_prompt || has_turn
                 };
-                self.open().filter(is_asked).map(put).sum()
+                self.listening_to(&heard.said.leader)
+                    .filter(is_asked)
+                    .map(put)
+                    .sum()
             }
             Message::Given { group } | Message::Asked { group, .. } => {
                 self.of(group).map(put).next().unwrap_or_default()
@@ -120,6 +139,11 @@ impl SharedInboxes {
 
     pub(super) fn open(&self) -> impl Iterator<Item = Arc<InboxState>> {
         self.inboxes.values().filter_map(Weak::upgrade)
+    }
+
+    fn listening_to(&self, leader: &SessionId) -> impl Iterator<Item = Arc<InboxState>> {
+        self.open()
+            .filter(move |inside| lock(&inside.listens_to).as_ref() == Some(leader))
     }
 
     /// Adds an inbox. Forgets those that are gone now and then.
@@ -151,9 +175,7 @@ impl SharedInboxes {
                 continue;
             }
             beat.is_missed = true;
-            let listens =
-                |inside: &Arc<InboxState>| lock(&inside.listens_to).as_ref() == Some(leader);
-            for inside in self.open().filter(listens) {
+            for inside in self.listening_to(leader) {
                 inside.misses_leader.store(true, Ordering::Relaxed);
                 inside.wakeup.notify_one();
             }
@@ -161,7 +183,7 @@ impl SharedInboxes {
         next
     }
 
-    /// Keeps the newest heartbeat of each leader. Returns whether to wake all groups for this one, or
+    /// Keeps the newest heartbeat of each leader. Returns whether to wake all its groups for this one, or
     /// `None` if it is not new.
     fn beat(&mut self, heard: Heard) -> Option<bool> {
         let (now, said) = (heard.at, &heard.said);
@@ -170,21 +192,22 @@ impl SharedInboxes {
         };
         let mut beats = lock(&self.heartbeats);
         let Some(beat) = beats.get_mut(&said.leader) else {
-            let long_silent =
-                |beat: &LatestHeartbeat| now.since(beat.heard.at) > Duration::from_secs(60);
-            beats.retain(|_, beat| !long_silent(beat));
-            if beats.len() < LEADERS {
-                let leader = said.leader.clone();
-                let rung_at = now;
-                beats.insert(
-                    leader,
-                    LatestHeartbeat {
-                        heard,
-                        woken_at: rung_at,
-                        is_missed: false,
-                    },
-                );
+            beats.retain(|_, beat| now.since(beat.heard.at) <= KEPT);
+            if beats.len() >= self.inboxes.len() + SPARE_LEADERS {
+                let wanted = self
+                    .open()
+                    .filter_map(|inside| lock(&inside.listens_to).clone());
+                let wanted: BTreeSet<SessionId> = wanted.collect();
+                beats.retain(|leader, _| wanted.contains(leader));
             }
+            beats.insert(
+                said.leader.clone(),
+                LatestHeartbeat {
+                    heard,
+                    woken_at: now,
+                    is_missed: false,
+                },
+            );
             return Some(true);
         };
         if said.sequence <= beat.heard.said.sequence {
@@ -243,5 +266,70 @@ impl InboxState {
 
     pub(super) fn queue(&self) -> MutexGuard<'_, VecDeque<Heard>> {
         lock(&self.queue)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::election::peer::Datagram;
+    use crate::peers::own::fresh_secret;
+
+    fn leader(number: u64) -> SessionId {
+        SessionId::new(number.to_string())
+    }
+
+    /// Returns so many groups, each of which listens to the leader with its own number.
+    fn groups(count: u64) -> (SharedInboxes, Vec<Arc<InboxState>>) {
+        let key = Key::new(&fresh_secret().unwrap());
+        let mut inboxes = SharedInboxes::new(key, Some(Duration::from_millis(50)));
+        let groups = (0..count).map(|number| {
+            let inside = Arc::new(InboxState::of(GroupId(number), true, false));
+            *lock(&inside.listens_to) = Some(leader(number));
+            inboxes.add(&inside);
+            inside
+        });
+        let groups = groups.collect();
+        (inboxes, groups)
+    }
+
+    fn heartbeat(of: u64) -> Heard {
+        let message = Message::Heartbeat {
+            patience: Duration::from_millis(400),
+            question: 1,
+        };
+        Heard {
+            at: Timestamp::ZERO,
+            from: ([192, 0, 2, 1], 8547).into(),
+            said: Datagram {
+                from: leader(of),
+                leader: leader(of),
+                sequence: 1,
+                message,
+            },
+        }
+    }
+
+    #[test]
+    fn a_heartbeat_wakes_only_the_groups_of_its_leader() {
+        let (mut inboxes, groups) = groups(3);
+        inboxes.put(heartbeat(1));
+        let woken = groups
+            .iter()
+            .map(|inside| inside.wakeup.notified().now_or_never().is_some());
+        assert_eq!(Vec::from_iter(woken), [false, true, false]);
+    }
+
+    #[test]
+    fn each_of_a_hundred_leaders_is_heard_however_many_others_there_are() {
+        let (mut inboxes, _groups) = groups(100);
+        for of in (1_000..2_000).chain(0..1_000) {
+            inboxes.put(heartbeat(of));
+        }
+        let kept = lock(&inboxes.heartbeats);
+        assert!((0..100).all(|of| kept.contains_key(&leader(of))));
+        assert!(kept.len() <= 100 + SPARE_LEADERS);
     }
 }
