@@ -171,6 +171,12 @@ impl<C: Clone + PartialEq> Folder<C> {
         self.groups.len()
     }
 
+    /// Returns the largest number of keys below a trigger key, which is about the number of its hosts.
+    pub(crate) fn hosts(&self) -> usize {
+        let counts = self.groups.values().map(|group| group.below.len());
+        counts.max().unwrap_or_default()
+    }
+
     pub(crate) fn falls(&self) -> u64 {
         self.falls
     }

@@ -26,6 +26,11 @@ const PAUSE_AFTER_NEWS: Duration = Duration::from_millis(10);
 /// folder each time, to each host.
 const PER_KIB: Duration = Duration::from_micros(250);
 
+/// Each host lists the folder, so the pause also grows with their number, within this range. Beyond it, they
+/// would learn too late that a lock is free.
+const FEW_HOSTS: u32 = 5;
+const MANY_HOSTS: u32 = 20;
+
 /// A folder counts as long if the pause after its listing is longer than this.
 const PAUSE_IF_LONG: Duration = Duration::from_millis(250);
 
@@ -102,13 +107,13 @@ impl Stream {
         drop(place.turn);
         let answered = Instant::now();
         *index = listing.index;
-        let length = u32::try_from(listing.length() / 1024).unwrap_or(u32::MAX);
+        let length = listing.length();
         let news = self.folder.take(listing, Source::Any).await?;
         // Many groups make a listing long. The pause grows with it, so that listings never take
         // more than a part of our time and of Consul's.
         let gives_way = PAUSE_AFTER_NEWS
             .max(answered.elapsed() * 2)
-            .max(PER_KIB * length);
+            .max(pause_after(length, self.folder.keys().hosts()));
         *lock(&self.folder.pause) = gives_way;
         Ok(match (place.room, news) {
             (Some(_), true) => gives_way,
@@ -141,8 +146,9 @@ impl Stream {
                 .await?;
             self.folder.take(listing, Source::Leader).await?;
         }
+        let pace = PACE.max(*lock(&self.folder.pause));
         Ok(match place.room {
-            Some(_) => PACE.saturating_sub(begun.elapsed()).max(PAUSE_AFTER_NEWS),
+            Some(_) => pace.saturating_sub(begun.elapsed()).max(PAUSE_AFTER_NEWS),
             None => POLL_PAUSE,
         })
     }
@@ -168,5 +174,27 @@ impl ReadPermit {
             Some(_) => index,
             None => 0,
         }
+    }
+}
+
+/// Returns the pause after a listing of so many bytes, which so many hosts ask for.
+fn pause_after(length: usize, hosts: usize) -> Duration {
+    let [kib, hosts] = [length / 1024, hosts].map(|it| u32::try_from(it).unwrap_or(u32::MAX));
+    let alone = PER_KIB * kib;
+    let shared = alone * hosts.clamp(FEW_HOSTS, MANY_HOSTS) / FEW_HOSTS;
+    // A folder that is listed rarely anyway is not delayed any further.
+    shared.min(POLL_PAUSE).max(alone)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn more_hosts_list_a_folder_more_rarely() {
+        let pauses =
+            |kib: usize| [3, 5, 10, 100].map(|hosts| pause_after(kib * 1024, hosts).as_millis());
+        assert_eq!(pauses(400), [100, 100, 200, 400]);
+        assert_eq!(pauses(8_000), [2_000; 4]);
     }
 }
