@@ -17,7 +17,7 @@
 //! - [`netlink`], `orders`, `request`, `mirror`, `neighbours` and [`changes`] talk to the kernel
 //!   over netlink, [`announce`] and [`listen`] use packet sockets, [`resets`] uses a raw socket,
 //!   [`connections`] uses netlink again, [`fence`] uses nftables and a packet socket, and [`sysctl`]
-//!   reads `/proc`.
+//!   reads `/proc`. [`heap`] sets up the allocator.
 
 pub mod address;
 pub mod announce;
@@ -26,6 +26,7 @@ pub mod claim;
 pub mod connections;
 pub mod error;
 pub mod fence;
+pub mod heap;
 pub mod link;
 pub mod listen;
 pub mod message;

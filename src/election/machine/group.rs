@@ -23,6 +23,9 @@ const GONE_CANDIDATE_GRACE: Duration = Duration::from_secs(5);
 /// How long it takes until a host that has come and gone counts as settled again.
 const SETTLING: Duration = Duration::from_secs(10 * 60);
 
+/// How often a host must have become a candidate in that time to count as one that comes and goes.
+const RESTLESS: usize = 3;
+
 /// Why a drained host is not fit to lead.
 const DRAINED: &str = "drained";
 
@@ -34,8 +37,8 @@ pub(super) struct Group {
     witnesses: Vec<Candidate>,
     /// When each candidate was first seen, by its session.
     since: Vec<(SessionId, Timestamp)>,
-    /// Which hosts have become candidates lately, and when. A host that comes and goes is there several
-    /// times.
+    /// Which hosts have become candidates lately, and when. A host that comes and goes is there
+    /// [`RESTLESS`] times.
     arrivals: Vec<(String, Timestamp)>,
     /// The candidates whose entry is gone, and until when they still get datagrams.
     gone: Vec<(Candidate, Timestamp)>,
@@ -71,8 +74,10 @@ impl Group {
             let new = candidates
                 .iter()
                 .filter(|candidate| self.since_of(&candidate.session).is_none());
-            let new: Vec<_> = new.map(|one| (one.value.clone(), now)).collect();
-            self.arrivals.extend(new);
+            let new: Vec<_> = new.map(|one| &one.value).collect();
+            for value in new {
+                self.record_arrival(now, value);
+            }
         }
         let since = |candidate: &Candidate| {
             let session = candidate.session.clone();
@@ -92,6 +97,14 @@ impl Group {
         self.drained = drained.into_iter().collect();
         self.voters = voters;
         self.witnesses = witnesses;
+    }
+
+    fn record_arrival(&mut self, now: Timestamp, value: &str) {
+        let oldest = self.arrivals.iter().position(|(host, _)| host == value);
+        if let Some(oldest) = oldest.filter(|_| self.is_restless(value)) {
+            self.arrivals.remove(oldest);
+        }
+        self.arrivals.push((value.to_owned(), now));
     }
 
     fn since_of(&self, session: &SessionId) -> Option<Timestamp> {
@@ -159,7 +172,7 @@ impl Group {
     /// ago, and then restarted once, has not.
     fn is_restless(&self, value: &str) -> bool {
         let arrivals = self.arrivals.iter().filter(|(host, _)| host == value);
-        arrivals.count() > 2
+        arrivals.count() >= RESTLESS
     }
 
     /// Returns how many other candidates have a higher priority than `priority`.
@@ -339,6 +352,18 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
+
+    #[test]
+    fn of_a_host_that_comes_and_goes_only_the_last_arrivals_are_kept() {
+        let mut group = Group::default();
+        let at = |second| Timestamp::from_boot(Duration::from_secs(second));
+        group.record_arrival(at(0), "db1");
+        for second in 1..=100 {
+            group.record_arrival(at(second), "db2");
+        }
+        let kept = group.arrivals.iter().map(|(_, at)| *at);
+        assert_eq!(Vec::from_iter(kept), [0, 98, 99, 100].map(at));
+    }
 
     #[test]
     fn each_host_goes_first_in_its_share_of_the_groups() {
