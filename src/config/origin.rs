@@ -28,6 +28,8 @@ pub enum Origin {
     HostName,
     /// The default, because no value was set.
     Default,
+    /// The number of groups or addresses, for which a time was made longer.
+    Scale,
 }
 
 impl Origin {
@@ -44,7 +46,8 @@ impl Origin {
             | Self::File(_)
             | Self::Credential(_)
             | Self::HostName
-            | Self::Default => self.clone(),
+            | Self::Default
+            | Self::Scale => self.clone(),
         }
     }
 }
@@ -61,6 +64,7 @@ impl fmt::Display for Origin {
             Self::Credential(name) => write!(f, "systemd credential {name}"),
             Self::HostName => f.write_str("this host's name"),
             Self::Default => f.write_str("default"),
+            Self::Scale => f.write_str("longer for this many addresses"),
         }
     }
 }

@@ -179,7 +179,11 @@ impl SessionOptions {
                     liveness_ttl.unwrap_or_default(),
                 ),
             ] {
-                lines.add(name, written.as_ref(), |_| Go(time).to_string());
+                let shown = written.as_ref().map(|it| match it.value.duration < time {
+                    true => Sourced::new(time, Origin::Scale),
+                    false => Sourced::new(time, it.origin.clone()),
+                });
+                lines.add(name, shown.as_ref(), |time| Go(*time).to_string());
             }
         }
         lines.add("  priority", self.priority.as_ref(), i32::to_string);

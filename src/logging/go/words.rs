@@ -134,9 +134,11 @@ pub(super) fn refused(problem: &Problem) -> Line {
         Origin::Key { .. } | Origin::File(_) => {
             format!("failed to load vip-manager config: {error}")
         }
-        Origin::Environment(_) | Origin::Credential(_) | Origin::HostName | Origin::Default => {
-            error.to_string()
-        }
+        Origin::Environment(_)
+        | Origin::Credential(_)
+        | Origin::HostName
+        | Origin::Default
+        | Origin::Scale => error.to_string(),
     })
 }
 

@@ -80,6 +80,27 @@ fn each_group_has_what_its_file_says_and_flags_count_for_all() {
 }
 
 #[test]
+fn a_time_that_is_longer_for_many_groups_says_so() {
+    let host = (1..=251).fold(with_directory(&[]), |host, number| {
+        let text = format!("{{dcs-type: consul, trigger-key: v/{number}, ip: 192.168.7.{number}, netmask: 32, interface: bond0}}");
+        host.file(&format!("{D}/{number}.yml"), text)
+    });
+    let shown = host.argument("--manage-vip").good().describe().to_string();
+    let origin = |value| {
+        shown
+            .lines()
+            .find(|line| line.contains(value))?
+            .split("# ")
+            .nth(1)
+    };
+    assert_eq!(
+        origin(" lock-delay: 5s"),
+        Some("longer for this many addresses")
+    );
+    assert_eq!(origin(" ttl: 10s"), Some("default"));
+}
+
+#[test]
 fn several_addresses_of_both_families() {
     let text = "trigger-key: a\nip: 192.168.0.9\nnetmask: 24\ninterface: bond0\nvip-elector:\n  label: bond0:web\n  \
                 addresses:\n  - 2001:db8::9\n  - {ip: 192.168.1.9, netmask: 24, interface: lo, label: lo}\n  - ip: \
