@@ -8,8 +8,8 @@ use super::{Cluster, Error, Group, GroupClient, Host};
 use crate::observer::RollCall;
 use crate::observer::measure::{self, Span};
 
-/// All hosts are asked for the addresses of so many groups. More would disturb what is measured.
-const ASKED: usize = 16;
+/// How many questions in each round are about groups without a client. More would disturb what is measured.
+const QUESTIONS: usize = 48;
 
 /// In a process with more groups, no address is mute before it is removed.
 const MOST_MUTED: usize = 100;
@@ -21,10 +21,11 @@ pub(super) fn call(
     groups: &[Group],
     clients: &[GroupClient],
 ) -> Result<RollCall, Error> {
+    let first = QUESTIONS / hosts.len().max(1);
     let hosts = hosts.iter();
     let hosts = hosts.map(|host| (host.namespace().clone(), host.port().clone()));
     let asked = clients.iter().map(|asked| &groups[asked.group]);
-    let addresses = asked.chain(groups.iter().take(ASKED)).map(Group::address);
+    let addresses = asked.chain(groups.iter().take(first)).map(Group::address);
     Ok(RollCall::start(&hosts.collect::<Vec<_>>(), addresses)?)
 }
 
@@ -37,7 +38,7 @@ impl Cluster {
     /// Asks a host from now on for every address that its kernel may mute. Call it before the host's
     /// daemon dies or hangs: an address that nobody asks for counts as answering.
     pub fn ask_for_all(&self, host: &str) {
-        if (ASKED + 1..=MOST_MUTED).contains(&self.groups.len()) {
+        if self.groups.len() <= MOST_MUTED {
             self.roll_call
                 .ask_also(host, self.groups.iter().map(Group::address));
             // Only who has answered can fall mute.
