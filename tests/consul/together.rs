@@ -400,14 +400,25 @@ async fn what_is_lost_on_its_way_is_let_go_of() {
     )
     .await;
     let index = lock(&a).await.index().unwrap();
-    ask(&a, Call::DestroySession(s.clone())).await;
     let late = Call::Change(Change::Acquire {
-        session: s,
+        session: s.clone(),
         index,
         voters: VotersChange::Ignored,
     });
+    // The group asks and gives up. Consul gets the request only after the group has left.
+    let unanswered = futures_util::FutureExt::now_or_never(a.call(late.clone(), GENEROUS));
+    assert_eq!(unanswered, None);
+    ask(&a, Call::DestroySession(s.clone())).await;
     assert_eq!(refusal(&a, late).await, FailureKind::Changed);
     assert!(is_vacant(&a).await);
+    // A group that has asked for nothing leaves its key as it is.
+    let c = process.group("vip/c");
+    assert_eq!(session(&c).await, s);
+    let (index, voters) = (None, VotersChange::Ignored);
+    ask(&c, Call::Change(Change::MarkAbandoned { index, voters })).await;
+    let before = lock(&c).await;
+    ask(&c, Call::DestroySession(s)).await;
+    assert_eq!(lock(&c).await, before);
     let all: Value = agent.get("session/list");
     assert_eq!(all.as_array().map(Vec::len), Some(1), "{all}");
 }

@@ -85,7 +85,7 @@ fn a_time_that_is_longer_for_many_groups_says_so() {
         let text = format!("{{dcs-type: consul, trigger-key: v/{number}, ip: 192.168.7.{number}, netmask: 32, interface: bond0}}");
         host.file(&format!("{D}/{number}.yml"), text)
     });
-    let shown = host.argument("--manage-vip").good().describe().to_string();
+    let shown = host.argument("--manage-vip").good().describe();
     let origin = |value| {
         shown
             .lines()
