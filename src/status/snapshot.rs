@@ -366,6 +366,12 @@ impl Snapshot {
         }
     }
 
+    /// Returns how long the lease is after each proof. A quick leader's is shorter than the configured one.
+    pub(super) fn whole_lease(&self) -> Duration {
+        let terms = self.lease().map_or(&self.about.terms, Lease::terms);
+        terms.span().saturating_sub(terms.margin())
+    }
+
     /// Returns whether this host leads and its lease is still valid.
     pub fn leads(&self, now: Timestamp) -> bool {
         self.lease().is_some_and(|lease| lease.is_live(now))

@@ -50,9 +50,7 @@ fn election(page: &mut Page, groups: &[Snapshot], rows: &[Row<'_>], now: Timesta
     let name = "vip_elector_lease_seconds";
     page.gauge(name, "What that is after each confirm.");
     for group in groups {
-        let terms = &group.about.terms;
-        let whole = terms.span().saturating_sub(terms.margin());
-        page.sample(name, [of(group)], whole.as_secs_f64());
+        page.sample(name, [of(group)], group.whole_lease().as_secs_f64());
     }
     let name = "vip_elector_term";
     page.gauge(

@@ -142,8 +142,7 @@ fn has_successor(group: &Snapshot) -> bool {
 }
 
 fn has_short_lease(group: &Snapshot, now: Timestamp) -> bool {
-    let terms = &group.about.terms;
-    let whole = terms.span().saturating_sub(terms.margin());
+    let whole = group.whole_lease();
     group
         .lease()
         .is_some_and(|lease| 2 * lease.left(now) < whole)

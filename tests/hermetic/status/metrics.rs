@@ -4,6 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use vip_elector::config::MetricsDetail;
+use vip_elector::election::lease::{Lease, LeaseTerms, QUICK_LOCK_DELAY};
+use vip_elector::election::status::Phase;
 use vip_elector::status::board::View;
 use vip_elector::status::snapshot::Snapshot;
 use vip_elector::status::totals::Totals;
@@ -61,6 +63,19 @@ fn sample(metrics: &str, name: &str) -> f64 {
 fn metrics_are_written_as_they_are_asked_for() {
     let view = view(vec![leader("service/pg/leader"), standby("odd \"key\"")]);
     insta::assert_snapshot!("metrics", metrics(&view));
+}
+
+#[test]
+fn the_fresh_lease_of_a_quick_leader_does_not_run_out() {
+    let mut group = leader("a");
+    let terms = LeaseTerms::managed(QUICK_LOCK_DELAY, group.about.terms.ttl());
+    then(&mut group, |status| {
+        status.phase = Phase::Leading(Lease::new(terms, NOW))
+    });
+    let each = metrics(&view(vec![group.clone()]));
+    assert!(sample(&each, "vip_elector_lease_seconds{group=\"a\"}") < 0.5);
+    let sums = metrics(&summary(vec![group]));
+    assert_eq!(sample(&sums, "vip_elector_groups_lease_runs_out"), 0.0);
 }
 
 #[test]
