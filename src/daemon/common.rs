@@ -34,6 +34,7 @@ use crate::runtime::session::{SessionFile, SessionWriter};
 use crate::runtime::{RuntimeDirectory, checksum};
 use crate::status::snapshot::Snapshot;
 use crate::status::socket::StatusSocket;
+use crate::status::takeover;
 use crate::store::hub::Hub;
 use crate::store::sharing::{CHANGES, OPERATIONS};
 use crate::vip::shared_kernel::SharedKernel;
@@ -251,8 +252,8 @@ impl Common {
         if !self.kernel.as_ref().is_some_and(has_fence) {
             return terms;
         }
-        // The voters of a crowd answer too rarely for a short lease.
-        match !in_crowd && self.machine().is_some() && !group.session.chose_lock_delay {
+        let obstacle = takeover::setting(&self.config, group, in_crowd);
+        match self.machine().is_some() && obstacle.is_none() {
             true => terms.with_fence().with_quick_lock_delay(),
             false => terms.with_fence(),
         }
@@ -354,6 +355,17 @@ mod tests {
         let sample = include_str!("../../tests/released/live.session");
         let sample: serde_json::Value = serde_json::from_str(sample).unwrap();
         assert_eq!(session_terms(&config, &config.groups[0]), sample["terms"]);
+    }
+
+    #[test]
+    fn a_leader_with_rare_heartbeats_is_not_quick() {
+        let is_quick = |interval| {
+            let config = config_with(&format!(
+                "ip: 10.77.0.9, netmask: 24, vip-elector: {{peer-interval: {interval}}}"
+            ));
+            takeover::setting(&config, &config.groups[0], false).is_none()
+        };
+        assert_eq!(["300ms", "500ms"].map(is_quick), [true, false]);
     }
 
     #[test]

@@ -11,6 +11,9 @@ use crate::config::{Config, Group, KernelLease};
 use crate::election::lease::{LeaseTerms, QUICK_LOCK_DELAY};
 use crate::election::status::{Backing, Phase, Status};
 
+/// Voters answer once for each heartbeat. With a longer interval, a short lease would end between two answers.
+const LONGEST_QUICK_INTERVAL: Duration = Duration::from_millis(300);
+
 /// What may keep the leaders of a group on this host from being quick.
 #[derive(Clone, Debug)]
 pub struct Obstacles {
@@ -52,6 +55,11 @@ pub fn setting(config: &Config, group: &Group, is_crowded: bool) -> Option<&'sta
         Some("this process has more than 100 groups")
     } else if group.session.chose_lock_delay {
         Some("--lock-delay is set")
+    } else if config
+        .peers
+        .is_some_and(|peers| peers.interval > LONGEST_QUICK_INTERVAL)
+    {
+        Some("--peer-interval is longer than 300ms")
     } else {
         None
     }
