@@ -25,8 +25,13 @@ use crate::election::voters::{Host, ListNumber, VoterKind, Voters};
 /// answers again before that.
 const SILENT_FOR: Duration = Duration::from_secs(2);
 
-/// By how much a host's last answer must be older than another's before a handover avoids that host.
-const FALLEN_SILENT: Duration = Duration::from_secs(1);
+/// How many heartbeats a host must have missed that another one has answered, before a handover avoids it. The
+/// voters of a crowd answer only some, so there it is a time.
+const MISSED_BEATS: u32 = 4;
+const MISSED_IN_CROWD: Duration = Duration::from_secs(1);
+
+/// A host that is still a candidate after so long a silence is alive: only its datagrams are lost.
+const PRESUMED_DEAD_FOR: Duration = Duration::from_secs(30);
 
 /// The shortest time between two changes of the list.
 const LIST_PACE: Duration = Duration::from_secs(1);
@@ -94,15 +99,6 @@ impl Backing {
         known.any(|known| known.host.value == value && !known.is_apart())
     }
 
-    /// Returns whether the host with this trigger value has vouched after `since`, and then stopped while another
-    /// one went on. It is probably dead, which the store notices only seconds later.
-    pub(super) fn has_fallen_silent(&self, value: &str, since: Option<Timestamp>) -> bool {
-        let newest = self.known.iter().filter_map(|known| known.answered).max();
-        let own = self.known.iter().filter(|known| known.host.value == value);
-        let last = own.filter_map(|known| known.answered).max();
-        last >= since && last.is_some_and(|at| Some(at + FALLEN_SILENT) < newest)
-    }
-
     /// Records that a proof has shown the lock as ours. Requests that check an older index are void.
     fn observe(&mut self, index: u64, number: Option<ListNumber>) {
         self.lists
@@ -128,6 +124,22 @@ impl Options {
 }
 
 impl Core {
+    /// Returns whether the host with this trigger value has vouched after `since`, and then stopped while another
+    /// one went on. It is probably dead, which the store notices only seconds later.
+    pub(super) fn has_fallen_silent(&self, value: &str, since: Option<Timestamp>) -> bool {
+        let (known, options) = (&self.backing.known, &self.params.options);
+        let missed = options.peer_interval.unwrap_or_default() * MISSED_BEATS;
+        let missed = match options.in_crowd {
+            true => missed.max(MISSED_IN_CROWD),
+            false => missed,
+        };
+        let newest = known.iter().filter_map(|known| known.answered).max();
+        let own = known.iter().filter(|known| known.host.value == value);
+        let last = own.filter_map(|known| known.answered).max();
+        let silence = newest.zip(last).map(|(newest, last)| newest.since(last));
+        last >= since && silence.is_some_and(|it| missed < it && it < PRESUMED_DEAD_FOR)
+    }
+
     /// Updates how the other hosts are reached, after the candidates have been read. A host that is
     /// no candidate any more is remembered for as long as it answers.
     pub(super) fn meet_voters(&mut self, now: Timestamp, own: &SessionId) {

@@ -235,7 +235,7 @@ impl Core {
             .min_by_key(|candidate| {
                 let since = group.since_of(&candidate.session);
                 (
-                    self.backing.has_fallen_silent(&candidate.value, since),
+                    self.has_fallen_silent(&candidate.value, since),
                     Reverse(candidate.priority),
                     group.is_restless(&candidate.value),
                     self.backing.is_beside_store_leader(&candidate.value),

@@ -121,6 +121,7 @@ impl Leading {
         core.group
             .challengers(own, options.priority)
             .filter(|(_, since)| now >= *since + after)
+            .filter(|(candidate, since)| !core.has_fallen_silent(&candidate.value, Some(*since)))
             .max_by_key(|(candidate, _)| candidate.priority)
             .map(|(candidate, _)| candidate.value.clone())
     }

@@ -503,9 +503,28 @@ fn a_leader_is_listened_to_after_its_session_has_ended_and_ours_too() {
 fn a_host_that_has_stopped_vouching_is_not_handed_the_lock() {
     for alive in [2, 3] {
         let (mut bench, _) = backed();
-        silence(&mut bench, ms(1_200), &[alive]);
+        silence(&mut bench, ms(600), &[alive]);
         bench.step(Event::Stop);
         bench.off();
         assert_eq!(successor(&bench), Some(format!("web{alive}")));
     }
+}
+
+#[test]
+fn a_better_host_that_has_stopped_vouching_does_not_preempt() {
+    let options = Options {
+        preempt_after: Some(ms(1_200)),
+        ..vouching()
+    };
+    let better = Candidate {
+        priority: 9,
+        ..voter(3)
+    };
+    let terms = LeaseTerms::managed(D, T);
+    let mut bench = Bench::leading_by(terms, options, vec![ours(), voter(2), better]);
+    silence(&mut bench, ms(300), &[2, 3]);
+    silence(&mut bench, ms(1_100), &[2]);
+    assert!(bench.leads());
+    bench.step(vouches(3, bench.now));
+    assert!(!bench.leads(), "it is back");
 }
