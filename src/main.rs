@@ -186,6 +186,7 @@ fn operate(settings: Settings, host_name: &str) -> anyhow::Result<ExitCode> {
             true => Consent::ToBeAsked,
             false => Consent::Assumed,
         },
+        has_daemon: settings.has_daemon(),
         who: &format!("{}@{host_name}", user.as_deref().unwrap_or("root")),
     };
     let well = match (config, &order) {

@@ -120,6 +120,8 @@ pub struct CommandContext<'a> {
     pub consent: Consent,
     /// The user and the host that run the command, for the note of a drain.
     pub who: &'a str,
+    /// Whether the settings are those of this host's daemon, so that the command is about all its groups.
+    pub has_daemon: bool,
 }
 
 /// Why a command has failed.
@@ -146,6 +148,11 @@ pub enum Error {
     /// The command cannot work, or has had no effect.
     #[error("{0}")]
     Refused(String),
+    /// A host that was to lead instead of a drained one has been drained itself.
+    #[error(
+        "this drain was not written, because other hosts were drained at the same time; try again"
+    )]
+    Overtaken,
     /// No group has the name that was typed.
     #[error("{0}")]
     NoSuchGroup(String),
@@ -161,13 +168,20 @@ impl From<Failure> for Error {
 }
 
 impl Error {
+    fn of_drain(failure: Failure) -> Self {
+        match failure.kind == FailureKind::Changed {
+            true => Self::Overtaken,
+            false => failure.into(),
+        }
+    }
+
     fn and(self, more: &str) -> Self {
         match self {
             Self::Refused(why) => Self::Refused(format!("{why}; {more}")),
             Self::Consul(why) => Self::Consul(format!("{why}; {more}")),
             Self::Silent(why) => Self::Silent(format!("{why}; {more}")),
             Self::NoSuchGroup(why) => Self::NoSuchGroup(format!("{why}; {more}")),
-            other @ (Self::Client(_) | Self::Io { .. }) => other,
+            other @ (Self::Client(_) | Self::Io { .. } | Self::Overtaken) => other,
         }
     }
 }
@@ -194,9 +208,13 @@ pub fn run(
     let directories = RuntimeDirectory::all(variable.as_deref());
     let names: Vec<&str> = config.groups.iter().map(|group| group.name()).collect();
     let reports = local::reports(&directories, &names);
-    let GroupsInForce { groups, missing } = in_force::groups(config, mistakes, reports);
-    if let Some(mistakes) = mistakes {
-        let said = in_force::words(mistakes, missing);
+    let GroupsInForce { groups, missing } =
+        in_force::groups(config, mistakes, reports, place.has_daemon);
+    let said = match mistakes {
+        Some(mistakes) => Some(in_force::words(mistakes, missing)),
+        None => in_force::remark(config, &groups),
+    };
+    if let Some(said) = said {
         let _ = writeln!(io::stderr(), "vip-elector: {said}");
     }
     let operator = Operator {
@@ -267,17 +285,16 @@ impl Operator<'_> {
                     groups => self.switch_over_each(groups, to.as_deref()).await,
                 }
             }
-            (OperatorCommand::Drain(named), [group]) => {
-                let host = named.as_ref().unwrap_or(&group.trigger_value);
-                self.drain(group, host).await.map(|()| true)
-            }
+            (OperatorCommand::Drain(_), []) => Err(Error::NoSuchGroup(
+                "nothing was drained: without a group, no host is known".to_owned(),
+            )),
             (OperatorCommand::Resume(named), [group]) => {
                 let host = named.as_ref().unwrap_or(&group.trigger_value);
                 self.resume(group, host).await.map(|()| true)
             }
             (OperatorCommand::Drain(named), _) => {
                 for host in self.hosts(named.as_deref()) {
-                    self.drain_everywhere(host).await?;
+                    self.drain(host).await?;
                 }
                 Ok(true)
             }

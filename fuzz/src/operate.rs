@@ -120,7 +120,7 @@ fn assert_harmless(text: &str) {
 fn order(agent: &Agent, choice: u8) {
     let client = agent.client();
     let (done, took) = match choice {
-        b'd' => agent.run(client.drain(KEY, "web2", b"{}", TIMEOUT)),
+        b'd' => agent.run(client.drain(KEY, "web2", b"{}", &[], TIMEOUT)),
         b'r' => agent.run(client.resume(KEY, "web2", TIMEOUT)),
         b'w' => agent.run(client.withdraw_switchover(KEY, 7, TIMEOUT)),
         _ => {

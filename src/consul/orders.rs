@@ -57,16 +57,18 @@ impl Client {
     /// text for people.
     ///
     /// # Errors
-    /// See [`Failure`].
+    /// See [`Failure`]; `Changed` if one of the `stand_ins` is drained in this group.
     pub async fn drain(
         &self,
         key: &str,
         value: &str,
         note: &[u8],
+        stand_ins: &[&str],
         timeout: Duration,
     ) -> Result<(), Failure> {
         let drain = drain_key(key, value);
-        let operations = [Op::Set(plain(&drain, note))];
+        let others: Vec<String> = stand_ins.iter().map(|it| drain_key(key, it)).collect();
+        let operations = unless_any(&others, Op::Set(plain(&drain, note)));
         self.order(key, &operations, &format!("drain {value}"), timeout)
             .await
             .map(drop)
@@ -87,17 +89,19 @@ impl Client {
     /// Drains the host in all its groups, by one key. `note` is a text for people.
     ///
     /// # Errors
-    /// See [`Failure`].
+    /// See [`Failure`]; `Changed` if one of the `stand_ins` is drained in the same way.
     pub(crate) async fn drain_everywhere(
         &self,
         value: &str,
         note: &[u8],
+        stand_ins: &[&str],
         timeout: Duration,
     ) -> Result<(), Failure> {
         let drain = host_drain_key(value);
         let doing = format!("drain {value} in all its groups");
-        self.order_everywhere(Op::Set(plain(&drain, note)), &doing, timeout)
-            .await
+        let others: Vec<String> = stand_ins.iter().map(|it| host_drain_key(it)).collect();
+        let operations = unless_any(&others, Op::Set(plain(&drain, note)));
+        self.order_everywhere(&operations, &doing, timeout).await
     }
 
     /// Ends what [`drain_everywhere`](Self::drain_everywhere) did. It is not a failure if that was not
@@ -112,7 +116,7 @@ impl Client {
     ) -> Result<(), Failure> {
         let drain = host_drain_key(value);
         let doing = format!("resume {value} in all its groups");
-        self.order_everywhere(Op::Delete(&drain), &doing, timeout)
+        self.order_everywhere(&[Op::Delete(&drain)], &doing, timeout)
             .await
     }
 
@@ -177,15 +181,13 @@ impl Client {
 
     async fn order_everywhere(
         &self,
-        operation: Op<'_>,
+        operations: &[Op<'_>],
         doing: &str,
         timeout: Duration,
     ) -> Result<(), Failure> {
         // The right that is needed is named by the key without the slash at its end.
         let key = HOST_DRAINS.trim_end_matches('/');
-        self.order(key, &[operation], doing, timeout)
-            .await
-            .map(drop)
+        self.order(key, operations, doing, timeout).await.map(drop)
     }
 
     /// Carries out one operation for each of the trigger keys. One that fails does not keep Consul from
@@ -234,4 +236,10 @@ fn plain<'a>(key: &'a str, value: &'a [u8]) -> Write<'a> {
         value,
         flags: 0,
     }
+}
+
+/// Returns a transaction that fails if one of these keys exists, of as many as it has room for.
+fn unless_any<'a>(keys: &'a [String], operation: Op<'a>) -> Vec<Op<'a>> {
+    let checks = keys.iter().map(|key| Op::CheckNotExists(key));
+    checks.take(OPERATIONS - 1).chain([operation]).collect()
 }

@@ -1,5 +1,6 @@
 //! Driver: sees to it that a drain leaves no group without a leader, unless the operator wants that.
 
+use std::collections::BTreeSet;
 use std::io::{self, BufRead};
 
 use tokio::time::Instant;
@@ -36,6 +37,16 @@ impl Operator<'_> {
                 return Ok(views);
             }
             tokio::time::sleep(PACE).await;
+        }
+    }
+
+    /// Returns the hosts that must still be undrained when the drain is written. Of commands that run at the
+    /// same time, each would otherwise count on the hosts of the others.
+    pub(super) fn stand_ins<'a>(&self, host: &str, views: &'a [GroupView]) -> Vec<&'a str> {
+        let hosts = views.iter().filter_map(|view| refuse::stand_in(view, host));
+        match self.place.consent {
+            Consent::Given | Consent::Assumed => Vec::new(),
+            Consent::ToBeAsked | Consent::Refused => Vec::from_iter(BTreeSet::from_iter(hosts)),
         }
     }
 

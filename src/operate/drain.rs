@@ -19,9 +19,26 @@ use crate::store::entries;
 /// leads.
 const LIMIT: Duration = Duration::from_secs(15);
 
+/// How often the drain of another host may come between the look and the write.
+const TRIES: usize = 10;
+
 impl Operator<'_> {
-    /// Drains a host, waits until it neither leads nor is a candidate, and prints who leads then.
-    pub(super) async fn drain(&self, group: &Group, host: &str) -> Result<(), Error> {
+    /// Drains a host. Decides anew if a host that was to lead instead has been drained meanwhile.
+    pub(super) async fn drain(&self, host: &str) -> Result<(), Error> {
+        for _ in 0..TRIES {
+            let drained = match self.groups {
+                [group] => self.drain_in(group, host).await,
+                _ => self.drain_everywhere(host).await,
+            };
+            if !matches!(drained, Err(Error::Overtaken)) {
+                return drained;
+            }
+        }
+        Err(Error::Overtaken)
+    }
+
+    /// Drains a host in one group, waits until it neither leads nor is a candidate, and prints who leads then.
+    async fn drain_in(&self, group: &Group, host: &str) -> Result<(), Error> {
         let views = self.before_drain(host).await?;
         self.agree_to_no_leader(host, &views)?;
         // Somebody may have taken minutes to agree.
@@ -36,7 +53,9 @@ impl Operator<'_> {
         if !already {
             let note = serde_json::to_vec(&self.note()).unwrap_or_default();
             let client = &self.inspector.client;
-            client.drain(name, host, &note, PATIENCE).await?;
+            let stand_ins = self.stand_ins(host, &views);
+            let written = client.drain(name, host, &note, &stand_ins, PATIENCE).await;
+            written.map_err(Error::of_drain)?;
         }
         let been = if already {
             "was drained before"

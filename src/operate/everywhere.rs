@@ -48,14 +48,17 @@ impl Operator<'_> {
         let began = Instant::now();
         let note = serde_json::to_vec(&self.note()).unwrap_or_default();
         let client = &self.inspector.client;
-        let written = client.drain_everywhere(host, &note, PATIENCE).await;
+        let stand_ins = self.stand_ins(host, &views);
+        let written = client
+            .drain_everywhere(host, &note, &stand_ins, PATIENCE)
+            .await;
         // A policy of the version before does not allow this key.
         let is_refused = written
             .as_ref()
             .is_err_and(|it| it.kind == FailureKind::Denied);
         if !is_refused {
             let unsure = "the key may have been written all the same: see `vip-elector status`";
-            written.map_err(|failure| Error::from(failure).and(unsure))?;
+            written.map_err(|failure| Error::of_drain(failure).and(unsure))?;
         }
         // Where nothing can be seen to follow the key, the host may not know it.
         let knows = !is_refused && views.iter().any(|view| may_lead(view, host));
@@ -67,6 +70,10 @@ impl Operator<'_> {
         let time = began.elapsed().as_secs_f64();
         let groups = text::groups(views.len());
         self.say(&format!("{host} is drained in {groups}, after {time:.2} s"));
+        let knows_all_groups = self.place.has_daemon && self.hosts(None).contains(host);
+        if !is_refused && !knows_all_groups {
+            self.say("  if it has other groups than these, it is drained there, too");
+        }
         let led = views
             .iter()
             .filter(|view| view.leader.as_deref() == Some(host));

@@ -1,10 +1,11 @@
 //! Pure: the groups that a command works on: those of the files, as this host's daemon runs them, and those that it
-//! still runs although their files have mistakes by now.
+//! still runs although their files have mistakes by now, or are gone.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::text;
+use super::pick::listed;
+use super::{NAMED, text};
 use crate::config::{Config, Group, Problems, Session};
 use crate::status::GroupReport;
 
@@ -19,11 +20,13 @@ pub(super) struct GroupsInForce {
 }
 
 /// Returns the groups of a configuration that could be read except for the files with these problems. `reports`
-/// is what this host's daemon says about all its groups, by trigger key.
+/// is what this host's daemon says about all its groups, by trigger key, and `has_daemon` whether the
+/// configuration is that daemon's.
 pub(super) fn groups(
     config: &Config,
     mistakes: Option<&Problems>,
     mut reports: BTreeMap<String, GroupReport>,
+    has_daemon: bool,
 ) -> GroupsInForce {
     let groups = config.groups.iter();
     let mut groups: Vec<Arc<Group>> = groups
@@ -37,7 +40,7 @@ pub(super) fn groups(
         })
         .collect();
     let files = mistakes.map_or(0, |problems| problems.files().len());
-    if let Some(known) = groups.first().cloned().filter(|_| files > 0) {
+    if let Some(known) = groups.first().cloned().filter(|_| has_daemon || files > 0) {
         let others = reports.into_values();
         groups.extend(others.map(|report| Arc::new(running(report, &known, config))));
     }
@@ -61,6 +64,21 @@ fn running(report: GroupReport, other: &Group, config: &Config) -> Group {
         },
         ..other.clone()
     }
+}
+
+/// Returns what to say if there is no group, or if the daemon runs groups that have no file.
+pub(super) fn remark(config: &Config, groups: &[Arc<Group>]) -> Option<String> {
+    if groups.is_empty() {
+        return Some(
+            "there is no group: the folder of --config-dir has no *.yml or *.yaml".to_owned(),
+        );
+    }
+    let others = groups.iter().skip(config.groups.len());
+    let others: Vec<&str> = others.map(|group| group.name()).collect();
+    (!others.is_empty()).then(|| {
+        let (count, names) = (text::groups(others.len()), listed(&others, NAMED));
+        format!("until it is reloaded, the daemon runs {count} without a file: {names}")
+    })
 }
 
 /// Returns what to say of files with these problems.

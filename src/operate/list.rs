@@ -56,8 +56,6 @@ fn wrong(group: &GroupView) -> String {
         (_, _) => {}
     }
     let mut wrong = group.faults.clone();
-    if group.leader.is_some() && !group.candidates().any(|host| host.fit) {
-        wrong.push("no other host is ready".to_owned());
-    }
+    wrong.extend(group.lack_of_successor());
     wrong.join("; ")
 }

@@ -121,6 +121,9 @@ pub(super) fn drain(view: &GroupView, host: &str) -> Result<(), String> {
 /// # Errors
 /// Why the drain would have no effect.
 pub(super) fn drain_everywhere(views: &[GroupView], host: &str) -> Result<(), String> {
+    if views.iter().any(|view| is_drained(view, host)) {
+        return Ok(());
+    }
     resume_everywhere(views, host).map_err(|why| {
         format!(
             "{why}; to drain a host that is to come: consul kv put {}",
@@ -149,7 +152,22 @@ pub(super) fn resume_everywhere(views: &[GroupView], host: &str) -> Result<(), S
 
 /// Returns whether a drain of this host leaves the group without a leader.
 pub(super) fn leaves_nobody(view: &GroupView, host: &str) -> bool {
-    view.leader.as_deref() == Some(host) && !view.candidates().any(|other| other.fit)
+    let is_needed = view.leader.as_deref() == Some(host) || able(view).any(|able| able == host);
+    is_needed && stand_in(view, host).is_none()
+}
+
+/// Returns a host that can lead the group if this one is drained.
+pub(super) fn stand_in<'a>(view: &'a GroupView, host: &str) -> Option<&'a str> {
+    able(view).find(|able| *able != host)
+}
+
+/// Returns the hosts that lead or could. One that has just been drained may not have followed yet.
+fn able(view: &GroupView) -> impl Iterator<Item = &str> {
+    let ready = view.candidates().filter(|host| host.fit);
+    let hosts = view.leader.iter().chain(ready.map(|host| &host.host));
+    hosts
+        .map(String::as_str)
+        .filter(|host| !is_drained(view, host))
 }
 
 /// Returns whether a host that is not ready now may be in a moment, so that it can lead instead of this one.

@@ -60,6 +60,13 @@ impl Operator<'_> {
     pub(super) async fn rebalance(&self) -> Result<bool, Error> {
         let began = Instant::now();
         let (views, _) = self.inspector.look_at_all(self.groups).await?;
+        let unled = views.iter().filter(|view| view.leader.is_none()).count();
+        if unled > 0 {
+            let unled = text::groups(unled);
+            self.say(&format!(
+                "left out {unled} without a leader: vip-elector status says why"
+            ));
+        }
         let moves = balance::moves(&views);
         if moves.is_empty() {
             self.say("no group has to move: they are spread as evenly as their hosts allow");

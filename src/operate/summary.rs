@@ -142,8 +142,13 @@ fn row(
 fn problems<'a>(groups: &'a [GroupView], hosts: &BTreeMap<&str, HostSummary<'_>>) -> Reasons<'a> {
     let mut problems = Reasons::default();
     for group in groups.iter().filter(|group| group.lock != Lock::Unknown) {
-        for fault in &group.faults {
-            problems.add(&group.group, fault.clone());
+        for fault in group
+            .faults
+            .iter()
+            .cloned()
+            .chain(group.lack_of_successor())
+        {
+            problems.add(&group.group, fault);
         }
     }
     let is_out = |name: &str| hosts.get(name).is_some_and(HostSummary::is_out);

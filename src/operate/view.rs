@@ -165,6 +165,12 @@ impl GroupView {
             .filter(|host| host.role == HostRole::Candidate)
     }
 
+    /// Returns a warning if the group has a leader, and nobody could follow it.
+    pub(super) fn lack_of_successor(&self) -> Option<String> {
+        let is_alone = self.leader.is_some() && !self.candidates().any(|host| host.fit);
+        is_alone.then(|| "no other host is ready".to_owned())
+    }
+
     /// Returns the host that the command runs on, if it takes part.
     pub fn here(&self) -> Option<&HostView> {
         self.hosts.iter().find(|host| host.here)

@@ -119,6 +119,24 @@ fn a_drain_that_leaves_nobody_is_refused_if_the_script_wants_that() {
 }
 
 #[test]
+fn a_leader_that_is_being_drained_does_not_stand_in_for_the_last_candidate() {
+    let groups = ["vip/a", "vip/b"];
+    let consul = Consul::with(led(&groups).drained("web1").drained("web3"));
+    let (_, text) = said(&consul.run(folder(groups).path(), &["drain", "web2", "--unless-last"]));
+    assert!(text.contains("web2 was not drained"), "{text}");
+}
+
+#[test]
+fn an_empty_folder_is_not_passed_over_in_silence() {
+    let (consul, folder) = (Consul::with(Content::default()), folder([]));
+    for (command, expected) in [("status", 0), ("drain", 64)] {
+        let (status, text) = said(&consul.run(folder.path(), &[command]));
+        assert_eq!(status, Some(expected), "{text}");
+        assert!(text.contains("there is no group"), "{text}");
+    }
+}
+
+#[test]
 fn a_host_that_is_drained_in_all_groups_is_known_in_each() {
     let groups = ["vip/a", "vip/b"];
     let folder = folder(groups);

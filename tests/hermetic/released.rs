@@ -155,7 +155,7 @@ async fn what_is_written_into_consul_is_what_was_written() {
     let client = &consul.client;
     let _ = client.ask_for_switchover(KEY, Some("web3"), LIMIT).await;
     assert_eq!(consul.written(&format!("{KEY}/switchover")), "web3");
-    let _ = client.drain(KEY, "web2", b"a note", LIMIT).await;
+    let _ = client.drain(KEY, "web2", b"a note", &[], LIMIT).await;
     assert_eq!(consul.written(&format!("{KEY}/drain/web2")), "a note");
 }
 

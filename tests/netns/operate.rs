@@ -2,12 +2,12 @@
 //! switchover that is requested on a host without a daemon.
 
 use std::error::Error;
-use std::process::Output;
+use std::process::{Output, Stdio};
 use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
 use serde_json::Value;
-use vip_lab::cluster::{Cluster, Program, SETTLE_LIMIT, Setup};
+use vip_lab::cluster::{Cluster, Host, Program, SETTLE_LIMIT, Setup};
 use vip_lab::time::until;
 
 use crate::DAEMON;
@@ -37,7 +37,79 @@ pub(crate) fn trials() -> Vec<Trial> {
         "a_command_that_moves_the_leader_ends_when_others_vouch_for_the_new_one",
         || run(Program::manager(DAEMON), moved),
     ));
+    trials.push(Trial::test(
+        "of_hosts_that_are_drained_at_once_unless_last_one_is_left",
+        || {
+            let setups = [1, 3].map(|groups| {
+                Setup::new()
+                    .servers(1)
+                    .groups(groups)
+                    .daemon(Program::manager(DAEMON))
+            });
+            Ok(setups
+                .iter()
+                .try_for_each(|setup| setup.run(|cluster, _| drained_at_once(cluster)))?)
+        },
+    ));
+    trials.push(Trial::test(
+        "commands_know_a_group_whose_file_is_gone_and_a_drained_host_that_is",
+        || {
+            let setup = Setup::new()
+                .servers(1)
+                .groups(3)
+                .daemon(Program::manager(DAEMON));
+            Ok(setup.run(|cluster, _| gone(cluster))?)
+        },
+    ));
     trials
+}
+
+/// As a tool does it that runs the same command on every host.
+fn drained_at_once(cluster: &Cluster) -> Result<(), Box<dyn Error>> {
+    let successes = |words: &[&str]| -> std::io::Result<usize> {
+        let start = |host: &Host| {
+            let mut command = host.command(DAEMON);
+            command
+                .args(words)
+                .stdout(Stdio::null())
+                .stderr(Stdio::null())
+                .spawn()
+        };
+        let running: Vec<_> = cluster.hosts().iter().map(start).collect();
+        running
+            .into_iter()
+            .map(|one| Ok(usize::from(one?.wait()?.success())))
+            .sum()
+    };
+    for _ in 0..3 {
+        until("every host to stand ready", LIMIT, || cluster.ready())?;
+        let drained = successes(&["drain", "--unless-last"])?;
+        assert!((1..=2).contains(&drained), "{drained} of 3 are drained");
+        cluster.settle(LIMIT)?;
+        assert_eq!(successes(&["resume"])?, 3);
+    }
+    Ok(())
+}
+
+fn gone(cluster: &mut Cluster) -> Result<(), Box<dyn Error>> {
+    let run = |cluster: &Cluster, words: &[&str]| -> Result<String, Box<dyn Error>> {
+        let output = cluster.host("web1")?.command(DAEMON).args(words).output()?;
+        assert!(output.status.success(), "{words:?}: {output:?}");
+        Ok(String::from_utf8([output.stdout, output.stderr].concat())?)
+    };
+    until("every host to stand ready", LIMIT, || cluster.ready())?;
+    assert!(run(cluster, &["drain", "web3"])?.contains("other groups than these"));
+    cluster.stop_daemon("web3")?;
+    run(cluster, &["drain", "web3"])?;
+    std::fs::remove_file(
+        cluster
+            .host("web1")?
+            .directory()
+            .join(cluster.group().file()),
+    )?;
+    let said = run(cluster, &["status", cluster.key()])?;
+    assert!(said.contains("runs 1 group without a file"), "{said}");
+    Ok(())
 }
 
 fn run(program: Program, test: Test) -> Result<(), Failed> {
