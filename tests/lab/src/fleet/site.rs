@@ -75,8 +75,13 @@ impl Site {
     /// Lets every host lead as many groups as the others.
     pub(super) fn spread(&mut self) -> anyhow::Result<()> {
         self.settle()?;
-        let refusal = self.command(&["rebalance"])?;
-        ensure!(refusal.is_none(), "{}", refusal.unwrap_or_default());
+        // A group that starts over after a reload may hand over just then, to another host than was asked for.
+        if let Some(refusal) = self.command(&["rebalance"])? {
+            self.screen.fault(&refusal);
+            self.settle()?;
+            let refusal = self.command(&["rebalance"])?;
+            ensure!(refusal.is_none(), "{}", refusal.unwrap_or_default());
+        }
         self.settle()
     }
 
