@@ -199,7 +199,7 @@ fn calls(choice: u8) -> Call {
                 session: SessionId::new("22222222-2222-4222-8222-222222222222"),
                 value: "web2".to_owned(),
             },
-            request: Some(9),
+            requested: true,
         }),
         13 => Call::RegisterLivenessCheck { leads: true },
         14 => Call::PassLivenessCheck,

@@ -132,9 +132,10 @@ pub enum Change {
         registered: bool,
         /// The session that gets the lock, and its trigger value.
         successor: Successor,
-        /// The index of the switchover request that this handover follows, if any. The request is
-        /// deleted in the same transaction.
-        request: Option<u64>,
+        /// Whether this handover follows a switchover request, which is deleted in the same transaction.
+        /// The request may have been withdrawn or replaced meanwhile. That refuses nothing: the address is
+        /// off already, and a release would give it to any host.
+        requested: bool,
     },
     /// Writes our candidate entry, locked by this session.
     RegisterCandidate(SessionId),

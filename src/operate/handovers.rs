@@ -28,6 +28,9 @@ const PACE: Duration = Duration::from_millis(100);
 /// Consul, and leaders to which it answers late give up.
 const SHARE: u32 = 4;
 
+const INTERRUPTED: &str =
+    "interrupted; groups that have moved stay where they are: see vip-elector status";
+
 /// A handover that an operator wants.
 #[derive(Clone, Debug)]
 pub(super) struct Order {
@@ -75,7 +78,7 @@ impl Operator<'_> {
         let mut progress = Progress::default();
         let outcome = tokio::select! {
             outcome = self.until_followed(orders, &mut progress) => outcome,
-            () = self.interrupted() => Err(Error::Refused("interrupted".to_owned())),
+            () = self.interrupted() => Err(Error::Refused(INTERRUPTED.to_owned())),
         };
         // The next leaders must not follow what is left.
         self.withdraw(&progress.open).await;

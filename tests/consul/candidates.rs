@@ -11,7 +11,7 @@ use vip_elector::consul::kv::Entry;
 use vip_elector::consul::lock::LOCK_FLAG;
 use vip_elector::consul::{BindingSettings, WATCH_TIMEOUT};
 use vip_elector::election::call::{Answer, Call, Change, FailureKind, Successor};
-use vip_elector::election::candidate::{Candidate, Contact, GroupRead, Request, Secret};
+use vip_elector::election::candidate::{Candidate, Contact, GroupRead, Secret};
 use vip_elector::election::session::SessionId;
 
 use crate::agent::Agent;
@@ -28,6 +28,10 @@ pub(crate) fn trials() -> Vec<Trial> {
             a_candidate_goes_with_its_session,
         ),
         trial("a_handover_is_one_commit", a_handover_is_one_commit),
+        trial(
+            "a_request_that_is_withdrawn_too_late_is_followed",
+            a_request_that_is_withdrawn_too_late_is_followed,
+        ),
         trial(
             "a_refused_handover_changes_nothing",
             a_refused_handover_changes_nothing,
@@ -154,7 +158,6 @@ async fn a_handover_is_one_commit() {
     two.done(Call::Change(Change::RegisterCandidate(s2.clone())))
         .await;
     put(&agent, "switchover", "host 2");
-    let before = group(&one, 0).await;
 
     let read = two.read().await;
     let watch = two
@@ -166,7 +169,7 @@ async fn a_handover_is_one_commit() {
             session: s1.clone(),
             registered: true,
             successor: successor("host 2", &s2),
-            request: Some(before.request.unwrap().index),
+            requested: true,
         }))
         .await;
     };
@@ -216,11 +219,31 @@ async fn a_handover_is_one_commit() {
         session: s2,
         registered: false,
         successor: successor("host1", &s3),
-        request: None,
+        requested: false,
     }))
     .await;
     assert_eq!(two.entry().await.session, Some(s3));
     assert_eq!(group(&two, 0).await.candidates.len(), 2);
+}
+
+/// Ctrl-C on `switchover` deletes the request, perhaps after the leader has taken its address off for it.
+async fn a_request_that_is_withdrawn_too_late_is_followed() {
+    let agent = Agent::server();
+    let access = access(&[agent.url()]);
+    let (one, two) = (host(&access, "host1", 0), host(&access, "host2", 0));
+    let (s1, s2) = (one.session("one").await, two.session("two").await);
+    one.lead(&s1).await;
+    two.done(Call::Change(Change::RegisterCandidate(s2.clone())))
+        .await;
+    assert_eq!(group(&one, 0).await.request, None);
+    one.done(Call::Change(Change::HandOver {
+        session: s1,
+        registered: false,
+        successor: successor("host2", &s2),
+        requested: true,
+    }))
+    .await;
+    assert_eq!(two.entry().await.session, Some(s2));
 }
 
 async fn a_refused_handover_changes_nothing() {
@@ -240,19 +263,16 @@ async fn a_refused_handover_changes_nothing() {
     two.done(Call::Change(Change::RegisterCandidate(s2.clone())))
         .await;
     put(&agent, "switchover", "host2");
-    let seen = group(&one, 0).await.request.unwrap();
-    put(&agent, "switchover", "ghost");
-    let newer = group(&one, 0).await.request.unwrap();
 
-    let from = |session: &SessionId, successor, request: Option<&Request>| {
+    let from = |session: &SessionId, successor, requested| {
         Call::Change(Change::HandOver {
             session: session.clone(),
             registered: true,
             successor,
-            request: request.map(|request| request.index),
+            requested,
         })
     };
-    let (to_two, request) = (successor("host2", &s2), Some(&newer));
+    let (to_two, request) = (successor("host2", &s2), true);
     let all = || agent.get(&format!("kv/{}?recurse", encoded(KEY)));
     let before = all();
     assert_eq!(before.as_array().map(Vec::len), Some(4), "{before}");
@@ -279,11 +299,6 @@ async fn a_refused_handover_changes_nothing() {
             from(&other, to_two.clone(), request),
             FailureKind::Held,
         ),
-        (
-            "another request",
-            from(&s1, to_two.clone(), Some(&seen)),
-            FailureKind::Changed,
-        ),
     ] {
         one.fails(call, kind).await;
         assert_eq!(all(), before, "{what}");
@@ -297,7 +312,7 @@ async fn a_refused_handover_changes_nothing() {
     one.done(Call::Change(Change::RegisterCandidate(s3.clone())))
         .await;
     two.done(Call::DestroySession(s2.clone())).await;
-    let late = from(&s2, successor("host1", &s3), None);
+    let late = from(&s2, successor("host1", &s3), false);
     two.fails(late, FailureKind::LockDelayed).await;
     assert_eq!(two.read().await.entry, None);
 }

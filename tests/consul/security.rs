@@ -151,7 +151,7 @@ async fn an_old_policy_is_enough() {
             session: session.clone(),
             value: "host1".to_owned(),
         },
-        request: None,
+        requested: false,
     });
     let release = Call::Change(Change::Release {
         session: session.clone(),

@@ -300,7 +300,7 @@ async fn one_that_is_refused_leaves_the_others_alone() {
             session: t.clone(),
             value: "host2".to_owned(),
         },
-        request: None,
+        requested: false,
     });
     let [a, b, c, d] = &lines;
     let results = tokio::join!(

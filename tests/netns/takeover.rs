@@ -30,7 +30,7 @@ const SICK: &str = "--health-command=test ! -e {directory}/sick";
 const SILENT: &str = "the leader is silent";
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let tests: [(&str, &'static [&str], Test); 5] = [
+    let tests: [(&str, &'static [&str], Test); 6] = [
         (
             "a_stop_and_a_switchover_are_handed_over",
             &[DEAF],
@@ -40,6 +40,11 @@ pub(crate) fn trials() -> Vec<Trial> {
             "a_host_that_finds_itself_ill_hands_over",
             &[DEAF, "--health-interval=50ms", "--health-fall=2", SICK],
             ill,
+        ),
+        (
+            "a_host_that_flaps_is_passed_over",
+            &[DEAF, "--health-interval=50ms", "--health-fall=2", SICK],
+            flapping,
         ),
         (
             "a_killed_daemon_is_missed_by_its_liveness_check",
@@ -145,6 +150,35 @@ fn ill(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     let now = cluster.settle(LIMIT)?;
     assert_ne!(now, leader, "nobody moves back by itself");
     until_all_stand(cluster, &now)
+}
+
+/// The host that flaps is the one that became a candidate last, which would otherwise get the lock.
+fn flapping(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
+    /// How often it flaps. Three count, and a busy leader may miss some.
+    const FLAPS: usize = 6;
+
+    until_all_stand(cluster, leader)?;
+    let raft = cluster.raft_leader()?;
+    let flapping = cluster.others(leader).find(|host| host.name() != raft);
+    let flapping = flapping.ok_or("nobody")?;
+    let (agent, sick) = (flapping.agent(), flapping.directory().join("sick"));
+    let flapping = flapping.name().to_owned();
+    let key = format!("{}/candidates/{flapping}", cluster.key());
+    for _ in 0..FLAPS {
+        std::fs::write(&sick, "")?;
+        until("its entry to go", LIMIT, || match agent.key(&key) {
+            Ok(None) => Ok(()),
+            Ok(Some(_)) => Err("it is there".to_owned()),
+            Err(error) => Err(error.to_string()),
+        })?;
+        std::fs::remove_file(&sick)?;
+        until_all_stand(cluster, leader)?;
+    }
+    let start = Instant::now();
+    ask_for(cluster, leader, "")?;
+    cluster.wait_for_successor(start, leader, LIMIT)?;
+    assert_ne!(cluster.settle(LIMIT)?, flapping);
+    Ok(())
 }
 
 fn killed(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {

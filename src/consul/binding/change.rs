@@ -282,7 +282,7 @@ impl<'a> Transaction<'a> {
                 session,
                 registered,
                 successor,
-                request: wish,
+                requested,
             } => {
                 let theirs = std::str::from_utf8(&self.other).unwrap_or_default();
                 let mut operations = vec![
@@ -292,9 +292,7 @@ impl<'a> Transaction<'a> {
                 ];
                 operations.extend(registered.then_some(Op::Delete(entry)));
                 operations.extend(no_list);
-                if let Some(index) = wish {
-                    operations.extend([Op::CheckIndex(request, *index), Op::Delete(request)]);
-                }
+                operations.extend(requested.then_some(Op::Delete(request)));
                 operations
             }
             Change::RegisterCandidate(session) => {

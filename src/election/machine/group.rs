@@ -26,6 +26,9 @@ const SETTLING: Duration = Duration::from_secs(10 * 60);
 /// How often a host must have become a candidate in that time to count as one that comes and goes.
 const RESTLESS: usize = 3;
 
+/// How soon a host is back that has only changed its session, as after a handover or a reload.
+const SESSION_CHANGE: Duration = Duration::from_secs(1);
+
 /// Why a drained host is not fit to lead.
 const DRAINED: &str = "drained";
 
@@ -40,7 +43,7 @@ pub(super) struct Group {
     /// Which hosts have become candidates lately, and when. A host that comes and goes is there
     /// [`RESTLESS`] times.
     arrivals: Vec<(String, Timestamp)>,
-    /// The candidates whose entry is gone, and until when they still get datagrams.
+    /// The candidates whose entry is gone, and since when. They still get datagrams for a while.
     gone: Vec<(Candidate, Timestamp)>,
     request: Option<Request>,
     /// The trigger values of the hosts that must not lead.
@@ -73,7 +76,8 @@ impl Group {
         if !self.since.is_empty() {
             let new = candidates
                 .iter()
-                .filter(|candidate| self.since_of(&candidate.session).is_none());
+                .filter(|candidate| self.since_of(&candidate.session).is_none())
+                .filter(|candidate| !self.has_only_changed_session(now, candidate));
             let new: Vec<_> = new.map(|one| &one.value).collect();
             for value in new {
                 self.record_arrival(now, value);
@@ -87,16 +91,24 @@ impl Group {
         self.since = candidates.iter().map(since).collect();
         let listed = |other: &Candidate| candidates.iter().any(|one| one.session == other.session);
         self.gone
-            .retain(|(one, until)| now < *until && !listed(one));
+            .retain(|(one, left)| now < *left + GONE_CANDIDATE_GRACE && !listed(one));
         let leaving = std::mem::take(&mut self.candidates);
         let leaving = leaving.into_iter().filter(|one| !listed(one));
-        self.gone
-            .extend(leaving.map(|one| (one, now + GONE_CANDIDATE_GRACE)));
+        self.gone.extend(leaving.map(|one| (one, now)));
         self.candidates = candidates;
         self.request = request;
         self.drained = drained.into_iter().collect();
         self.voters = voters;
         self.witnesses = witnesses;
+    }
+
+    /// Returns whether a new candidate was one a moment ago, with another session. If that counted as coming and
+    /// going, a few switchovers would make every host look as bad as one that flaps.
+    fn has_only_changed_session(&self, now: Timestamp, new: &Candidate) -> bool {
+        let gone = self.gone.iter();
+        let just_gone = gone.filter(|(_, left)| now < *left + SESSION_CHANGE);
+        let mut known = self.candidates.iter().chain(just_gone.map(|(one, _)| one));
+        known.any(|one| one.value == new.value && one.session != new.session)
     }
 
     fn record_arrival(&mut self, now: Timestamp, value: &str) {
@@ -137,7 +149,7 @@ impl Group {
         let gone = self
             .gone
             .iter()
-            .filter(move |(one, until)| now < *until && one.session != *own);
+            .filter(move |(one, left)| now < *left + GONE_CANDIDATE_GRACE && one.session != *own);
         let witnesses = self.witnesses.iter().filter(|one| one.session != *own);
         self.others(own)
             .chain(gone.map(|(one, _)| one))
@@ -328,7 +340,7 @@ impl Core {
 
 impl GroupRead {
     /// How many candidates of a group are read at most, and how many witnesses.
-    pub(crate) const MAX_CANDIDATES: usize = 256;
+    pub const MAX_CANDIDATES: usize = 256;
 
     /// Returns whether there is no room for another candidate, or for another witness.
     pub(super) fn is_full(&self, of_witnesses: bool) -> bool {

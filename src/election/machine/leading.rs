@@ -43,13 +43,13 @@ pub(super) struct Leading {
     dropping: Option<(u64, Option<Attempt>)>,
 }
 
-/// To whom a leader wants to give the lock, and because of which request.
+/// To whom a leader wants to give the lock, and whether that was requested.
 #[derive(Debug, Default)]
 pub(super) struct HandoverPlan {
     /// The trigger value of the next leader, if it must be a certain host.
     pub(super) to: Option<String>,
-    /// The index of the switchover request that is followed, if there is one.
-    pub(super) request: Option<u64>,
+    /// Whether a switchover request is followed.
+    pub(super) requested: bool,
 }
 
 impl Leading {
@@ -92,21 +92,21 @@ impl Leading {
         {
             let plan = HandoverPlan {
                 to: Some(successor.value.clone()),
-                request: Some(request.index),
+                requested: true,
             };
             return Some((Ending::Switchover(successor.value), plan));
         }
         if let Some(to) = core.reached_elsewhere(now, own) {
             let plan = HandoverPlan {
                 to: Some(to.clone()),
-                request: None,
+                requested: false,
             };
             return Some((Ending::Unanswered(to), plan));
         }
         let to = self.challenger(core, now, own)?;
         let plan = HandoverPlan {
             to: Some(to.clone()),
-            request: None,
+            requested: false,
         };
         Some((Ending::Preempted(to), plan))
     }

@@ -251,7 +251,7 @@ impl Resigning {
                         session: session.clone(),
                         registered,
                         successor: successor.clone(),
-                        request: self.plan.request,
+                        requested: self.plan.requested,
                     })
                 });
             }

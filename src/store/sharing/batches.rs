@@ -189,9 +189,9 @@ pub(super) fn most_operations(change: &Change) -> usize {
         Change::Release { registered, .. } => 2 + 2 * usize::from(*registered),
         Change::HandOver {
             registered,
-            request,
+            requested,
             ..
-        } => 4 + usize::from(*registered) + 2 * usize::from(request.is_some()),
+        } => 4 + usize::from(*registered) + usize::from(*requested),
         Change::DetachSession { registered, .. } => 3 + usize::from(*registered),
     }
 }

@@ -242,9 +242,8 @@ pub fn transaction(change: &Change, key: &str, standing: Standing) -> Vec<Op> {
             session,
             registered,
             successor,
-            request,
+            requested,
         } => {
-            let wish = || group::switchover(&key());
             let theirs = group::entry(&key(), &successor.value);
             let mut operations = vec![
                 Op::CheckSession(theirs, successor.session.clone()),
@@ -253,9 +252,7 @@ pub fn transaction(change: &Change, key: &str, standing: Standing) -> Vec<Op> {
             ];
             operations.extend(registered.then(|| Op::Delete(entry())));
             operations.extend(no_list());
-            if let Some(index) = request {
-                operations.extend([Op::CheckIndex(wish(), *index), Op::Delete(wish())]);
-            }
+            operations.extend(requested.then(|| Op::Delete(group::switchover(&key()))));
             operations
         }
         Change::RegisterCandidate(session) => {

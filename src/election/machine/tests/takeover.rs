@@ -272,7 +272,7 @@ fn a_switchover_that_was_asked_of_this_leader_is_followed() {
         bench.under_way.iter().any(|(_, call)| matches!(
             call,
             Call::Change(Change::HandOver {
-                request: Some(35),
+                requested: true,
                 ..
             })
         )),
@@ -355,20 +355,19 @@ fn of_equals_the_one_that_came_last_is_the_successor() {
     assert_eq!(successor(&bench).as_deref(), Some("web4"));
 }
 
-/// Returns the successor after web3 has become a candidate this often, always with another session. web2 has
-/// been there all the time.
-fn successor_after(arrivals: u64) -> Option<String> {
+/// Returns the successor after web3 has become a candidate once with each of these sessions, each time after it
+/// was away for so many milliseconds. web2 has been there all the time.
+fn successor_after(sessions: &[&str], away: u64) -> Option<String> {
     let settled = vec![ours(), candidate("web2", 0)];
     let mut bench = Bench::leading(options(), settled.clone());
-    for number in 0..arrivals {
+    for (index, session) in (12..).step_by(2).zip(sessions) {
         let again = Candidate {
-            session: SessionId::new(format!("number {number}")),
+            session: SessionId::new(*session),
             ..candidate("web3", 0)
         };
-        let index = 12 + 2 * number;
-        confirmed_for(&mut bench, 300);
+        confirmed_for(&mut bench, 1100);
         bench.answer_group(index, settled.clone(), None);
-        confirmed_for(&mut bench, 300);
+        confirmed_for(&mut bench, away);
         bench.answer_group(index + 1, [settled.clone(), vec![again]].concat(), None);
     }
     bench.step(Event::Stop);
@@ -378,12 +377,21 @@ fn successor_after(arrivals: u64) -> Option<String> {
 
 #[test]
 fn a_host_that_comes_and_goes_is_the_successor_only_without_a_settled_one() {
-    assert_eq!(successor_after(3).as_deref(), Some("web2"));
+    let restarted = successor_after(&["a", "b", "c"], 1100);
+    assert_eq!(restarted.as_deref(), Some("web2"));
+    let briefly_ill = successor_after(&["a", "a", "a"], 300);
+    assert_eq!(briefly_ill.as_deref(), Some("web2"));
 }
 
 #[test]
 fn a_new_host_that_was_restarted_once_is_a_successor_like_others() {
-    assert_eq!(successor_after(2).as_deref(), Some("web3"));
+    assert_eq!(successor_after(&["a", "b"], 1100).as_deref(), Some("web3"));
+}
+
+#[test]
+fn a_host_that_has_handed_over_several_times_is_a_successor_like_others() {
+    let successor = successor_after(&["a", "b", "c", "d"], 300);
+    assert_eq!(successor.as_deref(), Some("web3"));
 }
 
 #[test]

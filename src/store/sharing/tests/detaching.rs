@@ -61,7 +61,7 @@ fn what_took_the_entry_along_and_was_answered_is_proof_enough() {
             session: id("s1"),
             registered,
             successor: successor(),
-            request: None,
+            requested: false,
         })
     };
     let refused = || failed(FailureKind::Changed);

@@ -129,9 +129,9 @@ fn sixty_four_operations_travel_together() {
                     session: id("t1"),
                     value: "other".to_owned(),
                 },
-                request: Some(3),
+                requested: true,
             }),
-            9,
+            10,
         ),
     ];
     for (call, fit) in calls {

@@ -66,9 +66,9 @@ impl World<'_> {
     /// session.
     pub(super) fn count(&mut self, request: &Request, done: bool, ended: bool) {
         match (&request.call, done) {
-            (Call::Change(Change::HandOver { request: wish, .. }), true) => {
+            (Call::Change(Change::HandOver { requested, .. }), true) => {
                 self.tally.saw("handovers");
-                if wish.is_some() {
+                if *requested {
                     self.tally.saw("switchovers");
                 }
             }
