@@ -54,7 +54,7 @@ pub use self::probe::{Probe, ProbeTarget};
 use self::process::Process;
 use self::report::Findings;
 pub use self::report::{Caution, Fault, Problem, Problems, Report, Warning};
-pub use self::scale::{LongTimes, MANY_GROUPS};
+pub use self::scale::{LongTimes, MANY_GROUPS, MOST_GROUPS};
 pub use self::usable::load_usable;
 use crate::cli::Cli;
 use crate::config::consul::Access;
@@ -240,9 +240,18 @@ pub struct Sources<'a> {
 
 /// Reads and checks the whole configuration. All problems are reported together.
 pub fn load(cli: &Cli, sources: &Sources<'_>) -> Result<Config, Problems> {
+    load_up_to(MOST_GROUPS, cli, sources)
+}
+
+fn load_up_to(most: usize, cli: &Cli, sources: &Sources<'_>) -> Result<Config, Problems> {
     let mut findings = Findings::default();
     let mut lines = Lines::default();
     let files = files::read(&cli.flags, sources, &mut findings);
+    if files.len() > most {
+        let groups = files.len();
+        let fault = Fault::TooManyGroups { groups, most };
+        findings.problem_at("config-dir", &Origin::Default, fault);
+    }
     let layers = ConfigLayers {
         flags: &cli.flags,
         sources,

@@ -28,7 +28,7 @@ use tracing::{error, info, warn};
 
 use self::common::Common;
 pub(crate) use self::common::terms;
-pub use self::descriptors::{TooFewFiles, check as check_open_files};
+pub use self::descriptors::{OpenFiles, TooFewFiles};
 use self::groups::Groups;
 use self::host::HostLocks;
 pub(crate) use self::host::claimed_by;
@@ -159,7 +159,7 @@ async fn supervise(
     if unlimited && !marks_addresses() {
         return Err(Error::Unmarked);
     }
-    check_open_files(&config)?;
+    OpenFiles::of(&config).check()?;
     descriptors::raise();
     let is_judged = is_judged(&config);
     let systemd = Systemd::find(|name| std::env::var_os(name));

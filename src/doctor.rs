@@ -27,7 +27,8 @@ use self::report::{Findings, Report};
 use crate::config::consul::Endpoint;
 use crate::config::{Config, ProbeTarget, Problems};
 use crate::consul::{BuildError, Client};
-use crate::daemon::terms;
+use crate::daemon::{OpenFiles, terms};
+use crate::status::GroupReport;
 
 /// The process id of the daemon that runs for a group, `None` if none runs, or the reason why that
 /// cannot be determined.
@@ -84,6 +85,9 @@ pub fn run(
     };
     let mut shared = Findings::of(None);
     judge_configuration(config, mistakes, &mut shared);
+    let mut groups = facts.groups.iter();
+    let daemon = groups.find_map(|(group, _)| group.daemon.as_ref());
+    judge_loading(config, daemon, &mut shared);
     consul::judge(&facts.consul, &wanted, &mut shared);
     if let Some(agent) = &facts.agent {
         let groups = config.groups.iter();
@@ -162,6 +166,25 @@ fn judge_configuration(config: &Config, mistakes: Option<&Problems>, findings: &
             "configuration",
             warning.to_string(),
             "vip-elector check-config shows where each value comes from",
+        );
+    }
+}
+
+/// Judges whether the running daemon has taken the configuration, or else whether one could start with it.
+fn judge_loading(config: &Config, daemon: Option<&GroupReport>, findings: &mut Findings) {
+    if let Some(refused) = daemon.and_then(|daemon| daemon.refused_reload.as_ref()) {
+        findings.problem(
+            "configuration",
+            format!("the daemon has refused its last reload: {}", refused.why),
+            "mend that, then reload or restart it: until then, an earlier configuration is in force",
+        );
+    }
+    // A unit has its own limit, which this process does not know.
+    if let (None, Err(too_few)) = (daemon, OpenFiles::of(config).check()) {
+        findings.warning(
+            "open files",
+            format!("with the limits of this shell, the daemon would not start: {too_few}"),
+            "under systemd, the limit of the unit counts: systemctl show --property=LimitNOFILE UNIT",
         );
     }
 }

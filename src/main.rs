@@ -13,6 +13,7 @@ use nix::net::if_::if_nametoindex;
 use vip_elector::cli::{self, Cli, Command};
 use vip_elector::config::{self, Config, Problems, Sources};
 use vip_elector::doctor::report::Level;
+use vip_elector::election::candidate::GroupRead;
 use vip_elector::operate::{
     self, CommandContext, Consent, OperatorCommand, Settings, SettingsError, StatusOptions,
 };
@@ -253,7 +254,16 @@ fn point_to_service(error: anyhow::Error) -> anyhow::Error {
 
 fn check(config: &Config) -> anyhow::Result<ExitCode> {
     let mut text = config.describe();
-    if let Err(too_few) = daemon::check_open_files(config) {
+    let files = daemon::OpenFiles::of(config);
+    text.push_str(&format!(
+        "limits: {} of {} groups, {} of this shell's {} open files, up to {} hosts in a group\n",
+        config.groups.len(),
+        config::MOST_GROUPS,
+        files.needed,
+        files.limit,
+        GroupRead::MAX_CANDIDATES
+    ));
+    if let Err(too_few) = files.check() {
         text.push_str(&format!(
             "warning: with the limits of this shell, the daemon would not start: {too_few}\n"
         ));

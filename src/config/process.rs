@@ -96,9 +96,7 @@ impl Process {
             });
         }
         // It says nothing about a single group, which most hosts have.
-        if spread.as_ref().is_some_and(|spread| spread.value) {
-            lines.add("spread", spread.as_ref(), bool::to_string);
-        }
+        lines.add("spread", spread.as_ref(), bool::to_string);
         lines.add("listen", listen.as_ref(), |listen| match listen {
             Some(address) => address.to_string(),
             None => "off".to_owned(),

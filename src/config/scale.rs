@@ -1,4 +1,4 @@
-//! Pure: the longer default times of a process with many groups.
+//! Pure: how many groups a process may have, and the longer default times of one with many.
 //!
 //! Each lease needs proofs from Consul, and the kernel has to prolong its address. Linux looks at all addresses
 //! of the interface for that, and takes much longer with those of IPv6. A host that cannot keep up loses
@@ -9,6 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Group, Session};
+
+/// The highest number of groups in a process. Every host lists the keys of all of them, and more would keep Consul
+/// from its other clients.
+pub const MOST_GROUPS: usize = 10_000;
 
 /// The highest number of groups without a warning.
 pub const MANY_GROUPS: usize = 2_000;

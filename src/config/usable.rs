@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
-use super::{Config, Problems, Sources, load};
+use super::{Config, Problems, Sources, load, load_up_to};
 use crate::cli::Cli;
 
 /// Does the same as [`load`] for a command of an operator: a mistake in the file of one group keeps nobody from
 /// working on the others. Leaves out the files of a directory that have problems, and returns these, too.
+/// Too many groups are such a problem, but none is left out for it: a daemon may still run any of them.
 pub fn load_usable(
     cli: &Cli,
     sources: &Sources<'_>,
@@ -25,7 +26,7 @@ pub fn load_usable(
         list: &list,
         ..*sources
     };
-    match load(cli, &usable) {
+    match load_up_to(usize::MAX, cli, &usable) {
         Ok(config) if !config.groups.is_empty() => Ok((config, Some(problems))),
         Ok(_) | Err(_) => Err(problems),
     }

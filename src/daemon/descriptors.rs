@@ -3,7 +3,7 @@
 //! A process that cannot open another file cannot open another connection to Consul either, and a
 //! leader then loses its address. So a configuration that might need more than the limit is refused.
 
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit, setrlimit};
 use thiserror::Error;
 use tracing::debug;
 
@@ -21,17 +21,26 @@ const OF_A_GROUP: usize = 1;
 /// move at once.
 const OF_A_HOOK: usize = 2;
 
+/// The open files that a configuration needs, and their limit.
+#[derive(Clone, Copy, Debug)]
+pub struct OpenFiles {
+    groups: usize,
+    /// How many may be open at the same time.
+    pub needed: usize,
+    /// The hard limit.
+    pub limit: u64,
+}
+
 /// The limit of open files is too low for a configuration.
 #[derive(Debug, Error)]
 #[error(
     "{groups} groups need up to {needed} open files, and this process may have {limit}; write LimitNOFILE={needed} into the unit, \
-     or raise the hard limit of `ulimit -n`, then restart"
+     or raise the hard limit of `ulimit -n`, then restart",
+    groups = .0.groups,
+    needed = .0.needed,
+    limit = .0.limit
 )]
-pub struct TooFewFiles {
-    groups: usize,
-    needed: usize,
-    limit: u64,
-}
+pub struct TooFewFiles(OpenFiles);
 
 /// Raises the soft limit to the hard limit, which is meant for programs that can handle so many
 /// files (systemd.exec(5)).
@@ -48,29 +57,32 @@ pub(super) fn raise() {
     }
 }
 
-/// Checks whether a process with the limit of this one may open as many files as a configuration
-/// needs.
-///
-/// # Errors
-///
-/// When the hard limit is too low.
-pub fn check(config: &Config) -> Result<(), TooFewFiles> {
-    match getrlimit(Resource::RLIMIT_NOFILE) {
-        Ok((_, hard)) => check_limit(config.groups.len(), config.hooks.are_there(), hard),
-        Err(_) => Ok(()),
+impl OpenFiles {
+    /// Returns what a process with the limit of this one needs for a configuration.
+    pub fn of(config: &Config) -> Self {
+        let limit = getrlimit(Resource::RLIMIT_NOFILE).map_or(RLIM_INFINITY, |(_, hard)| hard);
+        Self::new(config.groups.len(), config.hooks.are_there(), limit)
     }
-}
 
-fn check_limit(groups: usize, has_hooks: bool, limit: u64) -> Result<(), TooFewFiles> {
-    let of_a_group = OF_A_GROUP + if has_hooks { OF_A_HOOK } else { 0 };
-    let needed = OF_THE_PROCESS + groups * of_a_group;
-    match needed as u64 <= limit {
-        true => Ok(()),
-        false => Err(TooFewFiles {
+    fn new(groups: usize, has_hooks: bool, limit: u64) -> Self {
+        let of_a_group = OF_A_GROUP + if has_hooks { OF_A_HOOK } else { 0 };
+        Self {
             groups,
-            needed,
+            needed: OF_THE_PROCESS + groups * of_a_group,
             limit,
-        }),
+        }
+    }
+
+    /// Checks whether the process may open as many files as it needs.
+    ///
+    /// # Errors
+    ///
+    /// When the hard limit is too low.
+    pub fn check(self) -> Result<(), TooFewFiles> {
+        match self.needed as u64 <= self.limit {
+            true => Ok(()),
+            false => Err(TooFewFiles(self)),
+        }
     }
 }
 
@@ -88,7 +100,7 @@ mod tests {
             (278, true, 1024, false),
             (10_000, true, 524_288, true),
         ] {
-            let checked = check_limit(groups, has_hooks, limit);
+            let checked = OpenFiles::new(groups, has_hooks, limit).check();
             assert_eq!(checked.is_ok(), fits, "{groups} {has_hooks} {limit}");
         }
     }

@@ -13,7 +13,7 @@ use tokio::signal::unix::Signal;
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
-use super::descriptors;
+use super::descriptors::OpenFiles;
 use crate::calendar::rfc3339;
 use crate::config::{Config, Group, Hooks, MetricsDetail};
 use crate::consul::{BuildError, Client, Transport};
@@ -71,7 +71,7 @@ impl Reloading {
             let lines = changes.map(|change| format!("this needs a restart: {change}"));
             return self.refuse(lines.collect());
         }
-        if let Err(too_few) = descriptors::check(&config) {
+        if let Err(too_few) = OpenFiles::of(&config).check() {
             return self.refuse(vec![too_few.to_string()]);
         }
         self.logging.change(&config.log);

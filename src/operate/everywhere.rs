@@ -146,11 +146,29 @@ impl Operator<'_> {
             .collect())
     }
 
+    /// Returns the locks of these groups. Waits a moment for those that a candidate is about to take: a host that
+    /// is drained at the same time passes on what it gets.
+    async fn settled_locks(&self, groups: &[&str]) -> Result<Vec<LockState>, Error> {
+        let began = Instant::now();
+        loop {
+            let looked = Instant::now();
+            let read = groups.iter().zip(self.inspector.keys(groups).await?);
+            let read: Vec<_> = read.map(|(group, keys)| state(group, keys)).collect();
+            let is_passing = |(lock, below): &(LockState, GroupRead)| {
+                lock.holder().is_none() && !below.candidates.is_empty()
+            };
+            if !read.iter().any(is_passing) || began.elapsed() > UNTIL_QUIET {
+                return Ok(read.into_iter().map(|(lock, _)| lock).collect());
+            }
+            pause(looked).await;
+        }
+    }
+
     /// Prints who leads these groups now.
     async fn say_new_leaders(&self, groups: &[&str]) -> Result<(), Error> {
         let mut leaders: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-        for (group, keys) in groups.iter().zip(self.inspector.keys(groups).await?) {
-            let leader = match state(group, keys).0 {
+        for (group, lock) in groups.iter().zip(self.settled_locks(groups).await?) {
+            let leader = match lock {
                 LockState::Held { value, .. } => one_line(&value),
                 LockState::Missing
                 | LockState::Released { .. }
@@ -203,7 +221,9 @@ impl Operator<'_> {
             }
         }
         let back = text::groups(drained.len() - reasons.groups());
-        self.say(&format!("{host} is drained no more, and would lead {back}"));
+        self.say(&format!(
+            "{host} is drained no more, and is ready to lead {back}"
+        ));
         if !reasons.is_empty() {
             let (missing, why) = (text::groups(reasons.groups()), reasons.show());
             self.say(&format!(

@@ -126,7 +126,7 @@ pub(super) fn drain_everywhere(views: &[GroupView], host: &str) -> Result<(), St
     }
     resume_everywhere(views, host).map_err(|why| {
         format!(
-            "{why}; to drain a host that is to come: consul kv put {}",
+            "{why}; to drain a host that is down or is to come: consul kv put {}",
             host_drain_key(host)
         )
     })

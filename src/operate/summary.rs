@@ -157,7 +157,9 @@ fn problems<'a>(groups: &'a [GroupView], hosts: &BTreeMap<&str, HostSummary<'_>>
         .iter()
         .filter(|(_, host)| 2 * (host.leads + host.ready) > groups.len());
     let expected: Vec<&str> = expected.map(|(name, _)| *name).collect();
-    let has_daemon = groups.iter().any(|group| group.daemon.is_some());
+    let daemon = groups.iter().find_map(|group| group.daemon.as_ref());
+    let has_daemon = daemon.is_some();
+    let is_refused = daemon.is_some_and(|daemon| daemon.refused_reload.is_some());
     for group in groups {
         for host in group.hosts.iter().filter(is_new) {
             problems.add(&group.group, format!("{}: {}", host.host, host.health));
@@ -166,6 +168,9 @@ fn problems<'a>(groups: &'a [GroupView], hosts: &BTreeMap<&str, HostSummary<'_>>
         for host in expected.iter().filter(|host| group.host(host).is_none()) {
             let is_here = hosts.get(host).is_some_and(|host| host.here);
             let why = match is_here && has_daemon {
+                true if is_refused => {
+                    "its daemon does not have this group: its last reload was refused"
+                }
                 true => "its daemon does not have this group: reload it",
                 false => TAKES_NO_PART,
             };

@@ -298,11 +298,13 @@ fn health(
             let why = match (&part.why_not_leading, role, part.alive) {
                 (Some(word), _, Some(true)) => since_when(&sentence(&word.why), &word.since),
                 (_, HostRole::Standby, _) => {
-                    "no candidate yet: it has just started, is not healthy, or lacks the right to be one"
+                    // Other groups may still use the session and the service that are named after this one.
+                    "no candidate yet: it has just started, is not healthy, lacks the right to be one, or no longer \
+                     has this group"
                         .to_owned()
                 }
                 (_, _, Some(true)) => {
-                    "no session: it is being started, or its check fails".to_owned()
+                    "no session: it is being started, its check fails, or it no longer has this group".to_owned()
                 }
                 (_, _, _) => "not running, or without a session".to_owned(),
             };

@@ -353,7 +353,7 @@ async fn several_groups_are_operated_together() {
         let is_drained = |line: &&str| line.starts_with("  host2 ") && line.contains("drained by");
         assert_eq!(shown.lines().filter(is_drained).count(), 2, "{shown}");
         let said = done(&operator.output(&["resume", "host2"]));
-        assert!(said.contains("would lead 2 groups"), "{said}");
+        assert!(said.contains("is ready to lead 2 groups"), "{said}");
         let left = place.get("kv/?keys");
         assert!(!left.contains("drain"), "{left}");
         let said = done(&operator.output(&["switchover", "host2"]));

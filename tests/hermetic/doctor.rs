@@ -168,6 +168,31 @@ fn who_may_not_read_the_configuration_is_told_from_who_has_none() {
 }
 
 #[test]
+fn a_limit_of_open_files_that_is_too_low_is_said() {
+    let nobody = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = nobody.local_addr().unwrap();
+    drop(nobody);
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("vip.yml");
+    fs::write(&file, "dcs-type: consul\ntrigger-key: k\n").unwrap();
+    for (limit, is_said) in [(192, true), (193, false)] {
+        let mut limited = Command::new("prlimit");
+        limited
+            .arg(format!("--nofile={limit}:{limit}"))
+            .args([env!("CARGO_BIN_EXE_vip-elector"), "doctor", "--json"])
+            .arg(format!("--vip-manager-config={}", file.display()))
+            .arg(format!("--addr=http://{address}"))
+            .env("RUNTIME_DIRECTORY", directory.path());
+        let said = String::from_utf8(limited.output().unwrap().stdout).unwrap();
+        assert_eq!(
+            said.contains("need up to 193 open files"),
+            is_said,
+            "{said}"
+        );
+    }
+}
+
+#[test]
 fn what_cannot_be_started_is_said() {
     // The process limit does not apply to root, so the program runs as another user. That user may
     // have no access to the directory where the program was built, so run a copy.

@@ -123,6 +123,8 @@ fn check_config(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
         "service/demo/leader",
         "vip-manager.yml line 4",
         "3s",
+        "limits: 1 of 10000 groups, 193 of this shell's ",
+        " open files, up to 256 hosts in a group",
     ] {
         assert!(printed.contains(value), "{value} is not in:\n{printed}");
     }

@@ -123,6 +123,9 @@ fn refused(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     hang_up(&daemon, "not reloaded")?;
     let why = "this needs a restart: check-mode from session to watch, because the session was made with it";
     daemon.log.wait_for(why, mark, LIMIT)?;
+    let doctor = alone::command(host, DAEMON, &["doctor", "--json"]).output()?;
+    let said = String::from_utf8(doctor.stdout)?;
+    assert!(said.contains(&format!("its last reload: {why}")), "{said}");
 
     fs::write(&file, format!("{chatty}trigger-key: [\n"))?;
     fs::remove_file(host.directory().join("cert.pem"))?;

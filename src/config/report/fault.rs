@@ -22,6 +22,11 @@ pub enum Fault {
          such files: --config-dir; or hold an address without a file: --ip=192.0.2.10/24 --interface=eth0 --trigger-key=KEY"
     )]
     NoFile,
+    #[error(
+        "has {groups} groups, and a process runs {most} at most; let addresses that move together share a group \
+         (`addresses:`), or move groups to other hosts"
+    )]
+    TooManyGroups { groups: usize, most: usize },
     #[error("cannot be read; it must exist and be readable by this user")]
     Unreadable(#[source] io::Error),
     #[error("cannot be read; it must be a directory that this user may list")]

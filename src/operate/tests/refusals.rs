@@ -78,7 +78,7 @@ fn who_drains_an_unknown_host_everywhere_is_told_which_there_are() {
     refuse::drain_everywhere(&views, "web1").unwrap();
     let why = refuse::drain_everywhere(&views, "web9").unwrap_err();
     let expected = "no host web9 takes part in any of these 2 groups; there are: web1, web2, web3, web4; to drain a \
-                    host that is to come: consul kv put vip-elector/drain/web9";
+                    host that is down or is to come: consul kv put vip-elector/drain/web9";
     assert_eq!(why, expected);
 }
 

@@ -175,6 +175,11 @@ fn a_group_that_has_to_wait_for_its_interface_keeps_no_other_from_its_address() 
 
 /// Returns the warnings about a directory with a group for each of these keys.
 fn warnings_of(keys: &[String]) -> String {
+    warnings(&with_keys(keys).good())
+}
+
+/// Returns a host whose directory has a group for each of these keys.
+fn with_keys(keys: &[String]) -> Host {
     let files: Vec<_> = keys
         .iter()
         .enumerate()
@@ -184,7 +189,22 @@ fn warnings_of(keys: &[String]) -> String {
         .iter()
         .map(|(name, text)| (name.as_str(), text.as_str()))
         .collect();
-    warnings(&with_directory(&files).good())
+    with_directory(&files)
+}
+
+#[test]
+fn too_many_groups_are_refused_and_can_still_be_operated() {
+    let keys: Vec<_> = (0..10_001).map(|number| format!("vips/{number}")).collect();
+    assert_eq!(with_keys(&keys[1..]).good().groups.len(), 10_000);
+    let host = with_keys(&keys);
+    let refusal = host.load().err().unwrap().to_string();
+    assert!(
+        refusal.starts_with("config-dir has 10001 groups, and a process runs 10000 at most;"),
+        "{refusal}"
+    );
+    let (config, problems) = host.usable().unwrap();
+    assert_eq!(config.groups.len(), 10_001);
+    assert_eq!(problems.unwrap().to_string(), refusal);
 }
 
 #[test]
