@@ -155,6 +155,7 @@ pub struct Setup {
     layout: Layout,
     files: Vec<(&'static str, String)>,
     rhythm: Duration,
+    has_roll_call: bool,
     encrypts: bool,
     locks: bool,
 }
@@ -173,6 +174,7 @@ impl Setup {
             layout: Layout::default(),
             files: Vec::new(),
             rhythm: Probe::INTERVAL,
+            has_roll_call: true,
             encrypts: false,
             locks: true,
         }
@@ -265,6 +267,13 @@ impl Setup {
         self
     }
 
+    /// Asks no host whether it answers, which leaves the machine to the daemons. A host then counts as answering
+    /// for as long as it has an address.
+    pub fn without_roll_call(mut self) -> Self {
+        self.has_roll_call = false;
+        self
+    }
+
     /// Merges `configuration` into the configuration of every Consul agent.
     pub fn consul(mut self, configuration: Value) -> Self {
         merge(&mut self.consul, configuration);
@@ -300,7 +309,10 @@ impl Setup {
                 Ok(GroupClient { group, probe })
             });
         let probes = probes.collect::<Result<Vec<_>, Error>>()?;
-        let roll_call = promise::call(&hosts, &self.groups, &probes)?;
+        let roll_call = match self.has_roll_call {
+            true => promise::call(&hosts, &self.groups, &probes)?,
+            false => promise::call(&hosts, &[], &[])?,
+        };
         for host in &hosts {
             host.consul().start()?;
         }

@@ -46,6 +46,7 @@ impl Site {
             .servers(1)
             .groups(groups)
             .probe_every(PROBE_INTERVAL)
+            .without_roll_call()
             .consul(serde_json::from_str(COUNTERS)?)
             .daemon(Program::manager(daemon))
             .start()
