@@ -53,7 +53,7 @@ use crate::store::Store;
 ///   costs time, and nothing else.
 const NOTE_PATIENCE: Duration = Duration::from_secs(2);
 
-/// How late the status may be in a crowd if only heartbeats and their answers have come since: there are
+/// How late the status of one of many groups may be if only heartbeats and their answers have come since: there are
 /// thousands of them a second, and they rarely change anything that can be seen.
 const GOSSIP: Duration = Duration::from_millis(250);
 
@@ -124,7 +124,7 @@ pub fn run<S: Store, C: Clock, M: Memory, O: Peers>(
         snapshot_tx: snapshot,
         turns,
     } = world;
-    let in_crowd = params.options.in_crowd;
+    let (one_of_many, in_crowd) = (params.options.one_of_many, params.options.in_crowd);
     let (machine, actions) = Machine::start(params, clock.now(), seed);
     let mut runner = ActionRunner {
         group: group.into(),
@@ -149,6 +149,7 @@ pub fn run<S: Store, C: Clock, M: Memory, O: Peers>(
         health,
         stop,
         stopping: false,
+        one_of_many,
         in_crowd,
         published_at: Timestamp::ZERO,
         snapshot_tx: snapshot,
@@ -169,7 +170,9 @@ struct Driver<S, C, M, O> {
     stop: oneshot::Receiver<()>,
     /// Whether the machine has received the request to stop.
     stopping: bool,
-    /// Whether there are so many groups that not everything is published at once.
+    /// Whether the process has several groups, so that not everything is published at once.
+    one_of_many: bool,
+    /// Whether it has so many that they do not hear every heartbeat.
     in_crowd: bool,
     published_at: Timestamp,
     snapshot_tx: watch::Sender<Snapshot>,
@@ -277,7 +280,7 @@ impl<S: Store, C: Clock, M: Memory, O: Peers> Driver<S, C, M, O> {
                 News::Silence => None,
                 News::Moved => Some(Event::Moved),
                 News::Reachability { leader, found } => Some(Event::Reachability { leader, found }),
-                News::Vouched { by, question, voter } => Some(Event::Vouched { by, question, voter }),
+                News::Vouched(answers) => Some(Event::Vouched(answers)),
             },
             found = next_answer(&mut self.runner.neighbours) => Some(Event::Neighbours(found)),
             () = self.clock.sleep_until(wake_at) => None,
@@ -314,9 +317,11 @@ impl<S: Store, C: Clock, M: Memory, O: Peers> Driver<S, C, M, O> {
             false
         });
         let Some(event) = event else { return };
-        let is_gossip = matches!(event, Event::Heard { .. } | Event::Vouched { .. });
+        // The answers of voters prolong a lease, which is so short outside of a crowd that it is shown at once.
+        let is_gossip = matches!(event, Event::Heard { .. }) && self.one_of_many
+            || matches!(event, Event::Vouched(_)) && self.in_crowd;
         self.step(now, event);
-        if is_gossip && self.in_crowd && now < self.published_at + GOSSIP {
+        if is_gossip && now < self.published_at + GOSSIP {
             return;
         }
         self.published_at = now;

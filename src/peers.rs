@@ -13,11 +13,10 @@ use std::future::{Future, pending};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use crate::election::candidate::{Contact, Secret};
-use crate::election::peer::{Datagram, Neighbours, Reachability};
+use crate::election::candidate::Contact;
+use crate::election::peer::{Datagram, Neighbours, Reachability, VoterAnswer};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
-use crate::election::voters::VoterKind;
 
 /// A datagram from another host. Its sender knows this host's secret, but it may be old: whether it
 /// has been received before is not checked.
@@ -39,15 +38,8 @@ pub enum News {
     Heard(Heard),
     /// The leader has not been heard for so long that the group must look itself from now on.
     Silence,
-    /// A host vouches for this one.
-    Vouched {
-        /// The secret of that host.
-        by: Secret,
-        /// The question in the heartbeat that it answers.
-        question: u64,
-        /// What to expect of that host.
-        voter: VoterKind,
-    },
+    /// Hosts vouch for this one: the newest answer of each.
+    Vouched(Vec<VoterAnswer>),
     /// From now on, the other hosts reach this host at another address, or not at all.
     Moved,
     /// Whether the address of a leader answers this host.

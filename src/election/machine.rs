@@ -55,7 +55,7 @@ use self::resigning::Resigning;
 use self::shared::{Core, Leftover};
 use crate::election::call::{Answer, Failure, OpId};
 use crate::election::note::PreviousSession;
-use crate::election::peer::Message;
+use crate::election::peer::{Message, VoterAnswer};
 use crate::election::session::SessionId;
 use crate::election::status::{Outcome, Phase, Status};
 use crate::election::target::VipOrder;
@@ -141,22 +141,7 @@ impl Machine {
                         .heard(now, (at.min(now), from), own.as_ref(), said);
                 }
             }
-            Event::Vouched {
-                by,
-                question,
-                voter,
-            } => {
-                let asked_at = Timestamp::from_sequence(question);
-                if asked_at <= now {
-                    self.core.vouched(asked_at, &by, voter);
-                    let leading = if let State::Member(member) = &mut self.state {
-                        member.tenure()
-                    } else {
-                        None
-                    };
-                    self.core.prolong_by_voters(now, leading);
-                }
-            }
+            Event::Vouched(answers) => self.vouched(now, &answers),
             Event::Neighbours(neighbours) => self.core.record_neighbours(now, neighbours),
             Event::Reachability { leader, found } => {
                 self.core.record_reachability(now, leader, found);
@@ -336,6 +321,26 @@ impl Machine {
         };
         if let Some(role) = next {
             self.state = role;
+        }
+    }
+
+    fn vouched(&mut self, now: Timestamp, answers: &[VoterAnswer]) {
+        let mut is_answered = false;
+        for answer in answers {
+            // A question that was not asked yet is forged.
+            let asked_at = Timestamp::from_sequence(answer.question);
+            if asked_at <= now {
+                self.core.vouched(asked_at, &answer.by, answer.voter);
+                is_answered = true;
+            }
+        }
+        if is_answered {
+            let leading = if let State::Member(member) = &mut self.state {
+                member.tenure()
+            } else {
+                None
+            };
+            self.core.prolong_by_voters(now, leading);
         }
     }
 

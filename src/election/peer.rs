@@ -7,8 +7,10 @@
 
 use std::time::Duration;
 
+use crate::election::candidate::Secret;
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
+use crate::election::voters::VoterKind;
 
 /// Identifies a group to other hosts. It is the same on every member of the group and, as far as
 /// chance allows, different for every other group.
@@ -83,4 +85,15 @@ pub enum Message {
         /// For how long the address has answered no question. Zero if it answers.
         silence: Duration,
     },
+}
+
+/// A host's answer to a heartbeat, with which it vouches for the leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct VoterAnswer {
+    /// The secret of that host.
+    pub by: Secret,
+    /// The question in that heartbeat.
+    pub question: u64,
+    /// What to expect of that host.
+    pub voter: VoterKind,
 }

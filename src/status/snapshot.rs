@@ -197,7 +197,7 @@ impl Snapshot {
                 Event::DeadlineReached
                 | Event::Remembered { .. }
                 | Event::Heard { .. }
-                | Event::Vouched { .. }
+                | Event::Vouched(_)
                 | Event::Neighbours(_)
                 | Event::Reachability { .. }
                 | Event::Moved

@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use tokio::task::JoinHandle;
 use vip_elector::clock;
 use vip_elector::election::candidate::Contact;
-use vip_elector::election::peer::{Datagram, GroupId, Message};
+use vip_elector::election::peer::{Datagram, GroupId, Message, VoterAnswer};
 use vip_elector::election::session::SessionId;
 use vip_elector::election::voters::VoterKind;
 use vip_elector::peers::socket::{Counts, Inbox, PeerSocket};
@@ -527,8 +527,7 @@ async fn a_crowd_is_told_when_its_leader_falls_silent() {
 async fn heard(inbox: &mut Inbox, leader: Option<SessionId>) -> Heard {
     match inbox.news(leader).await {
         News::Heard(heard) => heard,
-        other
-        @ (News::Silence | News::Vouched { .. } | News::Moved | News::Reachability { .. }) => {
+        other @ (News::Silence | News::Vouched(_) | News::Moved | News::Reachability { .. }) => {
             panic!("{other:?}")
         }
     }
@@ -563,7 +562,7 @@ async fn only_who_was_asked_can_vouch() {
     voter_box.vouch(asked.from, question);
     let vouched = soon(leader_box.news(None)).await;
     assert!(
-        matches!(&vouched, News::Vouched { by, question: 7, voter: VoterKind::BesideStoreLeader } if *by == voter.secret),
+        matches!(&vouched, News::Vouched(all) if *all == [VoterAnswer { by: voter.secret, question: 7, voter: VoterKind::BesideStoreLeader }]),
         "{vouched:?}"
     );
 }
@@ -608,7 +607,7 @@ async fn groups_that_share_a_secret_vouch_together() {
         })
         .await;
         assert!(
-            matches!(vouched, News::Vouched { question: 7, .. }),
+            matches!(&vouched, News::Vouched(all) if matches!(all[..], [VoterAnswer { question: 7, .. }])),
             "{vouched:?}"
         );
     }

@@ -4,14 +4,13 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use crate::election::call::{Answer, Call, Failure, OpId};
-use crate::election::candidate::{Contact, Secret};
+use crate::election::candidate::Contact;
 use crate::election::health::Health;
 use crate::election::note::Note;
-use crate::election::peer::{Datagram, Neighbours, Reachability};
+use crate::election::peer::{Datagram, Neighbours, Reachability, VoterAnswer};
 use crate::election::session::SessionId;
 use crate::election::target::VipReport;
 use crate::election::time::Timestamp;
-use crate::election::voters::VoterKind;
 
 /// An event for the machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,15 +42,9 @@ pub enum Event {
         /// The datagram.
         said: Datagram,
     },
-    /// A host has vouched for this one, in answer to a heartbeat.
-    Vouched {
-        /// The secret of that host.
-        by: Secret,
-        /// The question in that heartbeat.
-        question: u64,
-        /// What to expect of that host.
-        voter: VoterKind,
-    },
+    /// Hosts have vouched for this one. All answers that wait are one event, because each step looks at all
+    /// voters.
+    Vouched(Vec<VoterAnswer>),
     /// The answer to [`Action::AskNeighbours`].
     Neighbours(Neighbours),
     /// Whether the address of another leader answers this host.

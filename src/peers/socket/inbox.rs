@@ -162,13 +162,9 @@ impl Inbox {
             *lock(&self.inside.listens_to) = leader.clone();
         }
         loop {
-            let vouch = lock(&self.inside.vouches).pop_first();
-            if let Some((by, (question, voter))) = vouch {
-                return News::Vouched {
-                    by,
-                    question,
-                    voter,
-                };
+            let vouches = std::mem::take(&mut *lock(&self.inside.vouches));
+            if !vouches.is_empty() {
+                return News::Vouched(vouches.into_values().collect());
             }
             if self.inside.misses_leader.swap(false, Ordering::Relaxed) {
                 return News::Silence;

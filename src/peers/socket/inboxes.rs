@@ -9,10 +9,9 @@ use tokio::sync::Notify;
 
 use crate::election::candidate::Secret;
 use crate::election::machine::doubted_at;
-use crate::election::peer::{GroupId, Message};
+use crate::election::peer::{GroupId, Message, VoterAnswer};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
-use crate::election::voters::VoterKind;
 use crate::lock::lock;
 use crate::peers::Heard;
 use crate::peers::wire::Key;
@@ -68,9 +67,8 @@ pub(super) struct InboxState {
     pub(super) wakeup: Notify,
     /// The leader that the group listens to.
     pub(super) listens_to: Mutex<Option<SessionId>>,
-    /// The newest question that each host has answered by vouching for this one, by its secret, and
-    /// what to expect of that host.
-    pub(super) vouches: Mutex<BTreeMap<Secret, (u64, VoterKind)>>,
+    /// The newest answer of each host that vouches for this one, by its secret.
+    pub(super) vouches: Mutex<BTreeMap<Secret, VoterAnswer>>,
     /// Whether to tell the group that its leader is silent.
     pub(super) misses_leader: AtomicBool,
     /// The group's last question: about which leader, and its sequence.

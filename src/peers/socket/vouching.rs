@@ -15,7 +15,7 @@ use super::inboxes::SharedInboxes;
 use super::{Inbox, PeerSocket};
 use crate::clock;
 use crate::election::candidate::Secret;
-use crate::election::peer::{Datagram, GroupId, Message};
+use crate::election::peer::{Datagram, GroupId, Message, VoterAnswer};
 use crate::election::time::Timestamp;
 use crate::election::voters::VoterKind;
 use crate::lock::lock;
@@ -91,11 +91,16 @@ impl Vouching {
 /// Passes what a host has said to the groups that it vouches for. A question that was not asked yet
 /// is forged, and the group ignores it.
 pub(super) fn deliver(inboxes: &SharedInboxes, by: Secret, said: &Vouch) {
+    let answer = VoterAnswer {
+        by,
+        question: said.question,
+        voter: said.voter,
+    };
     for inside in said.groups.iter().flat_map(|group| inboxes.of(*group)) {
         let mut vouches = lock(&inside.vouches);
-        let newest = vouches.entry(by).or_insert((0, said.voter));
-        if newest.0 < said.question {
-            *newest = (said.question, said.voter);
+        let newest = vouches.entry(by).or_insert(answer);
+        if newest.question < answer.question {
+            *newest = answer;
         }
         drop(vouches);
         // Others find this when they send their next heartbeat.

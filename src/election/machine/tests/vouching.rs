@@ -8,7 +8,7 @@ use super::*;
 use crate::election::call::VotersChange;
 use crate::election::candidate::{Candidate, GroupRead, Secret};
 use crate::election::lock::{LockState, VACANT};
-use crate::election::peer::Message;
+use crate::election::peer::{Message, VoterAnswer};
 use crate::election::status::{Backing, Unbacked};
 use crate::election::voters::{
     Host, ListNumber, MachineId, UNLISTED_WAIT, VoterKind, Voters, VotersRead,
@@ -45,11 +45,11 @@ fn all() -> Vec<Candidate> {
 }
 
 pub(super) fn vouches(number: u8, question: Timestamp) -> Event {
-    Event::Vouched {
+    Event::Vouched(vec![VoterAnswer {
         by: Secret([number; 32]),
         question: question.sequence(),
         voter: VoterKind::Prompt,
-    }
+    }])
 }
 
 /// The list that the leader has asked the store to write, and its number.
@@ -113,11 +113,11 @@ pub(super) fn backed_by(terms: LeaseTerms, voter: VoterKind) -> (Bench, ListNumb
     let mut bench = leading_beside_voters(terms);
     bench.pass(ms(350));
     for host in [2, 3] {
-        bench.step(Event::Vouched {
+        bench.step(Event::Vouched(vec![VoterAnswer {
             by: Secret([host; 32]),
             question: bench.now.sequence(),
             voter,
-        });
+        }]));
     }
     bench.answer_read(held(8, "ours"));
     bench.pass(ms(100));
@@ -127,6 +127,24 @@ pub(super) fn backed_by(terms: LeaseTerms, voter: VoterKind) -> (Bench, ListNumb
     until_asked(&mut bench);
     bench.answer_read(guarded(9, "ours", number));
     (bench, number)
+}
+
+#[test]
+fn of_answers_that_come_together_each_counts_that_is_not_forged() {
+    let prolongs = |early: Duration| {
+        let (mut bench, _) = backed();
+        bench.pass(ms(500));
+        let before = bench.machine.status().phase;
+        let answer = |number, question: Timestamp| VoterAnswer {
+            by: Secret([number; 32]),
+            question: question.sequence(),
+            voter: VoterKind::Prompt,
+        };
+        let both = vec![answer(2, bench.now + early), answer(3, bench.now)];
+        bench.step(Event::Vouched(both));
+        bench.machine.status().phase != before
+    };
+    assert_eq!([ms(0), ms(1)].map(prolongs), [true, false]);
 }
 
 /// Lets time pass until the next proof is asked for.
@@ -278,11 +296,11 @@ fn the_host_of_the_stores_own_leader_is_no_voter_if_another_one_answers() {
         let mut bench = Bench::leading(vouching(), all());
         bench.pass(ms(350));
         for host in others {
-            bench.step(Event::Vouched {
+            bench.step(Event::Vouched(vec![VoterAnswer {
                 by: Secret([host; 32]),
                 question: bench.now.sequence(),
                 voter: kind(host == 2),
-            });
+            }]));
         }
         bench.answer_read(held(8, "ours"));
         bench.pass(ms(100));
@@ -296,11 +314,11 @@ fn the_host_of_the_stores_own_leader_is_the_successor_only_without_another_one()
     for (beside, expected) in [(2, "web3"), (3, "web2")] {
         let mut bench = Bench::leading(vouching(), all());
         for host in [2, 3] {
-            bench.step(Event::Vouched {
+            bench.step(Event::Vouched(vec![VoterAnswer {
                 by: Secret([host; 32]),
                 question: bench.now.sequence(),
                 voter: kind(host == beside),
-            });
+            }]));
         }
         bench.step(Event::Stop);
         bench.off();

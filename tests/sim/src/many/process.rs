@@ -9,7 +9,7 @@ use vip_elector::election::health::Health;
 use vip_elector::election::lease::LeaseTerms;
 use vip_elector::election::machine::{Event as Input, Machine, Options, Params};
 use vip_elector::election::note::{Note, PreviousSession};
-use vip_elector::election::peer::GroupId;
+use vip_elector::election::peer::{GroupId, VoterAnswer};
 use vip_elector::election::session::SessionId;
 use vip_elector::election::target::{VipOrder, VipReport, VipTarget};
 use vip_elector::election::time::Timestamp;
@@ -336,11 +336,11 @@ impl World<'_> {
                     let asked_at = clock.when(asked_at);
                     self.observer.vouched(host, group, asked_at);
                     self.tally.saw("answers of voters");
-                    member.inputs.push_back(Input::Vouched {
+                    member.inputs.push_back(Input::Vouched(vec![VoterAnswer {
                         by,
                         question,
                         voter: VoterKind::Prompt,
-                    });
+                    }]));
                 }
             }
             ProcessEvent::News(watch, answer) => {

@@ -13,7 +13,7 @@ use vip_elector::election::machine::{
     Action, DeadlineReason, Event as Input, Machine, Options, Params,
 };
 use vip_elector::election::note::PreviousSession;
-use vip_elector::election::peer::GroupId;
+use vip_elector::election::peer::{GroupId, VoterAnswer};
 use vip_elector::election::rules::Rule;
 use vip_elector::election::status::{Outcome, Phase};
 use vip_elector::election::target::{VipOrder, VipTarget};
@@ -312,11 +312,11 @@ impl World<'_> {
                 }
             } else if let Some((by, question, voter)) = process.vouched.pop_front() {
                 process.calls_now.1 = 0;
-                Input::Vouched {
+                Input::Vouched(vec![VoterAnswer {
                     by,
                     question,
                     voter,
-                }
+                }])
             } else if let Some(found) = process.answered.take() {
                 Input::Neighbours(found)
             } else if let Some((op, kept)) = process.remembered.pop_front() {
