@@ -16,7 +16,8 @@ pub(crate) fn trials() -> Vec<Trial> {
 fn stopped(site: &Site) -> Outcome {
     site.write(
         "/etc/systemd/system/vip-manager.service",
-        "[Service]\nExecStart=/usr/local/bin/vip-manager --config=/etc/vip-manager.yml\n",
+        "[Unit]\nStartLimitIntervalSec=0\n\
+         [Service]\nExecStart=/usr/local/bin/vip-manager --config=/etc/vip-manager.yml\n",
     )?;
     site.install(
         "vip-manager.service.d/stop.conf",
@@ -28,7 +29,7 @@ fn stopped(site: &Site) -> Outcome {
     // Try several times, because vip-manager itself may put the address back while it ends. Without
     // the drop-in it is ended by SIGTERM, and then never removes the address.
     let mut stays = true;
-    for _ in 0..3 {
+    for _ in 0..20 {
         site.systemctl(&["start", VIP_MANAGER])?;
         site.wait_for_address(VIP, true)?;
         site.systemctl(&["stop", VIP_MANAGER])?;
