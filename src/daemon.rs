@@ -123,7 +123,6 @@ pub enum Error {
 ///
 /// When the daemon cannot start, or ends without being asked to.
 pub fn run(config: Config, reread: Reread, logging: Logging) -> Result<(), Error> {
-    vip_netlink::heap::return_large_blocks();
     let runtime = threads::runtime().map_err(Error::Threads)?;
     if std::process::id() == 1 {
         orphans::collect().map_err(Error::Threads)?;
