@@ -203,11 +203,13 @@ impl SessionPool {
         }
         let within =
             |one: &SharedSession, time| one.renewed_at.is_some_and(|at| now.since(at) < time);
-        let mut class = self
-            .sessions
-            .values()
-            .filter(|one| one.class == shared.class);
-        let store_answers = class.any(|one| within(one, FRESH.min(timeout / 2)));
+        let sessions = self.sessions.values();
+        let mut class = sessions.filter(|one| one.class == shared.class && !one.gone);
+        // The next request should be for the session that has waited longest, which needs one soon anyway. Its
+        // groups get some time to ask.
+        let is_next = class.clone().all(|one| one.renewed_at >= shared.renewed_at);
+        let fresh = FRESH.min(timeout / 2) * if is_next { 1 } else { 2 };
+        let store_answers = class.any(|one| within(one, fresh));
         (store_answers && within(shared, FRESH_AMONG_OTHERS)).then_some(Ok(Answer::Done))
     }
 
@@ -328,26 +330,57 @@ impl SessionPool {
 mod tests {
     use super::*;
 
-    #[test]
-    fn of_many_sessions_one_is_renewed_each_second_and_each_every_three() {
+    const TIMEOUT: Duration = Duration::from_secs(2);
+
+    fn pool_of(sessions: usize) -> (SessionPool, Vec<SessionId>) {
         let mut pool = SessionPool::default();
-        let sessions = ["a", "b", "c", "d"].map(SessionId::new);
+        let sessions = Vec::from_iter((0..sessions).map(|it| SessionId::new(it.to_string())));
         for session in &sessions {
             pool.adopt(session, LocalGroupId(1), SessionClass(1));
         }
-        let requests = |pool: &mut SessionPool, second| {
-            let now = Timestamp::from_boot(Duration::from_secs(second));
-            let mut sent = 0;
-            for session in &sessions {
-                if pool.renewed(now, session, FRESH).is_none() {
-                    pool.record_renewal(now, session);
-                    sent += 1;
-                }
+        (pool, sessions)
+    }
+
+    /// Asks for a renewal of each session. Returns how many requests that takes.
+    fn requests(pool: &mut SessionPool, sessions: &[SessionId], millis: u64) -> usize {
+        let now = Timestamp::from_boot(Duration::from_millis(millis));
+        let mut sent = 0;
+        for session in sessions {
+            if pool.renewed(now, session, TIMEOUT).is_none() {
+                pool.record_renewal(now, session);
+                sent += 1;
             }
-            sent
+        }
+        sent
+    }
+
+    #[test]
+    fn three_sessions_cost_no_more_than_one_and_each_is_renewed_every_three_seconds() {
+        let in_a_minute = |count| {
+            let (mut pool, sessions) = pool_of(count);
+            // The sessions of a process are made one after the other.
+            for (number, made) in (0..).zip(sessions.chunks(1)) {
+                requests(&mut pool, made, number * 3000 / count as u64);
+            }
+            let tenths = 30..630;
+            let sent = tenths.map(|tenth| requests(&mut pool, &sessions, tenth * 100));
+            sent.sum::<usize>()
         };
-        assert_eq!([0, 1, 2, 3].map(|at| requests(&mut pool, at)), [4, 1, 1, 4]);
+        assert_eq!([1, 2, 3, 4, 6].map(in_a_minute), [60, 60, 60, 80, 120]);
+    }
+
+    #[test]
+    fn a_session_that_nobody_renews_does_not_keep_the_others_from_asking_the_store() {
+        let (mut pool, sessions) = pool_of(2);
+        let sent = [0, 1000, 2000].map(|at| requests(&mut pool, &sessions[1..], at));
+        assert_eq!(sent, [1, 0, 1]);
+    }
+
+    #[test]
+    fn when_a_session_is_gone_the_others_are_asked_for() {
+        let (mut pool, sessions) = pool_of(4);
+        assert_eq!(requests(&mut pool, &sessions, 0), 4);
         pool.mark_gone(&sessions[0]);
-        assert_eq!(requests(&mut pool, 4), 3, "the others may be gone, too");
+        assert_eq!(requests(&mut pool, &sessions, 1), 3);
     }
 }
