@@ -38,20 +38,20 @@ pub use self::reload::Reread;
 use self::reservations::AddressReservations;
 use self::stop::{Stop, stalled};
 use self::supervisor::FailurePolicy;
+use self::threads::CrowdThreads;
 use crate::clock::BootClock;
-use crate::config::{Config, KernelLease, MOST_PROMPT_GROUPS};
+use crate::config::{Config, KernelLease};
 use crate::consul::{BuildError, Client, ConsulBackend, token};
 use crate::election::health::Health;
 use crate::election::voters::MachineId;
 use crate::health;
 use crate::logging::Logging;
-use crate::network_thread::NetworkThread;
 use crate::orphans;
 use crate::peers::own;
-use crate::privileges;
 use crate::runtime::RuntimeDirectory;
 use crate::runtime::disk::Disk;
 use crate::runtime::lock;
+use crate::runtime_thread::RuntimeThread;
 use crate::status::board::{Board, GroupSnapshots};
 use crate::status::serve;
 use crate::status::socket::StatusSocket;
@@ -127,26 +127,25 @@ pub fn run(config: Config, reread: Reread, logging: Logging) -> Result<(), Error
     if std::process::id() == 1 {
         orphans::collect().map_err(Error::Threads)?;
     }
-    let network = network_thread(&config).map_err(Error::Threads)?;
+    let threads = CrowdThreads::start(&config).map_err(Error::Threads)?;
     let repeats = logging.repeats().clone();
-    let ended = runtime.block_on(supervise(config, network, reread, logging));
+    let ended = runtime.block_on(supervise(config, threads, reread, logging));
     repeats.tell_all();
     // Does not wait for name lookups that are still running.
     runtime.shutdown_background();
     ended
 }
 
-/// Starts the thread that talks to the store and to the other hosts, if there are too many groups to do that in
-/// between. A reload does not change that.
-fn network_thread(config: &Config) -> io::Result<Option<NetworkThread>> {
-    let is_crowded = config.groups.len() > MOST_PROMPT_GROUPS;
-    let start = || NetworkThread::start(threads::runtime()?, privileges::drop_thread_capabilities);
-    is_crowded.then(start).transpose()
+/// Opens the access to the kernel. Its tasks, and those of all addresses, run on this thread if there is one.
+fn open_kernel(config: &Config, thread: Option<&RuntimeThread>) -> Result<SharedKernel, Error> {
+    let _on_thread = thread.map(|thread| thread.runtime().enter());
+    let clock = BootClock::open().map_err(setup("a timer"))?;
+    SharedKernel::open(config.address_options, config.kernel_lease, clock).map_err(Error::Netlink)
 }
 
 async fn supervise(
     config: Config,
-    network: Option<NetworkThread>,
+    CrowdThreads { network, addresses }: CrowdThreads,
     reread: Reread,
     logging: Logging,
 ) -> Result<(), Error> {
@@ -174,10 +173,7 @@ async fn supervise(
     // Background tasks. They end with this function, or before.
     let mut beside = JoinSet::new();
     let kernel = match config.manage_vip {
-        true => Some(Arc::new(
-            SharedKernel::open(config.address_options, config.kernel_lease)
-                .map_err(Error::Netlink)?,
-        )),
+        true => Some(Arc::new(open_kernel(&config, addresses.as_ref())?)),
         false => None,
     };
     let clients = kernel.as_ref().and_then(|kernel| kernel.clients.clone());

@@ -1,6 +1,7 @@
 //! The virtual IPs of one group: what to do about each of them and about all of them together
 //! (pure), and the task that does it (applier).
 
+pub mod add_turns;
 pub mod aggregate;
 pub mod announce;
 pub mod announcement_queue;

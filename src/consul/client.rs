@@ -21,7 +21,7 @@ use crate::consul::tenancy::Tenancy;
 use crate::consul::transport::Transport;
 use crate::election::call::{Failure, FailureKind};
 use crate::lock::lock;
-use crate::network_thread::NetworkThread;
+use crate::runtime_thread::RuntimeThread;
 
 /// A client for Consul. Clones share connections, secrets and the choice of endpoint.
 ///
@@ -46,7 +46,7 @@ struct Shared {
     /// The address that gave the newest answer to a consistent read.
     answered_from: Mutex<Option<SocketAddr>>,
     /// The thread that sends all requests, if it is not the one that makes them.
-    thread: Option<NetworkThread>,
+    thread: Option<RuntimeThread>,
 }
 
 impl Client {
@@ -62,7 +62,7 @@ impl Client {
     ///
     /// # Errors
     /// As for [`new`](Self::new).
-    pub fn on(thread: Option<NetworkThread>, access: &Access) -> Result<Self, BuildError> {
+    pub fn on(thread: Option<RuntimeThread>, access: &Access) -> Result<Self, BuildError> {
         Ok(Self {
             shared: Arc::new(Shared {
                 transport: RwLock::new(Arc::new(Transport::prepare(access)?)),

@@ -131,8 +131,10 @@ impl GroupRuntime {
                     reports,
                     counters: Arc::clone(&snapshot_tx.borrow().about.address_counters),
                 };
-                let (name, clock) = (name.clone(), clock.clone());
-                tasks.spawn(async move { task::run(&name, kernels, clock, ends).await });
+                let (name, clock) = (name.clone(), shared.clock.clone());
+                let turns = shared.add_turns.clone();
+                let task = async move { task::run(&name, kernels, turns, clock, ends).await };
+                tasks.spawn_on(task, &shared.runtime);
                 Some(driver::Link {
                     orders,
                     reports: reports_seen,

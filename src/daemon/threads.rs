@@ -1,4 +1,4 @@
-//! Applier: the tokio runtime, with all threads that it will ever have beside the main one.
+//! Applier: the tokio runtimes, with all threads that they will ever have.
 //!
 //! These threads do work that may block: they access disks, look up names and start programs. Later
 //! the kernel may refuse new threads (`TasksMax=`, a container's limit, a full process table), and
@@ -14,7 +14,9 @@ use std::time::Duration;
 use nix::errno::Errno;
 use tokio::runtime::{Builder, Runtime};
 
+use crate::config::{Config, MOST_PROMPT_GROUPS};
 use crate::privileges;
+use crate::runtime_thread::RuntimeThread;
 
 /// The number of threads. Each kind of work that may hang has its share, so that nothing else waits
 /// for it: four for name lookups (`consul/names.rs`), one to start commands (`command.rs`), one for
@@ -32,24 +34,53 @@ const OTHER_THREADS_EVERY: u32 = 2;
 /// Longer than any host runs.
 const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
-/// Creates the runtime, and starts its threads.
+/// The threads of a process that has too many groups to do their work in between. A reload does not change them.
+pub(super) struct CrowdThreads {
+    /// Talks to the store and to the other hosts.
+    pub(super) network: Option<RuntimeThread>,
+    /// Adds, prolongs, announces and removes the addresses.
+    pub(super) addresses: Option<RuntimeThread>,
+}
+
+impl CrowdThreads {
+    /// Starts those that this configuration needs.
+    pub(super) fn start(config: &Config) -> io::Result<Self> {
+        let is_crowded = config.groups.len() > MOST_PROMPT_GROUPS;
+        let network =
+            || RuntimeThread::start("network", runtime()?, privileges::drop_thread_capabilities);
+        // It keeps the capabilities. Its only work that blocks is to close packet sockets.
+        let addresses = || RuntimeThread::start("addresses", runtime_with(1)?, || ());
+        Ok(Self {
+            network: is_crowded.then(network).transpose()?,
+            addresses: (is_crowded && config.manage_vip)
+                .then(addresses)
+                .transpose()?,
+        })
+    }
+}
+
+/// Creates a runtime, and starts its threads.
 ///
 /// # Errors
 ///
 /// When the kernel refuses one of them.
 pub(super) fn runtime() -> io::Result<Runtime> {
+    runtime_with(COUNT)
+}
+
+fn runtime_with(count: usize) -> io::Result<Runtime> {
     let runtime = Builder::new_current_thread()
         .enable_all()
         .global_queue_interval(OTHER_THREADS_EVERY)
         .on_thread_start(privileges::drop_thread_capabilities)
-        .max_blocking_threads(COUNT)
+        .max_blocking_threads(count)
         .thread_keep_alive(FOR_EVER)
         .build()?;
     // Tokio panics if its first thread is refused, and does not report that a later one was.
-    check_thread_limit()?;
-    let all = Arc::new(Barrier::new(COUNT));
+    check_thread_limit(count)?;
+    let all = Arc::new(Barrier::new(count));
     let (started, starts) = channel();
-    for _ in 0..COUNT {
+    for _ in 0..count {
         let (all, started) = (Arc::clone(&all), started.clone());
         runtime.spawn_blocking(move || {
             let _ = started.send(());
@@ -58,14 +89,14 @@ pub(super) fn runtime() -> io::Result<Runtime> {
             all.wait();
         });
     }
-    for _ in 0..COUNT {
+    for _ in 0..count {
         starts.recv_timeout(PATIENCE).map_err(|_| Errno::EAGAIN)?;
     }
     Ok(runtime)
 }
 
-fn check_thread_limit() -> io::Result<()> {
-    let threads: Vec<_> = (0..COUNT)
+fn check_thread_limit(count: usize) -> io::Result<()> {
+    let threads: Vec<_> = (0..count)
         .map(|_| thread::Builder::new().spawn(thread::park))
         .collect();
     let mut room = Ok(());

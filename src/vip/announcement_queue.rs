@@ -7,7 +7,7 @@
 //! The task is spawned with the queue and ends with it. Aborting it loses only announcements that
 //! are repeated anyway.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -38,7 +38,7 @@ pub struct AnnouncementQueue {
 }
 
 /// The priority of an announcement in the queue.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Urgency {
     /// The neighbours look for the address elsewhere.
     News,
@@ -58,6 +58,8 @@ struct Queue {
     pace: Pace,
     news: VecDeque<Wanted>,
     again: VecDeque<Wanted>,
+    /// What is in the two lines. They may be too long to look through.
+    queued: BTreeSet<(Urgency, Wanted)>,
 }
 
 /// The kernel's number of an interface, and an address on it.
@@ -182,6 +184,7 @@ impl Queue {
             pace: PACE,
             news: VecDeque::new(),
             again: VecDeque::new(),
+            queued: BTreeSet::new(),
         }
     }
 
@@ -196,7 +199,7 @@ impl Queue {
             Urgency::News => &mut self.news,
             Urgency::Again => &mut self.again,
         };
-        if !line.contains(&wanted) {
+        if self.queued.insert((urgency, wanted)) {
             line.push_back(wanted);
         }
         false
@@ -211,8 +214,12 @@ impl Queue {
     /// Removes the next announcement from the queue, and counts it as sent.
     fn pop(&mut self, now: Timestamp) -> Option<Wanted> {
         self.pace.sent(now);
-        let news = self.news.pop_front();
-        news.or_else(|| self.again.pop_front())
+        let next = match self.news.pop_front() {
+            Some(news) => (Urgency::News, news),
+            None => (Urgency::Again, self.again.pop_front()?),
+        };
+        self.queued.remove(&next);
+        Some(next.1)
     }
 }
 

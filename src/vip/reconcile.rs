@@ -207,6 +207,11 @@ impl Reconciler {
         }
     }
 
+    /// Returns the report of an address that is not up, and whose [`Step::Add`] has to wait.
+    pub fn last_seen(&self, now: Timestamp, order: &VipOrder) -> Option<VipReport> {
+        Some(self.report(now, order, self.seen.as_ref()?))
+    }
+
     /// Whether the kernel has certainly not removed our address by itself, so that nobody else's
     /// address can have taken its place.
     fn cannot_have_expired(&self, now: Timestamp) -> bool {

@@ -2,20 +2,30 @@
 
 use std::sync::Arc;
 
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tracing::info;
 use vip_netlink::{Error, Netlink};
 
 use crate::clients::Clients;
+use crate::clock::BootClock;
 use crate::config::{AddressOptions, KernelLease};
+use crate::vip::add_turns::AddTurns;
 use crate::vip::announcement_queue::AnnouncementQueue;
 use crate::vip::conflict_monitor::ConflictMonitor;
 use crate::vip::fence::AddressFence;
 
 /// One connection to the kernel and a few packet sockets, however many addresses there are.
 pub struct SharedKernel {
+    /// Runs the tasks of all addresses. They share one thread with the announcements, so that no address is
+    /// removed between the look that finds it and the frame that announces it.
+    pub runtime: Handle,
+    /// Wakes these tasks, on their thread.
+    pub clock: BootClock,
     /// Reads and changes interfaces and addresses.
     pub netlink: Arc<Netlink>,
+    /// Lets a few groups add their addresses at a time.
+    pub add_turns: AddTurns,
     /// Announces addresses.
     pub announcements: Arc<AnnouncementQueue>,
     /// Watches for other machines that claim our addresses.
@@ -36,7 +46,11 @@ impl SharedKernel {
     /// # Errors
     ///
     /// [`Error::Permission`] without `CAP_NET_RAW`, [`Error::Refused`].
-    pub fn open(options: AddressOptions, kernel_lease: KernelLease) -> Result<Self, Error> {
+    pub fn open(
+        options: AddressOptions,
+        kernel_lease: KernelLease,
+        clock: BootClock,
+    ) -> Result<Self, Error> {
         let netlink = Arc::new(Netlink::open()?);
         let clients = match options.resets_clients {
             true => Clients::start(Arc::clone(&netlink)),
@@ -49,7 +63,10 @@ impl SharedKernel {
         let conflicts = ConflictMonitor::start(Arc::clone(&netlink), Arc::clone(&announcements));
         let (fence, no_fence) = open_fence(kernel_lease);
         Ok(Self {
+            runtime: Handle::current(),
+            clock,
             netlink,
+            add_turns: AddTurns::default(),
             announcements,
             conflicts,
             clients,

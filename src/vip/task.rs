@@ -21,6 +21,7 @@ use crate::config::Announcing;
 use crate::election::target::{VipOrder, VipReport, VipTarget};
 use crate::election::time::Timestamp;
 use crate::status::counters::AddressCounters;
+use crate::vip::add_turns::{AddTurn, AddTurns};
 use crate::vip::aggregate;
 use crate::vip::journal::Journal;
 use crate::vip::reconcile::{Next, Observed, Reconciler, Step};
@@ -65,6 +66,7 @@ pub struct Link {
 pub async fn run<K: Kernel, C: Clock>(
     group: &str,
     kernels: Vec<(IpAddr, Announcing, K)>,
+    turns: AddTurns,
     mut clock: C,
     mut link: Link,
 ) {
@@ -80,6 +82,7 @@ pub async fn run<K: Kernel, C: Clock>(
     let mut task = Task {
         reports: vec![None; hands.len()],
         addresses: hands,
+        turn: AddTurn::new(turns),
     };
     while task
         .addresses
@@ -97,7 +100,8 @@ pub async fn run<K: Kernel, C: Clock>(
         };
         tokio::select! {
             changed = link.orders.changed() => if changed.is_err() { break },
-            () = task.changed() => {}
+            () = changed(&mut task.addresses) => {}
+            () = task.turn.come() => {}
             () = sleep => {}
         }
     }
@@ -120,6 +124,7 @@ struct Task<K> {
     addresses: Vec<ManagedAddress<K>>,
     /// The last report of each address.
     reports: Vec<Option<VipReport>>,
+    turn: AddTurn,
 }
 
 impl<K: Kernel> Task<K> {
@@ -139,6 +144,7 @@ impl<K: Kernel> Task<K> {
         if before || self.is_blocked() {
             wake_at = self.round(clock, link, order).await;
         }
+        self.turn.end_pass();
         if let Some(report) = aggregate::report(&self.reports) {
             link.reports.send_if_modified(|last| {
                 let modified = last.as_ref() != Some(&report);
@@ -166,7 +172,9 @@ impl<K: Kernel> Task<K> {
             let (before, after) = self.reports.split_at(number);
             let others = before.iter().chain(after.iter().skip(1));
             let own = aggregate::order_for(order, others);
-            let (report, at) = self.addresses[number].pass(clock, link, &own).await;
+            let (report, at) = self.addresses[number]
+                .pass(clock, link, &own, &mut self.turn)
+                .await;
             if report.is_some() {
                 self.reports[number] = report;
             }
@@ -174,22 +182,21 @@ impl<K: Kernel> Task<K> {
         }
         wake_at
     }
+}
 
-    /// Waits until something may have changed for any of the addresses. Cancel safe.
-    async fn changed(&mut self) {
-        if self.addresses.is_empty() {
-            return std::future::pending().await;
-        }
-        let changes = self
-            .addresses
-            .iter_mut()
-            .map(|hand| Box::pin(hand.kernel.changed()));
-        select_all(changes).await;
-        // One change notifies all of them, and the next pass looks at all, so the other
-        // notifications are dropped.
-        for hand in &mut self.addresses {
-            let _ = hand.kernel.changed().now_or_never();
-        }
+/// Waits until something may have changed for any of the addresses. Cancel safe.
+async fn changed<K: Kernel>(addresses: &mut [ManagedAddress<K>]) {
+    if addresses.is_empty() {
+        return std::future::pending().await;
+    }
+    let changes = addresses
+        .iter_mut()
+        .map(|hand| Box::pin(hand.kernel.changed()));
+    select_all(changes).await;
+    // One change notifies all of them, and the next pass looks at all, so the other
+    // notifications are dropped.
+    for hand in addresses {
+        let _ = hand.kernel.changed().now_or_never();
     }
 }
 
@@ -210,6 +217,7 @@ impl<K: Kernel> ManagedAddress<K> {
         clock: &C,
         link: &Link,
         order: &VipOrder,
+        turn: &mut AddTurn,
     ) -> (Option<VipReport>, Option<Timestamp>) {
         for _ in 0..STEPS_PER_PASS {
             match self.reconciler.next(clock.now(), order) {
@@ -225,6 +233,10 @@ impl<K: Kernel> ManagedAddress<K> {
                         break;
                     }
                 },
+                // The step is planned anew when it is this group's turn, with the lease that is left then.
+                Next::Do(Step::Add { .. }) if !turn.take() => {
+                    return (self.reconciler.last_seen(clock.now(), order), None);
+                }
                 Next::Do(step) => {
                     let result = self.kernel.apply(step).await;
                     count(&link.counters, step, &result);

@@ -11,6 +11,7 @@ use vip_elector::clock::Clock;
 use vip_elector::config::Announcing;
 use vip_elector::election::lease::{Lease, LeaseTerms};
 use vip_elector::election::target::{Blocker, VipOrder, VipReport, VipTarget};
+use vip_elector::vip::add_turns::AddTurns;
 use vip_elector::vip::reconcile::{Observed, ObservedLink, ObservedVip, Step, VipState};
 use vip_elector::vip::task::{self, Kernel};
 
@@ -117,7 +118,9 @@ impl Group {
         let each = each
             .map(|(address, kernel)| (address, Announcing::of(address), kernel))
             .collect();
-        let running = async move { task::run("key", each, PausedClock::new(), ends).await };
+        let running = async move {
+            task::run("key", each, AddTurns::default(), PausedClock::new(), ends).await
+        };
         Self {
             kernels,
             orders,

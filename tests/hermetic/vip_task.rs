@@ -9,6 +9,7 @@ use tokio::task::JoinHandle;
 use vip_elector::config::Announcing;
 use vip_elector::election::target::{VipOrder, VipReport, VipTarget};
 use vip_elector::status::counters::AddressCounters;
+use vip_elector::vip::add_turns::{AT_ONCE, AddTurns};
 use vip_elector::vip::task;
 
 use crate::driver::memory::{self, MemoryKernel, PausedClock};
@@ -30,6 +31,10 @@ struct Hand {
 
 impl Hand {
     fn start(first: VipTarget) -> Self {
+        Self::among(AddTurns::default(), first)
+    }
+
+    fn among(turns: AddTurns, first: VipTarget) -> Self {
         let kernel = MemoryKernel::default();
         let (orders, orders_seen) = watch::channel(VipOrder::first(first));
         let (reports, reports_seen) = watch::channel(None);
@@ -41,7 +46,8 @@ impl Hand {
         };
         let address = "192.0.2.1".parse().unwrap();
         let kernels = vec![(address, Announcing::of(address), kernel.clone())];
-        let running = async move { task::run("key", kernels, PausedClock::new(), ends).await };
+        let running =
+            async move { task::run("key", kernels, turns, PausedClock::new(), ends).await };
         Self {
             kernel,
             orders,
@@ -102,4 +108,43 @@ async fn the_vip_task_ends_a_lease_that_nobody_prolongs() {
     );
     drop(hand.orders);
     hand.task.await.unwrap();
+}
+
+/// Starts a thousand groups of one process, all of which are to add their addresses now.
+fn thousand_new_leaders() -> Vec<Hand> {
+    let (turns, lease) = (AddTurns::default(), memory::lease_from_now(D, T));
+    let start = |_| Hand::among(turns.clone(), VipTarget::HeldUntil(lease));
+    (0..1000).map(start).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_work_waits_for_a_few_adds_only() {
+    let started = tokio::time::Instant::now();
+    let mut hands = thousand_new_leaders();
+    let kernels: Vec<_> = hands.iter().map(|hand| hand.kernel.clone()).collect();
+    let other_work = async move { kernels.iter().filter(|kernel| kernel.is_up()).count() };
+    assert_eq!(tokio::spawn(other_work).await.unwrap(), AT_ONCE);
+    for hand in &mut hands {
+        hand.is(true).await;
+    }
+    assert_eq!(started.elapsed(), Duration::ZERO, "turns take no time");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_that_waits_for_its_turn_follows_a_new_order_and_holds_nobody_up() {
+    let mut hands = thousand_new_leaders();
+    let (resigning, leading) = hands.split_at_mut(900);
+    let resigning = &mut resigning[500..];
+    resigning[0].is(false).await;
+    for hand in &*resigning {
+        hand.order(1, VipTarget::Absent);
+    }
+    for hand in leading {
+        hand.is(true).await;
+    }
+    for hand in resigning {
+        hand.says(|report| report.version == 1 && !report.held)
+            .await;
+        assert_eq!(hand.kernel.steps(), [""; 0]);
+    }
 }

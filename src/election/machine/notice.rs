@@ -1,12 +1,13 @@
 //! Pure: the datagrams with which two hosts speed up a handover. Neither proves anything.
 //!
 //! The last leader sends its successor a *notice*, because a watch would show the new lock later. In a crowd, the
-//! successor sends a *receipt* when it leads. Only then is it the turn of another group to hand over: a host
-//! that gave thousands of addresses up faster than the next one adds them would leave them on no host.
+//! successor sends a *receipt* when it has the address. Only then is it the turn of another group to hand over: a
+//! host that gave thousands of addresses up faster than the next one adds them would leave them on no host.
 
 use std::time::Duration;
 
 use super::Core;
+use super::shared::Vip;
 use crate::election::candidate::Contact;
 use crate::election::peer::{Datagram, Message};
 use crate::election::session::SessionId;
@@ -78,9 +79,11 @@ impl Core {
         sender.is_some() || self.listens_to() == Some(&said.from)
     }
 
-    /// Tells the last leader that this host leads, if it waits for that.
+    /// Tells the last leader that this host leads and has the address, if it waits for that.
     pub(super) fn send_receipt(&mut self, now: Timestamp, own: &SessionId) {
-        if let Some(contact) = self.receipt_to.take() {
+        let is_up = |vip: &Vip| vip.report.as_ref().is_some_and(|report| report.held);
+        let has_address = self.vip.as_ref().is_none_or(is_up);
+        if let Some(contact) = self.receipt_to.take_if(|_| has_address) {
             self.say_given(now, contact, own, own);
         }
     }

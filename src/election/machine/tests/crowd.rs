@@ -79,13 +79,15 @@ fn a_successor_that_says_nothing_is_told_again_and_not_waited_for_long() {
 }
 
 #[test]
-fn a_successor_sends_one_receipt_after_its_proof_even_to_a_leader_that_it_has_not_seen() {
+fn a_successor_sends_one_receipt_when_it_has_the_address_even_to_a_leader_that_it_has_not_seen() {
     let mut bench = Bench::with(crowd(), others());
     hear_given(&mut bench, "of a stranger", "ours");
     assert!(!bench.asks("Read"));
     hear_given(&mut bench, "of web2", "ours");
     assert!(!bench.leads() && said_given(&bench).is_empty());
     bench.answer_read(held(9, "ours"));
+    assert!(bench.leads() && said_given(&bench).is_empty());
+    bench.on();
     bench.pass(ms(1_000));
     assert_eq!(said_given(&bench), ["ours"]);
 }
