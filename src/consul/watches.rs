@@ -196,7 +196,8 @@ impl FolderWatches {
                 Either::Left(fresh.boxed())
             }
             (Some(folder), _) => {
-                let until = Instant::now() + timeout.min(WATCH_WAIT);
+                // No request stays open for this group, so it may wait for longer than one does.
+                let until = Instant::now() + timeout.min(WATCH_WAIT.max(timeout * 3 / 4));
                 Either::Right(async move {
                     folder.wait(key, watch, until).await?;
                     Ok(match watch {

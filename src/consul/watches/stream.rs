@@ -34,6 +34,10 @@ const MANY_HOSTS: u32 = 20;
 /// A folder counts as long if the pause after its listing is longer than this.
 const PAUSE_IF_LONG: Duration = Duration::from_millis(250);
 
+/// How many times longer the pause may get if Consul is slow to list a long folder. A leader still has to
+/// see a switchover request before the command gives up.
+const IF_SLOW: u32 = 2;
+
 /// The pause after a failure.
 const PAUSE: Duration = Duration::from_millis(500);
 
@@ -83,6 +87,8 @@ impl Stream {
         let place = self.place().await;
         // What the raft leader has already shown is not news.
         let waits_on = place.waits_on((*index).max(self.folder.keys().index()));
+        // Otherwise, there is no telling how long Consul has worked, and how long it has waited for a change.
+        let mut is_answered_at_once = false;
         if waits_on > 0 && *lock(&self.folder.pause) > PAUSE_IF_LONG {
             // A read whose time is over returns the whole folder, although nothing has changed. The names
             // alone are much shorter.
@@ -90,10 +96,13 @@ impl Stream {
             let names =
                 self.client
                     .watch_names(name, waits_on, Consistency::Stale, room, WATCH_TIMEOUT);
-            if names.await? == waits_on {
+            let newest = names.await?;
+            if newest == waits_on {
                 return Ok(PACE.saturating_sub(begun.elapsed()));
             }
+            is_answered_at_once = newest > waits_on;
         }
+        let asked = Instant::now();
         let listing = self
             .client
             .watch_folder(
@@ -111,9 +120,11 @@ impl Stream {
         let news = self.folder.take(listing, Source::Any).await?;
         // Many groups make a listing long. The pause grows with it, so that listings never take
         // more than a part of our time and of Consul's.
+        let took = is_answered_at_once.then(|| answered - asked);
+        let hosts = self.folder.keys().hosts();
         let gives_way = PAUSE_AFTER_NEWS
             .max(answered.elapsed() * 2)
-            .max(pause_after(length, self.folder.keys().hosts()));
+            .max(pause_after(length, hosts, took.unwrap_or_default()));
         *lock(&self.folder.pause) = gives_way;
         Ok(match (place.room, news) {
             (Some(_), true) => gives_way,
@@ -177,13 +188,15 @@ impl ReadPermit {
     }
 }
 
-/// Returns the pause after a listing of so many bytes, which so many hosts ask for.
-fn pause_after(length: usize, hosts: usize) -> Duration {
+/// Returns the pause after a listing of so many bytes, which so many hosts ask for, and for which Consul `took`
+/// so long.
+fn pause_after(length: usize, hosts: usize, took: Duration) -> Duration {
     let [kib, hosts] = [length / 1024, hosts].map(|it| u32::try_from(it).unwrap_or(u32::MAX));
     let alone = PER_KIB * kib;
     let shared = alone * hosts.clamp(FEW_HOSTS, MANY_HOSTS) / FEW_HOSTS;
     // A folder that is listed rarely anyway is not delayed any further.
-    shared.min(POLL_PAUSE).max(alone)
+    let usual = shared.min(POLL_PAUSE).max(alone);
+    (took * 2).clamp(usual, usual * IF_SLOW)
 }
 
 #[cfg(test)]
@@ -192,9 +205,16 @@ mod tests {
 
     #[test]
     fn more_hosts_list_a_folder_more_rarely() {
-        let pauses =
-            |kib: usize| [3, 5, 10, 100].map(|hosts| pause_after(kib * 1024, hosts).as_millis());
+        let pauses = |kib: usize| {
+            [3, 5, 10, 100].map(|hosts| pause_after(kib * 1024, hosts, Duration::ZERO).as_millis())
+        };
         assert_eq!(pauses(400), [100, 100, 200, 400]);
         assert_eq!(pauses(8_000), [2_000; 4]);
+    }
+
+    #[test]
+    fn a_slow_consul_is_asked_more_rarely_but_not_for_ever() {
+        let pause = |took| pause_after(8_000 * 1024, 3, Duration::from_millis(took)).as_secs();
+        assert_eq!([0, 1000, 1500, 2000, 60_000].map(pause), [2, 2, 3, 4, 4]);
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::attempt::Attempt;
 use super::group::Drain;
-use super::member::{WATCH_DELAY_AFTER_NEWS, WATCH_PACE, WATCH_TIMEOUT};
+use super::member::{WATCH_DELAY_AFTER_NEWS, WATCH_PACE};
 use super::{CALL_TIMEOUT, Core, DeadlineReason};
 use crate::election::backoff::{Backoff, jitter};
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind, OpId};
@@ -79,7 +79,7 @@ impl Candidacy {
         let timeout = if index == 0 {
             core.queued_timeout(CALL_TIMEOUT)
         } else {
-            WATCH_TIMEOUT
+            core.watch_timeout()
         };
         self.watch
             .send_if_due(core, now, timeout, || Call::WatchGroup { index });

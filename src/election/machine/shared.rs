@@ -8,6 +8,7 @@ use super::group::Group;
 use super::history::History;
 use super::liveness::Liveness;
 use super::member::Position;
+use super::member::WATCH_TIMEOUT;
 use super::peers::Peers;
 use super::question::Question;
 use super::reachability::AddressReachability;
@@ -224,6 +225,15 @@ impl Core {
                 .max(self.params.terms.lock_delay() / 2)
                 .min(LONGEST_QUEUE),
             false => usual,
+        }
+    }
+
+    /// Returns how long a watch may stay open. In a crowd, that grows with the lease: a watch that ends without news
+    /// is as much work as a confirm.
+    pub(super) fn watch_timeout(&self) -> Duration {
+        match self.params.options.in_crowd {
+            true => WATCH_TIMEOUT.max(self.params.terms.lock_delay() * 3),
+            false => WATCH_TIMEOUT,
         }
     }
 

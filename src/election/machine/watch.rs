@@ -7,7 +7,7 @@
 //! A crowd of groups shares both, so each group needs only one watch of what they have shown.
 
 use super::attempt::Attempt;
-use super::member::{WATCH_DELAY_AFTER_NEWS, WATCH_PACE, WATCH_TIMEOUT};
+use super::member::{WATCH_DELAY_AFTER_NEWS, WATCH_PACE};
 use super::{Core, DeadlineReason};
 use crate::election::backoff::Backoff;
 use crate::election::call::{Answer, Call, Failure, OpId};
@@ -76,11 +76,12 @@ impl Watches {
         if self.seen == 0 {
             return;
         }
+        let timeout = core.watch_timeout();
         for watch in &mut self.all {
             let (call, index) = (watch.call, watch.index);
             watch
                 .attempt
-                .send_if_due(core, now, WATCH_TIMEOUT, || call(index));
+                .send_if_due(core, now, timeout, || call(index));
         }
     }
 
