@@ -280,10 +280,19 @@ impl Operator<'_> {
             (OperatorCommand::Status(wanted), _) => self.status(wanted).await,
             (OperatorCommand::Rebalance, _) => self.rebalance().await,
             (OperatorCommand::Switchover { to, groups }, _) => {
-                match self.picked(groups)?.as_slice() {
+                let done = match self.picked(groups)?.as_slice() {
                     [group] => self.switch_over(group, to.as_deref()).await.map(|()| true),
                     groups => self.switch_over_each(groups, to.as_deref()).await,
+                };
+                let is_group = |name: &&String| self.picked(std::slice::from_ref(name)).is_ok();
+                if let Some(group) = to.as_ref().filter(is_group)
+                    && !matches!(done, Ok(true))
+                {
+                    self.say(&format!(
+                        "{group} is a group, and the next leader comes first: vip-elector switchover HOST {group}"
+                    ));
                 }
+                done
             }
             (OperatorCommand::Drain(_), []) => Err(Error::NoSuchGroup(
                 "nothing was drained: without a group, no host is known".to_owned(),

@@ -8,6 +8,7 @@ use super::layout::Layout;
 use super::list::list;
 use super::summary::{FEW, summarize};
 use super::table::{refused_reloads, show, show_daemon};
+use super::text::one_line;
 use super::view::{GroupView, Survey};
 use super::{CommandContext, Error, Operator, PACE, alone, local, pick, write};
 use crate::election::call::Failure;
@@ -109,6 +110,9 @@ impl Operator<'_> {
             let survey = Survey { groups };
             let shown_on = |layout: Layout| {
                 let text = match &failure {
+                    _ if found.has_host && survey.groups.is_empty() => {
+                        format!("no group is led by {}\n", one_line(&names.join(" or ")))
+                    }
                     _ if *is_list || found.has_host => list(&survey.groups, layout),
                     _ if names.is_empty() && survey.groups.len() > FEW => {
                         summarize(&survey.groups, &drains, layout)

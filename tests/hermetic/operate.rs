@@ -151,6 +151,17 @@ fn a_host_that_is_drained_in_all_groups_is_known_in_each() {
 }
 
 #[test]
+fn who_names_a_group_in_place_of_the_next_leader_is_told_so() {
+    let groups = ["vip/a", "vip/b"];
+    let folder = folder(groups);
+    let consul = Consul::with(led(&groups));
+    let (status, text) = said(&consul.run(folder.path(), &["switchover", "b"]));
+    assert_eq!(status, Some(1), "{text}");
+    assert!(text.contains("vip-elector switchover HOST b"), "{text}");
+    assert_eq!(consul.changes(), [""; 0]);
+}
+
+#[test]
 fn a_group_whose_file_has_a_mistake_by_now_is_still_operated() {
     let groups = ["vip/a", "vip/b"];
     let folder = folder(groups);
@@ -243,7 +254,10 @@ fn many_groups_are_listed_and_searched() {
     let (status, text) = run(&["status", "web1"]);
     assert_eq!((status, text.lines().count()), (Some(0), 20), "{text}");
     let (status, text) = run(&["status", "web2"]);
-    assert_eq!((status, text.as_str()), (Some(0), "no group\n"));
+    assert_eq!(
+        (status, text.as_str()),
+        (Some(0), "no group is led by web2\n")
+    );
     let (status, text) = run(&["status", "192.0.2.99"]);
     assert_eq!(status, Some(64), "{text}");
 }
