@@ -88,6 +88,10 @@ pub(super) struct Arguments {
     /// [default: all of up to five hosts, and three of more]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=5))]
     servers: Option<u8>,
+    /// Let the hosts share the groups evenly, with the numbers of --groups [default: one host leads
+    /// them all]
+    #[arg(long, requires = "groups")]
+    shared: bool,
     /// Directory for bench.json and the timelines [default: target/lab/bench]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
@@ -137,6 +141,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
             groups,
             hosts: &arguments.hosts,
             servers: arguments.servers.or(groups.is_empty().then_some(1)),
+            shared: arguments.shared,
             time: Duration::from_secs(arguments.seconds),
             peers: arguments.peers,
         };

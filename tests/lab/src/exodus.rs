@@ -71,6 +71,20 @@ pub fn gather(cluster: &mut Cluster, host: &str) -> Result<(), Error> {
             cluster.start_daemon(other)?;
         }
     }
+    wait_until_ready(cluster)
+}
+
+/// Makes all hosts lead about equally many groups, as an operator would. Returns how many `host` leads.
+pub fn share(cluster: &mut Cluster, host: &str) -> Result<usize, Error> {
+    wait_until_ready(cluster)?;
+    cluster.run_command_for_all(host, &["rebalance"])?;
+    // What counts is where the addresses are.
+    cluster.finish_commands()?;
+    wait_until_ready(cluster)?;
+    Ok(not_on_others(cluster, host).len())
+}
+
+fn wait_until_ready(cluster: &mut Cluster) -> Result<(), Error> {
     cluster.settle(LIMIT)?;
     if cluster.elects() {
         until("every host to stand ready", LIMIT, || cluster.ready())?;
@@ -81,12 +95,24 @@ pub fn gather(cluster: &mut Cluster, host: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// Ends a host that leads every group, or its daemon, and watches until the other hosts have every
+/// Returns the virtual IPs that no other host than this one has.
+fn not_on_others(cluster: &Cluster, host: &str) -> Vec<IpAddr> {
+    let present = cluster.addresses().present();
+    let is_own = |address: &IpAddr| {
+        let mut holders = present.get(address).into_iter().flatten();
+        holders.all(|holder| **holder == *host)
+    };
+    let addresses = cluster.groups().iter().map(Group::address);
+    addresses.filter(is_own).collect()
+}
+
+/// Ends a host that leads groups, or its daemon, and watches until the other hosts have every
 /// address or the time is up. Does not start the host or the daemon again.
 pub fn run(cluster: &mut Cluster, host: &str, ending: Ending) -> Result<GroupMoves, Error> {
     if ending == Ending::Kill {
         cluster.ask_for_all(host);
     }
+    let leaving = not_on_others(cluster, host);
     let start = Instant::now();
     match ending {
         Ending::Stop => cluster.begin_to_stop_daemon(host)?,
@@ -103,10 +129,8 @@ pub fn run(cluster: &mut Cluster, host: &str, ending: Ending) -> Result<GroupMov
     }
     let window = start..Instant::now();
     let events = measure::by_address(&cluster.addresses().events()?);
-    let moves: Vec<(IpAddr, Option<Move>)> = cluster
-        .groups()
-        .iter()
-        .map(Group::address)
+    let moves: Vec<(IpAddr, Option<Move>)> = leaving
+        .into_iter()
         .map(|address| {
             (
                 address,

@@ -30,6 +30,10 @@ const SIZES: [(u16, u8); 8] = [
     (10, 30),
 ];
 
+/// The largest of them that one host leads alone. One that leads 10,000 needs a core of its own, and the lab has
+/// two for all hosts and Consul.
+const MOST_ALONE: u16 = 3000;
+
 /// What to measure.
 pub(super) struct Plan<'a> {
     /// The numbers of groups in one process, each of which is measured. If empty, [`SIZES`] are.
@@ -38,6 +42,8 @@ pub(super) struct Plan<'a> {
     pub(super) hosts: &'a [u8],
     /// How many of them run a Consul server, if that is not to depend on their number.
     pub(super) servers: Option<u8>,
+    /// Whether the hosts share the groups of the named sizes.
+    pub(super) shared: bool,
     /// How long to measure the resource usage of each.
     pub(super) time: Duration,
     /// Whether to measure a process for each group, and keepalived, as well.
@@ -65,6 +71,8 @@ pub(super) fn run(
         ));
         let mut row = Row::new(carrier.name(), groups, hosts);
         row.servers = plan.servers;
+        row.is_shared = carrier == Deployment::One
+            && (plan.shared || plan.groups.is_empty() && groups > MOST_ALONE);
         if let Err(error) = scene::measure(carrier, plan.time, programs, screen, &mut row) {
             screen.bad(&format!("{error:#}"));
             row.missing.push(super::first_line(&error));

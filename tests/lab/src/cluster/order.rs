@@ -37,8 +37,9 @@ impl Cluster {
     }
 
     fn run_with(&mut self, host: &str, words: &[&str], config: &str) -> Result<(), Error> {
+        let limit = self.command_limit();
         for order in &mut self.orders {
-            order.process.wait(LIMIT)?;
+            order.process.wait(limit)?;
         }
         let log = Log::default();
         let host = self.host(host)?;
@@ -58,14 +59,19 @@ impl Cluster {
     /// # Errors
     /// If a command does not end in time.
     pub fn finish_commands(&mut self) -> Result<Vec<String>, Error> {
-        let mut refused = Vec::new();
+        let (mut refused, limit) = (Vec::new(), self.command_limit());
         for mut order in self.orders.drain(..) {
-            let status = order.process.wait(LIMIT)?;
+            let status = order.process.wait(limit)?;
             if !status.success() {
                 let said = order.log.tail(1);
                 refused.push(format!("{}: {status}: {}", order.words, said.trim()));
             }
         }
         Ok(refused)
+    }
+
+    /// Returns how long a command may take, which may have to move every group.
+    fn command_limit(&self) -> Duration {
+        LIMIT + Duration::from_millis(20 * self.groups().len() as u64)
     }
 }

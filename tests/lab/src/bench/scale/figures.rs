@@ -39,11 +39,13 @@ pub(super) struct Row {
     pub(super) hosts: u8,
     /// How many of them run a Consul server; `None` if that depends on their number as usual.
     pub(super) servers: Option<u8>,
-    /// The resource usage of the host that leads all groups.
+    /// Whether each host leads its share of the groups. Otherwise, one leads them all.
+    pub(super) is_shared: bool,
+    /// The resource usage of a host that leads.
     pub(super) leading: Option<Weight>,
-    /// The resource usage of a host that leads none.
+    /// The resource usage of a host that leads none, if there is one.
     pub(super) standing_by: Option<Weight>,
-    /// How often the leader lost an address while nothing happened.
+    /// How often a leader lost an address while nothing happened.
     pub(super) dropped: Option<usize>,
     /// Requests to all agents together, per second.
     pub(super) requests: Option<f64>,
@@ -145,22 +147,20 @@ impl Figures {
             .filter(|row| row.carrier == Deployment::One.name());
         let ours: Vec<&Row> = ours.collect();
         let from = ours.iter().find(|row| row.groups >= 10);
-        let to = ours
-            .iter()
-            .max_by_key(|row| row.groups)
-            .filter(|last| from.is_some_and(|from| last.groups > from.groups));
-        let memory = from.zip(to).into_iter().flat_map(|(from, to)| {
-            [("leading", leading as Of), ("standing by", standing_by)].map(|(role, of)| {
-                let each = slope(from, to, of);
-                Verdict {
-                    good: each.is_some_and(|each| each <= MEMORY),
-                    text: format!(
-                        "memory of each group from {} to {}, {role}: {} KiB, of {MEMORY:.0} at most",
-                        from.groups,
-                        to.groups,
-                        each.map_or("unknown".to_owned(), |each| format!("{each:.1}"))
-                    ),
-                }
+        let roles = [("leading", leading as Of), ("standing by", standing_by)];
+        let memory = roles.into_iter().filter_map(|(role, of)| {
+            let has_role = |row: &&&Row| !row.is_shared || of(row).is_some();
+            let to = ours.iter().filter(has_role).max_by_key(|row| row.groups)?;
+            let from = from.filter(|from| from.groups < to.groups)?;
+            let each = slope(from, to, of);
+            Some(Verdict {
+                good: each.is_some_and(|each| each <= MEMORY),
+                text: format!(
+                    "memory of each group from {} to {}, {role}: {} KiB, of {MEMORY:.0} at most",
+                    from.groups,
+                    to.groups,
+                    each.map_or("unknown".to_owned(), |each| format!("{each:.1}"))
+                ),
             })
         });
         memory
@@ -177,6 +177,7 @@ impl Row {
             groups,
             hosts,
             servers: None,
+            is_shared: false,
             leading: None,
             standing_by: None,
             dropped: None,
@@ -388,6 +389,23 @@ mod tests {
                 "memory of each group from 10 to 1000, leading: 48.1 KiB, of 48 at most",
                 "memory of each group from 10 to 1000, standing by: 48.1 KiB, of 48 at most",
                 "1000 groups: handed over in 5.0 times what a bare client needs, of 5 at most",
+            ]
+        );
+    }
+
+    #[test]
+    fn where_all_hosts_lead_a_standby_is_judged_by_the_row_before() {
+        let shared = Row {
+            is_shared: true,
+            standing_by: None,
+            ..row(10_000, 500_000, 5.0)
+        };
+        let found = bad(vec![row(10, 9_000, 5.0), row(1000, 56_630, 5.0), shared]);
+        assert_eq!(
+            found,
+            [
+                "memory of each group from 10 to 10000, leading: 49.1 KiB, of 48 at most",
+                "memory of each group from 10 to 1000, standing by: 48.1 KiB, of 48 at most",
             ]
         );
     }

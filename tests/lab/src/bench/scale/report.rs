@@ -62,7 +62,10 @@ fn rows(figures: &Figures) -> Vec<[String; 14]> {
         };
         [
             row.carrier.to_owned(),
-            row.groups.to_string(),
+            match row.is_shared {
+                true => format!("{}, shared", row.groups),
+                false => row.groups.to_string(),
+            },
             row.hosts.to_string(),
             weight(leading, megabytes),
             weight(standing_by, megabytes),

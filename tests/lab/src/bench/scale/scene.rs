@@ -4,7 +4,7 @@
 use std::iter::repeat_n;
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use vip_lab::cluster::{Cluster, Host, SETTLE_LIMIT};
 use vip_lab::exodus::{self, Ending};
 use vip_lab::usage::{Usage, all_requests, connections, usage};
@@ -14,6 +14,7 @@ use super::carrier::Deployment;
 use super::figures::{Floor, Row, Weight};
 use crate::bench::record::milliseconds;
 use crate::bench::stack::Programs;
+use crate::logs;
 use crate::screen::Screen;
 
 /// The time between two requests of a client. It may be long, because moves are measured by the
@@ -53,12 +54,14 @@ pub(super) fn measure(
         row.missing.push(half_way(&cluster)?);
         return Err(explained(&error, &cluster));
     }
-    let leader = gather(&mut cluster)?;
-    let seconds = time.as_secs();
-    screen.note(&format!(
-        "{leader} leads them all; weighing for {seconds} s"
-    ));
+    let leader = arrange(&mut cluster, row, screen)?;
+    screen.note(&format!("weighing for {} s", time.as_secs()));
     weigh(&cluster, &leader, time, row)?;
+    if row.dropped.is_some_and(|dropped| dropped > 0) {
+        let kept = logs::keep(&cluster, &format!("groups-{groups}"));
+        let kept = kept.context("the logs could not be kept")?;
+        screen.bad(&format!("addresses were lost: {}", kept.display()));
+    }
     if cluster.elects() && row.is_compared() {
         let times = bare::measure(&cluster, &leader, usize::from(groups))?;
         let times = times.into_iter().map(milliseconds).collect();
@@ -77,10 +80,13 @@ pub(super) fn measure(
             // The address of a killed keepalived stays on its host for ever.
             continue;
         }
-        let leader = gather(&mut cluster)?;
+        let leader = arrange(&mut cluster, row, screen)?;
         let seen = exodus::run(&mut cluster, &leader, ending);
         let seen = seen.map_err(|error| explained(&error, &cluster))?;
-        screen.note(&format!("{ending:?}: {seen:?}"));
+        let (moved, lost, took) = (seen.moved, seen.lost.len(), seen.took.unwrap_or_default());
+        screen.note(&format!(
+            "{ending:?}: {moved} moved in {took:.1?}, {lost} lost"
+        ));
         row.add(ending, &seen);
         match ending {
             Ending::Stop | Ending::Kill => cluster.start_daemon(&leader)?,
@@ -92,13 +98,23 @@ pub(super) fn measure(
     Ok(())
 }
 
-/// Makes one host lead every group, and returns it. This host is not Consul's Raft leader: ending
-/// both would also cost an election in Consul.
-fn gather(cluster: &mut Cluster) -> anyhow::Result<String> {
+/// Makes one host lead every group, or its share of them, and returns it. This host is not Consul's Raft
+/// leader: ending both would also cost an election in Consul.
+fn arrange(cluster: &mut Cluster, row: &Row, screen: Screen) -> anyhow::Result<String> {
     let raft_leader = cluster.raft_leader()?;
     let host = cluster.others(&raft_leader).next().context("one host")?;
     let host = host.name().to_owned();
-    exodus::gather(cluster, &host).map_err(|error| explained(&error, cluster))?;
+    let all = usize::from(row.groups);
+    let led = match row.is_shared {
+        true => exodus::share(cluster, &host),
+        false => exodus::gather(cluster, &host).map(|()| all),
+    };
+    let led = led.map_err(|error| explained(&error, cluster))?;
+    ensure!(
+        led >= all / usize::from(row.hosts) * 9 / 10,
+        "rebalance has given {host} only {led} groups"
+    );
+    screen.note(&format!("{host} leads {led} groups"));
     Ok(host)
 }
 
@@ -148,7 +164,7 @@ fn weigh(cluster: &Cluster, leader: &str, time: Duration, row: &mut Row) -> anyh
     let weight = |host: usize| Weight::of(&before[host], &after[host], seconds / 60.0, most[host]);
     row.dropped = Some(cluster.removals(gathered..Instant::now())?);
     row.leading = Some(weight(0));
-    row.standing_by = Some(weight(1));
+    row.standing_by = (!row.is_shared).then(|| weight(1));
     if cluster.elects() {
         let spent = use_of_consul(cluster)?.own_seconds - consul.own_seconds;
         row.consul_seconds = Some(spent * 60.0 / seconds);
