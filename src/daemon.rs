@@ -39,6 +39,7 @@ use self::reservations::AddressReservations;
 use self::stop::{Stop, stalled};
 use self::supervisor::FailurePolicy;
 use self::threads::CrowdThreads;
+pub use self::threads::set_up_heap;
 use crate::clock::BootClock;
 use crate::config::{Config, KernelLease};
 use crate::consul::{BuildError, Client, ConsulBackend, token};

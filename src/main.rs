@@ -87,7 +87,7 @@ fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         None => load(cli)?.without_description(),
     };
     privileges::restrict(config.manage_vip)?;
-    vip_netlink::heap::keep_small();
+    daemon::set_up_heap(&config);
     let logging = logging::init(&config.log).context(
         "starting the thread that writes the log; let this process have more tasks (TasksMax=, ulimit -u)",
     )?;

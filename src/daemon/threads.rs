@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use nix::errno::Errno;
 use tokio::runtime::{Builder, Runtime};
+use vip_netlink::heap;
 
 use crate::config::{Config, MOST_PROMPT_GROUPS};
 use crate::privileges;
@@ -45,7 +46,7 @@ pub(super) struct CrowdThreads {
 impl CrowdThreads {
     /// Starts those that this configuration needs.
     pub(super) fn start(config: &Config) -> io::Result<Self> {
-        let is_crowded = config.groups.len() > MOST_PROMPT_GROUPS;
+        let is_crowded = is_crowded(config);
         let network =
             || RuntimeThread::start("network", runtime()?, privileges::drop_thread_capabilities);
         // It keeps the capabilities. Its only work that blocks is to close packet sockets.
@@ -57,6 +58,19 @@ impl CrowdThreads {
                 .transpose()?,
         })
     }
+}
+
+/// Keeps the heap from growing by its holes. Call it before the first thread starts.
+pub fn set_up_heap(config: &Config) {
+    heap::return_large_blocks();
+    // Fewer groups need little memory, and their leases may be too short to wait for another thread.
+    if is_crowded(config) {
+        heap::share_among_threads();
+    }
+}
+
+fn is_crowded(config: &Config) -> bool {
+    config.groups.len() > MOST_PROMPT_GROUPS
 }
 
 /// Creates a runtime, and starts its threads.

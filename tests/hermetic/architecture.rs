@@ -220,7 +220,6 @@ fn every_library_has_one_home() {
             "src/daemon",
             "src/doctor/gather",
             "src/logging.rs",
-            "src/main.rs",
         ],
     );
     only("reqwest", &["src/consul", "src/health/url.rs"]);
