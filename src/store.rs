@@ -54,6 +54,9 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// Starts a task that carries out a request.
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static);
 
+    /// Returns whether these tasks run on another thread than the groups.
+    fn has_own_thread(&self) -> bool;
+
     /// Prepares the watches of a group.
     fn enter(&self, group: &Self::Group);
 

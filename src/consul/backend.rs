@@ -38,6 +38,10 @@ impl Backend for ConsulBackend {
         self.client.spawn(work);
     }
 
+    fn has_own_thread(&self) -> bool {
+        self.client.has_own_thread()
+    }
+
     fn enter(&self, group: &Binding) {
         self.watches.enter(group.key());
     }

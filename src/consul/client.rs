@@ -146,6 +146,11 @@ impl Client {
         self.span(&self.transport()).is_some()
     }
 
+    /// Returns whether a thread is there only to send the requests.
+    pub(crate) fn has_own_thread(&self) -> bool {
+        self.shared.thread.is_some()
+    }
+
     /// Starts a task that makes many requests, on the thread that sends them.
     pub(crate) fn spawn<F>(&self, work: F) -> JoinHandle<F::Output>
     where

@@ -21,6 +21,10 @@ use crate::lock::lock;
 use crate::store::sharing::{Batch, BatchKind, LocalGroupId, SessionClass, Sharing, Ticket};
 use crate::store::{Backend, Group, Outcome, Store};
 
+/// How long a task on another thread waits for further calls. It would otherwise send the first one alone, while
+/// the other groups that are due are still making theirs.
+const GATHER: Duration = Duration::from_millis(1);
+
 /// The access to the store for all groups of a process. Clones share it.
 pub struct Hub<B: Backend>(Arc<Inner<B>>);
 
@@ -147,6 +151,9 @@ impl<B: Backend> Hub<B> {
         if !std::mem::replace(&mut state.sending, true) {
             let hub = self.clone();
             self.0.backend.spawn(async move {
+                if hub.0.backend.has_own_thread() {
+                    tokio::time::sleep(GATHER).await;
+                }
                 let mut state = hub.state();
                 state.sending = false;
                 hub.send(&mut state);

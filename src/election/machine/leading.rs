@@ -384,11 +384,7 @@ impl Leading {
         if !core.params.options.one_of_many {
             return at;
         }
-        let beat = self.tenure.lease.terms().confirm_interval() / core.params.options.confirm_slots;
-        let past = at.since_boot().as_nanos() % beat.as_nanos().max(1);
-        at.before(Duration::from_nanos(
-            u64::try_from(past).unwrap_or_default(),
-        ))
+        core.shared_instant(at, self.tenure.lease.terms().confirm_interval())
     }
 
     /// Returns whether the lease no longer rests on a proof of the store, although there should have

@@ -332,7 +332,12 @@ impl Member {
                 self.session.backoff.reset();
                 core.record_sign_of_life();
                 self.session.proven_at = self.session.proven_at.max(Some(sent.issued_at));
-                sent.issued_at + self.renewal_interval(core)
+                let interval = self.renewal_interval(core);
+                match core.params.options.in_crowd {
+                    // One request serves all groups that ask at once. Each that has moved would ask at another time.
+                    true => core.shared_instant(sent.issued_at + interval, interval),
+                    false => sent.issued_at + interval,
+                }
             }
             Err(failure) if failure.kind == FailureKind::SessionGone => {
                 return Some(self.session_gone(core, now));

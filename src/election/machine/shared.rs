@@ -228,6 +228,16 @@ impl Core {
         }
     }
 
+    /// Returns the last instant up to `at` at which the groups of the process do together what each does at this
+    /// interval.
+    pub(super) fn shared_instant(&self, at: Timestamp, interval: Duration) -> Timestamp {
+        let beat = interval / self.params.options.confirm_slots;
+        let past = at.since_boot().as_nanos() % beat.as_nanos().max(1);
+        at.before(Duration::from_nanos(
+            u64::try_from(past).unwrap_or_default(),
+        ))
+    }
+
     /// Returns how long a watch may stay open. In a crowd, that grows with the lease: a watch that ends without news
     /// is as much work as a confirm.
     pub(super) fn watch_timeout(&self) -> Duration {

@@ -205,10 +205,11 @@ impl SessionPool {
             |one: &SharedSession, time| one.renewed_at.is_some_and(|at| now.since(at) < time);
         let sessions = self.sessions.values();
         let mut class = sessions.filter(|one| one.class == shared.class && !one.gone);
-        // The next request should be for the session that has waited longest, which needs one soon anyway. Its
-        // groups get some time to ask.
-        let is_next = class.clone().all(|one| one.renewed_at >= shared.renewed_at);
-        let fresh = FRESH.min(timeout / 2) * if is_next { 1 } else { 2 };
+        // The next request should be for the session that has waited longest, which needs one soon anyway. The
+        // others wait for longer than its groups take to ask again.
+        let place = |one: &SharedSession| (one.renewed_at, one.number);
+        let is_next = class.clone().all(|one| place(one) >= place(shared));
+        let fresh = FRESH.min(timeout / 2) * if is_next { 1 } else { 3 };
         let store_answers = class.any(|one| within(one, fresh));
         (store_answers && within(shared, FRESH_AMONG_OTHERS)).then_some(Ok(Answer::Done))
     }
@@ -372,7 +373,7 @@ mod tests {
     #[test]
     fn a_session_that_nobody_renews_does_not_keep_the_others_from_asking_the_store() {
         let (mut pool, sessions) = pool_of(2);
-        let sent = [0, 1000, 2000].map(|at| requests(&mut pool, &sessions[1..], at));
+        let sent = [0, 2000, 3000].map(|at| requests(&mut pool, &sessions[1..], at));
         assert_eq!(sent, [1, 0, 1]);
     }
 

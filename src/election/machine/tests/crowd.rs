@@ -106,3 +106,22 @@ fn a_standby_that_stops_takes_no_lock_and_waits_for_its_turn_unless_the_store_is
         assert!(bench.asks("UnregisterCandidate"));
     }
 }
+
+#[test]
+fn groups_that_have_joined_at_different_times_renew_at_the_same_instant() {
+    let second_renewal = |late| {
+        let mut bench = registered(Bench::with(crowd(), others()));
+        // The first renewal is sent late, as if the group had begun later.
+        bench.now = bench.now + T / 3 + ms(late);
+        for _ in 0..2 {
+            for _ in 0..1000 {
+                if !bench.asks("RenewSession") {
+                    bench.pass(ms(10));
+                }
+            }
+            bench.answer("RenewSession", Ok(Answer::Done));
+        }
+        bench.now
+    };
+    assert_eq!(second_renewal(0), second_renewal(300));
+}

@@ -347,7 +347,7 @@ fn nothing_grows() {
         session = format!("t{round}");
         bench.by_request(group, create(), created(&session));
         bench.by_request(B, renew("s0"), Ok(Answer::Done));
-        bench.passes(2 * SECOND);
+        bench.passes(3 * SECOND);
         bench.answered.clear();
         sizes.push(size(&bench));
     }
