@@ -36,7 +36,17 @@ enum State {
     Idle,
     /// It keeps its place in the queue while the task does other things.
     Awaited(BoxFuture<'static, Option<OwnedSemaphorePermit>>),
-    Taken(Option<OwnedSemaphorePermit>),
+    /// It lasts until the end of the pass.
+    Taken,
+}
+
+impl State {
+    /// Passes the permit on as soon as all tasks that are due have run, which is when a new task runs. The group
+    /// itself may take much longer, if it waits for nftables or for its neighbours.
+    fn taken(permit: Option<OwnedSemaphorePermit>) -> Self {
+        tokio::spawn(async move { drop(permit) });
+        Self::Taken
+    }
 }
 
 impl AddTurn {
@@ -54,29 +64,26 @@ impl AddTurn {
         if let State::Idle = self.state {
             let turns = || Arc::clone(&self.turns.0);
             self.state = match turns().try_acquire_owned() {
-                Ok(permit) => State::Taken(Some(permit)),
+                Ok(permit) => State::taken(Some(permit)),
                 Err(_) => State::Awaited(turns().acquire_owned().map(Result::ok).boxed()),
             };
         }
-        matches!(self.state, State::Taken(_))
+        matches!(self.state, State::Taken)
     }
 
     /// Waits until it is the group's turn; for ever if it is not in the queue. Cancel safe.
     pub(super) async fn come(&mut self) {
         match &mut self.state {
-            State::Awaited(permit) => self.state = State::Taken(permit.await),
-            State::Idle | State::Taken(_) => std::future::pending().await,
+            State::Awaited(permit) => self.state = State::taken(permit.await),
+            State::Idle | State::Taken => std::future::pending().await,
         }
     }
 
     /// Ends the turn after a pass, or leaves the queue if there is nothing to add any more.
     pub(super) fn end_pass(&mut self) {
         let is_wanted = std::mem::take(&mut self.is_wanted);
-        match std::mem::replace(&mut self.state, State::Idle) {
-            State::Awaited(place) if is_wanted => self.state = State::Awaited(place),
-            // A new task runs after all those that are due.
-            State::Taken(permit) => drop(tokio::spawn(async move { drop(permit) })),
-            State::Idle | State::Awaited(_) => {}
+        if !is_wanted || matches!(self.state, State::Taken) {
+            self.state = State::Idle;
         }
     }
 }

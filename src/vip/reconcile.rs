@@ -208,7 +208,7 @@ impl Reconciler {
     }
 
     /// Returns the report of an address that is not up, and whose [`Step::Add`] has to wait.
-    pub fn last_seen(&self, now: Timestamp, order: &VipOrder) -> Option<VipReport> {
+    pub fn report_while_waiting(&self, now: Timestamp, order: &VipOrder) -> Option<VipReport> {
         Some(self.report(now, order, self.seen.as_ref()?))
     }
 

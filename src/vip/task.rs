@@ -235,7 +235,10 @@ impl<K: Kernel> ManagedAddress<K> {
                 },
                 // The step is planned anew when it is this group's turn, with the lease that is left then.
                 Next::Do(Step::Add { .. }) if !turn.take() => {
-                    return (self.reconciler.last_seen(clock.now(), order), None);
+                    return (
+                        self.reconciler.report_while_waiting(clock.now(), order),
+                        None,
+                    );
                 }
                 Next::Do(step) => {
                     let result = self.kernel.apply(step).await;

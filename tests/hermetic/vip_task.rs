@@ -10,7 +10,8 @@ use vip_elector::config::Announcing;
 use vip_elector::election::target::{VipOrder, VipReport, VipTarget};
 use vip_elector::status::counters::AddressCounters;
 use vip_elector::vip::add_turns::{AT_ONCE, AddTurns};
-use vip_elector::vip::task;
+use vip_elector::vip::reconcile::{Observed, Step};
+use vip_elector::vip::task::{self, Kernel};
 
 use crate::driver::memory::{self, MemoryKernel, PausedClock};
 
@@ -147,4 +148,46 @@ async fn a_group_that_waits_for_its_turn_follows_a_new_order_and_holds_nobody_up
             .await;
         assert_eq!(hand.kernel.steps(), [""; 0]);
     }
+}
+
+/// A kernel whose steps never end, as when another program keeps nftables locked.
+struct StalledKernel(MemoryKernel);
+
+impl Kernel for StalledKernel {
+    async fn observe(&mut self) -> Result<Observed, String> {
+        self.0.observe().await
+    }
+
+    async fn apply(&mut self, _: Step) -> Result<(), String> {
+        std::future::pending().await
+    }
+
+    async fn changed(&mut self) {
+        self.0.changed().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn groups_whose_adds_stall_hold_nobody_up() {
+    let turns = AddTurns::default();
+    let held = VipTarget::HeldUntil(memory::lease_from_now(D, T));
+    let (_orders, orders) = watch::channel(VipOrder::first(held));
+    let address = "192.0.2.2".parse().unwrap();
+    for _ in 0..AT_ONCE {
+        let ends = task::Link {
+            orders: orders.clone(),
+            reports: watch::channel(None).0,
+            counters: Arc::default(),
+        };
+        let kernel = StalledKernel(MemoryKernel::default());
+        let kernels = vec![(address, Announcing::of(address), kernel)];
+        tokio::spawn(task::run(
+            "key",
+            kernels,
+            turns.clone(),
+            PausedClock::new(),
+            ends,
+        ));
+    }
+    Hand::among(turns, held).is(true).await;
 }
