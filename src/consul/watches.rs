@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use self::refresh::Refresh;
 use self::stream::Stream;
 use crate::consul::binding::Binding;
-use crate::consul::blocking::WATCH_WAIT;
+use crate::consul::blocking::{WATCH_TIMEOUT, WATCH_WAIT};
 use crate::consul::client::Client;
 use crate::consul::kv::{Entry, KeyRead, Listing, PrefixRead};
 use crate::election::call::{Answer, Call, Failure};
@@ -217,6 +217,8 @@ impl FolderWatches {
         watch: Watch,
         timeout: Duration,
     ) -> Result<Answer, Failure> {
+        // A group may be willing to wait for longer, but a request that is not answered by then hangs.
+        let timeout = timeout.min(WATCH_TIMEOUT);
         if watch == Watch::Below(0) {
             let _turn = self.polls.acquire().await;
             return binding.call(watch.call(), timeout).await;
