@@ -1,4 +1,4 @@
-//! Applier: the tokio runtimes, with all threads that they will ever have.
+//! Applier: the tokio runtimes, with all threads that they will ever have, and the heap that these use.
 //!
 //! These threads do work that may block: they access disks, look up names and start programs. Later
 //! the kernel may refuse new threads (`TasksMax=`, a container's limit, a full process table), and

@@ -87,7 +87,7 @@ impl Stream {
         let place = self.place().await;
         // What the raft leader has already shown is not news.
         let waits_on = place.waits_on((*index).max(self.folder.keys().index()));
-        // Otherwise, there is no telling how long Consul has worked, and how long it has waited for a change.
+        // Only a listing that does not wait for a change shows how slow Consul is.
         let mut is_answered_at_once = false;
         if waits_on > 0 && *lock(&self.folder.pause) > PAUSE_IF_LONG {
             // A read whose time is over returns the whole folder, although nothing has changed. The names
@@ -118,10 +118,10 @@ impl Stream {
         *index = listing.index;
         let length = listing.length();
         let news = self.folder.take(listing, Source::Any).await?;
-        // Many groups make a listing long. The pause grows with it, so that listings never take
-        // more than a part of our time and of Consul's.
         let took = is_answered_at_once.then(|| answered - asked);
         let hosts = self.folder.keys().hosts();
+        // Many groups make a listing long. The pause grows with it, so that listings never take
+        // more than a part of our time and of Consul's.
         let gives_way = PAUSE_AFTER_NEWS
             .max(answered.elapsed() * 2)
             .max(pause_after(length, hosts, took.unwrap_or_default()));

@@ -334,7 +334,7 @@ impl Member {
                 self.session.proven_at = self.session.proven_at.max(Some(sent.issued_at));
                 let interval = self.renewal_interval(core);
                 match core.params.options.in_crowd {
-                    // One request serves all groups that ask at once. Each that has moved would ask at another time.
+                    // Groups that renew at the same instant share a request, whenever they got their sessions.
                     true => core.shared_instant(sent.issued_at + interval, interval),
                     false => sent.issued_at + interval,
                 }

@@ -54,7 +54,7 @@ pub struct Options {
     /// travel together.
     pub one_of_many: bool,
     /// At how many instants in each confirm interval these groups confirm. With one, all reads travel
-    /// together; with more, many groups do not all ask at once.
+    /// together; with more, many groups do not all ask at once. A crowd renews in the same way.
     pub confirm_slots: u32,
     /// Whether there are so many of them that each sends only some of its heartbeats itself.
     pub in_crowd: bool,

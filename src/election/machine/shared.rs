@@ -7,8 +7,7 @@ use super::backing::Backing;
 use super::group::Group;
 use super::history::History;
 use super::liveness::Liveness;
-use super::member::Position;
-use super::member::WATCH_TIMEOUT;
+use super::member::{Position, WATCH_TIMEOUT};
 use super::peers::Peers;
 use super::question::Question;
 use super::reachability::AddressReachability;
@@ -228,8 +227,7 @@ impl Core {
         }
     }
 
-    /// Returns the last instant up to `at` at which the groups of the process do together what each does at this
-    /// interval.
+    /// Rounds `at` down to one of the few instants in each `interval` that all groups of the process use.
     pub(super) fn shared_instant(&self, at: Timestamp, interval: Duration) -> Timestamp {
         let beat = interval / self.params.options.confirm_slots;
         let past = at.since_boot().as_nanos() % beat.as_nanos().max(1);
