@@ -14,6 +14,7 @@ use crate::config::consul::{Endpoint as Address, Tls};
 use crate::consul::connect;
 use crate::consul::error::PresentedIdentity;
 use crate::consul::names::NamedHost;
+use crate::consul::request::Request;
 
 /// How long a pooled connection is idle before the kernel checks whether the other side is alive.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
@@ -65,7 +66,9 @@ pub(super) struct Endpoint {
     label: String,
     pub(super) shown: PresentedIdentity,
     pub(super) base: Url,
-    pub(super) http: reqwest::Client,
+    usual: reqwest::Client,
+    /// A connection keeps a buffer of up to 400 KiB after a long answer. In one pool, all would have one in the end.
+    for_folders: reqwest::Client,
     /// The name of the host and its addresses; `None` if the endpoint is an IP address or a path.
     pub(super) host: Option<NamedHost>,
 }
@@ -82,35 +85,18 @@ impl Endpoint {
         // An error only means that a provider is installed already.
         let _ = rustls::crypto::ring::default_provider().install_default();
 
-        let (label, base, host, builder) = match address {
-            Address::Unix(path) => {
-                let label = format!("unix://{}", path.display());
-                // The host is only used for the `Host` header.
-                let base = Url::parse("http://localhost").map_err(|_| BuildError::NoEndpoint)?;
-                let builder = common(None).unix_socket(path.as_path());
-                (label, base, None, builder)
-            }
+        let (label, host) = match address {
+            Address::Unix(path) => (format!("unix://{}", path.display()), None),
             Address::Http(url) => {
                 let label = without_credentials(url);
                 let Some(name) = url.host_str() else {
                     return Err(BuildError::NoHost(label));
                 };
-                let ip = address.ip();
-                let host = ip.is_none().then(|| NamedHost::of(name));
-                let (base, builder) = over_tcp(url, ip, common(host.as_ref()), tls)?;
-                (label, base, host, builder)
+                (label, address.ip().is_none().then(|| NamedHost::of(name)))
             }
         };
-        let builder = if base.scheme() == "https" {
-            with_tls(builder, tls)?
-        } else {
-            // There is no TLS on this endpoint, so the system's trust store need not be loaded.
-            builder.tls_certs_only([])
-        };
-        let http = builder.build().map_err(|source| BuildError::Http {
-            endpoint: label.clone(),
-            source,
-        })?;
+        let (base, usual) = pool(address, &label, host.as_ref(), tls)?;
+        let (_, for_folders) = pool(address, &label, host.as_ref(), tls)?;
         let shown = match tls.identity {
             Some(_) => PresentedIdentity::Certificate,
             None => PresentedIdentity::Nothing,
@@ -119,10 +105,47 @@ impl Endpoint {
             label,
             shown,
             base,
-            http,
+            usual,
+            for_folders,
             host,
         })
     }
+
+    /// Returns the pool of connections for a request.
+    pub(super) fn http(&self, request: &Request) -> &reqwest::Client {
+        match request.lists_folder() {
+            true => &self.for_folders,
+            false => &self.usual,
+        }
+    }
+}
+
+/// Returns the URL that requests begin with, and a client with connections of its own.
+fn pool(
+    address: &Address,
+    label: &str,
+    host: Option<&NamedHost>,
+    tls: &Tls,
+) -> Result<(Url, reqwest::Client), BuildError> {
+    let (base, builder) = match address {
+        Address::Unix(path) => {
+            // The host is only used for the `Host` header.
+            let base = Url::parse("http://localhost").map_err(|_| BuildError::NoEndpoint)?;
+            (base, common(None).unix_socket(path.as_path()))
+        }
+        Address::Http(url) => over_tcp(url, address.ip(), common(host), tls)?,
+    };
+    let builder = if base.scheme() == "https" {
+        with_tls(builder, tls)?
+    } else {
+        // There is no TLS on this endpoint, so the system's trust store need not be loaded.
+        builder.tls_certs_only([])
+    };
+    let http = builder.build().map_err(|source| BuildError::Http {
+        endpoint: label.to_owned(),
+        source,
+    })?;
+    Ok((base, http))
 }
 
 fn common(host: Option<&NamedHost>) -> reqwest::ClientBuilder {

@@ -145,11 +145,11 @@ async fn exchange(
     request: &Request,
 ) -> Result<Reply, AttemptError> {
     let url = request.url(&endpoint.base, way.tenancy());
+    let http = endpoint.http(request);
     let builder = match &request.method {
-        Method::Get => endpoint.http.get(url),
+        Method::Get => http.get(url),
         // Consul 1.20 and later require the content type even if the body is empty.
-        Method::Put(body) => endpoint
-            .http
+        Method::Put(body) => http
             .put(url)
             .header(CONTENT_TYPE, "application/json")
             .body(body.clone().unwrap_or_default()),

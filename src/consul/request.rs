@@ -151,6 +151,11 @@ impl Request {
         self.query.iter().any(|(name, _)| *name == "consistent")
     }
 
+    /// Returns whether the answer has the keys of several groups, and all below them.
+    pub(super) fn lists_folder(&self) -> bool {
+        self.extra_bytes > 0 && self.query.iter().any(|(name, _)| *name == "recurse")
+    }
+
     /// Returns the URL of this request at an endpoint.
     pub(super) fn url(&self, base: &Url, tenancy: &Tenancy) -> Url {
         let mut url = base.clone();

@@ -271,6 +271,19 @@ async fn a_connection_is_used_again() {
     assert_eq!((server.requests(), server.connections()), (5, 1));
 }
 
+/// Each connection that has carried one keeps a large buffer.
+#[tokio::test]
+async fn listings_of_a_folder_have_connections_of_their_own() {
+    let server = Server::start(Behavior::KeepAlive(ABSENT.into()));
+    let client = client(&[server.url()]);
+    for _ in 0..3 {
+        read(&client, GENEROUS).await.unwrap();
+        let listing = client.watch_folder("vips/", 0, Consistency::Stale, 1024, GENEROUS);
+        assert_eq!(listing.await.unwrap().index, 7);
+    }
+    assert_eq!((server.requests(), server.connections()), (6, 2));
+}
+
 #[tokio::test]
 async fn credentials_are_sent_and_can_be_replaced() {
     let server = Server::start(Behavior::KeepAlive(ABSENT.into()));
