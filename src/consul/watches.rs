@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::Either;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, SetOnce};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -110,6 +110,8 @@ struct Folder {
     /// The failures of the two open reads: from any server, and from the raft leader.
     failures: [Mutex<Failures>; 2],
     streams: Mutex<Vec<JoinHandle<()>>>,
+    /// Set by the first watch. Thousands of groups enter seconds before that, and nobody needs those listings.
+    is_watched: SetOnce<()>,
     /// Whether Consul refuses to list the folder. Then each group has its own watch.
     refused: AtomicBool,
     refresh: Refresh,
@@ -196,6 +198,7 @@ impl FolderWatches {
                 Either::Left(fresh.boxed())
             }
             (Some(folder), _) => {
+                let _ = folder.is_watched.set(());
                 // No request stays open for this group, so it may wait for longer than one does.
                 let until = Instant::now() + timeout.min(WATCH_WAIT.max(timeout * 3 / 4));
                 Either::Right(async move {
@@ -245,6 +248,7 @@ impl Folder {
             notifiers: Mutex::default(),
             failures: Default::default(),
             streams: Mutex::default(),
+            is_watched: SetOnce::new(),
             refused: AtomicBool::new(false),
             refresh: Refresh::default(),
             pause: Mutex::default(),

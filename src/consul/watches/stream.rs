@@ -58,6 +58,7 @@ struct ReadPermit {
 
 impl Stream {
     pub(super) async fn run(self) {
+        self.folder.is_watched.wait().await;
         let mut index = 0;
         loop {
             let begun = Instant::now();
