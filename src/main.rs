@@ -264,6 +264,12 @@ fn check(config: &Config) -> anyhow::Result<ExitCode> {
         files.limit,
         GroupRead::MAX_CANDIDATES
     ));
+    if config.manage_vip && config.groups.len() > config::MOST_PROMPT_GROUPS {
+        text.push_str(&format!(
+            "with more than {} groups, to replace a dead leader takes the lock-delay and about a second\n",
+            config::MOST_PROMPT_GROUPS
+        ));
+    }
     if let Err(too_few) = files.check() {
         text.push_str(&format!(
             "warning: with the limits of this shell, the daemon would not start: {too_few}\n"

@@ -180,7 +180,7 @@ impl Operator<'_> {
         for (leader, groups) in leaders {
             let named = listed(&groups, NAMED);
             let count = text::groups(groups.len());
-            self.say(&format!("  {leader} leads {count} now: {named}"));
+            self.say(&format!("  {leader} has taken over {count}: {named}"));
         }
         Ok(())
     }

@@ -348,7 +348,7 @@ async fn several_groups_are_operated_together() {
         let operator = another(place.host("host2")).variable("CONSUL_HTTP_TOKEN", token);
         let said = done(&operator.output(&["drain", "host2"]));
         assert!(said.contains("host2 is drained in 2 groups"), "{said}");
-        assert!(said.contains("host1 leads 2 groups now"), "{said}");
+        assert!(said.contains("host1 has taken over 2 groups"), "{said}");
         let shown = done(&operator.output(&["status"]));
         let is_drained = |line: &&str| line.starts_with("  host2 ") && line.contains("drained by");
         assert_eq!(shown.lines().filter(is_drained).count(), 2, "{shown}");
