@@ -119,7 +119,7 @@ impl Group {
         self.arrivals.push((value.to_owned(), now));
     }
 
-    fn since_of(&self, session: &SessionId) -> Option<Timestamp> {
+    pub(super) fn since_of(&self, session: &SessionId) -> Option<Timestamp> {
         let mut since = self.since.iter();
         since.find(|(of, _)| of == session).map(|(_, since)| *since)
     }

@@ -30,9 +30,10 @@ const RANK_PAUSE: Duration = Duration::from_millis(30);
 /// asked for all locks at once, most of the requests would be in vain.
 const TURN_PAUSE: Duration = Duration::from_millis(200);
 
-/// The same where nobody has led before. The hosts have not all started at the same time, and the first one
-/// would take everything.
-const TURN_PAUSE_IF_NEW: Duration = Duration::from_secs(1);
+/// The same where nobody has led before: half a lock-delay, within this range. The hosts have not all started at
+/// the same time, and the first one would take everything. The more groups there are, the longer their lock-delay
+/// is, and the later a host sees which locks the others have taken.
+const TURN_PAUSE_IF_NEW: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(10)];
 
 /// The largest number of better candidates for which it waits.
 const MAX_RANK: u32 = 10;
@@ -99,16 +100,30 @@ enum Request {
 }
 
 impl Core {
-    /// Returns how many equally good candidates go before this host.
-    fn turn(&self, own: &SessionId) -> u32 {
+    /// Returns when it is this host's turn to ask for a lock that may be taken from `free_at` on.
+    fn turn_at(&self, own: &SessionId, free_at: Timestamp, is_new: bool) -> Timestamp {
         let Params {
             value,
             group,
             options,
+            terms,
             ..
         } = &self.params;
+        if !options.in_crowd {
+            return free_at;
+        }
         let ahead = self.group.ahead(own, value, options.priority, *group);
-        ahead.min(MAX_RANK)
+        let ahead = ahead.min(MAX_RANK);
+        if !is_new || !self.has_candidates() {
+            return free_at + TURN_PAUSE * ahead;
+        }
+        let [shortest, longest] = TURN_PAUSE_IF_NEW;
+        let pause = (terms.lock_delay() / 2).clamp(shortest, longest);
+        match self.group.since_of(own) {
+            Some(seen_at) => free_at.max(seen_at) + pause * ahead,
+            // Who does not see its own entry yet does not see those of the hosts that have started with it.
+            None => free_at + pause * (ahead + 2),
+        }
     }
 
     /// Returns for how long the last leader, whoever it was, may still act after a proof that
@@ -332,16 +347,12 @@ impl Standby {
                     .group
                     .better(own, core.params.options.priority)
                     .min(MAX_RANK);
-                let turn = match core.params.options.in_crowd {
-                    true if value == VACANT => TURN_PAUSE_IF_NEW * core.turn(own),
-                    true => TURN_PAUSE * core.turn(own),
-                    false => Duration::ZERO,
-                };
+                let turn_at = core.turn_at(own, self.waited_out(core, *list), value == VACANT);
                 let last = match core.setback().is_some() || core.is_cut_off() {
                     true => DELAY_AFTER_SETBACK,
                     false => Duration::ZERO,
                 };
-                let waited_out = self.waited_out(core, *list) + RANK_PAUSE * rank + turn + last;
+                let waited_out = turn_at + RANK_PAUSE * rank + last;
                 let at = at.max(core.campaign_after).max(waited_out);
                 let voters = core.voters_when_taken(list.is_some(), false);
                 let index = *index;

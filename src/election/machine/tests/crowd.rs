@@ -1,8 +1,10 @@
 //! Tests of a group that is one of hundreds in its process, and takes turns with the others.
 
 use super::peers::FROM;
-use super::takeover::{options, others};
+use super::takeover::{candidate, options, others, ours};
 use super::*;
+use crate::election::candidate::Candidate;
+use crate::election::lock::VACANT;
 use crate::election::peer::Message;
 
 const GIVEN: Message = Message::Given { group: GroupId(1) };
@@ -105,6 +107,38 @@ fn a_standby_that_stops_takes_no_lock_and_waits_for_its_turn_unless_the_store_is
         }
         assert!(bench.asks("UnregisterCandidate"));
     }
+}
+
+/// Returns how long a host waits for a lock that nobody has had, beyond the lock-delay.
+fn turn_among(candidates: Vec<Candidate>) -> Duration {
+    let mut bench = registered(Bench::with(crowd(), candidates));
+    let vacant = LockRead {
+        state: LockState::Abandoned {
+            index: 7,
+            value: VACANT.to_owned(),
+            list: None,
+        },
+        ..abandoned(7)
+    };
+    bench.answer("Watch {", Ok(Answer::Lock(vacant.clone())));
+    bench.answer_read(vacant);
+    let free_at = bench.now + D;
+    for _ in 0..1_000 {
+        if !bench.asks("Acquire") {
+            bench.pass(ms(10));
+        }
+    }
+    bench.now.since(free_at)
+}
+
+/// Hosts that start together would otherwise all ask for all locks, and two in three requests would fail.
+#[test]
+fn a_new_lock_is_asked_for_in_turns_and_last_by_who_has_not_seen_the_candidates() {
+    let beside = |number| vec![ours(), candidate(&format!("web{number}"), 0)];
+    let turns: Vec<Duration> = (2..10).map(beside).map(turn_among).collect();
+    let (first, second) = (turns.iter().min(), turns.iter().max());
+    assert_eq!((first, second), (Some(&ms(10)), Some(&(D / 2 + ms(10)))));
+    assert_eq!(turn_among(Vec::new()), D + ms(10));
 }
 
 #[test]
