@@ -57,6 +57,11 @@ const NOTE_PATIENCE: Duration = Duration::from_secs(2);
 /// thousands of them a second, and they rarely change anything that can be seen.
 const GOSSIP: Duration = Duration::from_millis(250);
 
+/// How long one of several groups goes on vouching at most after it was asked to stop. A quick leader that misses a
+/// voter needs each answer of the store within a third of a second, and a host that stops and starts with all its groups
+/// is what makes the store slow. So the leader is first given time to lengthen its lease.
+const NOTICE: Duration = Duration::from_secs(2);
+
 /// How many calls in a row are answered without a wait. One may follow from another, but not for ever.
 const KNOWN_AT_ONCE: usize = 4;
 
@@ -149,6 +154,7 @@ pub fn run<S: Store, C: Clock, M: Memory, O: Peers>(
         health,
         stop,
         stopping: false,
+        notice_ends: None,
         one_of_many,
         in_crowd,
         published_at: Timestamp::ZERO,
@@ -168,8 +174,10 @@ struct Driver<S, C, M, O> {
     link: Option<Link>,
     health: watch::Receiver<Health>,
     stop: oneshot::Receiver<()>,
-    /// Whether the machine has received the request to stop.
+    /// Whether the request to stop has come.
     stopping: bool,
+    /// When the machine gets that request at the latest, if it is held back: see [`NOTICE`].
+    notice_ends: Option<Timestamp>,
     /// Whether the process has several groups, so that not everything is published at once.
     one_of_many: bool,
     /// Whether it has so many that they do not hear every heartbeat.
@@ -217,6 +225,15 @@ impl<S: Store, C: Clock, M: Memory, O: Peers> Driver<S, C, M, O> {
             // If the machine had a bug and always wanted to be called again at once, this loop
             // would leave no time for other tasks.
             tokio::task::consume_budget().await;
+            let is_over =
+                |at: &mut _| self.clock.now() >= *at || !self.machine.backs_quick_leader();
+            if self.notice_ends.take_if(is_over).is_some() {
+                self.turn(None, Some(Event::Stop));
+                continue;
+            }
+            if self.machine.only_vouches() && !self.stopping {
+                self.runner.peers.give_proxy();
+            }
             let deadline = self.machine.deadline();
             let is_reported = self.is_silence_reported(deadline);
             let asleep_at = self.clock.now();
@@ -225,6 +242,10 @@ impl<S: Store, C: Clock, M: Memory, O: Peers> Driver<S, C, M, O> {
                 false => deadline,
             };
             let event = self.next_event(wake_at.map(|(at, _)| at)).await;
+            // The machine learns of a promise in its name before it decides anything.
+            if self.runner.peers.take_proxy_back() {
+                self.machine.has_vouched(self.clock.now());
+            }
             if is_reported && self.runner.peers.has_listened_since(asleep_at) {
                 self.machine.was_running(self.clock.now());
             }
@@ -236,27 +257,23 @@ impl<S: Store, C: Clock, M: Memory, O: Peers> Driver<S, C, M, O> {
     /// process's socket tells when that is so. Thousands of groups would otherwise look several times a second.
     fn is_silence_reported(&self, deadline: Option<(Timestamp, DeadlineReason)>) -> bool {
         let is_for_silence = matches!(deadline, Some((_, DeadlineReason::Silence)));
-        let mut leader = self
-            .machine
-            .listens_to()
-            .filter(|_| is_for_silence && self.in_crowd);
-        leader
-            .take_if(|leader| self.runner.peers.reports_silence_of(leader))
-            .is_some()
+        let leader = self.machine.listens_to().filter(|_| is_for_silence);
+        leader.is_some_and(|leader| self.runner.peers.reports_silence_of(leader))
     }
 
     /// Waits for an event, but not longer than until the deadline or the next pulse. Returns `None`
     /// if there is no event by then.
     async fn next_event(&mut self, deadline: Option<Timestamp>) -> Option<Event> {
         let pulse = self.clock.now() + self.loop_interval();
-        let wake_at = deadline.map_or(pulse, |at| at.min(pulse));
+        let wake_at = [deadline, self.notice_ends].into_iter().flatten();
+        let wake_at = wake_at.fold(pulse, Timestamp::min);
         let listens_to = self.machine.listens_to().cloned();
         tokio::select! {
             // The order matters: an answer that has arrived together with the deadline counts.
             biased;
             _ = &mut self.stop, if !self.stopping => {
                 self.stopping = true;
-                Some(Event::Stop)
+                self.give_notice()
             }
             Some((op, (kept, failure))) = self.runner.notes.next() => {
                 self.runner.noted(failure);
@@ -285,6 +302,16 @@ impl<S: Store, C: Clock, M: Memory, O: Peers> Driver<S, C, M, O> {
             found = next_answer(&mut self.runner.neighbours) => Some(Event::Neighbours(found)),
             () = self.clock.sleep_until(wake_at) => None,
         }
+    }
+
+    /// Holds the request to stop back if the leader needs notice. Returns it otherwise.
+    fn give_notice(&mut self) -> Option<Event> {
+        if !self.one_of_many || !self.machine.backs_quick_leader() {
+            return Some(Event::Stop);
+        }
+        self.runner.peers.give_notice();
+        self.notice_ends = Some(self.clock.now() + NOTICE);
+        None
     }
 
     /// Handles an event, or the deadline if it is due and there is no event.

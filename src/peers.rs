@@ -59,6 +59,18 @@ pub trait Peers: Send {
     /// Vouches for the host at this address, in answer to this question of its heartbeat.
     fn vouch(&mut self, to: SocketAddr, question: u64);
 
+    /// Allows to vouch in the group's name, instead of waking it for its leader's heartbeats.
+    fn give_proxy(&mut self) {}
+
+    /// Ends that. Returns whether somebody has vouched in its name meanwhile.
+    #[must_use]
+    fn take_proxy_back(&mut self) -> bool {
+        false
+    }
+
+    /// Says from now on, whenever the group vouches, that the leader cannot count on every answer.
+    fn give_notice(&mut self) {}
+
     /// Waits for news. Of heartbeats, only those of `leader` are received. Cancel safe.
     fn news(&mut self, leader: Option<SessionId>) -> impl Future<Output = News> + Send;
 
@@ -100,6 +112,22 @@ impl<P: Peers> Peers for Option<P> {
     fn vouch(&mut self, to: SocketAddr, question: u64) {
         if let Some(peers) = self {
             peers.vouch(to, question);
+        }
+    }
+
+    fn give_proxy(&mut self) {
+        if let Some(peers) = self {
+            peers.give_proxy();
+        }
+    }
+
+    fn take_proxy_back(&mut self) -> bool {
+        self.as_mut().is_some_and(Peers::take_proxy_back)
+    }
+
+    fn give_notice(&mut self) {
+        if let Some(peers) = self {
+            peers.give_notice();
         }
     }
 

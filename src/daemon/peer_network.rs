@@ -363,6 +363,18 @@ impl Peers for GroupPeers {
         self.inbox.vouch(to, question);
     }
 
+    fn give_proxy(&mut self) {
+        self.inbox.give_proxy();
+    }
+
+    fn take_proxy_back(&mut self) -> bool {
+        self.inbox.take_proxy_back()
+    }
+
+    fn give_notice(&mut self) {
+        self.inbox.give_notice();
+    }
+
     async fn news(&mut self, leader: Option<SessionId>) -> News {
         tokio::select! {
             // In this order: after an address change, the leader still sends to our old address,

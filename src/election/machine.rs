@@ -125,7 +125,7 @@ impl Machine {
                     && question != 0
                     && self.vouches(now)
                 {
-                    self.core.vouched_at = Some(now);
+                    self.has_vouched(now);
                     self.core.actions.push(Action::Vouch { to: from, question });
                 }
                 let own = self.session();
@@ -183,6 +183,25 @@ impl Machine {
     /// leader mean anything.
     pub fn was_running(&mut self, now: Timestamp) {
         self.core.was_running(now);
+    }
+
+    /// Returns whether the leader's heartbeats would change nothing until the next step, except that this host
+    /// vouches. The caller may then do that instead, and calls [`has_vouched`](Self::has_vouched) before that step.
+    pub fn only_vouches(&self) -> bool {
+        let State::Member(member) = &self.state else {
+            return false;
+        };
+        self.is_voter() && member.sees_other_leader() && self.core.hears_leader()
+    }
+
+    /// Returns whether the leader's short lease rests on the answers of this host.
+    pub fn backs_quick_leader(&self) -> bool {
+        self.only_vouches() && self.core.is_listed() && self.core.hears_quick_leader()
+    }
+
+    /// Records that the caller has vouched in the name of this machine, at the latest `now`.
+    pub const fn has_vouched(&mut self, now: Timestamp) {
+        self.core.vouched_at = Some(now);
     }
 
     fn deadlines(&self) -> Vec<(Timestamp, DeadlineReason)> {
@@ -379,10 +398,13 @@ impl Machine {
         self.show_backing(now);
     }
 
+    const fn is_voter(&self) -> bool {
+        self.core.params.options.machine.is_some() && self.core.carried.is_none()
+    }
+
     /// Returns whether this host vouches for a leader that asks it to.
     fn vouches(&self, now: Timestamp) -> bool {
-        let is_free = self.core.params.options.machine.is_some() && self.core.carried.is_none();
-        is_free
+        self.is_voter()
             && match &self.state {
                 State::Member(member) => match &member.position {
                     Position::Standby(standby) => standby.vouches(now),

@@ -57,7 +57,7 @@ pub struct Host {
 pub enum VoterKind {
     /// The store's own leader runs on that host, too. If the host is lost, the store is silent.
     BesideStoreLeader,
-    /// It answers only some of the heartbeats, because its process has many groups.
+    /// It answers only some of the heartbeats, because its process has many groups or is about to stop.
     Seldom,
     /// It answers each heartbeat.
     Prompt,

@@ -12,8 +12,9 @@
 //! # Many groups
 //!
 //! A heartbeat shows that the process behind a session is alive, and groups share sessions. So
-//! groups that share a secret receive each leader's heartbeats together. In a crowd, they are woken
-//! only for some of them. The newest one is kept for a group that is about to consider a leader silent.
+//! groups that share a secret receive each leader's heartbeats together. A group that has nothing to do but to
+//! vouch lets the socket do that, and is not woken; in a crowd, only some heartbeats are answered at all. The newest
+//! one is kept for a group that is about to consider a leader silent.
 //!
 //! A question is sent once for all groups that have it, and the answer goes to all of them.
 //! Otherwise, a single datagram that is lost among those of a thousand groups would end the session
@@ -23,10 +24,12 @@
 //! In the other direction, the socket repeats the heartbeat of a group, once for all groups. It
 //! does so for a shorter time than other hosts wait before they consider a leader silent.
 
+mod audiences;
 mod counts;
 mod inbox;
 mod inboxes;
 mod listeners;
+mod proxy;
 mod vouching;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -251,8 +254,11 @@ impl PeerSocket {
         let slot = slots
             .entry(key.id())
             .or_insert_with(|| SharedInboxes::new(key, interval));
-        slot.add(&inside);
         Inbox {
+            number: slot.add(&inside),
+            audiences: Arc::clone(&slot.audiences),
+            listens_to: None,
+            is_leaving: false,
             heartbeats: Arc::clone(&slot.heartbeats),
             socket: self.clone(),
             inside,
@@ -337,16 +343,22 @@ impl PeerSocket {
             from: (from.ip().to_canonical(), from.port()).into(),
             said: datagram,
         };
-        if let (true, Message::Heard { question, .. }) =
-            (slot.interval.is_some(), heard.said.message)
-        {
-            let mut questions = lock(&self.questions);
-            let Some(question) = questions.iter_mut().find(|one| one.sequence == question) else {
-                return;
-            };
-            question.answer = Some(heard.clone());
+        match (slot.interval, heard.said.message) {
+            (Some(_), Message::Heartbeat { question, .. }) => {
+                let to = heard.from;
+                let asleep = slot.put_heartbeat(heard);
+                return self.vouch_by_proxy(&slot.key, to, question, &asleep);
+            }
+            (Some(_), Message::Heard { question, .. }) => {
+                let mut questions = lock(&self.questions);
+                let Some(asked) = questions.iter_mut().find(|one| one.sequence == question) else {
+                    return;
+                };
+                asked.answer = Some(heard.clone());
+            }
+            _ => {}
         }
-        let lost = slot.put(heard);
+        let lost = slot.put(&heard);
         count(&self.counts.overrun, lost);
     }
 

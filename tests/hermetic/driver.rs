@@ -50,7 +50,8 @@ impl Host {
         memory: impl Memory + 'static,
     ) -> Self {
         let turns = Arc::new(Semaphore::new(0));
-        Self::with(name, consul, memory, Options::default(), &turns)
+        let peers = Nobody::default();
+        Self::with(name, consul, memory, Options::default(), &turns, peers)
     }
 
     fn with(
@@ -59,6 +60,7 @@ impl Host {
         memory: impl Memory + 'static,
         options: Options,
         turns: &Arc<Semaphore>,
+        peers: Nobody,
     ) -> Self {
         let (orders, orders_seen) = watch::channel(VipOrder::first(VipTarget::Absent));
         let (reports, reports_seen) = watch::channel(None);
@@ -86,7 +88,7 @@ impl Host {
                 clock: PausedClock::new(),
                 memory,
                 link,
-                peers: Nobody,
+                peers,
                 health: watch::channel(Health::Good).1,
                 stop: stopping,
                 snapshot_tx: told,
@@ -186,7 +188,14 @@ async fn a_group_leads_until_it_is_its_turn_to_give_up_its_lock() {
         one_of_many: true,
         ..Options::default()
     };
-    let mut host = Host::with("web1", &consul, Forgetful, options, &turns);
+    let mut host = Host::with(
+        "web1",
+        &consul,
+        Forgetful,
+        options,
+        &turns,
+        Nobody::default(),
+    );
     host.until_held().await;
     let taken = turns.acquire().await.unwrap();
     host.stop();
@@ -206,6 +215,18 @@ async fn a_group_leads_until_it_is_its_turn_to_give_up_its_lock() {
     assert!(consul.is_released());
     assert!(!host.driver.is_finished());
     assert_eq!(host.driver.await.unwrap(), Outcome::Stopped);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_promise_that_the_socket_has_made_is_kept() {
+    let (consul, turns) = (Arc::default(), Arc::new(Semaphore::new(0)));
+    let start = tokio::time::Instant::now();
+    let vouches_until = Some(start + 10 * D);
+    let (options, peers) = (Options::default(), Nobody { vouches_until });
+    let mut host = Host::with("web1", &consul, Forgetful, options, &turns, peers);
+    host.until_held().await;
+    let waited = elapsed(start);
+    assert!(waited >= 11 * D - MAX_LOOP_INTERVAL, "{waited:?}");
 }
 
 #[tokio::test(start_paused = true)]

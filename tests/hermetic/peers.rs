@@ -613,3 +613,42 @@ async fn groups_that_share_a_secret_vouch_together() {
     }
     assert_eq!(voter_counts.sent() - before, 1);
 }
+
+#[tokio::test]
+async fn the_socket_vouches_for_a_group_only_while_it_may_and_the_group_learns_of_it() {
+    let interval = Duration::from_secs(60);
+    let Host { contact, post, .. } = Host::new().await;
+    let mut voter = post.open_shared(&contact.secret, interval, GroupId(1));
+    let (_, mut leader, _, _) = Host::new().await.deliver();
+    let session = heartbeat(1).leader;
+    let counts = post.counts();
+    tokio::spawn(post.deliver());
+
+    assert_eq!(voter.news(Some(session.clone())).now_or_never(), None);
+    voter.give_proxy();
+    assert!(!voter.take_proxy_back(), "nobody has asked");
+    voter.give_proxy();
+    leader.send(&contact, &asking(1, 7));
+    let vouched = soon(leader.news(None)).await;
+    assert!(
+        matches!(&vouched, News::Vouched(all) if matches!(all[..], [VoterAnswer { question: 7, voter: VoterKind::Prompt, .. }])),
+        "{vouched:?}"
+    );
+    assert!(voter.reports_silence_of(&session));
+    assert!(voter.take_proxy_back());
+
+    // The group finds the heartbeat later, and its own answer would say the same.
+    let Heard { from, said, .. } = voter.unheard(&session).unwrap();
+    let Message::Heartbeat { question, .. } = said.message else {
+        panic!("{said:?}");
+    };
+    voter.vouch(from, question);
+    leader.send(&contact, &asking(2, 8));
+    assert_eq!(
+        soon(heard(&mut voter, Some(session))).await.said.sequence,
+        2
+    );
+    tokio::time::sleep(Duration::from_millis(50)).await;
+    assert_eq!(counts.sent(), 1);
+    assert!(!voter.take_proxy_back());
+}

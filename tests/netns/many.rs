@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use libtest_mimic::{Failed, Trial};
 use nix::sys::signal::Signal;
 use vip_lab::chaos::{self, Fault, Kind, Target};
-use vip_lab::cluster::{Cluster, Group, LOCAL_URL, Program, SETTLE_LIMIT, Setup};
+use vip_lab::cluster::{Cluster, Group, LOCAL_URL, Program, SETTLE_LIMIT, Setup, Trouble};
 use vip_lab::exodus::{self, Ending};
 use vip_lab::observer::AddressEvent;
 use vip_lab::time::until;
@@ -40,7 +40,39 @@ pub(crate) fn trials() -> Vec<Trial> {
         Trial::test("a_restart_with_other_default_times_keeps_the_lock", || {
             restarted_with_more().map_err(|error| Failed::from(error.to_string()))
         }),
+        Trial::test("a_voter_that_stops_leaves_its_leader_a_long_lease", || {
+            notice().map_err(|error| Failed::from(error.to_string()))
+        }),
     ]
+}
+
+/// Without that voter the leader needs Consul, whose answers take longer than a short lease lasts.
+fn notice() -> Result<(), Box<dyn Error>> {
+    let program = Program::manager(DAEMON).proxied();
+    Ok(Setup::new()
+        .groups(4)
+        .daemon(program)
+        .run(|cluster, leader| {
+            let (agent, key) = (cluster.host(leader)?.agent(), cluster.key().to_owned());
+            let voter = until("a voter of a quick leader", LIMIT, || {
+                let list = agent.key(&format!("{key}/voters")).ok().flatten();
+                let list = list.and_then(|key| key.value).unwrap_or_default();
+                let is_quick = list.contains(r#""lock_delay_ms":500"#);
+                let mut hosts = cluster.hosts().iter().map(|host| host.name().to_owned());
+                let voter = hosts.find(|host| is_quick && host != leader && list.contains(host));
+                voter.ok_or(list)
+            })?;
+            // The voter has to see the list, too.
+            std::thread::sleep(Duration::from_secs(1));
+            let start = Instant::now();
+            assert!(cluster.stop_daemon(&voter)?.success());
+            cluster.trouble(leader, Trouble::LateAnswers(Duration::from_millis(500)))?;
+            std::thread::sleep(Duration::from_millis(800));
+            let address = cluster.group().address();
+            let moved = |event: &&AddressEvent| event.at >= start && event.address == address;
+            assert_eq!(cluster.addresses().events()?.iter().find(moved), None);
+            Ok(())
+        })?)
 }
 
 /// The next process has so many groups that its leases are longer, as may those of another version be.

@@ -327,6 +327,26 @@ impl Core {
         (Some(read.voters.number) == list && is_listed).then_some(&read.voters)
     }
 
+    /// Returns whether the last list that this host has seen names it.
+    pub(super) fn is_listed(&self) -> bool {
+        let last = self.group.voters().map(|read| read.voters.number);
+        self.voters_of(last).is_some()
+    }
+
+    /// Returns whether the lease gets longer as soon as a proof shows the list that was sent last. A voter of
+    /// several groups may be waiting for that, in order to stop.
+    pub(super) fn lease_is_to_grow(&self) -> bool {
+        let Self {
+            backing, params, ..
+        } = self;
+        let is_pending = |list: &SentList| {
+            list.number != backing.in_force && list.lock_delay == params.terms.lock_delay()
+        };
+        params.options.one_of_many
+            && backing.is_quick
+            && backing.lists.last().is_some_and(is_pending)
+    }
+
     /// Returns whether this host knows of the list of voters, and may change it.
     fn minds_voters(&self) -> bool {
         self.has_candidates() && self.params.terms.is_managed()

@@ -138,6 +138,15 @@ impl HeartbeatMonitor {
         self.heartbeat.map(|heartbeat| heartbeat.at)
     }
 
+    /// Returns for how long the leader has said that it may be silent.
+    pub(super) fn patience(&self) -> Option<Duration> {
+        self.heartbeat.map(|heartbeat| heartbeat.patience)
+    }
+
+    pub(super) const fn is_undoubted(&self) -> bool {
+        self.heartbeat.is_some() && self.suspicion.is_none()
+    }
+
     /// Returns the address that the leader's heartbeats came from.
     pub(super) fn leader_host(&self) -> Option<IpAddr> {
         self.heartbeat.map(|heartbeat| heartbeat.from)

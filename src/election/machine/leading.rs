@@ -229,8 +229,8 @@ impl Leading {
             self.confirm.hurry(now);
         }
         let backed = core.backed();
-        if self.relaxed && backed.is_none_or(|at| now >= self.missed_at(at)) {
-            // A voter does not answer, so the lease needs a proof.
+        let misses_voter = backed.is_none_or(|at| now >= self.missed_at(at));
+        if self.relaxed && (misses_voter || core.lease_is_to_grow()) {
             self.relaxed = false;
             self.confirm.hurry(now);
         }
@@ -411,7 +411,7 @@ impl Leading {
         self.tenure.prove(lease, sent.issued_at);
         // The voters of a crowd answer too rarely for that.
         let is_backed = core.backed().is_some_and(|at| now < self.missed_at(at));
-        self.relaxed = is_backed && !core.params.options.in_crowd;
+        self.relaxed = is_backed && !core.params.options.in_crowd && !core.lease_is_to_grow();
         let interval = match self.relaxed {
             true => terms.relaxed_interval(),
             false => terms.confirm_interval(),

@@ -127,6 +127,10 @@ impl Member {
         }
     }
 
+    pub(super) fn sees_other_leader(&self) -> bool {
+        matches!(&self.position, Position::Standby(standby) if standby.sees_leader())
+    }
+
     pub(super) fn vouches_for(&self, core: &Core) -> Option<String> {
         match &self.position {
             Position::Standby(standby) => standby.vouches_for(core),

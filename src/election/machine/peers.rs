@@ -310,6 +310,20 @@ impl Core {
         }
     }
 
+    /// Returns whether the leader was heard, and nothing has cast doubt on it or on this host since.
+    pub(super) fn hears_leader(&self) -> bool {
+        let hearing = self.peers.hearing.as_ref();
+        !self.peers.cut_off && hearing.is_some_and(HeartbeatMonitor::is_undoubted)
+    }
+
+    /// Returns whether the leader's last heartbeat was that of a leader whose lease is shorter than usual.
+    pub(super) fn hears_quick_leader(&self) -> bool {
+        let hearing = self.peers.hearing.as_ref();
+        let said = hearing.and_then(HeartbeatMonitor::patience);
+        let said = said.zip(self.peer_interval());
+        said.is_some_and(|(patience, interval)| patience < self.params.terms.patience(interval))
+    }
+
     pub(super) fn listens_to(&self) -> Option<&SessionId> {
         let hearing = self.peers.hearing.as_ref();
         hearing.map(|hearing| &hearing.leader.session)

@@ -200,6 +200,10 @@ impl Standby {
         self.late >= LATE_PROOFS
     }
 
+    pub(super) const fn sees_leader(&self) -> bool {
+        matches!(self.view, View::Known(LockState::Held { .. }))
+    }
+
     pub(super) fn holder(&self) -> Option<Holder> {
         match &self.view {
             View::Known(LockState::Held { by, value, .. }) => Some(Holder {

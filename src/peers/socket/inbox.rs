@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use super::audiences::Audiences;
 use super::inboxes::{InboxState, LatestHeartbeat};
 use super::listeners::Listeners;
 use super::{LONGEST_CROWD_BEAT, PeerSocket, Question, REMEMBERED, Repeat};
@@ -29,6 +30,12 @@ const QUESTIONS: usize = 2 * GroupRead::MAX_CANDIDATES;
 pub struct Inbox {
     pub(super) socket: PeerSocket,
     pub(super) inside: Arc<InboxState>,
+    /// Tells it from the other inboxes with this secret.
+    pub(super) number: u64,
+    pub(super) audiences: Arc<Mutex<Audiences<Weak<InboxState>>>>,
+    pub(super) listens_to: Option<SessionId>,
+    /// Whether the group has given notice.
+    pub(super) is_leaving: bool,
     pub(super) heartbeats: Arc<Mutex<BTreeMap<SessionId, LatestHeartbeat>>>,
     /// The time between two heartbeats, if several groups share them.
     pub(super) interval: Option<Duration>,
@@ -38,7 +45,26 @@ pub struct Inbox {
     pub(super) last: Option<(SessionId, u64, Timestamp)>,
 }
 
+impl Drop for Inbox {
+    fn drop(&mut self) {
+        self.listen_to(None);
+    }
+}
+
 impl Inbox {
+    fn listen_to(&mut self, leader: Option<&SessionId>) {
+        if self.listens_to.as_ref() == leader {
+            return;
+        }
+        let mut audiences = lock(&self.audiences);
+        if let Some(last) = std::mem::replace(&mut self.listens_to, leader.cloned()) {
+            audiences.leave(&last, self.number);
+        }
+        if let Some(leader) = leader {
+            audiences.join(leader.clone(), self.number, Arc::downgrade(&self.inside));
+        }
+    }
+
     /// Takes out the newest heartbeat of this leader, unless it was taken out before. If `at_once`
     /// is not set, it must also have arrived some time after the last one.
     fn take_heartbeat(&mut self, leader: &SessionId, at_once: bool) -> Option<Heard> {
@@ -158,9 +184,7 @@ impl Inbox {
     /// Waits for news from another host. `leader` is the leader that the group listens to. Cancel
     /// safe.
     pub async fn news(&mut self, leader: Option<SessionId>) -> News {
-        if *lock(&self.inside.listens_to) != leader {
-            *lock(&self.inside.listens_to) = leader.clone();
-        }
+        self.listen_to(leader.as_ref());
         loop {
             let vouches = std::mem::take(&mut *lock(&self.inside.vouches));
             if !vouches.is_empty() {
@@ -191,10 +215,12 @@ impl Inbox {
         }
     }
 
-    /// Returns whether [`news`](Self::news) tells when this leader falls silent. Only a crowd is told.
+    /// Returns whether [`news`](Self::news) tells when this leader falls silent. Only a group is told that is
+    /// not woken for every heartbeat.
     pub fn reports_silence_of(&self, leader: &SessionId) -> bool {
+        let sleeps = !self.inside.is_prompt || lock(&self.inside.proxy).is_given();
         let beats = lock(&self.heartbeats);
-        !self.inside.is_prompt && beats.get(leader).is_some_and(|beat| !beat.is_missed)
+        sleeps && beats.get(leader).is_some_and(|beat| !beat.is_missed)
     }
 
     /// Returns whether the socket was read all the time since then.

@@ -1,12 +1,14 @@
 //! The inboxes of the groups that share a secret, and which datagram goes into which of them.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use tokio::sync::Notify;
 
+use super::audiences::Audiences;
+use super::proxy::Proxy;
 use crate::election::candidate::Secret;
 use crate::election::machine::doubted_at;
 use crate::election::peer::{GroupId, Message, VoterAnswer};
@@ -42,6 +44,7 @@ pub(super) struct SharedInboxes {
     has_prompt: bool,
     /// How many inboxes were ever added.
     added: u64,
+    pub(super) audiences: Arc<Mutex<Audiences<Weak<InboxState>>>>,
     /// The newest heartbeat of each leader.
     pub(super) heartbeats: Arc<Mutex<BTreeMap<SessionId, LatestHeartbeat>>>,
 }
@@ -65,10 +68,9 @@ pub(super) struct InboxState {
     pub(super) is_woken_by_answers: bool,
     pub(super) queue: Mutex<VecDeque<Heard>>,
     pub(super) wakeup: Notify,
-    /// The leader that the group listens to.
-    pub(super) listens_to: Mutex<Option<SessionId>>,
     /// The newest answer of each host that vouches for this one, by its secret.
     pub(super) vouches: Mutex<BTreeMap<Secret, VoterAnswer>>,
+    pub(super) proxy: Mutex<Proxy>,
     /// Whether to tell the group that its leader is silent.
     pub(super) misses_leader: AtomicBool,
     /// The group's last question: about which leader, and its sequence.
@@ -83,29 +85,40 @@ impl SharedInboxes {
             inboxes: BTreeMap::new(),
             has_prompt: false,
             added: 0,
+            audiences: Arc::default(),
             heartbeats: Arc::default(),
         }
     }
 
-    /// Puts a datagram into the inboxes that it is for. Returns how many older ones were dropped to
+    /// Keeps a heartbeat that the groups share, and wakes those that have to look at it. Returns the groups for
+    /// which the socket has to vouch, each with whether it is prompt.
+    pub(super) fn put_heartbeat(&mut self, heard: Heard) -> Vec<(GroupId, bool)> {
+        let (leader, message) = (heard.said.leader.clone(), heard.said.message);
+        let is_for_all = self.beat(heard).filter(|all| *all || self.has_prompt);
+        let (Some(is_for_all), Message::Heartbeat { question, .. }) = (is_for_all, message) else {
+            return Vec::new();
+        };
+        let mut asleep = Vec::new();
+        let listening = self.listening_to(&leader);
+        for inside in listening.filter(|inside| is_for_all || inside.is_prompt) {
+            if !lock(&inside.proxy).answer(question) {
+                inside.wakeup.notify_one();
+            } else if question != 0 {
+                asleep.push((inside.group, inside.is_prompt));
+            }
+        }
+        asleep
+    }
+
+    /// Puts any other datagram into the inboxes that it is for. Returns how many older ones were dropped to
     /// make room.
-    pub(super) fn put(&mut self, heard: Heard) -> u64 {
+    pub(super) fn put(&self, heard: &Heard) -> u64 {
         let put = |inside: Arc<InboxState>| inside.put(heard.clone());
         if self.interval.is_none() {
             return self.open().map(put).sum();
         }
         match heard.said.message {
-            Message::Heartbeat { .. } => {
-                let leader = heard.said.leader.clone();
-                let wakes_all = self.beat(heard);
-                if let Some(wakes_all) = wakes_all.filter(|all| *all || self.has_prompt) {
-                    let woken = self
-                        .listening_to(&leader)
-                        .filter(|inside| wakes_all || inside.is_prompt);
-                    woken.for_each(|inside| inside.wakeup.notify_one());
-                }
-                0
-            }
+            Message::Heartbeat { .. } => 0,
             Message::Question => {
                 let turn = heard.said.sequence;
                 let is_asked = |inside: &Arc<InboxState>| {
@@ -120,9 +133,7 @@ impl SharedInboxes {
             Message::Given { group } | Message::Asked { group, .. } => {
                 self.of(group).map(put).next().unwrap_or_default()
             }
-            Message::Heard { ago, .. } => {
-                self.open().map(|inside| inside.answer(&heard, ago)).sum()
-            }
+            Message::Heard { ago, .. } => self.open().map(|inside| inside.answer(heard, ago)).sum(),
         }
     }
 
@@ -140,12 +151,13 @@ impl SharedInboxes {
     }
 
     fn listening_to(&self, leader: &SessionId) -> impl Iterator<Item = Arc<InboxState>> {
-        self.open()
-            .filter(move |inside| lock(&inside.listens_to).as_ref() == Some(leader))
+        let audiences = lock(&self.audiences);
+        let listening = audiences.of(leader).filter_map(Weak::upgrade);
+        Vec::from_iter(listening).into_iter()
     }
 
-    /// Adds an inbox. Forgets those that are gone now and then.
-    pub(super) fn add(&mut self, inside: &Arc<InboxState>) {
+    /// Adds an inbox, and returns its number. Forgets those that are gone now and then.
+    pub(super) fn add(&mut self, inside: &Arc<InboxState>) -> u64 {
         if self.inboxes.len().is_power_of_two() {
             self.inboxes.retain(|_, inside| inside.strong_count() > 0);
         }
@@ -153,6 +165,7 @@ impl SharedInboxes {
         self.added += 1;
         let place = (inside.group, self.added);
         self.inboxes.insert(place, Arc::downgrade(inside));
+        self.added
     }
 
     /// Tells the groups that listen to a leader when it has been silent for too long. Returns when
@@ -192,11 +205,8 @@ impl SharedInboxes {
         let Some(beat) = beats.get_mut(&said.leader) else {
             beats.retain(|_, beat| now.since(beat.heard.at) <= KEPT);
             if beats.len() >= self.inboxes.len() + SPARE_LEADERS {
-                let wanted = self
-                    .open()
-                    .filter_map(|inside| lock(&inside.listens_to).clone());
-                let wanted: BTreeSet<SessionId> = wanted.collect();
-                beats.retain(|leader, _| wanted.contains(leader));
+                let audiences = lock(&self.audiences);
+                beats.retain(|leader, _| audiences.has(leader));
             }
             beats.insert(
                 said.leader.clone(),
@@ -230,8 +240,8 @@ impl InboxState {
             is_woken_by_answers,
             queue: Mutex::default(),
             wakeup: Notify::new(),
-            listens_to: Mutex::default(),
             vouches: Mutex::default(),
+            proxy: Mutex::default(),
             misses_leader: AtomicBool::new(false),
             asked: Mutex::default(),
         }
@@ -285,8 +295,8 @@ mod tests {
         let mut inboxes = SharedInboxes::new(key, Some(Duration::from_millis(50)));
         let groups = (0..count).map(|number| {
             let inside = Arc::new(InboxState::of(GroupId(number), true, false));
-            *lock(&inside.listens_to) = Some(leader(number));
             inboxes.add(&inside);
+            lock(&inboxes.audiences).join(leader(number), number, Arc::downgrade(&inside));
             inside
         });
         let groups = groups.collect();
@@ -313,7 +323,7 @@ mod tests {
     #[test]
     fn a_heartbeat_wakes_only_the_groups_of_its_leader() {
         let (mut inboxes, groups) = groups(3);
-        inboxes.put(heartbeat(1));
+        inboxes.put_heartbeat(heartbeat(1));
         let woken = groups
             .iter()
             .map(|inside| inside.wakeup.notified().now_or_never().is_some());
@@ -324,7 +334,7 @@ mod tests {
     fn each_of_a_hundred_leaders_is_heard_however_many_others_there_are() {
         let (mut inboxes, _groups) = groups(100);
         for of in (1_000..2_000).chain(0..1_000) {
-            inboxes.put(heartbeat(of));
+            inboxes.put_heartbeat(heartbeat(of));
         }
         let kept = lock(&inboxes.heartbeats);
         assert!((0..100).all(|of| kept.contains_key(&leader(of))));

@@ -28,6 +28,9 @@ const ACCEPTED: Duration = Duration::from_secs(60);
 /// How long the groups that share a secret are waited for, so that they vouch together.
 const GATHER: Duration = Duration::from_millis(3);
 
+/// The leader's address, its question, and whether the groups that answer are prompt.
+type Occasion = (SocketAddr, u64, bool);
+
 /// What the socket remembers in order to ask others to vouch, and to vouch itself.
 #[derive(Debug)]
 pub(super) struct Vouching {
@@ -35,8 +38,8 @@ pub(super) struct Vouching {
     mask: u64,
     /// The hosts that are asked to vouch, and until when their answers are accepted.
     asked: Mutex<BTreeMap<SecretId, (Key, Secret, Timestamp)>>,
-    /// The groups that are about to vouch, by the leader's address and its question.
-    gathering: Mutex<BTreeMap<(SocketAddr, u64), Vec<GroupId>>>,
+    /// The groups that are about to vouch.
+    gathering: Mutex<BTreeMap<Occasion, Vec<GroupId>>>,
     /// Whether the store's own leader runs on this host.
     beside_store_leader: Arc<AtomicBool>,
 }
@@ -122,6 +125,21 @@ impl PeerSocket {
         Arc::clone(&self.vouching.beside_store_leader)
     }
 
+    /// Vouches in the name of these groups, each of which is prompt or not.
+    pub(super) fn vouch_by_proxy(
+        &self,
+        key: &Key,
+        to: SocketAddr,
+        question: u64,
+        groups: &[(GroupId, bool)],
+    ) {
+        for is_prompt in [true, false] {
+            let alike = groups.iter().filter(|(_, prompt)| *prompt == is_prompt);
+            let alike: Vec<GroupId> = alike.map(|(group, _)| *group).collect();
+            self.vouch(key, to, question, &alike, is_prompt);
+        }
+    }
+
     fn vouch(&self, key: &Key, to: SocketAddr, question: u64, groups: &[GroupId], is_prompt: bool) {
         let beside_store_leader = self.vouching.beside_store_leader.load(Ordering::Relaxed);
         let voter = match (beside_store_leader, is_prompt) {
@@ -141,16 +159,36 @@ impl PeerSocket {
 }
 
 impl Inbox {
+    /// Lets the socket vouch for the leader that the group listens to. The group is not woken for heartbeats until
+    /// it calls [`take_proxy_back`](Self::take_proxy_back). A group that shares its secret with no other is.
+    pub fn give_proxy(&self) {
+        lock(&self.inside.proxy).give();
+    }
+
+    /// Ends that. Returns whether the socket has vouched meanwhile.
+    #[must_use]
+    pub fn take_proxy_back(&self) -> bool {
+        lock(&self.inside.proxy).take_back()
+    }
+
+    /// Makes [`vouch`](Self::vouch) say from now on that the leader cannot count on every answer.
+    pub const fn give_notice(&mut self) {
+        self.is_leaving = true;
+    }
+
     /// Vouches for the host at this address, in answer to this question. Groups that share a secret
     /// do so together.
     pub fn vouch(&self, to: SocketAddr, question: u64) {
-        let (group, is_prompt) = (self.inside.group, self.inside.is_prompt);
+        let (group, is_prompt) = (self.inside.group, self.inside.is_prompt && !self.is_leaving);
         if self.interval.is_none() {
             return self
                 .socket
                 .vouch(&self.key, to, question, &[group], is_prompt);
         }
-        let place = (to, question);
+        if lock(&self.inside.proxy).has_answered(question) {
+            return;
+        }
+        let place = (to, question, is_prompt);
         let mut gathering = lock(&self.socket.vouching.gathering);
         let groups = gathering.entry(place).or_default();
         groups.push(group);

@@ -362,9 +362,17 @@ impl Kernel for MemoryKernel {
 }
 
 /// A network without other hosts.
-pub(crate) struct Nobody;
+#[derive(Default)]
+pub(crate) struct Nobody {
+    /// Until when the socket says that it has vouched for the group.
+    pub(crate) vouches_until: Option<Instant>,
+}
 
 impl Peers for Nobody {
+    fn take_proxy_back(&mut self) -> bool {
+        self.vouches_until.is_some_and(|end| Instant::now() <= end)
+    }
+
     fn vouch(&mut self, _: std::net::SocketAddr, _: u64) {}
 
     fn send(&mut self, _: &Contact, _: &Datagram) {}

@@ -391,6 +391,56 @@ fn who_has_vouched_waits_for_a_lock_delay() {
 }
 
 #[test]
+fn only_a_voter_that_hears_the_holder_of_the_lock_leaves_the_vouching_to_others() {
+    let hearing = |options| {
+        let mut bench = Bench::with(options, all());
+        assert!(!bench.machine.only_vouches(), "it has heard nobody");
+        bench.step(heartbeat(1));
+        bench
+    };
+    let no_voter = Options {
+        machine: None,
+        ..vouching()
+    };
+    assert!(!hearing(no_voter).machine.only_vouches());
+
+    let mut doubting = hearing(vouching());
+    assert!(doubting.machine.only_vouches());
+    for _ in 0..1_000 {
+        if doubting.sent.is_empty() {
+            doubting.pass(ms(10));
+        }
+    }
+    assert_eq!(doubting.sent[0].message, Message::Question);
+    assert!(!doubting.machine.only_vouches(), "a heartbeat is news");
+
+    let mut left = after_a_loss(&[("web2", 2), ("web1", 1)]);
+    left.step(heartbeat(2));
+    assert!(!left.machine.only_vouches(), "its loyalty has an end");
+}
+
+#[test]
+fn only_a_listed_voter_of_a_quick_leader_has_to_give_notice() {
+    let backs = |voter, patience| {
+        let mut bench = Bench::with(vouching(), all());
+        // With a longer interval, all leaders have the same patience.
+        bench.machine.core.params.options.peer_interval = Some(ms(50));
+        show_voters(&mut bench, 7, NUMBER, &[("web2", 2), voter]);
+        let Event::Heard { at, from, said } = heartbeat(1) else {
+            unreachable!()
+        };
+        let question = 1;
+        let message = Message::Heartbeat { patience, question };
+        let said = Datagram { message, ..said };
+        bench.step(Event::Heard { at, from, said });
+        bench.machine.backs_quick_leader()
+    };
+    assert!(backs(("web1", 1), ms(400)));
+    assert!(!backs(("web1", 1), ms(600)));
+    assert!(!backs(("web3", 3), ms(400)));
+}
+
+#[test]
 fn who_is_no_voter_waits_until_the_leader_has_certainly_given_up() {
     // Another machine with our name is another host.
     for others in [[("web2", 2), ("web3", 3)], [("web2", 2), ("web1", 9)]] {

@@ -1,0 +1,54 @@
+//! Pure: which groups listen to which leader. Hundreds of heartbeats arrive in a second, each for a few groups only.
+
+use std::collections::BTreeMap;
+
+use crate::election::session::SessionId;
+
+/// The listeners of each leader, by their numbers.
+#[derive(Debug)]
+pub(super) struct Audiences<T>(BTreeMap<SessionId, BTreeMap<u64, T>>);
+
+impl<T> Default for Audiences<T> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
+
+impl<T> Audiences<T> {
+    pub(super) fn join(&mut self, leader: SessionId, number: u64, listener: T) {
+        self.0.entry(leader).or_default().insert(number, listener);
+    }
+
+    pub(super) fn leave(&mut self, leader: &SessionId, number: u64) {
+        if let Some(audience) = self.0.get_mut(leader) {
+            audience.remove(&number);
+            if audience.is_empty() {
+                self.0.remove(leader);
+            }
+        }
+    }
+
+    pub(super) fn of(&self, leader: &SessionId) -> impl Iterator<Item = &T> {
+        self.0.get(leader).into_iter().flat_map(BTreeMap::values)
+    }
+
+    pub(super) fn has(&self, leader: &SessionId) -> bool {
+        self.0.contains_key(leader)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leader_is_forgotten_with_its_last_listener() {
+        let (mut audiences, leader) = (Audiences::default(), SessionId::new("db1"));
+        audiences.join(leader.clone(), 1, 'a');
+        audiences.join(leader.clone(), 2, 'b');
+        audiences.leave(&leader, 1);
+        assert_eq!(String::from_iter(audiences.of(&leader)), "b");
+        audiences.leave(&leader, 2);
+        assert!(!audiences.has(&leader));
+    }
+}
