@@ -250,6 +250,10 @@ impl Core {
         self.history.sessions.contains(session) || self.history.restored.is_some() && names_us()
     }
 
+    pub(super) const fn has_seen_other_leader(&self) -> bool {
+        self.history.led_elsewhere_at > 0
+    }
+
     /// Returns whether the key was a lock before somebody wrote over it.
     pub(super) fn was_lock(&self) -> bool {
         self.history.lock.is_some() && self.params.terms.keeps(Rule::GuardIsRestored)

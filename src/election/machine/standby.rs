@@ -30,10 +30,13 @@ const RANK_PAUSE: Duration = Duration::from_millis(30);
 /// asked for all locks at once, most of the requests would be in vain.
 const TURN_PAUSE: Duration = Duration::from_millis(200);
 
-/// The same where nobody has led before: half a lock-delay, within this range. The hosts have not all started at
-/// the same time, and the first one would take everything. The more groups there are, the longer their lock-delay
-/// is, and the later a host sees which locks the others have taken.
-const TURN_PAUSE_IF_NEW: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(10)];
+/// The same for a key that was missing. The hosts may not have started at the same time, and the first one would take
+/// everything.
+const TURN_PAUSE_IF_VACANT: Duration = Duration::from_secs(1);
+
+/// Where nobody was seen to lead yet, the pause is half a lock-delay, up to this. The more groups there are, the
+/// longer their lock-delay is, and the later a host sees which locks the others have taken.
+const LONGEST_TURN_PAUSE: Duration = Duration::from_secs(10);
 
 /// The largest number of better candidates for which it waits.
 const MAX_RANK: u32 = 10;
@@ -101,7 +104,7 @@ enum Request {
 
 impl Core {
     /// Returns when it is this host's turn to ask for a lock that may be taken from `free_at` on.
-    fn turn_at(&self, own: &SessionId, free_at: Timestamp, is_new: bool) -> Timestamp {
+    fn turn_at(&self, own: &SessionId, free_at: Timestamp, is_vacant: bool) -> Timestamp {
         let Params {
             value,
             group,
@@ -114,11 +117,13 @@ impl Core {
         }
         let ahead = self.group.ahead(own, value, options.priority, *group);
         let ahead = ahead.min(MAX_RANK);
-        if !is_new || !self.has_candidates() {
+        if !is_vacant {
             return free_at + TURN_PAUSE * ahead;
         }
-        let [shortest, longest] = TURN_PAUSE_IF_NEW;
-        let pause = (terms.lock_delay() / 2).clamp(shortest, longest);
+        if self.has_seen_other_leader() || !self.has_candidates() {
+            return free_at + TURN_PAUSE_IF_VACANT * ahead;
+        }
+        let pause = (terms.lock_delay() / 2).clamp(TURN_PAUSE_IF_VACANT, LONGEST_TURN_PAUSE);
         match self.group.since_of(own) {
             Some(seen_at) => free_at.max(seen_at) + pause * ahead,
             // Who does not see its own entry yet does not see those of the hosts that have started with it.

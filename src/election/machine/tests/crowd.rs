@@ -109,19 +109,20 @@ fn a_standby_that_stops_takes_no_lock_and_waits_for_its_turn_unless_the_store_is
     }
 }
 
-/// Returns how long a host waits for a lock that nobody has had, beyond the lock-delay.
-fn turn_among(candidates: Vec<Candidate>) -> Duration {
-    let mut bench = registered(Bench::with(crowd(), candidates));
-    let vacant = LockRead {
-        state: LockState::Abandoned {
-            index: 7,
-            value: VACANT.to_owned(),
-            list: None,
-        },
-        ..abandoned(7)
+fn vacant() -> LockRead {
+    let state = LockState::Abandoned {
+        index: 7,
+        value: VACANT.to_owned(),
+        list: None,
     };
-    bench.answer("Watch {", Ok(Answer::Lock(vacant.clone())));
-    bench.answer_read(vacant);
+    LockRead {
+        state,
+        ..abandoned(7)
+    }
+}
+
+/// Returns how long a host waits for a lock that it has just found vacant, beyond the lock-delay.
+fn turn(mut bench: Bench) -> Duration {
     let free_at = bench.now + D;
     for _ in 0..1_000 {
         if !bench.asks("Acquire") {
@@ -131,14 +132,40 @@ fn turn_among(candidates: Vec<Candidate>) -> Duration {
     bench.now.since(free_at)
 }
 
+fn turn_at_the_start(candidates: Vec<Candidate>) -> Duration {
+    let mut bench = Bench::of(Params {
+        options: crowd(),
+        ..params(LeaseTerms::managed(D, T))
+    });
+    bench.off();
+    bench.answer_read(vacant());
+    if bench.asks("RegisterLivenessCheck") {
+        bench.answer("RegisterLivenessCheck", Ok(Answer::Done));
+    }
+    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("ours"))));
+    if bench.asks("Read") {
+        bench.answer_read(vacant());
+    }
+    bench.answer_group(8, candidates, None);
+    turn(registered(bench))
+}
+
 /// Hosts that start together would otherwise all ask for all locks, and two in three requests would fail.
 #[test]
 fn a_new_lock_is_asked_for_in_turns_and_last_by_who_has_not_seen_the_candidates() {
     let beside = |number| vec![ours(), candidate(&format!("web{number}"), 0)];
-    let turns: Vec<Duration> = (2..10).map(beside).map(turn_among).collect();
+    let turns: Vec<Duration> = (2..10).map(beside).map(turn_at_the_start).collect();
     let (first, second) = (turns.iter().min(), turns.iter().max());
     assert_eq!((first, second), (Some(&ms(10)), Some(&(D / 2 + ms(10)))));
-    assert_eq!(turn_among(Vec::new()), D + ms(10));
+    assert_eq!(turn_at_the_start(Vec::new()), D + ms(10));
+}
+
+#[test]
+fn the_lock_of_a_lost_leader_does_not_wait_until_the_candidates_are_seen() {
+    let mut bench = registered(Bench::with(crowd(), Vec::new()));
+    bench.answer("Watch {", Ok(Answer::Lock(vacant())));
+    bench.answer_read(vacant());
+    assert_eq!(turn(bench), ms(10));
 }
 
 #[test]
