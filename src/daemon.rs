@@ -113,7 +113,7 @@ pub enum Error {
     Crashed(String),
     /// The stop took too long, or a second signal came.
     #[error(
-        "left before its session had ended; a lock that it held is free when the ttl and the lock-delay are over"
+        "left without giving the lock up; it is free when the session's ttl and lock-delay are over, if this host held it"
     )]
     LeftAtOnce,
 }
