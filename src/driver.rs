@@ -57,7 +57,7 @@ const NOTE_PATIENCE: Duration = Duration::from_secs(2);
 /// thousands of them a second, and they rarely change anything that can be seen.
 const GOSSIP: Duration = Duration::from_millis(250);
 
-/// How long one of several groups goes on vouching at most after it was asked to stop. A quick leader that misses a
+/// The longest time for which one of several groups goes on vouching after a request to stop. A quick leader that misses a
 /// voter needs each answer of the store within a third of a second, and a host that stops and starts with all its groups
 /// is what makes the store slow. So the leader is first given time to lengthen its lease.
 const NOTICE: Duration = Duration::from_secs(2);

@@ -215,8 +215,8 @@ impl Inbox {
         }
     }
 
-    /// Returns whether [`news`](Self::news) tells when this leader falls silent. Only a group is told that is
-    /// not woken for every heartbeat.
+    /// Returns whether [`news`](Self::news) tells when this leader falls silent. It does not if the group is
+    /// woken for every heartbeat.
     pub fn reports_silence_of(&self, leader: &SessionId) -> bool {
         let sleeps = !self.inside.is_prompt || lock(&self.inside.proxy).is_given();
         let beats = lock(&self.heartbeats);

@@ -110,8 +110,8 @@ impl SharedInboxes {
         asleep
     }
 
-    /// Puts any other datagram into the inboxes that it is for. Returns how many older ones were dropped to
-    /// make room.
+    /// Puts a datagram into the inboxes that it is for, unless it is a heartbeat that the groups share. Returns how
+    /// many older ones were dropped to make room.
     pub(super) fn put(&self, heard: &Heard) -> u64 {
         let put = |inside: Arc<InboxState>| inside.put(heard.clone());
         if self.interval.is_none() {

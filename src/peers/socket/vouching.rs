@@ -160,7 +160,7 @@ impl PeerSocket {
 
 impl Inbox {
     /// Lets the socket vouch for the leader that the group listens to. The group is not woken for heartbeats until
-    /// it calls [`take_proxy_back`](Self::take_proxy_back). A group that shares its secret with no other is.
+    /// it calls [`take_proxy_back`](Self::take_proxy_back). This has no effect on a group with a secret of its own.
     pub fn give_proxy(&self) {
         lock(&self.inside.proxy).give();
     }
