@@ -88,9 +88,8 @@ pub(crate) async fn answered(world: World) -> Outcome {
         world
             .peer
             .ip(&["address", "add", &vip.to_string(), "dev", "eth0", "nodad"])?;
-        announcer.probe(&eth0, vip.address())?;
-        let claim = claim_to(&listener, vip.address());
-        let (interface, claim) = timeout(PATIENCE, claim).await??;
+        let probe = || announcer.probe(&eth0, vip.address());
+        let (interface, claim) = first_answer(probe, &listener, vip.address()).await?;
         assert_eq!(interface, eth0.index);
         assert_eq!(claim.address, vip.address());
         assert_eq!(Some(claim.mac), peer_link(&world)?.mac);
@@ -141,9 +140,9 @@ pub(crate) async fn asked_by_holder(world: World) -> Outcome {
 
         take(&world.peer)?;
         let listener = Listener::open(interest)?;
-        announcer.solicit(&eth1, source.parse()?, vip.address())?;
-        let claim = claim_to(&listener, vip.address());
-        let (_, claim) = timeout(PATIENCE, claim).await??;
+        let source = source.parse()?;
+        let solicit = || announcer.solicit(&eth1, source, vip.address());
+        let (_, claim) = first_answer(solicit, &listener, vip.address()).await?;
         assert!(claim.is_answer && claim.mac != holder, "{claim:?}");
         assert!(seen_at()?.contains(&holder.to_string()), "{}", seen_at()?);
 
@@ -167,6 +166,22 @@ async fn claim_to(
             return Ok(heard);
         }
     }
+}
+
+/// Asks each second until an address that was just added answers. The kernel joins the multicast group of an IPv6
+/// address only some time after the add.
+async fn first_answer(
+    ask: impl Fn() -> Result<(), vip_netlink::Error>,
+    listener: &Listener,
+    address: IpAddr,
+) -> Result<(u32, Claim), Anything> {
+    for _ in 0..PATIENCE.as_secs() {
+        ask()?;
+        if let Ok(claim) = timeout(Duration::from_secs(1), claim_to(listener, address)).await {
+            return Ok(claim?);
+        }
+    }
+    Err(format!("{address} does not answer").into())
 }
 
 /// Waits until a neighbour's entry has this Ethernet address.
