@@ -7,51 +7,30 @@
 //! machine's transitions. The task ends when the machine has stopped. It is cancel safe: when it is
 //! dropped, it abandons its requests, and the VIP task removes the address.
 
+mod actions;
 pub(crate) mod journal;
 
-use std::collections::VecDeque;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, Shared};
-use futures_util::stream::FuturesUnordered;
+use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, oneshot, watch};
-use tokio::time::{Instant, timeout};
-use tracing::trace;
 
+pub use self::actions::Memory;
+use self::actions::{ActionRunner, next_answer, next_known};
 use crate::clock::Clock;
-use crate::election::call::{Answer, Call, Failure, FailureKind, OpId};
 use crate::election::health::Health;
-use crate::election::machine::{Action, DeadlineReason, Event, Machine, Params};
-use crate::election::note::Note;
-use crate::election::peer::Neighbours;
+use crate::election::machine::{DeadlineReason, Event, Machine, Params};
 use crate::election::status::{Outcome, Phase, Status};
 use crate::election::target::{VipOrder, VipReport};
 use crate::election::time::Timestamp;
 use crate::peers::{Heard, News, Peers};
-use crate::status::counters::Timed;
 use crate::status::snapshot::{
     EventSummary, MAX_LOOP_INTERVAL, MAX_LOOP_INTERVAL_IN_CROWD, Snapshot,
 };
 use crate::store::Store;
-
-/// How long a request waits until a note has been written. That takes microseconds, except when the
-/// disk hangs.
-///
-/// Only two kinds of requests wait for a note: those that it is about. Proofs of the lease,
-/// heartbeats and the address never do.
-///
-/// - A *release* is sent only after the machine knows that the note which marks the session as
-///   spent has been kept. Otherwise, the next process might lead with a session whose release is
-///   still under way. A note that is late counts as not kept, and then no release is sent at all.
-///   Instead, the session is destroyed, and every host waits out the lock-delay. The late note is
-///   still written, and it is true.
-/// - A session is *created* after its name has been written, or after this time. The next process
-///   uses the name to find the session. Without the name, the session only ends with its TTL. That
-///   costs time, and nothing else.
-const NOTE_PATIENCE: Duration = Duration::from_secs(2);
 
 /// How late the status of one of many groups may be if only heartbeats and their answers have come since: there are
 /// thousands of them a second, and they rarely change anything that can be seen.
@@ -64,17 +43,6 @@ const NOTICE: Duration = Duration::from_secs(2);
 
 /// How many calls in a row are answered without a wait. One may follow from another, but not for ever.
 const KNOWN_AT_ONCE: usize = 4;
-
-/// Keeps the notes of one group for the next process.
-pub trait Memory: Send {
-    /// Replaces the last note. Notes are written in the order of the calls, even if the returned
-    /// future is dropped. Returns whether the next process will find this note, or at least no
-    /// earlier one; and what went wrong, if anything did.
-    fn remember(
-        &mut self,
-        note: Note,
-    ) -> impl Future<Output = (bool, Option<String>)> + Send + 'static;
-}
 
 /// Everything that a driver works with.
 #[derive(Debug)]
@@ -131,19 +99,7 @@ pub fn run<S: Store, C: Clock, M: Memory, O: Peers>(
     } = world;
     let (one_of_many, in_crowd) = (params.options.one_of_many, params.options.in_crowd);
     let (machine, actions) = Machine::start(params, clock.now(), seed);
-    let mut runner = ActionRunner {
-        group: group.into(),
-        store,
-        memory,
-        peers,
-        calls: FuturesUnordered::new(),
-        known: VecDeque::new(),
-        neighbours: None,
-        next_note: None,
-        note: None,
-        notes: FuturesUnordered::new(),
-        failure: None,
-    };
+    let mut runner = ActionRunner::new(group, store, memory, peers);
     runner.carry_out(actions);
     runner.write_note();
     let mut driver = Driver {
@@ -406,146 +362,11 @@ impl From<Heard> for Event {
     }
 }
 
-/// The id of a call that needed no request, and its result.
-type KnownResult = (OpId, Result<Answer, Failure>);
-
-/// The id of a request that has ended, how long it took if that is measured, and its result.
-type Completed = (OpId, Option<(Timed, Duration)>, Result<Answer, Failure>);
-
-/// Whether the next process will find a note, and what went wrong; see [`Memory::remember`].
-type Noted = (bool, Option<String>);
-
-/// Carries out the machine's actions.
-struct ActionRunner<S, M, O> {
-    group: Box<str>,
-    store: Arc<S>,
-    memory: M,
-    peers: O,
-    calls: FuturesUnordered<BoxFuture<'static, Completed>>,
-    /// The results of calls that needed no request.
-    known: VecDeque<KnownResult>,
-    /// The question which machines answer on the network of the address, while it is under way. The
-    /// machine asks it to find out whether this host is cut off.
-    neighbours: Option<BoxFuture<'static, Option<Neighbours>>>,
-    /// A note that is written before the next request, or when the step ends.
-    next_note: Option<(OpId, Note)>,
-    /// The last note, for which the creation of a session waits.
-    note: Option<Shared<BoxFuture<'static, Noted>>>,
-    /// Notes that are being written.
-    notes: FuturesUnordered<BoxFuture<'static, (OpId, Noted)>>,
-    /// The last error of writing a note, which has been logged already.
-    failure: Option<String>,
-}
-
-impl<S: Store, M: Memory, O: Peers> ActionRunner<S, M, O> {
-    fn carry_out(&mut self, actions: Vec<Action>) {
-        for action in actions {
-            match action {
-                Action::Call { op, call, timeout } => {
-                    if let Some(result) = self.store.known(&call, timeout) {
-                        self.known.push_back((op, result));
-                        continue;
-                    }
-                    self.write_note();
-                    let timed = Timed::of(&call);
-                    let call_creates = matches!(call, Call::CreateSession { .. });
-                    let answer = ask(Arc::clone(&self.store), call, timeout)
-                        .map(move |(took, result)| (op, timed.map(|timed| (timed, took)), result));
-                    let note = match call_creates {
-                        true => self.note.take(),
-                        false => None,
-                    };
-                    self.calls.push(match note {
-                        Some(note) => note.then(|_| answer).boxed(),
-                        None => answer.boxed(),
-                    });
-                }
-                Action::Send { contact, datagram } => self.peers.send(&contact, &datagram),
-                Action::Vouch { to, question } => self.peers.vouch(to, question),
-                Action::AskNeighbours { leader, within } => {
-                    let asking = self.peers.ask_neighbours(leader, within);
-                    self.neighbours = Some(asking.boxed());
-                }
-                Action::Remember { op, note } => {
-                    // If another group had already created the session, its name need not be written.
-                    let is_needless = |(_, note): &mut _| matches!(note, Note::Creating { .. });
-                    self.next_note.take_if(is_needless);
-                    self.write_note();
-                    self.next_note = Some((op, note));
-                }
-            }
-        }
-    }
-
-    /// Begins to write the note that has not been written yet, if there is one.
-    fn write_note(&mut self) {
-        let Some((op, note)) = self.next_note.take() else {
-            return;
-        };
-        let writing = timeout(NOTE_PATIENCE, self.memory.remember(note));
-        let late = || (false, Some("its disk stands still".to_owned()));
-        let note = writing.map(move |noted| noted.unwrap_or_else(|_| late()));
-        let note = note.boxed().shared();
-        self.note = Some(note.clone());
-        self.notes.push(note.map(move |noted| (op, noted)).boxed());
-    }
-
-    fn noted(&mut self, failure: Option<String>) {
-        if let Some(error) = &failure
-            && self.failure != failure
-        {
-            journal::not_remembered(&self.group, error);
-        }
-        self.failure = failure;
-        if self.notes.is_empty() {
-            self.note = None;
-        }
-    }
-}
-
-/// Makes one call. Always returns a result, even if the store does not answer.
-fn ask<S: Store>(
-    store: Arc<S>,
-    call: Call,
-    timeout: Duration,
-) -> impl Future<Output = (Duration, Result<Answer, Failure>)> + Send {
-    let what = call.to_string();
-    // The future of an async function would hold its arguments twice. An async block does not.
-    async move {
-        trace!(what, "asking");
-        let asked_at = Instant::now();
-        let answer = tokio::time::timeout(timeout, store.call(call, timeout)).await;
-        let took = asked_at.elapsed();
-        let took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-        trace!(what, took_us, "answered");
-        let result = answer.unwrap_or_else(|_| Err(unanswered::<S>(&what, timeout)));
-        (took, result)
-    }
-}
-
-fn unanswered<S: Store>(what: &str, timeout: Duration) -> Failure {
-    Failure {
-        kind: FailureKind::Unavailable,
-        message: format!(
-            "{what}: no answer from {} within {} ms",
-            S::NAME,
-            timeout.as_millis()
-        ),
-    }
-}
-
 /// Waits until this group may give up its lock. Cancel safe.
 async fn next_turn(turn: &mut Option<Turn>) {
     match turn {
         Some(Turn::Awaited(permit)) => *turn = Some(Turn::Taken(permit.await.ok())),
         Some(Turn::Taken(_)) => {}
-        None => std::future::pending().await,
-    }
-}
-
-async fn next_known(known: &mut VecDeque<KnownResult>) -> KnownResult {
-    match known.pop_front() {
-        Some(known) => known,
         None => std::future::pending().await,
     }
 }
@@ -562,19 +383,6 @@ async fn next_report(link: Option<&mut Link>) -> VipReport {
             return report;
         }
     }
-}
-
-/// Waits for the answer to the question about the neighbours. Cancel safe: the question stays under
-/// way.
-async fn next_answer(asking: &mut Option<BoxFuture<'static, Option<Neighbours>>>) -> Neighbours {
-    if let Some(answer) = asking {
-        let found = answer.await;
-        *asking = None;
-        if let Some(found) = found {
-            return found;
-        }
-    }
-    std::future::pending().await
 }
 
 async fn next_health(health: &mut watch::Receiver<Health>) -> Health {

@@ -1,14 +1,16 @@
 //! Pure: watching the lock, and acquiring it when it is free.
 
 mod answers;
+mod turn;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::turn::AFTER_ALL_RANKS;
 use super::leading::Leading;
 use super::member::{DELAY_AFTER_SETBACK, Next};
 use super::tenure::Tenure;
-use super::{CALL_TIMEOUT, Core, DeadlineReason, Params};
+use super::{CALL_TIMEOUT, Core, DeadlineReason};
 use crate::election::backoff::Backoff;
 use crate::election::call::{Call, Change, Pending, VotersChange};
 use crate::election::lease::Lease;
@@ -21,25 +23,6 @@ use crate::election::voters::{LOYALTY, ListNumber};
 
 /// Added to every wait for another host's lease to end.
 pub(super) const WAIT_EXTRA: Duration = Duration::from_millis(10);
-
-/// How much longer a candidate waits before it acquires an abandoned lock, for each better
-/// candidate. So the better ones go first.
-const RANK_PAUSE: Duration = Duration::from_millis(30);
-
-/// The same for each equally good candidate whose turn comes before, in a crowd of groups. If all hosts
-/// asked for all locks at once, most of the requests would be in vain.
-const TURN_PAUSE: Duration = Duration::from_millis(200);
-
-/// The same for a key that was missing. The hosts may not have started at the same time, and the first one would take
-/// everything.
-const TURN_PAUSE_IF_VACANT: Duration = Duration::from_secs(1);
-
-/// Where nobody was seen to lead yet, the pause is half a lock-delay, up to this. The more groups there are, the
-/// longer their lock-delay is, and the later a host sees which locks the others have taken.
-const LONGEST_TURN_PAUSE: Duration = Duration::from_secs(10);
-
-/// The largest number of better candidates for which it waits.
-const MAX_RANK: u32 = 10;
 
 /// How many proofs in a row may come too late to hold the address before another host should try.
 const LATE_PROOFS: u32 = 3;
@@ -103,34 +86,6 @@ enum Request {
 }
 
 impl Core {
-    /// Returns when it is this host's turn to ask for a lock that may be taken from `free_at` on.
-    fn turn_at(&self, own: &SessionId, free_at: Timestamp, is_vacant: bool) -> Timestamp {
-        let Params {
-            value,
-            group,
-            options,
-            terms,
-            ..
-        } = &self.params;
-        if !options.in_crowd {
-            return free_at;
-        }
-        let ahead = self.group.ahead(own, value, options.priority, *group);
-        let ahead = ahead.min(MAX_RANK);
-        if !is_vacant {
-            return free_at + TURN_PAUSE * ahead;
-        }
-        if self.has_seen_other_leader() || !self.has_candidates() {
-            return free_at + TURN_PAUSE_IF_VACANT * ahead;
-        }
-        let pause = (terms.lock_delay() / 2).clamp(TURN_PAUSE_IF_VACANT, LONGEST_TURN_PAUSE);
-        match self.group.since_of(own) {
-            Some(seen_at) => free_at.max(seen_at) + pause * ahead,
-            // Who does not see its own entry yet does not see those of the hosts that have started with it.
-            None => free_at + pause * (ahead + 2),
-        }
-    }
-
     /// Returns for how long the last leader, whoever it was, may still act after a proof that
     /// nobody holds the lock.
     pub(super) fn longest_wait(&self) -> Duration {
@@ -352,17 +307,8 @@ impl Standby {
                 })
             }
             View::Known(LockState::Abandoned { index, list, value }) if can_hold => {
-                let rank = core
-                    .group
-                    .better(own, core.params.options.priority)
-                    .min(MAX_RANK);
                 let turn_at = core.turn_at(own, self.waited_out(core, *list), value == VACANT);
-                let last = match core.setback().is_some() || core.is_cut_off() {
-                    true => DELAY_AFTER_SETBACK,
-                    false => Duration::ZERO,
-                };
-                let waited_out = turn_at + RANK_PAUSE * rank + last;
-                let at = at.max(core.campaign_after).max(waited_out);
+                let at = at.max(core.campaign_after).max(turn_at);
                 let voters = core.voters_when_taken(list.is_some(), false);
                 let index = *index;
                 Some((
@@ -375,7 +321,7 @@ impl Standby {
                 if core.voters_of(*list).is_some() =>
             {
                 // The voters that can lead go first.
-                let at = self.waited_out(core, *list) + RANK_PAUSE * (MAX_RANK + 1);
+                let at = self.waited_out(core, *list) + AFTER_ALL_RANKS;
                 let free = Request::Free { index: *index };
                 Some((at.max(self.not_before), DeadlineReason::WaitedOut, free))
             }

@@ -1,0 +1,300 @@
+//! Tests of groups that share a secret, and so their heartbeats.
+
+use super::*;
+
+#[tokio::test]
+async fn groups_that_share_a_secret_say_a_heartbeat_once_and_hear_every_one() {
+    let interval = Duration::from_millis(200);
+    let listen = "127.0.0.1:0".parse().unwrap();
+    let (ours, theirs) = (
+        PeerSocket::bind(listen).await.unwrap(),
+        PeerSocket::bind(listen).await.unwrap(),
+    );
+    let secret = own::fresh_secret().unwrap();
+    let contact = Contact {
+        address: theirs.listen(),
+        secret,
+    };
+    let mut sayers: Vec<_> = (0..10)
+        .map(|group| ours.open_shared(&own::fresh_secret().unwrap(), interval, GroupId(group)))
+        .collect();
+    let mut hearers: Vec<_> = (0..10)
+        .map(|group| theirs.open_shared(&secret, interval, GroupId(group)))
+        .collect();
+    for sayer in &mut sayers {
+        sayer.send(&contact, &heartbeat(1));
+    }
+    assert_eq!(ours.counts().sent(), 1);
+    let counts = theirs.counts();
+    let task = tokio::spawn(theirs.deliver());
+    let leader = heartbeat(1).leader;
+    for hearer in &mut hearers {
+        let Heard { said, .. } = soon(heard(hearer, Some(leader.clone()))).await;
+        assert_eq!(said, heartbeat(1));
+        assert_eq!(hearer.unheard(&leader), None, "it was heard");
+        assert_eq!(heard(hearer, None).now_or_never(), None);
+    }
+
+    // The socket repeats the heartbeats for a while, and the latest one is available to every group
+    // that asks.
+    let repeating = tokio::spawn(ours.clone().deliver());
+    soon(async {
+        while counts.heard() < 3 {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
+    for hearer in &mut hearers {
+        let Heard { said, .. } = hearer.unheard(&leader).unwrap();
+        assert!(said.sequence > 1);
+    }
+    soon(async {
+        let mut last = 0;
+        while counts.heard() != std::mem::replace(&mut last, counts.heard()) {
+            tokio::time::sleep(interval * 7).await;
+        }
+    })
+    .await;
+    assert!(
+        ours.counts().sent() < 10,
+        "for no longer than a group is heard"
+    );
+    task.abort();
+    repeating.abort();
+}
+
+#[tokio::test]
+async fn groups_that_share_a_secret_ask_once_and_all_have_the_answer() {
+    let interval = Duration::from_secs(60);
+    let listen = "127.0.0.1:0".parse().unwrap();
+    let (ours, theirs) = (
+        PeerSocket::bind(listen).await.unwrap(),
+        PeerSocket::bind(listen).await.unwrap(),
+    );
+    let (our_secret, their_secret) = (own::fresh_secret().unwrap(), own::fresh_secret().unwrap());
+    let contact = |post: &PeerSocket, secret| Contact {
+        address: post.listen(),
+        secret,
+    };
+    let (us, them) = (contact(&ours, our_secret), contact(&theirs, their_secret));
+    let mut askers: Vec<_> = (0..100)
+        .map(|group| ours.open_shared(&our_secret, interval, GroupId(group)))
+        .collect();
+    let mut asked: Vec<_> = (0..100)
+        .map(|group| theirs.open_shared(&their_secret, interval, GroupId(group)))
+        .collect();
+    let leader = heartbeat(1).leader;
+    let me = SessionId::new("11111111-89ab-cdef-0123-456789abcdef");
+    let question = |sequence| Datagram {
+        from: me.clone(),
+        leader: leader.clone(),
+        sequence,
+        message: Message::Question,
+    };
+    // Only half of the groups listen to that leader.
+    for (number, letterbox) in asked.iter_mut().enumerate() {
+        let listens_to = (number >= 50).then(|| leader.clone());
+        assert_eq!(heard(letterbox, listens_to).now_or_never(), None);
+    }
+    let (our_counts, their_counts) = (ours.counts(), theirs.counts());
+    let tasks = [ours.clone(), theirs.clone()].map(|post| tokio::spawn(post.deliver()));
+    for (number, asker) in (0..99).zip(&mut askers) {
+        asker.send(&them, &question(1_000 + number));
+    }
+    assert_eq!(our_counts.sent(), 1);
+    for asked in &mut asked[50..] {
+        let Heard { said: heard, .. } = soon(heard(asked, Some(leader.clone()))).await;
+        assert_eq!(heard, question(1_000));
+    }
+    for asked in &mut asked[..50] {
+        assert_eq!(heard(asked, None).now_or_never(), None);
+    }
+    assert_eq!(their_counts.heard(), 1);
+
+    let answer = |question| Datagram {
+        message: Message::Heard {
+            question,
+            ago: Duration::from_millis(7),
+        },
+        ..heartbeat(2)
+    };
+    // An answer to a question that nobody asked is ignored.
+    asked[50].send(&us, &answer(77));
+    // The first group does not know the host that asks. Of the others, only one answers.
+    for asked in &mut asked[51..] {
+        asked.send(&us, &answer(1_000));
+    }
+    assert_eq!(their_counts.sent(), 2);
+    for (number, asker) in (0..99).zip(&mut askers) {
+        let Heard { said: heard, .. } = soon(heard(asker, Some(leader.clone()))).await;
+        assert_eq!(heard, answer(1_000 + number));
+    }
+    // A group that asks a little later also gets the answer, which is then a little older.
+    let late = &mut askers[99];
+    assert_eq!(heard(late, Some(leader.clone())).now_or_never(), None);
+    late.send(&them, &question(2_000));
+    let Heard { said: heard, .. } = soon(heard(late, Some(leader))).await;
+    let Message::Heard { question, ago } = heard.message else {
+        panic!("{heard:?}")
+    };
+    assert_eq!(question, 2_000);
+    assert!(ago > Duration::from_millis(7), "{ago:?}");
+    assert_eq!(our_counts.sent(), 1);
+    for task in tasks {
+        task.abort();
+    }
+}
+
+#[tokio::test]
+async fn of_the_groups_that_share_a_secret_one_hears_that_the_lock_is_its_own() {
+    let Host { contact, post, .. } = Host::new().await;
+    let secret = contact.secret;
+    let mut hearers: Vec<_> = (0..10)
+        .map(|group| post.open_shared(&secret, Duration::from_secs(1), GroupId(group)))
+        .collect();
+    let given = Datagram {
+        message: Message::Given { group: GroupId(7) },
+        ..heartbeat(1)
+    };
+    let task = tokio::spawn(post.clone().deliver());
+    hearers[3].send(&contact, &given);
+    let Heard { said, .. } = soon(heard(&mut hearers[7], None)).await;
+    assert_eq!(said, given);
+    for hearer in &mut hearers {
+        assert_eq!(heard(hearer, None).now_or_never(), None);
+    }
+    task.abort();
+}
+
+#[tokio::test]
+async fn who_is_asked_about_a_leader_hears_its_newest_heartbeat_first() {
+    let Host { contact, post, .. } = Host::new().await;
+    // Of the crowd, it is this group's turn.
+    let mut asked = post.open_in_crowd(&contact.secret, Duration::from_secs(60), GroupId(13));
+    // To the socket, each of these looks like a process of its own.
+    let mut others: Vec<_> = (0..3)
+        .map(|_| post.open(&own::fresh_secret().unwrap(), GroupId(1)))
+        .collect();
+    let leader = heartbeat(1).leader;
+    let task = tokio::spawn(post.clone().deliver());
+    others[0].send(&contact, &heartbeat(1));
+    let Heard { said, .. } = soon(heard(&mut asked, Some(leader.clone()))).await;
+    assert_eq!(said, heartbeat(1));
+    // This heartbeat follows the last one too soon to wake the group.
+    others[1].send(&contact, &heartbeat(2));
+    let question = Datagram {
+        message: Message::Question,
+        ..heartbeat(3)
+    };
+    others[2].send(&contact, &question);
+    for expected in [heartbeat(2), question] {
+        let Heard { said, .. } = soon(heard(&mut asked, Some(leader.clone()))).await;
+        assert_eq!(said, expected);
+    }
+    task.abort();
+}
+
+#[tokio::test]
+async fn of_a_crowd_a_few_groups_are_asked_and_others_the_next_time() {
+    let Host { contact, post, .. } = Host::new().await;
+    let interval = Duration::from_secs(60);
+    let listens_to = Some(heartbeat(1).leader);
+    let mut crowd: Vec<_> = (0..32)
+        .map(|group| post.open_in_crowd(&contact.secret, interval, GroupId(group)))
+        .collect();
+    for one in &mut crowd {
+        assert_eq!(heard(one, listens_to.clone()).now_or_never(), None);
+    }
+    let mut asker = Host::new().await.letterbox;
+    let task = tokio::spawn(post.clone().deliver());
+    for (sequence, asked) in [(1, [15, 31]), (2, [14, 30])] {
+        let question = Datagram {
+            message: Message::Question,
+            ..heartbeat(sequence)
+        };
+        asker.send(&contact, &question);
+        let Heard { said, .. } = soon(heard(&mut crowd[asked[0]], listens_to.clone())).await;
+        assert_eq!(said, question);
+        let others = crowd.iter_mut().enumerate().filter_map(|(number, one)| {
+            heard(one, listens_to.clone())
+                .now_or_never()
+                .map(|_| number)
+        });
+        assert_eq!(others.collect::<Vec<_>>(), asked[1..]);
+    }
+    task.abort();
+}
+
+#[tokio::test]
+async fn a_few_groups_are_woken_for_every_heartbeat_and_a_crowd_for_some() {
+    let Host { contact, post, .. } = Host::new().await;
+    let interval = Duration::from_secs(60);
+    let mut few = post.open_shared(&contact.secret, interval, GroupId(1));
+    let mut crowd = post.open_in_crowd(&contact.secret, interval, GroupId(2));
+    let mut leader = Host::new().await.letterbox;
+    let task = tokio::spawn(post.clone().deliver());
+    let listens_to = Some(heartbeat(1).leader);
+    for sequence in 1..=3 {
+        let message = Message::Heartbeat {
+            patience: LIMIT,
+            question: 0,
+        };
+        let sent = Datagram {
+            message,
+            ..heartbeat(sequence)
+        };
+        leader.send(&contact, &sent);
+        let Heard { said, .. } = soon(heard(&mut few, listens_to.clone())).await;
+        assert_eq!(said, sent);
+        let woken = heard(&mut crowd, listens_to.clone()).now_or_never();
+        assert_eq!(woken.is_some(), sequence == 1, "heartbeat {sequence}");
+    }
+    task.abort();
+}
+
+#[tokio::test]
+async fn a_crowd_is_told_when_its_leader_falls_silent() {
+    let Host { contact, post, .. } = Host::new().await;
+    let interval = Duration::from_millis(50);
+    let mut crowd = post.open_in_crowd(&contact.secret, interval, GroupId(1));
+    let mut other = post.open_in_crowd(&contact.secret, interval, GroupId(2));
+    let mut leader = Host::new().await.letterbox;
+    let session = heartbeat(1).leader;
+    assert!(!crowd.reports_silence_of(&session), "it was never heard");
+    assert_eq!(other.news(None).now_or_never(), None);
+    let began = clock::now();
+    let task = tokio::spawn(post.clone().deliver());
+    leader.send(&contact, &heartbeat(1));
+    let Heard { at, .. } = soon(heard(&mut crowd, Some(session.clone()))).await;
+    assert!(crowd.reports_silence_of(&session));
+    assert_eq!(soon(crowd.news(Some(session.clone()))).await, News::Silence);
+    // It may be silent for 300 ms. The others are asked two intervals before that.
+    assert!(clock::now().since(at) >= Duration::from_millis(200));
+    assert!(
+        !crowd.reports_silence_of(&session),
+        "it has to look itself now"
+    );
+    assert!(
+        other
+            .news(None)
+            .now_or_never()
+            .is_none_or(|news| news != News::Silence)
+    );
+    assert!(
+        !crowd.has_listened_since(began),
+        "the socket was not read then"
+    );
+    leader.send(&contact, &heartbeat(2));
+    soon(async {
+        while !crowd.reports_silence_of(&session) {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
+    task.abort();
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    assert!(
+        !crowd.has_listened_since(clock::now()),
+        "nobody reads any more"
+    );
+}

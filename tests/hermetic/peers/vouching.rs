@@ -1,0 +1,123 @@
+//! Tests of asking other hosts to vouch, and of their answers.
+
+use super::*;
+
+/// Returns a heartbeat that asks its receiver to vouch.
+fn asking(sequence: u64, question: u64) -> Datagram {
+    Datagram {
+        message: Message::Heartbeat {
+            patience: Duration::from_millis(300),
+            question,
+        },
+        ..heartbeat(sequence)
+    }
+}
+
+#[tokio::test]
+async fn only_who_was_asked_can_vouch() {
+    let voter = Host::new().await;
+    voter.post.set_beside_store_leader(true);
+    let (leader, mut leader_box, counts, _) = Host::new().await.deliver();
+    let (voter, mut voter_box, _, _) = voter.deliver();
+    let (_, stranger_box, _, _) = Host::new().await.deliver();
+    leader_box.send(&voter, &asking(1, 7));
+    let asked = soon(heard(&mut voter_box, None)).await;
+    let Message::Heartbeat { question, .. } = asked.said.message else {
+        panic!("{asked:?}");
+    };
+    assert_ne!(question, 7, "a question must not be easy to guess");
+    stranger_box.vouch(leader.address, question);
+    refused(&counts, 1).await;
+    voter_box.vouch(asked.from, question);
+    let vouched = soon(leader_box.news(None)).await;
+    assert!(
+        matches!(&vouched, News::Vouched(all) if *all == [VoterAnswer { by: voter.secret, question: 7, voter: VoterKind::BesideStoreLeader }]),
+        "{vouched:?}"
+    );
+}
+
+#[tokio::test]
+async fn groups_that_share_a_secret_vouch_together() {
+    const GROUPS: u64 = 3;
+    let interval = Duration::from_millis(100);
+    let voter = Host::new().await;
+    let secret = own::fresh_secret().unwrap();
+    let voters =
+        (2..2 + GROUPS).map(|group| voter.post.open_shared(&secret, interval, GroupId(group)));
+    let mut voters: Vec<Inbox> = voters.collect();
+    let leader = Host::new().await;
+    let leaders = (2..2 + GROUPS).map(|group| {
+        leader
+            .post
+            .open(&own::fresh_secret().unwrap(), GroupId(group))
+    });
+    let mut leaders: Vec<Inbox> = leaders.collect();
+    let (voter, _, voter_counts, _) = voter.deliver();
+    let (leader, _, _, _) = leader.deliver();
+    let contact = Contact { secret, ..voter };
+    leaders[0].send(&contact, &asking(1, 7));
+    let asked = soon(heard(&mut voters[0], Some(heartbeat(1).leader))).await;
+    let Message::Heartbeat { question, .. } = asked.said.message else {
+        panic!("{asked:?}");
+    };
+    let before = voter_counts.sent();
+    for voter in &voters {
+        voter.vouch(leader.address, question);
+    }
+    for leader in &mut leaders {
+        // One of many groups is not woken for this: it finds it when something else wakes it.
+        let vouched = soon(async {
+            loop {
+                if let Some(news) = leader.news(None).now_or_never() {
+                    return news;
+                }
+                tokio::task::yield_now().await;
+            }
+        })
+        .await;
+        assert!(
+            matches!(&vouched, News::Vouched(all) if matches!(all[..], [VoterAnswer { question: 7, .. }])),
+            "{vouched:?}"
+        );
+    }
+    assert_eq!(voter_counts.sent() - before, 1);
+}
+
+#[tokio::test]
+async fn the_socket_vouches_for_a_group_only_while_it_may_and_the_group_learns_of_it() {
+    let interval = Duration::from_secs(60);
+    let Host { contact, post, .. } = Host::new().await;
+    let mut voter = post.open_shared(&contact.secret, interval, GroupId(1));
+    let (_, mut leader, _, _) = Host::new().await.deliver();
+    let session = heartbeat(1).leader;
+    let counts = post.counts();
+    tokio::spawn(post.deliver());
+
+    assert_eq!(voter.news(Some(session.clone())).now_or_never(), None);
+    voter.give_proxy();
+    assert!(!voter.take_proxy_back(), "nobody has asked");
+    voter.give_proxy();
+    leader.send(&contact, &asking(1, 7));
+    let vouched = soon(leader.news(None)).await;
+    assert!(
+        matches!(&vouched, News::Vouched(all) if matches!(all[..], [VoterAnswer { question: 7, voter: VoterKind::Prompt, .. }])),
+        "{vouched:?}"
+    );
+    assert!(voter.reports_silence_of(&session));
+    assert!(voter.take_proxy_back());
+
+    // The group finds the heartbeat later, and its own answer would say the same.
+    let Heard { from, said, .. } = voter.unheard(&session).unwrap();
+    let Message::Heartbeat { question, .. } = said.message else {
+        panic!("{said:?}");
+    };
+    voter.vouch(from, question);
+    leader.send(&contact, &asking(2, 8));
+    assert_eq!(
+        soon(heard(&mut voter, Some(session))).await.said.sequence,
+        2
+    );
+    tokio::time::sleep(Duration::from_millis(50)).await;
+    assert_eq!(counts.sent(), 1);
+    assert!(!voter.take_proxy_back());
+}
