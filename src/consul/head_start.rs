@@ -30,7 +30,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const LOOKS: u32 = 4;
 
 /// How many operations it takes to mark a missing key.
-const TO_MARK: usize = 3;
+const TO_MARK: usize = 2;
 
 /// A lock that is looked at, and what is found.
 #[derive(Clone, Debug)]
@@ -88,15 +88,7 @@ async fn mark(client: &Client, locks: &[&ProvenLock]) -> bool {
             operation: Operation::TransactGroup,
             key,
             doing: "mark a key as vacant",
-            operations: vec![
-                Op::CheckNotExists(key),
-                Op::CheckNotExists(list),
-                Op::Set(Write {
-                    key,
-                    value: VACANT.as_bytes(),
-                    flags: LOCK_FLAG,
-                }),
-            ],
+            operations: vec![Op::CheckNotExists(list), Op::Cas(vacant(key), 0)],
         });
     let parts: Vec<Part<'_>> = parts.collect();
     let marked = client.transact_together(&parts, TIMEOUT).await;
@@ -112,6 +104,14 @@ async fn mark(client: &Client, locks: &[&ProvenLock]) -> bool {
         }
     }
     is_undisturbed
+}
+
+const fn vacant(key: &str) -> Write<'_> {
+    Write {
+        key,
+        value: VACANT.as_bytes(),
+        flags: LOCK_FLAG,
+    }
 }
 
 impl ProvenLock {

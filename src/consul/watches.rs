@@ -39,9 +39,10 @@ const MAX_OPEN_READS: usize = 12;
 const POLLS: usize = 2;
 const POLL_PAUSE: Duration = Duration::from_secs(1);
 
-/// How long to wait at least until any server shows the changes that the raft leader has, and how often
-/// to check that.
+/// How long to wait at least until any server shows the changes that the raft leader has, how much longer for each
+/// group that it has to list, and how often to check that.
 const SHOWN_WITHIN: Duration = Duration::from_millis(500);
+const SHOWN_FOR_EACH_GROUP: Duration = Duration::from_micros(500);
 const LOOK_PAUSE: Duration = Duration::from_millis(50);
 
 /// A listing that is longer than this, in bytes, is read on another thread. The elections would
@@ -144,7 +145,9 @@ impl FolderWatches {
             .entry(name.to_owned())
             .or_insert_with(|| Arc::new(Folder::new(name)));
         folder.notifiers().entry(key.to_owned()).or_default();
-        if folder.keys().enter(key) >= 2 && folder.streams().is_empty() {
+        let groups = folder.keys().enter(key);
+        folder.refresh.queue(key);
+        if groups >= 2 && folder.streams().is_empty() {
             for source in [Source::Any, Source::Leader] {
                 let stream = Stream {
                     client: self.client.clone(),
@@ -362,14 +365,18 @@ impl Folder {
     /// Waits a short time until the known state is as new as `index`. Returns whether it is. A long
     /// folder is listed rarely, so that takes longer there.
     async fn shows(&self, index: u64) -> bool {
-        let until = Instant::now() + SHOWN_WITHIN + *lock(&self.pause) * 2;
+        let listed_at = Instant::now() + SHOWN_WITHIN + SHOWN_FOR_EACH_GROUP * self.groups();
         while self.keys().index() < index {
-            if Instant::now() >= until {
+            if Instant::now() >= listed_at + *lock(&self.pause) * 2 {
                 return false;
             }
             sleep(LOOK_PAUSE).await;
         }
         true
+    }
+
+    fn groups(&self) -> u32 {
+        u32::try_from(self.keys().groups()).unwrap_or(u32::MAX)
     }
 
     fn room(&self) -> usize {

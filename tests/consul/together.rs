@@ -40,6 +40,10 @@ pub(crate) fn trials() -> Vec<Trial> {
             a_folder_is_watched_for_all_its_groups,
         ),
         trial(
+            "one_listing_is_the_first_look_of_all_groups_that_have_entered",
+            one_listing_is_the_first_look_of_all_groups_that_have_entered,
+        ),
+        trial(
             "what_is_lost_on_its_way_is_let_go_of",
             what_is_lost_on_its_way_is_let_go_of,
         ),
@@ -330,6 +334,31 @@ async fn candidates(line: &Line) -> GroupRead {
         panic!("{answer:?}")
     };
     group
+}
+
+async fn one_listing_is_the_first_look_of_all_groups_that_have_entered() {
+    let agent = Agent::server();
+    let drain = |key: &str, host: &str| agent.ask("PUT", &format!("kv/{key}/drain/{host}"), "x");
+    let process = Process::new(&agent, "host1");
+    let (first, second) = (process.group("vips/a"), process.group("vips/b"));
+    drain("vips/b", "host1");
+    drain("vips/c", "host1");
+    candidates(&first).await;
+    agent.freeze();
+    let unasked = second.call(Call::WatchGroup { index: 0 }, Duration::from_secs(1));
+    let unasked = tokio::time::timeout(Duration::from_secs(1), unasked).await;
+    agent.thaw();
+    assert!(
+        matches!(&unasked, Ok(Ok(Answer::Group(read))) if read.drained == ["host1"]),
+        "{unasked:?}"
+    );
+    // Its next session, and a group that enters later, need another listing.
+    drain("vips/b", "host2");
+    assert_eq!(candidates(&second).await.drained, ["host1", "host2"]);
+    assert_eq!(
+        candidates(&process.group("vips/c")).await.drained,
+        ["host1"]
+    );
 }
 
 async fn a_folder_is_watched_for_all_its_groups() {

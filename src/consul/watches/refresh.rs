@@ -2,7 +2,8 @@
 //!
 //! A long listing may take longer than a group waits for it. So it goes on when the groups that asked
 //! for it give up, and a group that asks again finds its place kept. Otherwise each of them would begin
-//! anew, and Consul would do nothing but list the folder.
+//! anew, and Consul would do nothing but list the folder. For the same reason, a group has its first place
+//! from when it enters the folder: thousands of groups take seconds to start, and one listing serves them all.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -61,10 +62,24 @@ impl Folder {
         client: &Client,
         key: &str,
     ) -> Result<(), Failure> {
+        self.list_up_to(client, self.refresh.queue(key)).await?;
+        self.refresh.forget(key);
+        Ok(())
+    }
+
+    /// Waits for the listing that serves all groups which have a place by now.
+    pub(super) async fn first_listing(self: &Arc<Self>, client: &Client) -> Result<(), Failure> {
+        let last = lock(&self.refresh.queue).asked;
+        self.list_up_to(client, last).await
+    }
+
+    async fn list_up_to(self: &Arc<Self>, client: &Client, place: u64) -> Result<(), Failure> {
         let mut progress = self.refresh.progress.subscribe();
-        let failed = progress.borrow().failed;
-        let (place, begins) = self.refresh.queue(key);
-        if begins {
+        let (served, failed) = {
+            let now = progress.borrow();
+            (now.served, now.failed)
+        };
+        if served < place && self.refresh.begins() {
             client.spawn(Arc::clone(self).list_for_all(client.clone()));
         }
         // The folder has the sender.
@@ -72,29 +87,26 @@ impl Folder {
             .wait_for(|now| now.served >= place || now.failed != failed)
             .await;
         let now = done.map(|now| now.clone()).unwrap_or_default();
-        match now.failure.filter(|_| now.served < place) {
-            Some(failure) => Err(failure),
-            None => {
-                lock(&self.refresh.queue).places.remove(key);
-                Ok(())
-            }
-        }
+        let failure = now.failure.filter(|_| now.served < place);
+        failure.map_or(Ok(()), Err)
     }
 
     /// Lists the folder until nobody waits any more, or a listing fails.
     async fn list_for_all(self: Arc<Self>, client: Client) {
         while let Some(all) = self.refresh.next() {
             let begun = Instant::now();
-            let groups = u32::try_from(self.keys().groups()).unwrap_or(u32::MAX);
             let listing = client.watch_folder(
                 &self.name,
                 0,
                 Consistency::Default,
                 self.room(),
-                LISTING_TIMEOUT + FOR_EACH_GROUP * groups,
+                LISTING_TIMEOUT + FOR_EACH_GROUP * self.groups(),
             );
             let taken = match listing.await {
-                Ok(listing) => self.take(listing, Source::Leader).await,
+                Ok(listing) => {
+                    self.lengthen_pause(listing.length());
+                    self.take(listing, Source::Leader).await
+                }
                 Err(failure) => Err(failure),
             };
             let failure = taken.err();
@@ -122,9 +134,8 @@ impl Folder {
 }
 
 impl Refresh {
-    /// Returns the place of a group, which it keeps until it is served, and whether a task has to be
-    /// started that lists the folder.
-    fn queue(&self, key: &str) -> (u64, bool) {
+    /// Returns the place of a group, which it keeps until it is served.
+    pub(super) fn queue(&self, key: &str) -> u64 {
         let mut queue = lock(&self.queue);
         let next = queue.asked + 1;
         let new = (next, Instant::now());
@@ -134,7 +145,12 @@ impl Refresh {
             .unwrap_or(new);
         queue.places.insert(key.to_owned(), (place, since));
         queue.asked = queue.asked.max(place);
-        (place, !std::mem::replace(&mut queue.is_listing, true))
+        place
+    }
+
+    /// Returns whether the caller has to start a task that lists the folder.
+    fn begins(&self) -> bool {
+        !std::mem::replace(&mut lock(&self.queue).is_listing, true)
     }
 
     /// Returns up to which place the next listing serves the calls, if anybody waits.
@@ -144,7 +160,7 @@ impl Refresh {
         queue.is_listing.then_some(queue.asked)
     }
 
-    /// Forgets a group that has ended.
+    /// Forgets the place of a group that was served, or has ended.
     pub(super) fn forget(&self, key: &str) {
         lock(&self.queue).places.remove(key);
     }
@@ -157,14 +173,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_group_that_gives_up_keeps_its_place_for_a_while() {
         let refresh = Refresh::default();
-        assert_eq!(refresh.queue("a"), (1, true));
-        assert_eq!(refresh.queue("b"), (2, false));
-        assert_eq!(refresh.queue("a"), (1, false), "it has asked again");
+        assert_eq!(refresh.queue("a"), 1);
+        assert_eq!(refresh.queue("b"), 2);
+        assert_eq!(refresh.queue("a"), 1, "it has asked again");
         tokio::time::advance(PLACE_KEPT).await;
-        assert_eq!(
-            refresh.queue("a"),
-            (3, false),
-            "an earlier listing says too little"
-        );
+        assert_eq!(refresh.queue("a"), 3, "an earlier listing says too little");
     }
 }

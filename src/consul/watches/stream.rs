@@ -59,6 +59,11 @@ struct ReadPermit {
 impl Stream {
     pub(super) async fn run(self) {
         self.folder.is_watched.wait().await;
+        // The groups that begin have the folder listed anyway. If that fails, the reads below say why.
+        if self.folder.first_listing(&self.client).await.is_ok() {
+            let pause = *lock(&self.folder.pause);
+            sleep(pause).await;
+        }
         let mut index = 0;
         loop {
             let begun = Instant::now();
@@ -176,6 +181,15 @@ impl Stream {
                 turn: Arc::clone(&self.polls).acquire_owned().await.ok(),
             },
         }
+    }
+}
+
+impl Folder {
+    /// Makes the pause at least as long as after a listing of so many bytes.
+    pub(super) fn lengthen_pause(&self, length: usize) {
+        let least = pause_after(length, self.keys().hosts(), Duration::ZERO);
+        let mut pause = lock(&self.pause);
+        *pause = least.max(*pause);
     }
 }
 
