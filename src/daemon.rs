@@ -5,6 +5,7 @@ mod descriptors;
 mod group_runtime;
 mod groups;
 mod host;
+mod ownership;
 mod peer_network;
 mod reload;
 mod reservations;
@@ -221,6 +222,9 @@ async fn supervise(
     beside.spawn(async move { health::run(&name, sources, asked, health_tx).await });
     let mut groups = Groups::new(Arc::new(common), failing, snapshots_tx);
     groups.take(&config.groups).await?;
+    if network.is_some() {
+        beside.spawn(threads::trim_heap());
+    }
     beside.spawn(token::follow(client.clone()));
     beside.spawn(logging.repeats().clone().run());
     beside.spawn(systemd.clone().show(board.clone()));

@@ -126,6 +126,17 @@ impl RuntimeDirectory {
         sockets
     }
 
+    /// Creates a file in the directory with this function, and the directory first if it is missing.
+    fn create<T>(&self, file: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        match file() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                self.make()?;
+                file()
+            }
+            created => created,
+        }
+    }
+
     /// Creates the directory if it is missing.
     fn make(&self) -> io::Result<()> {
         // After a service with `DynamicUser=` has stopped, systemd leaves a link to the place where
@@ -218,7 +229,12 @@ fn boot_id() -> io::Result<String> {
 /// Returns the ID of the network namespace. An address belongs to one, and containers of a host
 /// have the same boot ID.
 fn network() -> io::Result<u64> {
-    Ok(fs::metadata("/proc/self/ns/net")?.ino())
+    static KNOWN: OnceLock<u64> = OnceLock::new();
+    if let Some(known) = KNOWN.get() {
+        return Ok(*known);
+    }
+    let id = fs::metadata("/proc/self/ns/net")?.ino();
+    Ok(*KNOWN.get_or_init(|| id))
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
 //! Applier: the settings of the C library's allocator (mallopt(3)). They are here because the daemon has no unsafe
-//! code. Make them before threads start.
+//! code. Make them before threads start; [`trim`] may be called at any time.
 
 /// Makes large blocks of memory go back to the kernel when they are freed.
 ///
@@ -17,6 +17,20 @@ pub fn return_large_blocks() {
 pub fn share_among_threads() {
     #[cfg(target_env = "gnu")]
     set(libc::M_ARENA_MAX, 1);
+}
+
+/// Gives the free pages inside the heap back to the kernel. By itself, glibc only returns those at its end. No
+/// other thread can use the heap meanwhile.
+#[cfg_attr(
+    target_env = "gnu",
+    expect(unsafe_code, reason = "nix does not have malloc_trim")
+)]
+pub fn trim() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: the argument is a number, and only memory that is free is given back.
+    unsafe {
+        libc::malloc_trim(0);
+    }
 }
 
 #[cfg(target_env = "gnu")]

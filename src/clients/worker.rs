@@ -344,7 +344,7 @@ impl Worker {
             }
         });
         self.complain(listed.err(), SOCKETS);
-        let mut sent = 0;
+        let (mut sent, mut has_changed) = (0, false);
         for (ip, connections) in found {
             let Some(place) = self.addresses.get(&ip) else {
                 continue;
@@ -355,10 +355,14 @@ impl Worker {
                 false => connections,
             };
             if let Some(place) = self.addresses.get_mut(&ip) {
+                let before = place.listed;
                 sent = place.tell(now, ip, connections, sent);
+                has_changed |= place.listed != before;
             }
         }
-        self.count();
+        if has_changed {
+            self.count();
+        }
     }
 
     /// Updates the counter of clients that the other hosts know of, for all addresses of each

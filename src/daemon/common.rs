@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use tokio::sync::{Semaphore, watch};
-use tracing::{info, warn};
+use tracing::info;
 
 use super::group_runtime::GroupRuntime;
 use super::host::HostLocks;
@@ -25,12 +25,10 @@ use crate::election::lease::LeaseTerms;
 use crate::election::machine::Options;
 use crate::election::note::PreviousSession;
 use crate::election::voters::MachineId;
-use crate::error_chain::Chain;
 use crate::lock::lock;
 use crate::runtime::disk::Disk;
-use crate::runtime::lock::{self, GroupLock};
 use crate::runtime::secret::SecretFile;
-use crate::runtime::session::{SessionFile, SessionWriter};
+use crate::runtime::session::{LastRecord, SessionFile, SessionWriter};
 use crate::runtime::{RuntimeDirectory, checksum};
 use crate::status::snapshot::Snapshot;
 use crate::status::socket::StatusSocket;
@@ -48,6 +46,9 @@ const CONFIRMS_AT_ONCE: usize = 4 * OPERATIONS;
 /// It is as many as the store is given at a time. Each handover takes four operations: check the successor's
 /// entry, release the lock, lock the key for the successor, and delete our own entry.
 pub(super) const HANDOVERS: usize = CHANGES * (OPERATIONS / 4);
+
+/// How many lists of voters are written in one transaction. Each takes four operations.
+const LISTS_AT_ONCE: usize = OPERATIONS / 4;
 
 /// What all groups of the process share: parts that no reload replaces, and channels that reach
 /// every group.
@@ -106,15 +107,16 @@ impl Common {
         self.machine.filter(|_| vouches)
     }
 
-    /// Creates the runtime of a group, without starting it. It publishes its state through `told`.
+    /// Creates the runtime of a group, without starting it. It publishes its state through `snapshot_tx`. There is
+    /// a `last` record only if no other process can run for the group: nothing is remembered otherwise.
     pub(super) async fn create_group_runtime(
         &self,
         group: &Arc<Group>,
         reservation: AddressReservation,
-        alone: Option<&GroupLock>,
+        last: Option<LastRecord>,
         snapshot_tx: &watch::Sender<Snapshot>,
     ) -> Result<GroupRuntime, Error> {
-        let secret = match alone {
+        let secret = match last {
             // Only a host that vouches has to be known again.
             Some(_) if self.machine().is_some() => {
                 let file = SecretFile::of(&self.directory, group.name());
@@ -123,8 +125,8 @@ impl Common {
             Some(_) | None => None,
         };
         let configured = group;
-        let (group, before) = match alone {
-            Some(_) => self.resume(group).await?,
+        let (group, before) = match &last {
+            Some(last) => self.resume(group, last)?,
             None => (self.with_times(group), PreviousSession::Nothing),
         };
         let group = &group;
@@ -149,7 +151,7 @@ impl Common {
             manage_vip = self.config.manage_vip,
             "taking part in the election"
         );
-        let memory = match alone {
+        let memory = match last {
             Some(_) => Some(SessionWriter {
                 file: self.session_file(group)?,
                 disk: self.disk.clone(),
@@ -196,48 +198,27 @@ impl Common {
         })
     }
 
-    /// Takes the lock that allows one process for each group. Fails if another process has it;
-    /// returns `None` if the lock file cannot be used, and the group then runs without a lock.
-    pub(super) fn lock(&self, group: &str) -> Result<Option<GroupLock>, Error> {
-        match GroupLock::take(&self.directory, group) {
-            Ok(lock) => Ok(Some(lock)),
-            Err(taken @ lock::Error::Taken { .. }) => Err(Error::AlreadyRunning(taken)),
-            Err(error @ lock::Error::Unusable { .. }) => {
-                warn!(
-                    group,
-                    error = %Chain(&error),
-                    "nothing can be remembered here: a second process for this group would not be noticed, \
-                     and after a crash, the next one waits for the session's end instead of going on with \
-                     it; make the directory writable, or set RUNTIME_DIRECTORY"
-                );
-                Ok(None)
-            }
-        }
-    }
-
     /// Returns the group with the times that it runs with, and what the previous process has left of its session.
     /// That process may have had another number of groups, or been another version. If only its default times
     /// differ, the group keeps them: with others, it could not adopt the session, and its address would move.
-    async fn resume(&self, group: &Arc<Group>) -> Result<(Arc<Group>, PreviousSession), Error> {
+    fn resume(
+        &self,
+        group: &Arc<Group>,
+        last: &LastRecord,
+    ) -> Result<(Arc<Group>, PreviousSession), Error> {
         let wanted = self.with_times(group);
-        let before = self.previous_session(&wanted).await?;
+        let before = self.session_file(&wanted)?.judge(last);
         if matches!(before, PreviousSession::Leftover { .. }) {
             let longer = LongTimes::all().map(|times| times.apply(group));
             let earlier: Vec<_> = [Arc::clone(group)].into_iter().chain(longer).collect();
             for group in earlier {
-                let before = self.previous_session(&group).await?;
+                let before = self.session_file(&group)?.judge(last);
                 if matches!(before, PreviousSession::Adoptable { .. }) {
                     return Ok((group, before));
                 }
             }
         }
         Ok((wanted, before))
-    }
-
-    async fn previous_session(&self, group: &Group) -> Result<PreviousSession, Error> {
-        let file = self.session_file(group)?;
-        let before = self.disk.run(move || file.before()).await;
-        Ok(before.unwrap_or(PreviousSession::Nothing))
     }
 
     /// Returns the group with the times for as many groups as there are now.
@@ -270,6 +251,7 @@ impl Common {
             witness: self.config.address_options.is_witness,
             one_of_many: self.config.has_many_groups(),
             confirm_slots: self.confirm_slots(),
+            waits_for_calm: self.groups.load(Ordering::Relaxed) > LISTS_AT_ONCE,
             in_crowd: self.is_crowded(),
             gives_up_unanswered: self.config.address_options.gives_up_unanswered,
             addresses: addresses_id(group),

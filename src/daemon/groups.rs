@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use tokio::sync::watch;
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, consume_budget};
 use tokio::time::timeout;
 use tracing::{info, warn};
 
@@ -79,33 +79,16 @@ impl Groups {
         let mut before: BTreeMap<String, GroupHandle> =
             before.map(|handle| (handle.name.clone(), handle)).collect();
         let mut new = Vec::new();
-        // The locks of new groups that nobody has looked at yet.
-        let mut waiting = Vec::new();
-        let mut taken = Ok(());
         for group in groups {
-            let handle = match before.remove(group.name()) {
-                Some(handle) => {
-                    handle.wants(group);
-                    handle
-                }
-                None => match self.begin(group).await {
-                    Ok((handle, supervisor)) => {
-                        waiting.extend(supervisor.lock());
-                        if waiting.len() >= head_start::LOCKS {
-                            self.look_at(std::mem::take(&mut waiting));
-                        }
-                        new.push(supervisor);
-                        handle
-                    }
-                    Err(error) => {
-                        taken = Err(error);
-                        continue;
-                    }
-                },
-            };
-            self.groups.push(handle);
+            consume_budget().await;
+            if let Some(handle) = before.remove(group.name()) {
+                handle.wants(group);
+                self.groups.push(handle);
+            } else {
+                new.push(self.begin(group));
+            }
         }
-        self.look_at(waiting);
+        let prepared = self.prepare(&mut new).await;
         for gone in before.into_values() {
             gone.wants_none();
             self.groups.push(gone);
@@ -115,6 +98,7 @@ impl Groups {
             handle.tell(&self.common.hooks, &mut self.hooks, FirstReport::NowOn);
         }
         self.publish();
+        prepared?;
         // Started only after all are prepared, because groups that start together share work.
         // A group that may still have its address must not wait for another one.
         let is_adopting = new.iter().any(GroupSupervisor::is_adopting);
@@ -129,7 +113,20 @@ impl Groups {
         for supervisor in new {
             self.spawn(supervisor);
         }
-        taken
+        Ok(())
+    }
+
+    /// Prepares new groups, in their order.
+    async fn prepare(&mut self, new: &mut [GroupSupervisor]) -> Result<(), Error> {
+        for some in new.chunks_mut(head_start::LOCKS) {
+            let mut locks = Vec::new();
+            for supervisor in some {
+                supervisor.prepare().await?;
+                locks.extend(supervisor.lock());
+            }
+            self.look_at(locks);
+        }
+        Ok(())
     }
 
     /// Starts the first group of a crowd, and gives it some time to get a session. The others then find it,
@@ -210,8 +207,8 @@ impl Groups {
         self.gone = Arc::new(counted);
         let wanted = ended.wanted.borrow().clone();
         if let Some(group) = wanted {
-            let (handle, supervisor) = self.begin(&group).await?;
-            self.groups.push(handle);
+            let mut supervisor = self.begin(&group);
+            supervisor.prepare().await?;
             self.spawn(supervisor);
         }
         self.publish();
@@ -227,7 +224,8 @@ impl Groups {
         self.common.hooks.borrow().timeout
     }
 
-    async fn begin(&mut self, group: &Arc<Group>) -> Result<(GroupHandle, GroupSupervisor), Error> {
+    /// Adds a group, and returns its supervisor, which does not run yet.
+    fn begin(&mut self, group: &Arc<Group>) -> GroupSupervisor {
         let common = Arc::clone(&self.common);
         let begun = Snapshot::new(about(&common, group), SystemTime::now(), clock::now());
         let (snapshot_tx, seen) = watch::channel(begun);
@@ -239,9 +237,8 @@ impl Groups {
             has_hooks: false,
         };
         handle.tell(&common.hooks, &mut self.hooks, FirstReport::TheBeginning);
-        let supervisor =
-            GroupSupervisor::prepare(common, newest, snapshot_tx, self.failing).await?;
-        Ok((handle, supervisor))
+        self.groups.push(handle);
+        GroupSupervisor::new(common, newest, snapshot_tx, self.failing)
     }
 
     fn spawn(&mut self, mut supervisor: GroupSupervisor) {

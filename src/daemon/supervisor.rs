@@ -10,25 +10,23 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
-use tracing::{error, warn};
+use tracing::error;
 
 use super::Error;
 use super::common::Common;
 use super::group_runtime::GroupRuntime;
+use super::ownership::{Claim, Ownership};
 use super::reservations::AddressReservation;
 use crate::clock;
 use crate::config::Group;
 use crate::consul::head_start::ProvenLock;
 use crate::election::note::PreviousSession;
 use crate::error_chain::Chain;
-use crate::runtime::lock::GroupLock;
 use crate::status::Role;
 use crate::status::counters::{AddressCounters, HookRuns};
 use crate::status::snapshot::{About, Snapshot};
-use crate::status::socket::SocketPath;
 use crate::status::takeover::{self, Obstacles};
 
 /// The pause after the first failure. Each further failure doubles it.
@@ -58,33 +56,24 @@ pub(super) struct GroupSupervisor {
     failing: FailurePolicy,
     wanted: watch::Receiver<Option<Arc<Group>>>,
     snapshot_tx: watch::Sender<Snapshot>,
+    /// The first attempt to take the group, until it is waited for.
+    claim: Option<Claim>,
     ownership: Option<Ownership>,
     /// The first runtime, created before any group starts.
     first: Option<Box<GroupRuntime>>,
 }
 
-/// What makes this process the only one for a group on this host, and the path at which it answers.
-struct Ownership {
-    lock: Option<GroupLock>,
-    _socket: Option<Arc<SocketPath>>,
-}
-
 impl GroupSupervisor {
-    /// Prepares the first runtime, so that groups which start together are all prepared before any
-    /// of them runs. What cannot be prepared now is tried again later.
-    ///
-    /// # Errors
-    ///
-    /// If a failure of the group ends the process.
-    pub(super) async fn prepare(
+    /// Begins to take the group on this host.
+    pub(super) fn new(
         common: Arc<Common>,
         wanted: watch::Receiver<Option<Arc<Group>>>,
         snapshot_tx: watch::Sender<Snapshot>,
         failing: FailurePolicy,
-    ) -> Result<Self, Error> {
-        let group = wanted.borrow().clone();
+    ) -> Self {
         let name = snapshot_tx.borrow().about.group.clone();
-        let mut supervisor = Self {
+        Self {
+            claim: Some(Ownership::claim(&common, &name)),
             name,
             common,
             failing,
@@ -92,24 +81,34 @@ impl GroupSupervisor {
             snapshot_tx,
             ownership: None,
             first: None,
-        };
+        }
+    }
+
+    /// Prepares the first runtime, so that groups which start together are all prepared before any
+    /// of them runs. What cannot be prepared now is tried again later.
+    ///
+    /// # Errors
+    ///
+    /// If a failure of the group ends the process.
+    pub(super) async fn prepare(&mut self) -> Result<(), Error> {
+        let group = self.wanted.borrow().clone();
         if let Some(group) = group
-            && let Some(reservation) = supervisor.common.reservations.take(&group.addresses())
+            && let Some(reservation) = self.common.reservations.take(&group.addresses())
         {
-            match supervisor.create_runtime(&group, reservation).await {
-                Ok(member) => supervisor.first = Some(Box::new(member)),
-                Err(error) if failing == FailurePolicy::EndsTheProcess => return Err(error),
+            match self.create_runtime(&group, reservation).await {
+                Ok(member) => self.first = Some(Box::new(member)),
+                Err(error) if self.failing == FailurePolicy::EndsTheProcess => return Err(error),
                 // It will fail again in `run`, which logs it.
                 Err(_) => {}
             }
         }
-        Ok(supervisor)
+        Ok(())
     }
 
     /// Returns the group's lock in Consul, if the group is ready to run, and no other process of this host can
     /// run for it.
     pub(super) fn lock(&self) -> Option<ProvenLock> {
-        self.ownership.as_ref()?.lock.as_ref()?;
+        self.ownership.as_ref().filter(|it| it.is_exclusive())?;
         Some(self.first.as_ref()?.lock.clone())
     }
 
@@ -210,23 +209,31 @@ impl GroupSupervisor {
         group: &Arc<Group>,
         mut reservation: AddressReservation,
     ) -> Result<GroupRuntime, Error> {
-        if self.ownership.is_none() {
-            self.ownership = Some(self.take_ownership().await?);
-        }
         let Self {
+            name,
             common,
-            ownership: place,
             snapshot_tx,
             ..
         } = self;
+        let ownership = match &mut self.ownership {
+            Some(ownership) => ownership,
+            none => {
+                let claim = self.claim.take();
+                none.insert(
+                    claim
+                        .unwrap_or_else(|| Ownership::claim(common, name))
+                        .await?,
+                )
+            }
+        };
         if let Some(presence) = &common.presence {
             reservation
                 .hold(presence, group, &common.config.access)
                 .await?;
         }
-        let lock = place.as_ref().and_then(|place| place.lock.as_ref());
+        let last = ownership.last_record(common, name).await;
         common
-            .create_group_runtime(group, reservation, lock, snapshot_tx)
+            .create_group_runtime(group, reservation, last, snapshot_tx)
             .await
     }
 
@@ -243,24 +250,6 @@ impl GroupSupervisor {
             reservation = self.common.reservations.wait(&addresses) => Some(reservation),
             _ = self.wanted.changed() => None,
         }
-    }
-
-    /// Takes the group's lock and opens its socket. The disk thread does this, because the runtime
-    /// directory may be on a disk that hangs.
-    async fn take_ownership(&self) -> Result<Ownership, Error> {
-        let (common, name) = (Arc::clone(&self.common), self.name.clone());
-        let runtime = Handle::current();
-        let taking = self.common.disk.run(move || {
-            let _runtime = runtime.enter();
-            let lock = common.lock(&name)?;
-            let socket = lock.as_ref().and_then(|_| socket(&common, &name));
-            Ok(Ownership {
-                lock,
-                _socket: socket,
-            })
-        });
-        let taken = taking.await;
-        taken.unwrap_or_else(|| Err(Error::Crashed(self.name.clone())))
     }
 
     fn begin_again(&self, group: &Arc<Group>) {
@@ -295,22 +284,6 @@ impl GroupSupervisor {
 fn has_standby(seen: &Snapshot) -> bool {
     let mut ready = seen.ready.iter();
     ready.any(|(host, _)| *host != seen.about.value)
-}
-
-fn socket(common: &Common, group: &str) -> Option<Arc<SocketPath>> {
-    let path = common.directory.socket(group);
-    let added = common.socket.answer_at(&path);
-    added
-        .inspect_err(|error| {
-            warn!(
-                group,
-                path = %path.display(),
-                %error,
-                "nobody on this host can ask how this daemon is; make the directory writable, or set \
-                 RUNTIME_DIRECTORY"
-            );
-        })
-        .ok()
 }
 
 /// Returns what is known of a group before it runs.

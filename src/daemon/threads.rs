@@ -15,6 +15,7 @@ use nix::errno::Errno;
 use tokio::runtime::{Builder, Runtime};
 use vip_netlink::heap;
 
+use crate::clock;
 use crate::config::{Config, MOST_PROMPT_GROUPS};
 use crate::privileges;
 use crate::runtime_thread::RuntimeThread;
@@ -34,6 +35,10 @@ const OTHER_THREADS_EVERY: u32 = 2;
 
 /// Longer than any host runs.
 const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+
+/// The shortest pause between two trims of the heap, and how many times longer it is at least than the last trim.
+const TRIM_INTERVAL: Duration = Duration::from_secs(1);
+const TRIM_REST: u32 = 1000;
 
 /// The threads of a process that has too many groups to do their work in between. A reload does not change them.
 pub(super) struct CrowdThreads {
@@ -66,6 +71,17 @@ pub fn set_up_heap(config: &Config) {
     // Fewer groups need little memory, and their leases may be too short to wait for another thread.
     if is_crowded(config) {
         heap::share_among_threads();
+    }
+}
+
+/// Keeps a crowd's memory at what it needs now, instead of the most that it has ever needed. Runs for as long as it
+/// is polled.
+pub(super) async fn trim_heap() {
+    loop {
+        let begun = clock::worked();
+        heap::trim();
+        let worked = clock::worked().saturating_sub(begun);
+        tokio::time::sleep(TRIM_INTERVAL.max(worked * TRIM_REST)).await;
     }
 }
 

@@ -59,6 +59,8 @@ pub struct Status {
     pub cut_off: bool,
     /// Who keeps this host leading if the store is silent, if it leads.
     pub backing: Option<Backing>,
+    /// Whether this leader of many groups will be quick if nothing happens for some seconds.
+    pub is_calming: bool,
     /// Whether the address of the leader answers this standby, if it knows that.
     pub address_answers: Option<bool>,
     /// How many standbys get no answer from the address of this leader, if any does not.

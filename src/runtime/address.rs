@@ -66,8 +66,7 @@ impl AddressFile {
     ///
     /// When the directory cannot be created or written.
     pub fn write(&self, record: &AddressRecord) -> io::Result<()> {
-        self.directory.make()?;
-        super::write(&self.path, record)
+        self.directory.create(|| super::write(&self.path, record))
     }
 }
 

@@ -53,7 +53,7 @@ impl GroupLock {
     /// [`Error::Taken`] if another process has it; [`Error::Unusable`] if there is no lock file.
     pub fn take(directory: &RuntimeDirectory, group: &str) -> Result<Self, Error> {
         let path = directory.lock_file(group);
-        let opened = directory.make().and_then(|()| {
+        let opened = directory.create(|| {
             fs::OpenOptions::new()
                 .read(true)
                 .write(true)

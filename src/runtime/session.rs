@@ -11,6 +11,9 @@ use crate::driver;
 use crate::election::note::{Note, PreviousSession};
 use crate::election::session::SessionId;
 
+/// The end of the file's name.
+const KIND: &str = "session";
+
 /// A group's session file in the runtime directory, and the owner of its records.
 #[derive(Clone, Debug)]
 pub struct SessionFile {
@@ -40,6 +43,17 @@ struct Record {
     spent: bool,
 }
 
+/// What a group's file said when it was read. A file that is missing, unreadable or invalid says nothing.
+#[derive(Debug, Default)]
+pub struct LastRecord(Option<Record>);
+
+impl LastRecord {
+    /// Reads the file of a group.
+    pub fn read(directory: &RuntimeDirectory, group: &str) -> Self {
+        Self(super::read(&directory.file(group, KIND)))
+    }
+}
+
 impl SessionFile {
     /// Returns the file of a group on this host whose session is created on these terms.
     ///
@@ -54,7 +68,7 @@ impl SessionFile {
     ) -> io::Result<Self> {
         Ok(Self {
             directory: directory.clone(),
-            path: directory.file(group, "session"),
+            path: directory.file(group, KIND),
             owner: Owner {
                 boot_id: super::boot_id()?,
                 network: super::network()?,
@@ -69,13 +83,16 @@ impl SessionFile {
         &self.path
     }
 
-    /// Returns what the previous process left. A file that is missing, unreadable or invalid counts
-    /// as nothing.
+    /// Returns what the previous process left.
     pub fn before(&self) -> PreviousSession {
-        super::read(&self.path).map_or(PreviousSession::Nothing, |record| self.judge(record))
+        self.judge(&LastRecord(super::read(&self.path)))
     }
 
-    fn judge(&self, record: Record) -> PreviousSession {
+    /// Returns what the previous process left, if this is its record.
+    pub fn judge(&self, last: &LastRecord) -> PreviousSession {
+        let Some(record) = last.0.clone() else {
+            return PreviousSession::Nothing;
+        };
         let Record {
             owner,
             name,
@@ -131,13 +148,7 @@ impl SessionFile {
             session: session.map(|session| session.as_str().to_owned()),
             spent,
         };
-        match super::write(&self.path, &record) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                self.directory.make()?;
-                super::write(&self.path, &record)
-            }
-            written => written,
-        }
+        self.directory.create(|| super::write(&self.path, &record))
     }
 }
 

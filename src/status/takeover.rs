@@ -14,6 +14,8 @@ use crate::election::status::{Backing, Phase, Status};
 /// Voters answer once for each heartbeat. With a longer interval, a short lease would end between two answers.
 const LONGEST_QUICK_INTERVAL: Duration = Duration::from_millis(300);
 
+const CALMING: &str = "with more than 16 groups, it first waits for 5 s without a handover, a restart or a late answer";
+
 /// What may keep the leaders of a group on this host from being quick.
 #[derive(Clone, Debug)]
 pub struct Obstacles {
@@ -94,6 +96,7 @@ pub(super) fn of(
     let not_quick = obstacles.first().or_else(|| {
         let why = match &status.backing {
             Some(Backing::Nobody(_)) | None => "nobody vouches for it",
+            Some(Backing::Voters { .. }) if status.is_calming => CALMING,
             Some(Backing::Voters { .. }) if !is_short => {
                 "consul or a host that vouches answers late, or the only such host runs its raft leader"
             }
@@ -154,7 +157,12 @@ mod tests {
             no_fence: watch::channel(Some("somebody has removed it".to_owned())).1,
             ..setting.clone()
         };
+        let calming = Status {
+            is_calming: true,
+            ..leading(usual(), true)
+        };
         let rows = [
+            (&none, calming, true, Some(CALMING)),
             (&none, quick(), true, None),
             (&none, quick(), false, Some("it has just begun to lead")),
             (

@@ -39,6 +39,11 @@ const LIST_PACE: Duration = Duration::from_secs(1);
 /// How much longer both times are in a crowd, whose voters answer more rarely.
 const CROWD_FACTOR: u32 = 4;
 
+/// For how long a leader of many groups must have had all that it needs to be quick, before it is. After a handover or the
+/// restart of a host, the store is busy with the lists of all these groups, and the next host often follows. A short
+/// lease would run out then, and each change between the two leases is more work for the store.
+const CALM: Duration = Duration::from_secs(5);
+
 #[derive(Debug, Default)]
 pub(super) struct Backing {
     /// The other hosts of the group that can vouch.
@@ -55,6 +60,8 @@ pub(super) struct Backing {
     change_at: Timestamp,
     /// Whether a list with a short lock-delay may be in force, or is about to be sent.
     is_quick: bool,
+    /// Since when the lease could have been short, if the leader waits for [`CALM`].
+    calm_since: Option<Timestamp>,
     /// Whether the last proof came late, and the last two of them.
     late: [bool; 2],
 }
@@ -223,6 +230,7 @@ impl Core {
     pub(super) fn forget_list(&mut self, is_guarded: bool) {
         self.backing.in_force = None;
         self.backing.is_quick = is_guarded;
+        self.backing.calm_since = None;
         self.forget_lock_index();
     }
 
@@ -249,8 +257,23 @@ impl Core {
         let answered = self.backed().is_some_and(|at| now < at + half);
         let is_first = backing.in_force.is_none() && backing.lock_index.is_some();
         let begins = (answered || is_first) && shortened.left(now) > half;
+        let (was_quick, can_be_quick) = (backing.is_quick, self.can_be_quick(now, own));
+        let is_calm = self.is_calm(now, can_be_quick && (was_quick || answered));
         self.backing.is_quick =
-            may_be_announced || (backing.is_quick || begins) && self.can_be_quick(now, own);
+            may_be_announced || can_be_quick && (was_quick || begins && is_calm);
+    }
+
+    /// Records whether the lease could be short now. Returns whether that has been so for long enough.
+    fn is_calm(&mut self, now: Timestamp, could_be_quick: bool) -> bool {
+        let since = &mut self.backing.calm_since;
+        *since = could_be_quick.then(|| since.unwrap_or(now));
+        !self.params.options.waits_for_calm || since.is_some_and(|since| now >= since + CALM)
+    }
+
+    /// Returns whether this leader only waits for [`CALM`] to pass before it is quick.
+    pub(super) const fn is_calming(&self) -> bool {
+        let backing = &self.backing;
+        self.params.options.waits_for_calm && !backing.is_quick && backing.calm_since.is_some()
     }
 
     /// Records how long the store took for a proof.

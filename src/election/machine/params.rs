@@ -56,6 +56,8 @@ pub struct Options {
     /// At how many instants in each confirm interval these groups confirm. With one, all reads travel
     /// together; with more, many groups do not all ask at once. A crowd renews in the same way.
     pub confirm_slots: u32,
+    /// Whether there are so many of them that a leader is quick only after a calm time.
+    pub waits_for_calm: bool,
     /// Whether there are so many of them that each sends only some of its heartbeats itself.
     pub in_crowd: bool,
     /// Which virtual IPs this host would hold, if it manages any.
@@ -79,6 +81,7 @@ impl Default for Options {
             witness: false,
             one_of_many: false,
             confirm_slots: 1,
+            waits_for_calm: false,
             in_crowd: false,
             addresses: None,
             gives_up_unanswered: false,

@@ -3,7 +3,7 @@
 use super::vouching::{backed_by, leading_beside_voters, silence, vouches};
 use super::*;
 use crate::election::lease::QUICK_LOCK_DELAY;
-use crate::election::voters::VoterKind;
+use crate::election::voters::{ListNumber, VoterKind};
 
 fn terms() -> LeaseTerms {
     LeaseTerms::managed(D, T)
@@ -94,6 +94,36 @@ fn nor_is_it_short_where_the_voters_may_answer_too_late() {
         bench.step(vouches(2, bench.now));
         assert_eq!(bench.lease().terms().lock_delay(), D, "{voter:?}");
     }
+}
+
+/// Lets time pass in which these hosts vouch, and the store answers at once.
+fn calm(bench: &mut Bench, number: ListNumber, time: Duration, hosts: &[u8]) {
+    let end = bench.now + time;
+    while bench.now < end {
+        silence(bench, ms(100), hosts);
+        while bench.asks("Read") {
+            bench.answer_read(super::vouching::guarded(9, "ours", number));
+        }
+    }
+}
+
+#[test]
+fn a_leader_of_many_groups_is_quick_only_after_a_calm_time() {
+    let (mut bench, number) = backed_by(terms(), VoterKind::Seldom);
+    bench.machine.core.params.options.waits_for_calm = true;
+    let seen = |bench: &Bench| {
+        let lock_delay = bench.lease().terms().lock_delay();
+        (lock_delay, bench.machine.status().is_calming)
+    };
+    calm(&mut bench, number, ms(4_000), &[2, 3]);
+    assert_eq!(seen(&bench), (D, true));
+    // A voter is restarted.
+    calm(&mut bench, number, ms(700), &[2]);
+    assert_eq!(seen(&bench), (D, false));
+    calm(&mut bench, number, ms(4_500), &[2, 3]);
+    assert_eq!(seen(&bench), (D, true));
+    calm(&mut bench, number, ms(1_000), &[2, 3]);
+    assert_eq!(seen(&bench), (QUICK_LOCK_DELAY, false));
 }
 
 /// The list may be in force, although its answer is lost.

@@ -11,8 +11,16 @@ const MOVES: f64 = 1.5;
 /// The shortest lock-delay. An address that is back sooner has not waited for one.
 const GAP: Duration = Duration::from_millis(500);
 
+/// How long nothing happens before the first restart.
+const REST: Duration = Duration::from_secs(10);
+
 /// Restarts each host as soon as the last one is ready again. Returns whether that was within the limits.
 pub(super) fn run(site: &mut Site) -> anyhow::Result<bool> {
+    // Leaders that have been at rest have short leases, which a restart endangers most.
+    std::thread::sleep(REST);
+    let quick = quick_leaders(site)?;
+    site.screen
+        .note(&format!("{quick} leaders have a lock-delay of 0.5 s"));
     let start = Instant::now();
     let mut needless = 0;
     for host in site.hosts.clone() {
@@ -35,6 +43,17 @@ pub(super) fn run(site: &mut Site) -> anyhow::Result<bool> {
     let text = format!("{moves:.2} moves for each address, on no host for {gap} at most");
     site.screen.verdict(good, &text);
     Ok(good)
+}
+
+fn quick_leaders(site: &Site) -> anyhow::Result<usize> {
+    let agent = site.cluster.host(&site.hosts[0])?.agent();
+    let mut quick = 0;
+    for group in site.cluster.groups() {
+        let list = agent.key(&format!("{}/voters", group.key()))?;
+        let list = list.and_then(|key| key.value).unwrap_or_default();
+        quick += usize::from(list.contains(r#""lock_delay_ms":500"#));
+    }
+    Ok(quick)
 }
 
 fn led_by(site: &Site, host: &str) -> usize {

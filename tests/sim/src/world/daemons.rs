@@ -78,6 +78,7 @@ impl World<'_> {
                 witness: plan.witness,
                 one_of_many: false,
                 confirm_slots: 1,
+                waits_for_calm: false,
                 in_crowd: false,
                 addresses: None,
                 gives_up_unanswered: false,

@@ -81,6 +81,10 @@ pub(super) fn measure(
             continue;
         }
         let leader = arrange(&mut cluster, row, screen)?;
+        if ending == Ending::Crash {
+            // A leader chooses its short lock-delay only some time after it has got the lock.
+            std::thread::sleep(CALM);
+        }
         let seen = exodus::run(&mut cluster, &leader, ending);
         let seen = seen.map_err(|error| explained(&error, &cluster))?;
         let (moved, lost, took) = (seen.moved, seen.lost.len(), seen.took.unwrap_or_default());

@@ -1,0 +1,100 @@
+//! Applier: what makes this process the only one for a group on this host, and the path at which it answers.
+//!
+//! The disk thread does the work, because the runtime directory may be on a disk that hangs.
+
+use std::sync::Arc;
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use tokio::runtime::Handle;
+use tracing::warn;
+
+use super::Error;
+use super::common::Common;
+use crate::error_chain::Chain;
+use crate::runtime::lock::{self, GroupLock};
+use crate::runtime::session::LastRecord;
+use crate::status::socket::SocketPath;
+
+/// A group's lock and socket in the runtime directory. They are given up when this is dropped.
+pub(super) struct Ownership {
+    /// `None` if the lock file cannot be used. The group then runs without.
+    lock: Option<GroupLock>,
+    _socket: Option<Arc<SocketPath>>,
+    /// The record of the previous process, until it is asked for.
+    first_record: Option<Box<LastRecord>>,
+}
+
+/// An ownership that is being taken. It fails if another process has the group.
+pub(super) type Claim = BoxFuture<'static, Result<Ownership, Error>>;
+
+impl Ownership {
+    /// Begins to take a group. That goes on while nobody waits for it, so thousands of groups need not wait for the
+    /// thread one after the other.
+    pub(super) fn claim(common: &Arc<Common>, group: &str) -> Claim {
+        let (shared, name, runtime) = (Arc::clone(common), group.to_owned(), Handle::current());
+        let taking = common.disk.run(move || {
+            let _runtime = runtime.enter();
+            let lock = take_lock(&shared, &name)?;
+            let read = |_| Box::new(LastRecord::read(&shared.directory, &name));
+            Ok(Self {
+                _socket: lock.as_ref().and_then(|_| socket(&shared, &name)),
+                first_record: lock.as_ref().map(read),
+                lock,
+            })
+        });
+        let name = group.to_owned();
+        taking
+            .map(|taken| taken.unwrap_or(Err(Error::Crashed(name))))
+            .boxed()
+    }
+
+    /// Returns whether no other process of this host can run for the group.
+    pub(super) const fn is_exclusive(&self) -> bool {
+        self.lock.is_some()
+    }
+
+    /// Returns the last record of the group's session, if no other process can write one.
+    pub(super) async fn last_record(&mut self, common: &Common, group: &str) -> Option<LastRecord> {
+        self.lock.as_ref()?;
+        if let Some(first) = self.first_record.take() {
+            return Some(*first);
+        }
+        let (directory, name) = (common.directory.clone(), group.to_owned());
+        let reading = common.disk.run(move || LastRecord::read(&directory, &name));
+        Some(reading.await.unwrap_or_default())
+    }
+}
+
+fn take_lock(common: &Common, group: &str) -> Result<Option<GroupLock>, Error> {
+    match GroupLock::take(&common.directory, group) {
+        Ok(lock) => Ok(Some(lock)),
+        Err(taken @ lock::Error::Taken { .. }) => Err(Error::AlreadyRunning(taken)),
+        Err(error @ lock::Error::Unusable { .. }) => {
+            warn!(
+                group,
+                error = %Chain(&error),
+                "nothing can be remembered here: a second process for this group would not be noticed, \
+                 and after a crash, the next one waits for the session's end instead of going on with \
+                 it; make the directory writable, or set RUNTIME_DIRECTORY"
+            );
+            Ok(None)
+        }
+    }
+}
+
+fn socket(common: &Common, group: &str) -> Option<Arc<SocketPath>> {
+    let path = common.directory.socket(group);
+    let added = common.socket.answer_at(&path);
+    added
+        .inspect_err(|error| {
+            warn!(
+                group,
+                path = %path.display(),
+                %error,
+                "nobody on this host can ask how this daemon is; make the directory writable, or set \
+                 RUNTIME_DIRECTORY"
+            );
+        })
+        .ok()
+}
