@@ -54,7 +54,9 @@ pub fn setting(config: &Config, group: &Group, is_crowded: bool) -> Option<&'sta
     if config.kernel_lease == KernelLease::Off {
         Some("--kernel-lease=off")
     } else if is_crowded {
-        Some("this process has more than 100 groups")
+        Some(
+            "this process had more than 100 groups when the group began; with fewer, a restart ends that",
+        )
     } else if group.session.chose_lock_delay {
         Some("--lock-delay is set")
     } else if config

@@ -56,6 +56,8 @@ pub(super) struct Backing {
     lock_index: Option<u64>,
     /// The request that writes a list.
     writing: Option<Pending>,
+    /// Whether the first list has just been written, and counts as soon as a proof shows it.
+    wants_proof: bool,
     /// When the list may be changed next.
     change_at: Timestamp,
     /// Whether a list with a short lock-delay may be in force, or is about to be sent.
@@ -112,6 +114,11 @@ impl Backing {
             .retain(|list| list.index == index || number.is_some() && list.number == number);
         self.in_force = number;
         self.lock_index = Some(index);
+    }
+
+    /// Returns whether a proof is wanted, and resets that.
+    pub(super) fn wants_proof(&mut self) -> bool {
+        std::mem::take(&mut self.wants_proof)
     }
 
     pub(super) fn contacts(&self) -> impl Iterator<Item = Contact> {
@@ -517,6 +524,10 @@ impl Core {
             return false;
         }
         self.note(Doing::Locking, result);
+        // A command ends when it sees the list, and the operator may stop the store then. Leaders of a few
+        // groups are quick by now, and so prove their locks often.
+        let is_first = result.is_ok() && self.backing.in_force.is_none();
+        self.backing.wants_proof = is_first && self.params.options.waits_for_calm;
         // A list that was refused still counts until the next proof. The request may have been sent
         // twice, through two endpoints, and refused only because it had been carried out already.
         if let Err(failure) = result

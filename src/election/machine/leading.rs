@@ -228,6 +228,9 @@ impl Leading {
         if self.shared_confirm_time(core, at) <= now {
             self.confirm.hurry(now);
         }
+        if core.backing.wants_proof() {
+            self.confirm_again(now);
+        }
         let backed = core.backed();
         let misses_voter = backed.is_none_or(|at| now >= self.missed_at(at));
         if self.relaxed && (misses_voter || core.lease_is_to_grow()) {
@@ -272,9 +275,13 @@ impl Leading {
         own: &SessionId,
         read: &LockRead,
     ) {
-        if is_ours(core, own, &read.state) {
-            return;
+        if !is_ours(core, own, &read.state) {
+            self.confirm_again(now);
         }
+    }
+
+    /// Makes sure that a confirm is sent from now on.
+    fn confirm_again(&mut self, now: Timestamp) {
         if self.confirm.is_under_way() {
             self.again = true;
         } else {

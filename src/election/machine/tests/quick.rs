@@ -126,6 +126,21 @@ fn a_leader_of_many_groups_is_quick_only_after_a_calm_time() {
     assert_eq!(seen(&bench), (QUICK_LOCK_DELAY, false));
 }
 
+#[test]
+fn a_leader_of_many_groups_proves_its_first_list_at_once() {
+    let mut bench = leading_beside_voters(terms());
+    bench.machine.core.params.options.waits_for_calm = true;
+    bench.pass(ms(350));
+    for host in [2, 3] {
+        bench.step(vouches(host, bench.now));
+    }
+    bench.answer_read(held(8, "ours"));
+    assert_eq!(announced(&bench), Some(D));
+    assert!(!bench.asks("Read"));
+    bench.answer("SetVoters", Ok(Answer::Done));
+    assert!(bench.asks("Read"));
+}
+
 /// The list may be in force, although its answer is lost.
 #[test]
 fn the_lease_stays_short_for_as_long_as_a_list_may_say_so() {
