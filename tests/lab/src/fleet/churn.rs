@@ -11,6 +11,10 @@ use crate::table::milliseconds;
 /// For how long an address may be on no host.
 const GAP: Duration = Duration::from_secs(10);
 
+/// For how long the work goes on before anything is sampled. Each group remembers its last 16 to 20 changes, and
+/// these lists and the holes between them stop growing only after about five minutes.
+const WARM_UP: Duration = Duration::from_secs(3 * 60);
+
 /// How many operations are drawn between two samples.
 const ROUND: usize = 12;
 
@@ -26,12 +30,12 @@ const LASTING: usize = 2;
 /// So many hosts are always running and not drained.
 const FIT: usize = 2;
 
-/// Works for so many minutes. Returns whether no address was away for too long, and nothing grew.
+/// Works for so many minutes after the warm-up. Returns whether no address was away for too long, and nothing grew.
 pub(super) fn run(site: &mut Site, minutes: u64) -> anyhow::Result<bool> {
     let start = Instant::now();
     let (mut churn, mut measures) = (Churn::default(), Measures::of_many_groups());
     let mut moves = 0;
-    while start.elapsed().as_secs() < 60 * minutes {
+    while start.elapsed() < WARM_UP + Duration::from_secs(60 * minutes) {
         let round = Instant::now();
         for _ in 0..ROUND {
             churn.operate(site)?;
@@ -44,7 +48,9 @@ pub(super) fn run(site: &mut Site, minutes: u64) -> anyhow::Result<bool> {
         site.screen.good(&format!(
             "settled: on no host for {gap} at most, {sessions} sessions, {memory} KiB"
         ));
-        measures.add(moves, sample);
+        if start.elapsed() > WARM_UP {
+            measures.add(moves, sample);
+        }
     }
     let judged = measures.judge();
     site.screen.table(&table::render(&judged));
