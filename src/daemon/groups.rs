@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::{JoinSet, consume_budget};
 use tokio::time::timeout;
 use tracing::{info, warn};
@@ -23,6 +23,10 @@ use crate::status::totals::Totals;
 /// How long the other groups of a crowd wait for the session of the first one.
 const FIRST_SESSION: Duration = Duration::from_millis(500);
 
+/// How many looks at locks are under way at once. Each takes a connection, and groups are prepared faster than Consul
+/// answers.
+const LOOKS: usize = 6;
+
 /// The groups of this process.
 pub(super) struct Groups {
     common: Arc<Common>,
@@ -34,6 +38,8 @@ pub(super) struct Groups {
     snapshots: watch::Sender<GroupSnapshots>,
     /// What was counted in groups that are gone.
     gone: Arc<Totals>,
+    /// Permits to look at locks: [`LOOKS`].
+    looks: Arc<Semaphore>,
     /// Whether all groups were asked to stop.
     is_stopping: bool,
 }
@@ -62,6 +68,7 @@ impl Groups {
             hooks: JoinSet::new(),
             snapshots,
             gone: Arc::default(),
+            looks: Arc::new(Semaphore::new(LOOKS)),
             is_stopping: false,
         }
     }
@@ -144,12 +151,17 @@ impl Groups {
 
     /// Looks at the locks of some groups while the others are prepared. A few groups run soon enough.
     fn look_at(&self, locks: Vec<ProvenLock>) {
-        let client = self.common.client.clone();
-        if self.common.is_crowded() {
-            client
-                .clone()
-                .spawn(async move { head_start::prove(&client, &locks).await });
+        if !self.common.is_crowded() {
+            return;
         }
+        let (client, looks) = (self.common.client.clone(), Arc::clone(&self.looks));
+        self.common.client.spawn(async move {
+            let _turn = looks.acquire().await;
+            // Groups that run by now have dropped theirs, and look themselves.
+            if locks.iter().any(|lock| Arc::strong_count(&lock.proof) > 1) {
+                head_start::prove(&client, &locks).await;
+            }
+        });
     }
 
     /// Asks all groups to stop, some at a time, so that the first ones go on meanwhile. Returns how many
