@@ -174,7 +174,9 @@ mod tests {
     async fn a_group_that_gives_up_keeps_its_place_for_a_while() {
         let refresh = Refresh::default();
         assert_eq!(refresh.queue("a"), 1);
+        assert!(refresh.begins());
         assert_eq!(refresh.queue("b"), 2);
+        assert!(!refresh.begins(), "one task lists for all");
         assert_eq!(refresh.queue("a"), 1, "it has asked again");
         tokio::time::advance(PLACE_KEPT).await;
         assert_eq!(refresh.queue("a"), 3, "an earlier listing says too little");
