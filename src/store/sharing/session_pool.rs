@@ -1,5 +1,6 @@
 //! Pure: the sessions of a process, and which groups use them.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +24,9 @@ const ENDED: usize = 64;
 
 /// A session that so many groups have ended with is given to no further one, so that their keys do not add up.
 const MOST_BARRED: usize = 10_000;
+
+/// A session is *filled* once one in so many groups of its class has used it at the same time.
+const FILLED_BY_ONE_IN: usize = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct SessionPool {
@@ -49,6 +53,8 @@ struct SharedSession {
     liveness: Option<bool>,
     /// The groups that still use this session.
     users: BTreeSet<LocalGroupId>,
+    /// How many there were at most.
+    most_users: usize,
     /// The trigger keys of the groups that used the session and have ended. Each may come back under
     /// another [`LocalGroupId`], and must not be given the session again.
     barred: BTreeSet<Arc<str>>,
@@ -58,6 +64,13 @@ struct SharedSession {
     gone: bool,
 }
 
+impl SharedSession {
+    fn add_users(&mut self, groups: impl IntoIterator<Item = LocalGroupId>) {
+        self.users.extend(groups);
+        self.most_users = self.most_users.max(self.users.len());
+    }
+}
+
 impl SessionPool {
     pub(super) fn enter(&mut self, group: LocalGroupId, key: &str) {
         self.keys.insert(group, key.into());
@@ -65,7 +78,7 @@ impl SessionPool {
 
     /// Records that a group goes on with a session of the previous process.
     pub(super) fn adopt(&mut self, session: &SessionId, group: LocalGroupId, class: SessionClass) {
-        self.shared(session, class, None).users.insert(group);
+        self.shared(session, class, None).add_users([group]);
     }
 
     /// Records that a session was created for these groups.
@@ -81,8 +94,7 @@ impl SessionPool {
         // name.
         if !groups.is_empty() {
             self.shared(session, class, Some(liveness))
-                .users
-                .extend(groups);
+                .add_users(groups);
         }
     }
 
@@ -93,12 +105,15 @@ impl SessionPool {
         class: SessionClass,
         groups: impl Iterator<Item = LocalGroupId>,
     ) {
-        let groups: Vec<LocalGroupId> = groups.collect();
-        self.shared(session, class, None).users.extend(groups);
+        self.shared(session, class, None).add_users(groups);
     }
 
-    /// Returns the newest session that a group may use, if there is one, and records that the group
-    /// uses it. With `returns`, which breaks a rule, this may be a session that the group has left.
+    /// Returns a session that a group may use, if there is one, and records that the group uses it.
+    /// With `returns`, which breaks a rule, this may be a session that the group has left.
+    ///
+    /// The choice keeps the sessions few. It is the oldest one that is not filled yet: a group that flaps
+    /// makes a new session each time, and would otherwise leave one to each group that has moved meanwhile.
+    /// Of filled sessions it is the newest, so that the older ones lose their groups and end.
     pub(super) fn current(
         &mut self,
         group: LocalGroupId,
@@ -107,6 +122,9 @@ impl SessionPool {
         returns: bool,
     ) -> Option<SessionId> {
         let (spent, key) = (&self.spent, self.keys.get(&group)?);
+        let of_class = self.sessions.values().filter(|one| one.class == class);
+        let groups: usize = of_class.map(|one| one.users.len()).sum();
+        let has_room = |one: &SharedSession| one.most_users * FILLED_BY_ONE_IN < groups;
         let (id, shared) = self
             .sessions
             .iter_mut()
@@ -116,8 +134,8 @@ impl SessionPool {
                 let fresh = || !is_barred && !spent.contains(&(group, (*id).clone()));
                 !shared.gone && (returns || fresh())
             })
-            .max_by_key(|(_, shared)| shared.number)?;
-        shared.users.insert(group);
+            .max_by_key(|(_, one)| (has_room(one).then_some(Reverse(one.number)), one.number))?;
+        shared.add_users([group]);
         Some(id.clone())
     }
 
@@ -319,6 +337,7 @@ impl SessionPool {
                 class,
                 liveness,
                 users: BTreeSet::new(),
+                most_users: 0,
                 barred: BTreeSet::new(),
                 number: self.made,
                 renewed_at: None,

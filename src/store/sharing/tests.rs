@@ -1,5 +1,6 @@
 //! Tests of how the calls of several groups are combined and answered.
 
+mod choosing;
 mod detaching;
 mod joining;
 mod travelling;

@@ -18,7 +18,7 @@ fn a_group_that_comes_later_gets_the_session_of_its_bond() {
 }
 
 #[test]
-fn the_newest_session_is_given() {
+fn of_sessions_that_are_filled_the_newest_is_given() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     bench.leaves(A, "s1", MISSING);
     bench.by_request(A, create(), created("s2"));

@@ -1,0 +1,72 @@
+//! Tests of how many sessions a process has after its groups have changed theirs many times.
+
+use std::collections::BTreeSet;
+
+use super::*;
+
+const GROUPS: usize = 200;
+
+/// A pool, and the session of each of its groups.
+struct Process {
+    pool: SessionPool,
+    sessions: Vec<SessionId>,
+    made: u64,
+}
+
+impl Process {
+    fn start() -> Self {
+        let mut pool = SessionPool::default();
+        let groups = || (0..GROUPS as u64).map(LocalGroupId);
+        for group in groups() {
+            pool.enter(group, &group.0.to_string());
+        }
+        pool.record_created(&id("0"), ONE, false, groups());
+        Self {
+            pool,
+            sessions: vec![id("0"); GROUPS],
+            made: 0,
+        }
+    }
+
+    /// Lets a group leave its session and take another one, as after a handover.
+    fn change(&mut self, number: usize) {
+        let group = LocalGroupId(number as u64);
+        self.pool.left(group, &self.sessions[number]);
+        let given = self.pool.current(group, ONE, false, false);
+        self.sessions[number] = given.unwrap_or_else(|| {
+            self.made += 1;
+            let new = id(&self.made.to_string());
+            self.pool
+                .record_created(&new, ONE, false, [group].into_iter());
+            new
+        });
+    }
+
+    fn count(&self) -> usize {
+        BTreeSet::from_iter(&self.sessions).len()
+    }
+}
+
+#[test]
+fn a_group_that_flaps_does_not_leave_each_of_the_others_a_session_of_its_own() {
+    let mut process = Process::start();
+    for other in 1..GROUPS {
+        process.change(0);
+        process.change(other);
+    }
+    assert_eq!(process.count(), 5, "one for each quarter, and its own");
+}
+
+#[test]
+fn sessions_stay_few_however_long_groups_change_theirs() {
+    for flapping in [0, 1, 10] {
+        let (mut process, mut random) = (Process::start(), fastrand::Rng::with_seed(1));
+        let mut most = 0;
+        for _ in 0..20 * GROUPS {
+            (0..flapping).for_each(|group| process.change(group));
+            process.change(random.usize(..GROUPS));
+            most = most.max(process.count());
+        }
+        assert!(most <= 40, "{most} sessions beside {flapping} that flap");
+    }
+}
