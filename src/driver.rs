@@ -260,14 +260,16 @@ impl<S: Store, C: Clock, M: Memory, O: Peers> Driver<S, C, M, O> {
         }
     }
 
-    /// Holds the request to stop back if the leader needs notice. Returns it otherwise.
+    /// Holds the request to stop back until it is known that the leader needs no notice, or none any more.
+    /// Returns the leader's newest heartbeat, which tells that: the group may have slept through many.
     fn give_notice(&mut self) -> Option<Event> {
-        if !self.one_of_many || !self.machine.backs_quick_leader() {
+        if !self.one_of_many {
             return Some(Event::Stop);
         }
         self.runner.peers.give_notice();
         self.notice_ends = Some(self.clock.now() + NOTICE);
-        None
+        let leader = self.machine.listens_to()?;
+        self.runner.peers.unheard(leader).map(Event::from)
     }
 
     /// Handles an event, or the deadline if it is due and there is no event.

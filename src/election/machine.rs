@@ -19,6 +19,7 @@ mod backing;
 mod candidacy;
 mod exchange;
 mod group;
+mod guard;
 mod heartbeat_monitor;
 mod history;
 mod joining;
@@ -196,7 +197,14 @@ impl Machine {
 
     /// Returns whether the leader's short lease rests on the answers of this host.
     pub fn backs_quick_leader(&self) -> bool {
-        self.only_vouches() && self.core.is_listed() && self.core.hears_quick_leader()
+        let Some(voters) = self.core.last_list_with_us() else {
+            return false;
+        };
+        // A heartbeat is newer than the list, but a host that is no candidate keeps none.
+        let is_quick = self.core.hears_quick_leader();
+        let is_quick = is_quick.unwrap_or(voters.lock_delay < self.core.params.terms.lock_delay());
+        let stands_by = matches!(self.state, State::Member(_)) && self.core.listens_to().is_some();
+        self.is_voter() && stands_by && is_quick
     }
 
     /// Records that the caller has vouched in the name of this machine, at the latest `now`.

@@ -139,6 +139,9 @@ struct Reading {
 /// The receiver with its secret, and the session that the datagrams are about.
 type Route = (SocketAddr, Secret, SessionId);
 
+/// For how many intervals a group's patience counts in the heartbeats that it shares with others.
+const PATIENCE_KEPT: u32 = 3;
+
 /// A heartbeat that is sent repeatedly.
 #[derive(Debug)]
 struct Repeat {
@@ -147,6 +150,26 @@ struct Repeat {
     interval: Duration,
     sent_at: Timestamp,
     until: Timestamp,
+    /// Until when the patience in it gets no longer, because the group that has said it may still mean it.
+    patience_until: Timestamp,
+}
+
+impl Repeat {
+    /// Takes the newest heartbeat of one of the groups, but keeps the shortest patience that any has said lately.
+    /// A voter that stops goes on vouching until no lease is short any more, and learns that from the patience.
+    fn update(&mut self, now: Timestamp, mut said: Datagram) {
+        let message = (self.said.message, &mut said.message);
+        if let (Message::Heartbeat { patience: last, .. }, Message::Heartbeat { patience, .. }) =
+            message
+            && last < *patience
+            && now < self.patience_until
+        {
+            *patience = last;
+        } else {
+            self.patience_until = now + self.interval * PATIENCE_KEPT;
+        }
+        self.said = said;
+    }
 }
 
 /// A question that one of the groups has asked.

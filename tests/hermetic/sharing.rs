@@ -55,19 +55,10 @@ fn what_groups_share_breaks_no_promise_of_any() {
     assert!(sessions * 3 < groups * 2, "{sessions} of {groups}");
 }
 
-/// The rule that only one schedule in thousands needs, and a seed shortly before one in which two hosts then have
-/// the address.
-const NOTICED_LATE: (Rule, u64) = (Rule::LeftSessionIsNotReturned, 13_200);
-
 /// `cargo lab simulate --many --rules` prints the first schedule for each rule.
 #[test]
 fn every_rule_of_what_is_shared_is_missed_where_it_is_broken() {
-    let is_caught = |rule: &Rule| {
-        let (late, begin) = NOTICED_LATE;
-        let begin = if *rule == late { begin } else { SLICE.start };
-        let swept = many::sweep(begin..begin + SLICE.end, Some(*rule), 1);
-        !swept.failures.is_empty()
-    };
+    let is_caught = |rule: &Rule| !many::sweep(SLICE, Some(*rule), 1).failures.is_empty();
     let missed: Vec<Rule> = Rule::SHARED
         .into_iter()
         .filter(|rule| !is_caught(rule))

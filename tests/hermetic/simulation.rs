@@ -126,15 +126,14 @@ fn shown(failed: &Failed) -> String {
 
 /// The rules whose break is noticed only after many schedules, and where the search for them begins.
 /// `cargo lab simulate --rules` prints the first schedule for each.
-const NOTICED_LATE: [(Rule, u64); 8] = [
+const NOTICED_LATE: [(Rule, u64); 7] = [
     (Rule::AcquireChecksIndex, 19_000),
-    (Rule::SpentSessionNeverLeads, 2_040),
+    (Rule::SpentSessionNeverLeads, 840),
     (Rule::LivenessOutlastsKernel, 2_340),
-    (Rule::PatienceOutlastsKernel, 1_050),
     (Rule::CutOffDeposesNobody, 9_460),
-    (Rule::EveryListCounts, 2_050),
-    (Rule::LeaseWithinUnlistedWait, 2_060),
-    (Rule::GuardIsRestored, 2_420),
+    (Rule::EveryListCounts, 1_830),
+    (Rule::LeaseWithinUnlistedWait, 3_060),
+    (Rule::GuardIsRestored, 2_140),
 ];
 
 #[test]

@@ -70,8 +70,13 @@ fn notice() -> Result<(), Box<dyn Error>> {
             std::thread::sleep(Duration::from_millis(800));
             let address = cluster.group().address();
             let moved = |event: &&AddressEvent| event.at >= start && event.address == address;
-            assert_eq!(cluster.addresses().events()?.iter().find(moved), None);
-            Ok(())
+            match cluster.addresses().events()?.iter().find(moved) {
+                None => Ok(()),
+                Some(event) => {
+                    let after = event.at - start;
+                    Err(format!("{after:?} after {voter} was asked to stop: {event:?}").into())
+                }
+            }
         })?)
 }
 

@@ -1,19 +1,14 @@
 //! Pure: the hosts that vouch for this one while it leads, and the list of them beside the lock.
 //! [`voters`](crate::election::voters) has the argument.
-//!
-//! The list also says for how long a voter waits before it takes the lock. While the voters answer
-//! and the address has a fence, that is half a second, so that a dead leader is soon replaced. The
-//! lease of a leader is as short for as long as such a list may be in force. So it gets shorter, and
-//! the kernel knows that, before the list is sent.
+
+mod quick;
 
 use std::num::NonZero;
 use std::time::Duration;
 
-use super::standby::WAIT_EXTRA;
-use super::{CALL_TIMEOUT, Core, Options, Params};
-use crate::election::call::{Answer, Call, Change, Failure, OpId, Pending, VotersChange};
+use super::{CALL_TIMEOUT, Core, Options};
+use crate::election::call::{Answer, Call, Change, Failure, OpId, Pending};
 use crate::election::candidate::{Contact, Secret};
-use crate::election::lease::{Lease, LeaseTerms};
 use crate::election::lock::LockState;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
@@ -39,11 +34,6 @@ const LIST_PACE: Duration = Duration::from_secs(1);
 /// How much longer both times are in a crowd, whose voters answer more rarely.
 const CROWD_FACTOR: u32 = 4;
 
-/// For how long a leader of many groups must have had all that it needs to be quick, before it is. After a handover or the
-/// restart of a host, the store is busy with the lists of all these groups, and the next host often follows. A short
-/// lease would run out then, and each change between the two leases is more work for the store.
-const CALM: Duration = Duration::from_secs(5);
-
 #[derive(Debug, Default)]
 pub(super) struct Backing {
     /// The other hosts of the group that can vouch.
@@ -62,7 +52,7 @@ pub(super) struct Backing {
     change_at: Timestamp,
     /// Whether a list with a short lock-delay may be in force, or is about to be sent.
     is_quick: bool,
-    /// Since when the lease could have been short, if the leader waits for [`CALM`].
+    /// Since when the lease could have been short, if the leader waits for a calm time.
     calm_since: Option<Timestamp>,
     /// Whether the last proof came late, and the last two of them.
     late: [bool; 2],
@@ -241,77 +231,6 @@ impl Core {
         self.forget_lock_index();
     }
 
-    /// Returns the terms of the lease of this host while it leads.
-    pub(super) fn tenure_terms(&self) -> LeaseTerms {
-        let usual = self.params.terms;
-        match self.backing.is_quick && usual.keeps(Rule::LeaseFollowsList) {
-            true => usual.quick(),
-            false => usual,
-        }
-    }
-
-    /// Decides whether the lease is to be short, so that a list may say so.
-    pub(super) fn choose_terms(&mut self, now: Timestamp, own: &SessionId, lease: &Lease) {
-        let usual = self.params.terms;
-        let backing = &self.backing;
-        let is_short = |list: &SentList| list.lock_delay < usual.lock_delay();
-        let may_be_announced = backing.lists.iter().any(is_short)
-            || backing.in_force.is_some() && !backing.wrote(backing.in_force)
-            || backing.lock_index.is_none() && backing.is_quick;
-        let shortened = Lease::new(usual.quick(), lease.confirmed_at());
-        let half = usual.quick().span() / 2;
-        // Until there is a list, proofs of the store keep the lease up.
-        let answered = self.backed().is_some_and(|at| now < at + half);
-        let is_first = backing.in_force.is_none() && backing.lock_index.is_some();
-        let begins = (answered || is_first) && shortened.left(now) > half;
-        let (was_quick, can_be_quick) = (backing.is_quick, self.can_be_quick(now, own));
-        let is_calm = self.is_calm(now, can_be_quick && (was_quick || answered));
-        self.backing.is_quick =
-            may_be_announced || can_be_quick && (was_quick || begins && is_calm);
-    }
-
-    /// Records whether the lease could be short now. Returns whether that has been so for long enough.
-    fn is_calm(&mut self, now: Timestamp, could_be_quick: bool) -> bool {
-        let since = &mut self.backing.calm_since;
-        *since = could_be_quick.then(|| since.unwrap_or(now));
-        !self.params.options.waits_for_calm || since.is_some_and(|since| now >= since + CALM)
-    }
-
-    /// Returns whether this leader only waits for [`CALM`] to pass before it is quick.
-    pub(super) const fn is_calming(&self) -> bool {
-        let backing = &self.backing;
-        self.params.options.waits_for_calm && !backing.is_quick && backing.calm_since.is_some()
-    }
-
-    /// Records how long the store took for a proof.
-    pub(super) fn record_answer_time(&mut self, took: Duration) {
-        let is_late = took > self.params.terms.quick().longest_answer() / 2;
-        let [last, _] = self.backing.late;
-        self.backing.late = [is_late, is_late && last];
-    }
-
-    /// Returns whether this leader's lock-delay may be short. That needs voters that answer each heartbeat
-    /// and go on answering if the store's own leader is lost, and a store that answers soon enough if a
-    /// voter is lost.
-    fn can_be_quick(&self, now: Timestamp, own: &SessionId) -> bool {
-        let backing = &self.backing;
-        let is_prompt = |host: &Host| {
-            let known = backing.known(host);
-            known.is_some_and(|known| known.voter == VoterKind::Prompt)
-        };
-        let voters = self.wanted_voters(now, own);
-        let [last_is_late, both_are_late] = backing.late;
-        // One late answer is no reason to change the list.
-        let is_late = if backing.is_quick {
-            both_are_late
-        } else {
-            last_is_late
-        };
-        self.params.terms.may_be_quick()
-            && !is_late
-            && voters.is_ok_and(|hosts| hosts.iter().all(is_prompt))
-    }
-
     /// Records that this host has taken its lock again, beside the same list as before.
     pub(super) fn forget_lock_index(&mut self) {
         self.backing.lock_index = None;
@@ -328,88 +247,6 @@ impl Core {
             self.backing.observe(*index, *list);
         }
         ours
-    }
-
-    /// Returns how long this host waits for a lock that the last leader has not released.
-    pub(super) fn wait_for(&self, list: Option<ListNumber>) -> Duration {
-        let wait = self.longest_wait();
-        let terms = &self.params.terms;
-        match (list, self.voters_of(list)) {
-            (None, _) => wait,
-            (Some(_), Some(voters)) => {
-                let said = voters.lock_delay + WAIT_EXTRA;
-                match self.was_held_beside(list) {
-                    true => said,
-                    false if self.was_led_without_us() => terms.unlisted_wait(),
-                    false => wait.max(said),
-                }
-            }
-            (Some(_), None) if !terms.keeps(Rule::UnlistedWaitsLonger) => wait,
-            (Some(_), None) => terms.unlisted_wait(),
-        }
-    }
-
-    /// Returns the list with this number, if it is known and this host is on it.
-    pub(super) fn voters_of(&self, list: Option<ListNumber>) -> Option<&Voters> {
-        let read = self.group.voters()?;
-        let Params { value, options, .. } = &self.params;
-        let is_listed = read.voters.names(value, options.machine);
-        (Some(read.voters.number) == list && is_listed).then_some(&read.voters)
-    }
-
-    /// Returns whether the last list that this host has seen names it.
-    pub(super) fn is_listed(&self) -> bool {
-        let last = self.group.voters().map(|read| read.voters.number);
-        self.voters_of(last).is_some()
-    }
-
-    /// Returns whether the lease gets longer as soon as a proof shows the list that was sent last. A voter of
-    /// several groups may be waiting for that, in order to stop.
-    pub(super) fn lease_is_to_grow(&self) -> bool {
-        let Self {
-            backing, params, ..
-        } = self;
-        let is_pending = |list: &SentList| {
-            list.number != backing.in_force && list.lock_delay == params.terms.lock_delay()
-        };
-        params.options.one_of_many
-            && backing.is_quick
-            && backing.lists.last().is_some_and(is_pending)
-    }
-
-    /// Returns whether this host knows of the list of voters, and may change it.
-    fn minds_voters(&self) -> bool {
-        self.has_candidates() && self.params.terms.is_managed()
-    }
-
-    /// Returns what happens to the list of voters when this host takes a lock that is in this state.
-    pub(super) fn voters_when_taken(&self, guarded: bool, released: bool) -> VotersChange {
-        match self.minds_voters() {
-            false => VotersChange::Ignored,
-            true if guarded || released => VotersChange::Deleted,
-            true if self.params.terms.keeps(Rule::GuardIsRestored) => VotersChange::Missing,
-            true => VotersChange::Ignored,
-        }
-    }
-
-    /// Returns whether there is a list of voters beside an abandoned lock that is not guarded by it.
-    /// Somebody has written over the lock.
-    pub(super) fn has_lost_guard(&self) -> bool {
-        matches!(self.voters_when_marked(), VotersChange::Kept { .. })
-    }
-
-    /// Returns what happens to the list of voters when this host marks a lock as abandoned.
-    pub(super) fn voters_when_marked(&self) -> VotersChange {
-        if !self.minds_voters() || !self.params.terms.keeps(Rule::GuardIsRestored) {
-            return VotersChange::Ignored;
-        }
-        match self.group.voters() {
-            Some(read) => VotersChange::Kept {
-                number: read.voters.number,
-                index: Some(read.index),
-            },
-            None => VotersChange::Missing,
-        }
     }
 
     /// Returns the hosts that should vouch for this leader, or why none can. The host of the store's
@@ -524,10 +361,8 @@ impl Core {
             return false;
         }
         self.note(Doing::Locking, result);
-        // A command ends when it sees the list, and the operator may stop the store then. Leaders of a few
-        // groups are quick by now, and so prove their locks often.
-        let is_first = result.is_ok() && self.backing.in_force.is_none();
-        self.backing.wants_proof = is_first && self.params.options.waits_for_calm;
+        // A command ends when it sees the list, and the operator may stop the store then.
+        self.backing.wants_proof = result.is_ok() && self.backing.in_force.is_none();
         // A list that was refused still counts until the next proof. The request may have been sent
         // twice, through two endpoints, and refused only because it had been carried out already.
         if let Err(failure) = result

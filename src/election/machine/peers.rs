@@ -317,11 +317,10 @@ impl Core {
     }
 
     /// Returns whether the leader's last heartbeat was that of a leader whose lease is shorter than usual.
-    pub(super) fn hears_quick_leader(&self) -> bool {
-        let hearing = self.peers.hearing.as_ref();
-        let said = hearing.and_then(HeartbeatMonitor::patience);
-        let said = said.zip(self.peer_interval());
-        said.is_some_and(|(patience, interval)| patience < self.params.terms.patience(interval))
+    /// `None` if no heartbeat is known.
+    pub(super) fn hears_quick_leader(&self) -> Option<bool> {
+        let said = self.peers.hearing.as_ref()?.patience()?;
+        Some(said < self.params.terms.patience(self.peer_interval()?))
     }
 
     pub(super) fn listens_to(&self) -> Option<&SessionId> {

@@ -13,6 +13,7 @@ mod reachability;
 mod restored;
 mod setback;
 mod slow;
+mod stopping_voter;
 mod table;
 mod takeover;
 mod vouching;

@@ -171,13 +171,14 @@ impl Inbox {
             interval,
             sent_at: now,
             until,
+            patience_until: now,
         });
         repeat.until = repeat.until.max(until);
-        repeat.said = datagram.clone();
+        repeat.update(now, datagram.clone());
         // Another group may have sent the same a moment ago.
         if first || now.since(repeat.sent_at) >= interval / 2 {
             repeat.sent_at = now;
-            self.socket.say(contact, datagram);
+            self.socket.say(contact, &repeat.said);
         }
     }
 

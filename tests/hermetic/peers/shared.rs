@@ -63,6 +63,31 @@ async fn groups_that_share_a_secret_say_a_heartbeat_once_and_hear_every_one() {
     repeating.abort();
 }
 
+/// A voter that stops waits until the heartbeats say that no lease is short any more.
+#[tokio::test]
+async fn a_shared_heartbeat_has_the_shortest_patience_that_a_group_has_said_lately() {
+    let interval = Duration::from_millis(200);
+    let (ours, theirs) = (Host::new().await, Host::new().await);
+    let (contact, mut hearer, _, _) = theirs.deliver();
+    let secret = own::fresh_secret().unwrap();
+    let [mut quick, mut slow] =
+        [1, 2].map(|group| ours.post.open_shared(&secret, interval, GroupId(group)));
+    let saying = |sequence, millis| Datagram {
+        message: Message::Heartbeat {
+            patience: Duration::from_millis(millis),
+            question: 0,
+        },
+        ..heartbeat(sequence)
+    };
+    quick.send(&contact, &saying(1, 400));
+    assert_eq!(soon(next(&mut hearer)).await, saying(1, 400));
+    for (sequence, pause, patience) in [(2, interval / 2, 400), (3, interval * 5, 600)] {
+        tokio::time::sleep(pause).await;
+        slow.send(&contact, &saying(sequence, 600));
+        assert_eq!(soon(next(&mut hearer)).await, saying(sequence, patience));
+    }
+}
+
 #[tokio::test]
 async fn groups_that_share_a_secret_ask_once_and_all_have_the_answer() {
     let interval = Duration::from_secs(60);

@@ -127,9 +127,8 @@ fn a_leader_of_many_groups_is_quick_only_after_a_calm_time() {
 }
 
 #[test]
-fn a_leader_of_many_groups_proves_its_first_list_at_once() {
-    let mut bench = leading_beside_voters(terms());
-    bench.machine.core.params.options.waits_for_calm = true;
+fn a_leader_proves_its_first_list_at_once() {
+    let mut bench = leading_beside_voters(LeaseTerms::managed(D, T));
     bench.pass(ms(350));
     for host in [2, 3] {
         bench.step(vouches(host, bench.now));

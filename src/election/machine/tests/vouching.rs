@@ -15,9 +15,9 @@ use crate::election::voters::{
 };
 
 const INTERVAL: Duration = Duration::from_millis(100);
-const NUMBER: ListNumber = ListNumber(NonZero::<u32>::MIN);
+pub(super) const NUMBER: ListNumber = ListNumber(NonZero::<u32>::MIN);
 
-fn vouching() -> Options {
+pub(super) fn vouching() -> Options {
     Options {
         peer_interval: Some(INTERVAL),
         machine: Some(MachineId(1)),
@@ -40,7 +40,7 @@ fn voter(number: u8) -> Candidate {
     }
 }
 
-fn all() -> Vec<Candidate> {
+pub(super) fn all() -> Vec<Candidate> {
     vec![ours(), voter(2), voter(3)]
 }
 
@@ -338,16 +338,26 @@ fn after_a_loss(hosts: &[(&str, u64)]) -> Bench {
 
 /// A read of the group shows a list of voters with these hosts.
 fn show_voters(bench: &mut Bench, index: u64, number: ListNumber, hosts: &[(&str, u64)]) {
+    let read = listing(index, number, hosts, D);
+    bench.answer("WatchGroup", Ok(Answer::Group(read)));
+}
+
+pub(super) fn listing(
+    index: u64,
+    number: ListNumber,
+    hosts: &[(&str, u64)],
+    lock_delay: Duration,
+) -> GroupRead {
     let host = |(value, machine): &(&str, u64)| Host {
         value: (*value).to_owned(),
         machine: MachineId(*machine),
     };
     let voters = Voters {
         number,
-        lock_delay: D,
+        lock_delay,
         hosts: hosts.iter().map(host).collect(),
     };
-    let read = GroupRead {
+    GroupRead {
         index,
         candidates: all(),
         request: None,
@@ -358,8 +368,7 @@ fn show_voters(bench: &mut Bench, index: u64, number: ListNumber, hosts: &[(&str
             since: None,
         }),
         witnesses: Vec::new(),
-    };
-    bench.answer("WatchGroup", Ok(Answer::Group(read)));
+    }
 }
 
 fn heartbeat(question: u64) -> Event {
@@ -417,27 +426,6 @@ fn only_a_voter_that_hears_the_holder_of_the_lock_leaves_the_vouching_to_others(
     let mut left = after_a_loss(&[("web2", 2), ("web1", 1)]);
     left.step(heartbeat(2));
     assert!(!left.machine.only_vouches(), "its loyalty has an end");
-}
-
-#[test]
-fn only_a_listed_voter_of_a_quick_leader_has_to_give_notice() {
-    let backs = |voter, patience| {
-        let mut bench = Bench::with(vouching(), all());
-        // With a longer interval, all leaders have the same patience.
-        bench.machine.core.params.options.peer_interval = Some(ms(50));
-        show_voters(&mut bench, 7, NUMBER, &[("web2", 2), voter]);
-        let Event::Heard { at, from, said } = heartbeat(1) else {
-            unreachable!()
-        };
-        let question = 1;
-        let message = Message::Heartbeat { patience, question };
-        let said = Datagram { message, ..said };
-        bench.step(Event::Heard { at, from, said });
-        bench.machine.backs_quick_leader()
-    };
-    assert!(backs(("web1", 1), ms(400)));
-    assert!(!backs(("web1", 1), ms(600)));
-    assert!(!backs(("web3", 3), ms(400)));
 }
 
 #[test]

@@ -1,0 +1,113 @@
+//! Pure: whether a leader's lease is short.
+//!
+//! The list of voters says for how long a voter waits before it takes the lock. While the voters answer
+//! and the address has a fence, that is half a second, so that a dead leader is soon replaced. The
+//! lease of a leader is as short for as long as such a list may be in force. So it gets shorter, and
+//! the kernel knows that, before the list is sent.
+
+use std::time::Duration;
+
+use super::SentList;
+use crate::election::lease::{Lease, LeaseTerms};
+use crate::election::machine::Core;
+use crate::election::rules::Rule;
+use crate::election::session::SessionId;
+use crate::election::time::Timestamp;
+use crate::election::voters::{Host, VoterKind};
+
+/// For how long a leader of many groups must have had all that it needs to be quick, before it is. After a handover or the
+/// restart of a host, the store is busy with the lists of all these groups, and the next host often follows. A short
+/// lease would run out then, and each change between the two leases is more work for the store.
+const CALM: Duration = Duration::from_secs(5);
+
+impl Core {
+    /// Returns the terms of the lease of this host while it leads.
+    pub(in crate::election::machine) fn tenure_terms(&self) -> LeaseTerms {
+        let usual = self.params.terms;
+        match self.backing.is_quick && usual.keeps(Rule::LeaseFollowsList) {
+            true => usual.quick(),
+            false => usual,
+        }
+    }
+
+    /// Decides whether the lease is to be short, so that a list may say so.
+    pub(in crate::election::machine) fn choose_terms(
+        &mut self,
+        now: Timestamp,
+        own: &SessionId,
+        lease: &Lease,
+    ) {
+        let usual = self.params.terms;
+        let backing = &self.backing;
+        let is_short = |list: &SentList| list.lock_delay < usual.lock_delay();
+        let may_be_announced = backing.lists.iter().any(is_short)
+            || backing.in_force.is_some() && !backing.wrote(backing.in_force)
+            || backing.lock_index.is_none() && backing.is_quick;
+        let shortened = Lease::new(usual.quick(), lease.confirmed_at());
+        let half = usual.quick().span() / 2;
+        // Until there is a list, proofs of the store keep the lease up.
+        let answered = self.backed().is_some_and(|at| now < at + half);
+        let is_first = backing.in_force.is_none() && backing.lock_index.is_some();
+        let begins = (answered || is_first) && shortened.left(now) > half;
+        let (was_quick, can_be_quick) = (backing.is_quick, self.can_be_quick(now, own));
+        let is_calm = self.is_calm(now, can_be_quick && (was_quick || answered));
+        self.backing.is_quick =
+            may_be_announced || can_be_quick && (was_quick || begins && is_calm);
+    }
+
+    /// Records whether the lease could be short now. Returns whether that has been so for long enough.
+    fn is_calm(&mut self, now: Timestamp, could_be_quick: bool) -> bool {
+        let since = &mut self.backing.calm_since;
+        *since = could_be_quick.then(|| since.unwrap_or(now));
+        !self.params.options.waits_for_calm || since.is_some_and(|since| now >= since + CALM)
+    }
+
+    /// Returns whether this leader only waits for [`CALM`] to pass before it is quick.
+    pub(in crate::election::machine) const fn is_calming(&self) -> bool {
+        let backing = &self.backing;
+        self.params.options.waits_for_calm && !backing.is_quick && backing.calm_since.is_some()
+    }
+
+    /// Records how long the store took for a proof.
+    pub(in crate::election::machine) fn record_answer_time(&mut self, took: Duration) {
+        let is_late = took > self.params.terms.quick().longest_answer() / 2;
+        let [last, _] = self.backing.late;
+        self.backing.late = [is_late, is_late && last];
+    }
+
+    /// Returns whether this leader's lock-delay may be short. That needs voters that answer each heartbeat
+    /// and go on answering if the store's own leader is lost, and a store that answers soon enough if a
+    /// voter is lost.
+    pub(super) fn can_be_quick(&self, now: Timestamp, own: &SessionId) -> bool {
+        let backing = &self.backing;
+        let is_prompt = |host: &Host| {
+            let known = backing.known(host);
+            known.is_some_and(|known| known.voter == VoterKind::Prompt)
+        };
+        let voters = self.wanted_voters(now, own);
+        let [last_is_late, both_are_late] = backing.late;
+        // One late answer is no reason to change the list.
+        let is_late = if backing.is_quick {
+            both_are_late
+        } else {
+            last_is_late
+        };
+        self.params.terms.may_be_quick()
+            && !is_late
+            && voters.is_ok_and(|hosts| hosts.iter().all(is_prompt))
+    }
+
+    /// Returns whether the lease gets longer as soon as a proof shows the list that was sent last. A voter of
+    /// several groups may be waiting for that, in order to stop.
+    pub(in crate::election::machine) fn lease_is_to_grow(&self) -> bool {
+        let Self {
+            backing, params, ..
+        } = self;
+        let is_pending = |list: &SentList| {
+            list.number != backing.in_force && list.lock_delay == params.terms.lock_delay()
+        };
+        params.options.one_of_many
+            && backing.is_quick
+            && backing.lists.last().is_some_and(is_pending)
+    }
+}

@@ -1,0 +1,74 @@
+//! Tests of whether a voter that is to stop has to give its leader notice.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use super::takeover::ours;
+use super::vouching::{NUMBER, all, listing, vouching};
+use super::*;
+use crate::election::lease::QUICK_LOCK_DELAY;
+use crate::election::peer::Message;
+
+const OURS: (&str, u64) = ("web1", 1);
+const LEADER: (&str, u64) = ("web2", 2);
+
+fn standby() -> Bench {
+    let mut bench = Bench::with(vouching(), all());
+    // With a longer interval, all leaders have the same patience.
+    bench.machine.core.params.options.peer_interval = Some(ms(50));
+    bench
+}
+
+fn hear(bench: &mut Bench, patience: Duration) {
+    let question = bench.now.sequence();
+    bench.step(Event::Heard {
+        at: bench.now,
+        from: SocketAddr::from((Ipv4Addr::LOCALHOST, 2)),
+        said: Datagram {
+            from: SessionId::new("theirs"),
+            leader: SessionId::new("theirs"),
+            sequence: question,
+            message: Message::Heartbeat { patience, question },
+        },
+    });
+}
+
+/// A standby that has seen a list with this voter, and a heartbeat with this patience.
+fn hearing(voter: (&str, u64), patience: Duration) -> Bench {
+    let mut bench = standby();
+    let read = listing(7, NUMBER, &[LEADER, voter], D);
+    bench.answer("WatchGroup", Ok(Answer::Group(read)));
+    hear(&mut bench, patience);
+    bench
+}
+
+#[test]
+fn only_a_listed_voter_of_a_quick_leader_has_to() {
+    let backs = |voter, patience| hearing(voter, patience).machine.backs_quick_leader();
+    assert!(backs(OURS, ms(400)));
+    assert!(!backs(OURS, ms(600)));
+    assert!(!backs(("web3", 3), ms(400)));
+}
+
+/// Heartbeats are late on a busy host, whose leader needs the notice most.
+#[test]
+fn a_late_heartbeat_does_not_end_it() {
+    let mut bench = hearing(OURS, ms(400));
+    for _ in 0..35 {
+        bench.pass(ms(10));
+    }
+    assert_eq!(bench.sent[0].message, Message::Question);
+    assert!(bench.machine.backs_quick_leader());
+}
+
+/// A drained host still vouches, but keeps no heartbeat.
+#[test]
+fn a_voter_that_is_no_candidate_goes_by_the_list() {
+    for (lock_delay, backs) in [(QUICK_LOCK_DELAY, true), (D, false)] {
+        let mut bench = standby();
+        let mut read = listing(7, NUMBER, &[LEADER, OURS], lock_delay);
+        read.candidates.retain(|it| it.session != ours().session);
+        bench.answer("WatchGroup", Ok(Answer::Group(read)));
+        hear(&mut bench, ms(400));
+        assert_eq!(bench.machine.backs_quick_leader(), backs);
+    }
+}
