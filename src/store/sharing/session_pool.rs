@@ -25,7 +25,8 @@ const ENDED: usize = 64;
 /// A session that so many groups have ended with is given to no further one, so that their keys do not add up.
 const MOST_BARRED: usize = 10_000;
 
-/// A session is *filled* once one in so many groups of its class has used it at the same time.
+/// A session is *filled* once one in so many groups of its class has used it. Those that have left it count:
+/// otherwise groups that pass through small sessions would keep all of them alive.
 const FILLED_BY_ONE_IN: usize = 4;
 
 #[derive(Debug, Default)]
@@ -53,8 +54,8 @@ struct SharedSession {
     liveness: Option<bool>,
     /// The groups that still use this session.
     users: BTreeSet<LocalGroupId>,
-    /// How many there were at most.
-    most_users: usize,
+    /// How many groups have ever used it.
+    joined: usize,
     /// The trigger keys of the groups that used the session and have ended. Each may come back under
     /// another [`LocalGroupId`], and must not be given the session again.
     barred: BTreeSet<Arc<str>>,
@@ -66,8 +67,9 @@ struct SharedSession {
 
 impl SharedSession {
     fn add_users(&mut self, groups: impl IntoIterator<Item = LocalGroupId>) {
-        self.users.extend(groups);
-        self.most_users = self.most_users.max(self.users.len());
+        for group in groups {
+            self.joined += usize::from(self.users.insert(group));
+        }
     }
 }
 
@@ -124,7 +126,7 @@ impl SessionPool {
         let (spent, key) = (&self.spent, self.keys.get(&group)?);
         let of_class = self.sessions.values().filter(|one| one.class == class);
         let groups: usize = of_class.map(|one| one.users.len()).sum();
-        let has_room = |one: &SharedSession| one.most_users * FILLED_BY_ONE_IN < groups;
+        let has_room = |one: &SharedSession| one.joined * FILLED_BY_ONE_IN < groups;
         let (id, shared) = self
             .sessions
             .iter_mut()
@@ -337,7 +339,7 @@ impl SessionPool {
                 class,
                 liveness,
                 users: BTreeSet::new(),
-                most_users: 0,
+                joined: 0,
                 barred: BTreeSet::new(),
                 number: self.made,
                 renewed_at: None,

@@ -54,7 +54,8 @@ fn a_group_that_flaps_does_not_leave_each_of_the_others_a_session_of_its_own() {
         process.change(0);
         process.change(other);
     }
-    assert_eq!(process.count(), 5, "one for each quarter, and its own");
+    // One for each quarter of the groups, one for the rest, and its own.
+    assert!(process.count() <= 6, "{}", process.count());
 }
 
 #[test]
@@ -69,4 +70,17 @@ fn sessions_stay_few_however_long_groups_change_theirs() {
         }
         assert!(most <= 40, "{most} sessions beside {flapping} that flap");
     }
+}
+
+/// Some groups are moved more often than others, so they are spread over many small sessions.
+#[test]
+fn small_sessions_end_when_all_groups_move_again() {
+    let mut process = Process::start();
+    for moved in (1..10).map(|tenths| tenths * GROUPS / 10) {
+        (0..moved).rev().for_each(|group| process.change(group));
+    }
+    for _ in 0..10 {
+        (0..GROUPS).rev().for_each(|group| process.change(group));
+    }
+    assert!(process.count() <= 4, "{}", process.count());
 }
