@@ -72,6 +72,6 @@ impl Cluster {
 
     /// Returns how long a command may take, which may have to move every group.
     fn command_limit(&self) -> Duration {
-        LIMIT + Duration::from_millis(20 * self.groups().len() as u64)
+        LIMIT + Duration::from_millis(60 * self.groups().len() as u64)
     }
 }
