@@ -9,13 +9,14 @@ use tokio::task::{JoinSet, consume_budget};
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use super::Error;
-use super::common::{Common, HANDOVERS};
+use super::common::Common;
 use super::supervisor::{FailurePolicy, GroupSupervisor, about};
+use super::{Error, stop};
 use crate::clock;
 use crate::config::{Group, Hooks};
 use crate::consul::head_start::{self, ProvenLock};
 use crate::hooks::{self, FirstReport};
+use crate::status::Role;
 use crate::status::board::GroupSnapshots;
 use crate::status::snapshot::Snapshot;
 use crate::status::totals::Totals;
@@ -164,20 +165,20 @@ impl Groups {
         });
     }
 
-    /// Asks all groups to stop, some at a time, so that the first ones go on meanwhile. Returns how many
-    /// there are.
+    /// Asks all groups to stop, the leaders first. Returns how many there are.
     pub(super) fn stop(&mut self) -> usize {
         self.is_stopping = true;
-        let groups = self.groups.iter().map(|handle| handle.wanted.clone());
-        let groups: Vec<_> = groups.collect();
-        tokio::spawn(async move {
-            for some in groups.chunks(HANDOVERS) {
-                for wanted in some {
-                    wanted.send_replace(None);
-                }
-                tokio::task::yield_now().await;
+        // In a crowd, standbys wait for turns as leaders do. Behind all leaders they would stay candidates
+        // for long, and get the locks of a host that stops at the same time.
+        let is_crowded = self.common.is_crowded();
+        let (mut leaders, mut others) = (Vec::new(), Vec::new());
+        for handle in &self.groups {
+            match handle.snapshot.borrow().role == Role::Leader && !is_crowded {
+                true => leaders.push(handle.wanted.clone()),
+                false => others.push(handle.wanted.clone()),
             }
-        });
+        }
+        tokio::spawn(async move { stop::in_order(&leaders, &others).await });
         self.groups.len()
     }
 

@@ -1,11 +1,16 @@
-//! Driver: the time limit of a stop. It counts anew whenever a group has ended, so that a host which is still
-//! handing over is not cut short, however many groups it has.
+//! Driver: the order of a stop, and its time limit. The limit counts anew whenever a group has ended, so that a host
+//! which is still handing over is not cut short, however many groups it has.
 
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep_until};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until, timeout};
 
+use super::common::HANDOVERS;
 use crate::systemd::{Notification, Systemd};
+
+/// How long the other groups wait for those that go first. A handover that takes longer waits for the store.
+const HEAD_START: Duration = Duration::from_millis(500);
 
 /// How long a stop may go on without any group ending. After that the process exits anyway: the session then
 /// ends in Consul by itself, and the address expires in the kernel, except with `--kernel-lease=off`.
@@ -19,6 +24,34 @@ const LONGEST_PATIENCE: Duration = Duration::from_secs(20);
 /// what is left after the longest patience.
 const EXTENSION: Duration = Duration::from_secs(30);
 const EXTENSION_PACE: Duration = Duration::from_secs(1);
+
+/// Tells groups that they are not wanted any more: the `leaders`, and the `others` once those have ended.
+///
+/// Each standby that goes is work for the store and for all hosts: they read its group anew, and its leader writes
+/// another list of voters. A handover would wait behind that work, with its address on no host.
+pub(super) async fn in_order<G>(
+    leaders: &[watch::Sender<Option<G>>],
+    others: &[watch::Sender<Option<G>>],
+) {
+    dismiss(leaders).await;
+    let ended = async {
+        for wanted in leaders {
+            wanted.closed().await;
+        }
+    };
+    let _ = timeout(HEAD_START, ended).await;
+    dismiss(others).await;
+}
+
+/// Tells some groups at a time, so that the first ones go on meanwhile.
+async fn dismiss<G>(groups: &[watch::Sender<Option<G>>]) {
+    for some in groups.chunks(HANDOVERS) {
+        for wanted in some {
+            wanted.send_replace(None);
+        }
+        tokio::task::yield_now().await;
+    }
+}
 
 /// A stop that has begun.
 pub(super) struct Stop {
@@ -63,9 +96,27 @@ pub(super) async fn stalled(stop: Option<&Stop>) {
 mod tests {
     use std::os::unix::net::UnixDatagram;
 
-    use tokio::time::timeout;
-
     use super::*;
+
+    /// Returns how long a standby goes on after the stop has begun, beside a leader that needs so long to end.
+    async fn standby_beside_handover_of(millis: u64) -> u128 {
+        let (leader, mut leads) = watch::channel(Some(()));
+        let (standby, mut stands_by) = watch::channel(Some(()));
+        let start = Instant::now();
+        tokio::spawn(async move { in_order(&[leader], &[standby]).await });
+        tokio::spawn(async move {
+            leads.wait_for(Option::is_none).await.unwrap();
+            sleep_until(start + Duration::from_millis(millis)).await;
+        });
+        stands_by.wait_for(Option::is_none).await.unwrap();
+        start.elapsed().as_millis()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn standbys_stop_after_the_handovers_but_wait_for_no_silent_store() {
+        assert_eq!(standby_beside_handover_of(40).await, 40);
+        assert_eq!(standby_beside_handover_of(4000).await, 500);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_stop_goes_on_while_groups_end_and_systemd_is_asked_to_wait() {
