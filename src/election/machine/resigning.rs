@@ -37,6 +37,10 @@ const MANY_TIMEOUT: Duration = Duration::from_secs(3);
 /// been given the lock.
 const WITHDRAW_TIMEOUT: Duration = Duration::from_millis(300);
 
+/// The same for one of several groups, whose requests wait behind those of the others. If it gave up
+/// earlier, a lock that it was given would end with its session, and everybody would wait for the lock-delay.
+const MANY_WITHDRAW_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// How often a process that is stopping tries to destroy its session.
 const STOPPING_TRIES: u32 = 2;
 
@@ -229,12 +233,12 @@ impl Resigning {
         {
             self.step = Step::Destroy(Attempt::Due(now));
         }
-        let withdraw_timeout = core.queued_timeout(WITHDRAW_TIMEOUT).min(MANY_TIMEOUT);
         let (session, registered) = (&self.session, self.registered);
-        let timeout = match core.params.options.one_of_many {
-            true => core.queued_timeout(MANY_TIMEOUT),
-            false => CALL_TIMEOUT / 2,
+        let (timeout, withdraw_timeout) = match core.params.options.one_of_many {
+            true => (core.queued_timeout(MANY_TIMEOUT), MANY_WITHDRAW_TIMEOUT),
+            false => (CALL_TIMEOUT / 2, WITHDRAW_TIMEOUT),
         };
+        let withdraw_timeout = core.queued_timeout(withdraw_timeout).min(MANY_TIMEOUT);
         match &mut self.step {
             Step::AddressOff { .. } | Step::Spend(_) | Step::Receipt(_) => {}
             Step::Withdraw { attempt, .. } => {

@@ -109,6 +109,25 @@ fn a_standby_that_stops_takes_no_lock_and_waits_for_its_turn_unless_the_store_is
     }
 }
 
+#[test]
+fn one_of_several_that_stops_waits_for_a_slow_store_to_say_whether_it_was_given_the_lock() {
+    let options = Options {
+        in_crowd: false,
+        ..crowd()
+    };
+    let mut bench = registered(Bench::with(options, others()));
+    // No leader works with a store that takes longer.
+    let slowest = bench.machine.core.params.terms.longest_answer();
+    let newest_timeout = |bench: &Bench| *bench.timeouts.values().last().unwrap();
+    bench.step(Event::Stop);
+    assert!(newest_timeout(&bench) >= slowest);
+    bench.answer("UnregisterCandidate", Ok(Answer::Done));
+    assert!(newest_timeout(&bench) >= slowest);
+    bench.answer_read(held(9, "ours"));
+    bench.off();
+    assert!(bench.asks("HandOver"));
+}
+
 fn vacant() -> LockRead {
     let state = LockState::Abandoned {
         index: 7,
