@@ -316,10 +316,17 @@ impl Operator<'_> {
         }
     }
 
-    /// Returns the groups with these names, or all groups if there is no name.
+    /// Returns the groups with these names or virtual IPs, or all groups if there is no name.
     fn picked(&self, names: &[String]) -> Result<Vec<Arc<Group>>, Error> {
         let known: Vec<&str> = self.groups.iter().map(|group| group.name()).collect();
-        let picked = pick::named(&known, names).map_err(Error::NoSuchGroup)?;
+        let by_address = |name: &String| {
+            let (address, mut groups) = (name.parse().ok()?, self.groups.iter());
+            let group = groups.find(|group| group.unmanaged.contains(&address))?;
+            Some(group.name().to_owned())
+        };
+        let or_itself = |name| by_address(name).unwrap_or_else(|| name.clone());
+        let names: Vec<String> = names.iter().map(or_itself).collect();
+        let picked = pick::named(&known, &names).map_err(Error::NoSuchGroup)?;
         let is_meant = |group: &&Arc<Group>| names.is_empty() || picked.contains(&group.name());
         Ok(self.groups.iter().filter(is_meant).cloned().collect())
     }

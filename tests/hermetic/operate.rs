@@ -162,6 +162,23 @@ fn who_names_a_group_in_place_of_the_next_leader_is_told_so() {
 }
 
 #[test]
+fn a_group_is_switched_over_by_its_address() {
+    let groups = ["vip/a", "vip/b"];
+    let folder = folder([]);
+    for (group, ip) in groups.into_iter().zip(["192.0.2.1", "2001:db8::2"]) {
+        let address = format!("ip: {ip}\nnetmask: 32\ninterface: eth0");
+        let text = format!("dcs-type: consul\ntrigger-key: {group}\n{address}\n");
+        write(folder.path(), group, &text);
+    }
+    let consul = Consul::with(led(&groups));
+    let run = |ip| said(&consul.run(folder.path(), &["switchover", "web2", ip]));
+    let (status, text) = run("192.0.2.3");
+    assert_eq!(status, Some(64), "{text}");
+    let (_, text) = run("2001:DB8:0::2");
+    assert_eq!(consul.changes(), ["vip/b/switchover"], "{text}");
+}
+
+#[test]
 fn a_group_whose_file_has_a_mistake_by_now_is_still_operated() {
     let groups = ["vip/a", "vip/b"];
     let folder = folder(groups);
