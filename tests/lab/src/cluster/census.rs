@@ -16,6 +16,18 @@ const BEFORE_KEYS: Duration = Duration::from_micros(100);
 type Holders<'a> = BTreeMap<&'a str, Arc<str>>;
 
 impl Cluster {
+    /// Returns in how many groups the list of voters has the lock-delay of 0.5 s.
+    pub fn quick_leaders(&self) -> Result<usize, Error> {
+        let agent = self.hosts()[0].agent();
+        let mut quick = 0;
+        for group in self.groups() {
+            let list = agent.key(&format!("{}/voters", group.key()))?;
+            let list = list.and_then(|key| key.value).unwrap_or_default();
+            quick += usize::from(list.contains(r#""lock_delay_ms":500"#));
+        }
+        Ok(quick)
+    }
+
     /// Waits until everything is in order: Consul is whole, every daemon has a session, and for
     /// each group exactly one host has the address, holds the lock, and answers the group's client.
     /// Returns the leader of [the selected group](Cluster::group). Sessions and locks are not

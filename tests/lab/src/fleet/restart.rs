@@ -18,7 +18,7 @@ const REST: Duration = Duration::from_secs(10);
 pub(super) fn run(site: &mut Site) -> anyhow::Result<bool> {
     // Leaders that have been at rest have short leases, which a restart endangers most.
     std::thread::sleep(REST);
-    let quick = quick_leaders(site)?;
+    let quick = site.cluster.quick_leaders()?;
     site.screen
         .note(&format!("{quick} leaders have a lock-delay of 0.5 s"));
     let start = Instant::now();
@@ -43,17 +43,6 @@ pub(super) fn run(site: &mut Site) -> anyhow::Result<bool> {
     let text = format!("{moves:.2} moves for each address, on no host for {gap} at most");
     site.screen.verdict(good, &text);
     Ok(good)
-}
-
-fn quick_leaders(site: &Site) -> anyhow::Result<usize> {
-    let agent = site.cluster.host(&site.hosts[0])?.agent();
-    let mut quick = 0;
-    for group in site.cluster.groups() {
-        let list = agent.key(&format!("{}/voters", group.key()))?;
-        let list = list.and_then(|key| key.value).unwrap_or_default();
-        quick += usize::from(list.contains(r#""lock_delay_ms":500"#));
-    }
-    Ok(quick)
 }
 
 fn led_by(site: &Site, host: &str) -> usize {

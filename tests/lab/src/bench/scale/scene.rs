@@ -31,6 +31,9 @@ const STOPS: usize = 3;
 /// With more groups, it is asked once: to gather them again takes minutes.
 const MOST_GROUPS_FOR_STOPS: u16 = 1000;
 
+/// With more groups, no leader has the short lock-delay.
+const MOST_QUICK_GROUPS: u16 = 100;
+
 /// How often connections are counted.
 const LOOKS: u32 = 10;
 
@@ -84,6 +87,10 @@ pub(super) fn measure(
         if ending == Ending::Crash {
             // A leader chooses its short lock-delay only some time after it has got the lock.
             std::thread::sleep(CALM);
+            if cluster.elects() && groups <= MOST_QUICK_GROUPS {
+                let quick = cluster.quick_leaders()?;
+                screen.note(&format!("{quick} leaders have a lock-delay of 0.5 s"));
+            }
         }
         let seen = exodus::run(&mut cluster, &leader, ending);
         let seen = seen.map_err(|error| explained(&error, &cluster))?;
