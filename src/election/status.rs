@@ -85,7 +85,7 @@ pub enum Backing {
     /// These hosts vouch for it, by their trigger values.
     Voters {
         /// The hosts.
-        hosts: Vec<String>,
+        hosts: Arc<[String]>,
         /// Whether the leader stands on their word now: the store's last proof is too old.
         needed: bool,
     },

@@ -44,12 +44,20 @@ impl fmt::Debug for MachineId {
 }
 
 /// A host of a group: its trigger value, and its machine.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, Eq, PartialOrd, Ord)]
 pub struct Host {
     /// The trigger value.
     pub value: String,
     /// The machine.
     pub machine: MachineId,
+}
+
+impl PartialEq for Host {
+    /// A leader looks for each voter among all hosts, with each heartbeat of each group. The number tells most of
+    /// them apart, and sooner than the name.
+    fn eq(&self, other: &Self) -> bool {
+        self.machine == other.machine && self.value == other.value
+    }
 }
 
 /// What a leader may expect of a host that vouches for it.

@@ -139,7 +139,7 @@ mod tests {
             phase: Phase::Leading(Lease::new(terms, Timestamp::ZERO)),
             backing: Some(match has_voters {
                 true => Backing::Voters {
-                    hosts: vec!["web2".to_owned()],
+                    hosts: ["web2".to_owned()].into(),
                     needed: false,
                 },
                 false => Backing::Nobody(Unbacked::NobodyAnswers),

@@ -4,6 +4,7 @@
 mod quick;
 
 use std::num::NonZero;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::{CALL_TIMEOUT, Core, Options};
@@ -80,10 +81,19 @@ impl KnownHost {
 struct SentList {
     number: Option<ListNumber>,
     others: Vec<Host>,
+    /// Their trigger values, which the status shows after each heartbeat.
+    names: Arc<[String]>,
     /// How long a voter waits before it takes the lock.
     lock_delay: Duration,
     /// The index of the lock that the request checks.
     index: u64,
+}
+
+impl SentList {
+    fn has_exactly(&self, voters: &[&KnownHost]) -> bool {
+        let is_listed = |voter: &&KnownHost| self.others.contains(&voter.host);
+        self.others.len() == voters.len() && voters.iter().all(is_listed)
+    }
 }
 
 impl Backing {
@@ -203,16 +213,14 @@ impl Core {
             .lists
             .iter()
             .filter(|list| each || list.number == Some(in_force));
-        let mut answers = Vec::new();
-        for list in lists {
-            list.number?;
-            for host in &list.others {
-                answers.push(backing.known(host).and_then(|known| known.answered));
-            }
+        if lists.clone().any(|list| list.number.is_none()) {
+            return None;
         }
+        let voters = lists.flat_map(|list| &list.others);
+        let answers = voters.map(|host| backing.known(host)?.answered);
         match terms.keeps(Rule::EveryVoterVouches) {
-            true => answers.into_iter().min().flatten(),
-            false => answers.into_iter().max().flatten(),
+            true => answers.min().flatten(),
+            false => answers.max().flatten(),
         }
     }
 
@@ -252,11 +260,7 @@ impl Core {
     /// Returns the hosts that should vouch for this leader, or why none can. The host of the store's
     /// own leader is left out if another one answers: if that host is lost, the store is silent until
     /// it has another leader.
-    pub(super) fn wanted_voters(
-        &self,
-        now: Timestamp,
-        own: &SessionId,
-    ) -> Result<Vec<Host>, Unbacked> {
+    fn wanted_voters(&self, now: Timestamp, own: &SessionId) -> Result<Vec<&KnownHost>, Unbacked> {
         if self.params.options.machine.is_none() {
             return Err(Unbacked::Off);
         }
@@ -264,22 +268,21 @@ impl Core {
             return Err(Unbacked::NotAllowed);
         }
         let value = &self.params.value;
-        let mut others = self.group.others(own).filter(|other| other.value != *value);
-        if let Some(other) = others.find(|it| it.machine.is_none() || it.contact.is_none()) {
+        let others = self.group.others(own);
+        let mut mute = others.filter(|other| other.machine.is_none() || other.contact.is_none());
+        if let Some(other) = mute.find(|other| other.value != *value) {
             return Err(Unbacked::CannotVouch(other.value.clone()));
         }
         let silent_for = SILENT_FOR * self.params.options.crowd_factor();
         let answering = |known: &&KnownHost| known.answered.is_some_and(|at| now < at + silent_for);
-        let answering: Vec<&KnownHost> = self.backing.known.iter().filter(answering).collect();
-        let any_apart = answering.iter().copied().any(KnownHost::is_apart);
-        let chosen = answering
-            .into_iter()
-            .filter(|known| known.is_apart() || !any_apart);
-        let mut hosts: Vec<Host> = chosen.map(|known| known.host.clone()).collect();
-        hosts.sort();
-        match hosts.is_empty() {
+        let mut voters: Vec<&KnownHost> = self.backing.known.iter().collect();
+        voters.retain(answering);
+        if voters.iter().any(|voter| voter.is_apart()) {
+            voters.retain(|voter| voter.is_apart());
+        }
+        match voters.is_empty() {
             true => Err(Unbacked::NobodyAnswers),
-            false => Ok(hosts),
+            false => Ok(voters),
         }
     }
 
@@ -291,7 +294,7 @@ impl Core {
         let list = lists.find(|list| list.number.is_some() && list.number == backing.in_force);
         match (list, self.wanted_voters(now, own)) {
             (Some(list), Ok(_)) => Shown::Voters {
-                hosts: list.others.iter().map(|host| host.value.clone()).collect(),
+                hosts: Arc::clone(&list.names),
                 needed,
             },
             (_, Err(why)) => Shown::Nobody(why),
@@ -307,7 +310,7 @@ impl Core {
         if !answers || self.backing.writing.is_some() || now < self.backing.change_at {
             return;
         }
-        let others = self.wanted_voters(now, own).unwrap_or_default();
+        let wanted = self.wanted_voters(now, own).unwrap_or_default();
         let usual = self.params.terms;
         let is_known = self.vip_is_fenced(&usual.quick()) || !usual.keeps(Rule::LeaseFollowsList);
         let is_quick = self.backing.is_quick && is_known && self.can_be_quick(now, own);
@@ -319,12 +322,14 @@ impl Core {
             .iter()
             .find(|list| in_force.is_some() && list.number == in_force);
         let is_right = match current {
-            Some(list) => list.others == others && list.lock_delay == lock_delay,
-            None => in_force.is_none() && others.is_empty(),
+            Some(list) => list.has_exactly(&wanted) && list.lock_delay == lock_delay,
+            None => in_force.is_none() && wanted.is_empty(),
         };
         if is_right {
             return;
         }
+        let mut others: Vec<Host> = wanted.iter().map(|voter| voter.host.clone()).collect();
+        others.sort();
         let number = NonZero::new(self.rng.u32(1..)).filter(|_| !others.is_empty());
         let number = number.map(ListNumber);
         let host = |machine| Host {
@@ -340,6 +345,7 @@ impl Core {
         // From now on, this list may be in force.
         self.backing.lists.push(SentList {
             number,
+            names: others.iter().map(|host| host.value.clone()).collect(),
             others,
             lock_delay,
             index,

@@ -7,13 +7,13 @@
 
 use std::time::Duration;
 
-use super::SentList;
+use super::{KnownHost, SentList};
 use crate::election::lease::{Lease, LeaseTerms};
 use crate::election::machine::Core;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
-use crate::election::voters::{Host, VoterKind};
+use crate::election::voters::VoterKind;
 
 /// For how long a leader of many groups must have had all that it needs to be quick, before it is. After a handover or the
 /// restart of a host, the store is busy with the lists of all these groups, and the next host often follows. A short
@@ -80,10 +80,7 @@ impl Core {
     /// voter is lost.
     pub(super) fn can_be_quick(&self, now: Timestamp, own: &SessionId) -> bool {
         let backing = &self.backing;
-        let is_prompt = |host: &Host| {
-            let known = backing.known(host);
-            known.is_some_and(|known| known.voter == VoterKind::Prompt)
-        };
+        let is_prompt = |known: &&KnownHost| known.voter == VoterKind::Prompt;
         let voters = self.wanted_voters(now, own);
         let [last_is_late, both_are_late] = backing.late;
         // One late answer is no reason to change the list.

@@ -187,7 +187,7 @@ fn a_leader_rides_out_a_silent_store_while_all_its_voters_answer() {
     else {
         panic!("{:?}", bench.machine.status().backing)
     };
-    assert_eq!(hosts, ["web2", "web3"]);
+    assert_eq!(*hosts, ["web2", "web3"]);
     // One of them is enough to end it.
     silence(&mut bench, D, &[2]);
     assert!(!bench.leads());
