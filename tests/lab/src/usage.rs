@@ -4,7 +4,9 @@
 mod connections;
 mod processes;
 mod requests;
+mod steal;
 
 pub use connections::connections;
 pub use processes::{Usage, usage};
 pub use requests::{COUNTERS, all_requests, requests};
+pub use steal::ProcessorTime;

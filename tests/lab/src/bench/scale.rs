@@ -19,15 +19,16 @@ use super::table;
 use crate::screen::Screen;
 
 /// The numbers of groups and hosts that are measured if none are named. Two cores carry each of them.
-const SIZES: [(u16, u8); 8] = [
+const SIZES: [(u16, u8); 9] = [
     (1, 3),
     (10, 3),
     (100, 3),
     (1000, 3),
     (3000, 3),
     (10_000, 3),
+    (100, 5),
     (100, 10),
-    (10, 30),
+    (1, 30),
 ];
 
 /// The largest of them that one host leads alone. One that leads 10,000 needs a core of its own, and the lab has

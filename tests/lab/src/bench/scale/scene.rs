@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use vip_lab::cluster::{Cluster, Host, SETTLE_LIMIT};
 use vip_lab::exodus::{self, Ending};
-use vip_lab::usage::{Usage, all_requests, connections, usage};
+use vip_lab::usage::{ProcessorTime, Usage, all_requests, connections, usage};
 
 use super::bare;
 use super::carrier::Deployment;
@@ -59,7 +59,10 @@ pub(super) fn measure(
     }
     let leader = arrange(&mut cluster, row, screen)?;
     screen.note(&format!("weighing for {} s", time.as_secs()));
+    let before = ProcessorTime::now()?;
     weigh(&cluster, &leader, time, row)?;
+    let stolen = ProcessorTime::now()?.stolen_since(before);
+    screen.note(&format!("steal time meanwhile: {stolen} %"));
     if row.dropped.is_some_and(|dropped| dropped > 0) {
         let kept = logs::keep(&cluster, &format!("groups-{groups}"));
         let kept = kept.context("the logs could not be kept")?;
