@@ -54,7 +54,7 @@ pub use self::probe::{Probe, ProbeTarget};
 use self::process::Process;
 use self::report::Findings;
 pub use self::report::{Caution, Fault, Problem, Problems, Report, Warning};
-pub use self::scale::{LongTimes, MANY_GROUPS, MOST_GROUPS};
+pub use self::scale::{LongTimes, MANY_GROUPS, MOST_GROUPS, most_quick_hosts, quick_limit};
 pub use self::usable::load_usable;
 use crate::cli::Cli;
 use crate::config::consul::Access;

@@ -264,10 +264,9 @@ fn check(config: &Config) -> anyhow::Result<ExitCode> {
         files.limit,
         GroupRead::MAX_CANDIDATES
     ));
-    if config.manage_vip && config.groups.len() > config::MOST_PROMPT_GROUPS {
+    if let Some(limit) = config::quick_limit(config.groups.len()).filter(|_| config.manage_vip) {
         text.push_str(&format!(
-            "with more than {} groups, to replace a dead leader takes the lock-delay and about a second\n",
-            config::MOST_PROMPT_GROUPS
+            "with more than {limit}, to replace a dead leader takes the lock-delay and about a second\n"
         ));
     }
     if let Err(too_few) = files.check() {

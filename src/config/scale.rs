@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Group, Session};
+use super::{Group, MOST_PROMPT_GROUPS, Session};
 
 /// The highest number of groups in a process. Every host lists the keys of all of them, and more would keep Consul
 /// from its other clients.
@@ -20,12 +20,33 @@ pub const MANY_GROUPS: usize = 2_000;
 /// The highest number of IPv6 addresses without a warning.
 pub(super) const MANY_IPV6_ADDRESSES: usize = 500;
 
+/// The highest product of groups and hosts at which a leader is quick. After each change of a leader or its voters, every
+/// host reads the entries of all hosts in all groups. More can keep voters and store busy for as long as a short lease lasts.
+const MOST_QUICK_ENTRIES: usize = 500;
+
+/// Few groups have so many hosts.
+const MANY_HOSTS: usize = 50;
+
 /// The times for more than so many groups, or more than so many IPv6 addresses. The longest come first.
 const STEPS: [(usize, usize, LongTimes); 3] = [
     (7_500, 2_000, LongTimes::seconds(20, 18)),
     (MANY_GROUPS, MANY_IPV6_ADDRESSES, LongTimes::seconds(10, 9)),
     (250, 125, LongTimes::seconds(5, 0)),
 ];
+
+/// Returns how many hosts a group may have for a leader to be quick, in a process with so many groups.
+pub fn most_quick_hosts(groups: usize) -> usize {
+    MOST_QUICK_ENTRIES / groups.max(1)
+}
+
+/// Returns beyond what a process with so many groups is not quick, unless that is far off.
+pub fn quick_limit(groups: usize) -> Option<String> {
+    let hosts = most_quick_hosts(groups);
+    match groups > MOST_PROMPT_GROUPS {
+        true => Some(format!("{MOST_PROMPT_GROUPS} groups")),
+        false => (hosts < MANY_HOSTS).then(|| format!("{hosts} hosts in a group")),
+    }
+}
 
 /// The times of groups for which nobody has chosen a lock-delay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,5 +100,18 @@ impl LongTimes {
             lock_delay: Duration::from_secs(lock_delay),
             liveness_ttl: Duration::from_secs(liveness_ttl),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_limit_of_quick_leaders_is_named_where_it_is_near() {
+        let limits = [0, 10, 11, 100, 101].map(|groups| quick_limit(groups).unwrap_or_default());
+        let near = ["45 hosts in a group", "5 hosts in a group", "100 groups"];
+        assert_eq!(limits[..2], ["", ""]);
+        assert_eq!(limits[2..], near);
     }
 }

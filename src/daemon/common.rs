@@ -15,7 +15,7 @@ use super::{Error, setup};
 use crate::clock::BootClock;
 use crate::config::{
     CheckMode, Config, Group, Hooks, KernelLease, LongTimes, MOST_PROMPT_GROUPS,
-    MOST_VOUCHING_GROUPS, Session,
+    MOST_VOUCHING_GROUPS, Session, most_quick_hosts,
 };
 use crate::consul::head_start::ProvenLock;
 use crate::consul::{Binding, BindingSettings, Client, ConsulBackend};
@@ -252,6 +252,7 @@ impl Common {
             one_of_many: self.config.has_many_groups(),
             confirm_slots: self.confirm_slots(),
             waits_for_calm: self.groups.load(Ordering::Relaxed) > LISTS_AT_ONCE,
+            most_quick_hosts: most_quick_hosts(self.groups.load(Ordering::Relaxed)),
             in_crowd: self.is_crowded(),
             gives_up_unanswered: self.config.address_options.gives_up_unanswered,
             addresses: addresses_id(group),

@@ -310,7 +310,7 @@ impl Machine {
             deposed: self.core.deposed.clone(),
             cut_off: self.core.is_cut_off(),
             backing: self.core.shown_backing.clone(),
-            is_calming: self.core.shown_backing.is_some() && self.core.is_calming(),
+            caution: self.core.shown_caution().filter(|_| leads),
         }
     }
 

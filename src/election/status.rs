@@ -59,8 +59,8 @@ pub struct Status {
     pub cut_off: bool,
     /// Who keeps this host leading if the store is silent, if it leads.
     pub backing: Option<Backing>,
-    /// Whether this leader of many groups will be quick if nothing happens for some seconds.
-    pub is_calming: bool,
+    /// Why this leader keeps the usual lock-delay although it could be quick, if it does.
+    pub caution: Option<Caution>,
     /// Whether the address of the leader answers this standby, if it knows that.
     pub address_answers: Option<bool>,
     /// How many standbys get no answer from the address of this leader, if any does not.
@@ -91,6 +91,17 @@ pub enum Backing {
     },
     /// Nobody, for this reason. The leader gives up after a lock-delay.
     Nobody(Unbacked),
+}
+
+/// Why a leader is not quick even if its voters and the store allow it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Caution {
+    /// The group has more than so many hosts, which are all that the number of groups allows.
+    TooManyHosts(usize),
+    /// A short lease has run out lately.
+    Lapsed,
+    /// It has many groups, and will be quick if nothing happens for some seconds.
+    Calming,
 }
 
 /// Why no host vouches for a leader.

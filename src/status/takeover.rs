@@ -9,12 +9,10 @@ use tokio::sync::watch;
 
 use crate::config::{Config, Group, KernelLease};
 use crate::election::lease::{LeaseTerms, QUICK_LOCK_DELAY};
-use crate::election::status::{Backing, Phase, Status};
+use crate::election::status::{Backing, Caution, Phase, Status};
 
 /// Voters answer once for each heartbeat. With a longer interval, a short lease would end between two answers.
 const LONGEST_QUICK_INTERVAL: Duration = Duration::from_millis(300);
-
-const CALMING: &str = "with more than 16 groups, it first waits for 5 s without a handover, a restart or a late answer";
 
 /// What may keep the leaders of a group on this host from being quick.
 #[derive(Clone, Debug)]
@@ -96,14 +94,14 @@ pub(super) fn of(
     // A leader shortens its lease before it lets the others wait for no longer.
     let is_short = lease.terms().lock_delay() < terms.lock_delay();
     let not_quick = obstacles.first().or_else(|| {
-        let why = match &status.backing {
-            Some(Backing::Nobody(_)) | None => "nobody vouches for it",
-            Some(Backing::Voters { .. }) if status.is_calming => CALMING,
-            Some(Backing::Voters { .. }) if !is_short => {
+        let why = match (&status.backing, status.caution) {
+            (Some(Backing::Nobody(_)) | None, _) => "nobody vouches for it",
+            (_, Some(caution)) => return Some(explain(caution)),
+            _ if !is_short => {
                 "consul or a host that vouches answers late, or the only such host runs its raft leader"
             }
-            Some(Backing::Voters { .. }) if !is_fenced => "it has just begun to lead",
-            Some(Backing::Voters { .. }) => return None,
+            _ if !is_fenced => "it has just begun to lead",
+            _ => return None,
         };
         Some(why.to_owned())
     });
@@ -114,6 +112,22 @@ pub(super) fn of(
         },
         not_quick,
     })
+}
+
+fn explain(caution: Caution) -> String {
+    match caution {
+        Caution::TooManyHosts(most) => {
+            format!("with as many groups as this process had when the group began, that needs {most} hosts or fewer")
+        }
+        Caution::Lapsed => {
+            "a lease of 0.5 s has run out in the last 10 minutes: a host or consul may be too busy for it"
+                .to_owned()
+        }
+        Caution::Calming => {
+            "with more than 16 groups, it first waits for 5 s without a handover, a restart or a late answer"
+                .to_owned()
+        }
+    }
 }
 
 #[cfg(test)]
@@ -159,12 +173,19 @@ mod tests {
             no_fence: watch::channel(Some("somebody has removed it".to_owned())).1,
             ..setting.clone()
         };
-        let calming = Status {
-            is_calming: true,
+        let on_many_hosts = Status {
+            caution: Some(Caution::TooManyHosts(5)),
             ..leading(usual(), true)
         };
         let rows = [
-            (&none, calming, true, Some(CALMING)),
+            (
+                &none,
+                on_many_hosts,
+                true,
+                Some(
+                    "with as many groups as this process had when the group began, that needs 5 hosts or fewer",
+                ),
+            ),
             (&none, quick(), true, None),
             (&none, quick(), false, Some("it has just begun to lead")),
             (

@@ -13,7 +13,7 @@ use crate::election::candidate::{Contact, Secret};
 use crate::election::lock::LockState;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
-use crate::election::status::{Backing as Shown, Doing, Feature, Unbacked};
+use crate::election::status::{Backing as Shown, Caution, Doing, Feature, Unbacked};
 use crate::election::time::Timestamp;
 use crate::election::voters::{Host, ListNumber, VoterKind, Voters};
 
@@ -55,6 +55,12 @@ pub(super) struct Backing {
     is_quick: bool,
     /// Since when the lease could have been short, if the leader waits for a calm time.
     calm_since: Option<Timestamp>,
+    /// Whether the last tenure has ended because a short lease ran out.
+    has_lapsed: bool,
+    /// Until when the lease stays long, because a short one has cost a healthy leader its address.
+    wary_until: Timestamp,
+    /// Why the lease is to be long even if the voters and the store allow a short one.
+    caution: Option<Caution>,
     /// Whether the last proof came late, and the last two of them.
     late: [bool; 2],
 }
@@ -313,17 +319,17 @@ impl Core {
         let wanted = self.wanted_voters(now, own).unwrap_or_default();
         let usual = self.params.terms;
         let is_known = self.vip_is_fenced(&usual.quick()) || !usual.keeps(Rule::LeaseFollowsList);
-        let is_quick = self.backing.is_quick && is_known && self.can_be_quick(now, own);
+        let is_wanted = self.backing.is_quick && self.backing.caution.is_none();
+        let is_quick = is_wanted && is_known && self.can_be_quick(now, own);
         let terms = if is_quick { usual.quick() } else { usual };
         let lock_delay = terms.lock_delay();
         let in_force = self.backing.in_force;
-        let lists = &self.backing.lists;
-        let current = lists
-            .iter()
-            .find(|list| in_force.is_some() && list.number == in_force);
-        let is_right = match current {
-            Some(list) => list.has_exactly(&wanted) && list.lock_delay == lock_delay,
-            None => in_force.is_none() && wanted.is_empty(),
+        let is_as_wanted =
+            |list: &SentList| list.has_exactly(&wanted) && list.lock_delay == lock_delay;
+        // A list that was lost on its way counts until the lock changes, so it is written over as well.
+        let is_right = match self.backing.wrote(in_force) {
+            true => self.backing.lists.iter().all(is_as_wanted),
+            false => in_force.is_none() && wanted.is_empty(),
         };
         if is_right {
             return;

@@ -217,6 +217,7 @@ impl Member {
             Position::Leading(leading) if !leading.tenure.lease.is_live(now) => {
                 // The lock may well still be ours. If a proof shows that, this host leads again.
                 core.ending = Some(Ending::LeaseExpired);
+                core.record_lapse();
                 core.peers.hold_off(now);
                 self.position = Position::Standby(Standby::in_doubt(now));
                 self.next_state(core, now)

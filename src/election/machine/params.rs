@@ -58,6 +58,8 @@ pub struct Options {
     pub confirm_slots: u32,
     /// Whether there are so many of them that a leader is quick only after a calm time.
     pub waits_for_calm: bool,
+    /// How many hosts the group may have for a leader to be quick. The more groups, the fewer.
+    pub most_quick_hosts: usize,
     /// Whether there are so many of them that each sends only some of its heartbeats itself.
     pub in_crowd: bool,
     /// Which virtual IPs this host would hold, if it manages any.
@@ -82,6 +84,7 @@ impl Default for Options {
             one_of_many: false,
             confirm_slots: 1,
             waits_for_calm: false,
+            most_quick_hosts: usize::MAX,
             in_crowd: false,
             addresses: None,
             gives_up_unanswered: false,

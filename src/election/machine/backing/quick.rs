@@ -12,6 +12,7 @@ use crate::election::lease::{Lease, LeaseTerms};
 use crate::election::machine::Core;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
+use crate::election::status::Caution;
 use crate::election::time::Timestamp;
 use crate::election::voters::VoterKind;
 
@@ -19,6 +20,10 @@ use crate::election::voters::VoterKind;
 /// restart of a host, the store is busy with the lists of all these groups, and the next host often follows. A short
 /// lease would run out then, and each change between the two leases is more work for the store.
 const CALM: Duration = Duration::from_secs(5);
+
+/// For how long a leader is not quick after a short lease has run out although it kept the lock. The hosts are too busy
+/// for such leases. With many groups, to take the addresses again is more work still: each loss would bring on the next.
+const WARY: Duration = Duration::from_secs(10 * 60);
 
 impl Core {
     /// Returns the terms of the lease of this host while it leads.
@@ -50,22 +55,44 @@ impl Core {
         let is_first = backing.in_force.is_none() && backing.lock_index.is_some();
         let begins = (answered || is_first) && shortened.left(now) > half;
         let (was_quick, can_be_quick) = (backing.is_quick, self.can_be_quick(now, own));
-        let is_calm = self.is_calm(now, can_be_quick && (was_quick || answered));
-        self.backing.is_quick =
-            may_be_announced || can_be_quick && (was_quick || begins && is_calm);
-    }
-
-    /// Records whether the lease could be short now. Returns whether that has been so for long enough.
-    fn is_calm(&mut self, now: Timestamp, could_be_quick: bool) -> bool {
+        let is_calm = can_be_quick && (was_quick || answered);
         let since = &mut self.backing.calm_since;
-        *since = could_be_quick.then(|| since.unwrap_or(now));
-        !self.params.options.waits_for_calm || since.is_some_and(|since| now >= since + CALM)
+        *since = is_calm.then(|| since.unwrap_or(now));
+        self.backing.caution = self.caution(now, own);
+        let is_wanted = can_be_quick && self.backing.caution.is_none();
+        self.backing.is_quick = may_be_announced || is_wanted && (was_quick || begins);
     }
 
-    /// Returns whether this leader only waits for [`CALM`] to pass before it is quick.
-    pub(in crate::election::machine) const fn is_calming(&self) -> bool {
+    /// Returns why this leader is not to be quick even if the voters and the store allow it.
+    fn caution(&self, now: Timestamp, own: &SessionId) -> Option<Caution> {
+        let (backing, options) = (&self.backing, &self.params.options);
+        if self.group.other_voters(own).count() >= options.most_quick_hosts {
+            Some(Caution::TooManyHosts(options.most_quick_hosts))
+        } else if now < backing.wary_until {
+            Some(Caution::Lapsed)
+        } else {
+            let is_calming = backing.calm_since.is_none_or(|since| now < since + CALM);
+            (options.waits_for_calm && is_calming).then_some(Caution::Calming)
+        }
+    }
+
+    /// Returns that for the status. Until a calm time has begun, the voters or the store are the reason.
+    pub(in crate::election::machine) fn shown_caution(&self) -> Option<Caution> {
         let backing = &self.backing;
-        self.params.options.waits_for_calm && !backing.is_quick && backing.calm_since.is_some()
+        let is_reason = |caution: &_| *caution != Caution::Calming || backing.calm_since.is_some();
+        backing.caution.filter(is_reason)
+    }
+
+    /// Records that the lease has run out.
+    pub(in crate::election::machine) const fn record_lapse(&mut self) {
+        self.backing.has_lapsed = self.backing.is_quick;
+    }
+
+    /// Records that a tenure begins. If the lock is still guarded, no other host has had it since the last one.
+    pub(in crate::election::machine) fn judge_lapse(&mut self, now: Timestamp, is_guarded: bool) {
+        if std::mem::take(&mut self.backing.has_lapsed) && is_guarded {
+            self.backing.wary_until = now + WARY;
+        }
     }
 
     /// Records how long the store took for a proof.

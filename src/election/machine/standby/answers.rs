@@ -167,6 +167,7 @@ impl Standby {
         is_guarded: bool,
     ) -> Option<Next> {
         if core.carried.is_none() {
+            core.judge_lapse(now, is_guarded);
             core.forget_list(is_guarded);
         }
         let lease = Lease::from_confirm(core.tenure_terms(), sent.issued_at, now);

@@ -1,8 +1,9 @@
 //! Tests of a leader whose lock-delay is short while others vouch for it.
 
-use super::vouching::{backed_by, leading_beside_voters, silence, vouches};
+use super::vouching::{backed_by, guarded, leading_beside_voters, silence, vouches, written};
 use super::*;
 use crate::election::lease::QUICK_LOCK_DELAY;
+use crate::election::status::Caution;
 use crate::election::voters::{ListNumber, VoterKind};
 
 fn terms() -> LeaseTerms {
@@ -70,7 +71,7 @@ fn a_store_that_answers_late_keeps_the_lock_delay_long() {
                 silence(&mut bench, ms(100), &[2, 3]);
             }
             silence(&mut bench, late, &[2, 3]);
-            bench.answer_read(super::vouching::guarded(9, "ours", number));
+            bench.answer_read(guarded(9, "ours", number));
         }
         silence(&mut bench, ms(100), &[2, 3]);
         assert_eq!(bench.lease().terms().lock_delay(), expected, "{late:?}");
@@ -102,28 +103,127 @@ fn calm(bench: &mut Bench, number: ListNumber, time: Duration, hosts: &[u8]) {
     while bench.now < end {
         silence(bench, ms(100), hosts);
         while bench.asks("Read") {
-            bench.answer_read(super::vouching::guarded(9, "ours", number));
+            bench.answer_read(guarded(9, "ours", number));
         }
     }
+}
+
+fn seen(bench: &Bench) -> (Duration, Option<Caution>) {
+    let lock_delay = bench.lease().terms().lock_delay();
+    (lock_delay, bench.machine.status().caution)
 }
 
 #[test]
 fn a_leader_of_many_groups_is_quick_only_after_a_calm_time() {
     let (mut bench, number) = backed_by(terms(), VoterKind::Seldom);
     bench.machine.core.params.options.waits_for_calm = true;
-    let seen = |bench: &Bench| {
-        let lock_delay = bench.lease().terms().lock_delay();
-        (lock_delay, bench.machine.status().is_calming)
-    };
     calm(&mut bench, number, ms(4_000), &[2, 3]);
-    assert_eq!(seen(&bench), (D, true));
+    assert_eq!(seen(&bench), (D, Some(Caution::Calming)));
     // A voter is restarted.
     calm(&mut bench, number, ms(700), &[2]);
-    assert_eq!(seen(&bench), (D, false));
+    assert_eq!(seen(&bench), (D, None));
     calm(&mut bench, number, ms(4_500), &[2, 3]);
-    assert_eq!(seen(&bench), (D, true));
+    assert_eq!(seen(&bench), (D, Some(Caution::Calming)));
     calm(&mut bench, number, ms(1_000), &[2, 3]);
-    assert_eq!(seen(&bench), (QUICK_LOCK_DELAY, false));
+    assert_eq!(seen(&bench), (QUICK_LOCK_DELAY, None));
+}
+
+#[test]
+fn a_leader_is_not_quick_with_more_hosts_than_its_number_of_groups_allows() {
+    let too_many = (D, Some(Caution::TooManyHosts(2)));
+    for (most, expected) in [(3, (QUICK_LOCK_DELAY, None)), (2, too_many)] {
+        let (mut bench, number) = backed_by(terms(), VoterKind::Seldom);
+        bench.machine.core.params.options.most_quick_hosts = most;
+        calm(&mut bench, number, ms(1_000), &[2, 3]);
+        assert_eq!(seen(&bench), expected);
+    }
+}
+
+/// Lets the store carry out the list that is on its way, and show it at this index. Returns its number.
+fn confirm_list(bench: &mut Bench, index: u64) -> ListNumber {
+    let (number, _) = written(bench).expect("a list");
+    bench.answer("SetVoters", Ok(Answer::Done));
+    while !bench.asks("Read") {
+        silence(bench, ms(100), &[2, 3]);
+    }
+    bench.answer_read(guarded(index, "ours", number));
+    number
+}
+
+/// Lets a lease run out although the lock stays ours, and the host lead again.
+fn lapse(bench: &mut Bench, number: ListNumber) {
+    bench.pass(bench.lease().left(bench.now));
+    assert!(!bench.leads());
+    while bench.asks("Read") {
+        bench.answer_read(guarded(10, "ours", number));
+    }
+    assert!(bench.leads());
+}
+
+/// A leader whose list with the short lock-delay is in force, and the number of that list.
+fn quick_leader() -> (Bench, ListNumber) {
+    let (mut bench, _) = backed_by(terms(), VoterKind::Prompt);
+    silence(&mut bench, ms(1_200), &[2, 3]);
+    fenced(&mut bench);
+    silence(&mut bench, ms(100), &[2, 3]);
+    let number = confirm_list(&mut bench, 10);
+    (bench, number)
+}
+
+#[test]
+fn a_leader_whose_short_lease_has_run_out_keeps_a_long_one_for_ten_minutes() {
+    let (mut bench, short) = quick_leader();
+    lapse(&mut bench, short);
+    calm(&mut bench, short, ms(1_000), &[2, 3]);
+    assert_eq!(announced(&bench), Some(D));
+    // The list in force is still the short one.
+    assert_eq!(seen(&bench), (QUICK_LOCK_DELAY, Some(Caution::Lapsed)));
+    let long = confirm_list(&mut bench, 11);
+    calm(&mut bench, long, Duration::from_secs(590), &[2, 3]);
+    assert_eq!(seen(&bench), (D, Some(Caution::Lapsed)));
+    calm(&mut bench, long, Duration::from_secs(10), &[2, 3]);
+    assert_eq!(seen(&bench), (QUICK_LOCK_DELAY, None));
+}
+
+/// The store might carry that list out at any time, until the lock has changed.
+#[test]
+fn a_list_that_was_lost_and_is_no_longer_wanted_is_made_void() {
+    let (mut bench, number) = backed_by(terms(), VoterKind::Prompt);
+    silence(&mut bench, ms(1_200), &[2, 3]);
+    fenced(&mut bench);
+    silence(&mut bench, ms(100), &[2, 3]);
+    assert_eq!(announced(&bench), Some(QUICK_LOCK_DELAY));
+    bench.answer("SetVoters", Err(failure(FailureKind::Unavailable)));
+    bench.machine.core.params.options.most_quick_hosts = 2;
+    calm(&mut bench, number, ms(1_500), &[2, 3]);
+    assert_eq!(announced(&bench), Some(D));
+    assert_eq!(bench.lease().terms().lock_delay(), QUICK_LOCK_DELAY);
+    confirm_list(&mut bench, 10);
+    assert_eq!(bench.lease().terms().lock_delay(), D);
+}
+
+/// It was frozen or cut off for longer than any lease, and the lock has come back to it.
+#[test]
+fn a_leader_that_has_lost_the_lock_as_well_may_be_quick_again() {
+    let (mut bench, _) = quick_leader();
+    bench.pass(QUICK_LOCK_DELAY);
+    while bench.asks("Read") {
+        bench.answer_read(held(20, "ours"));
+    }
+    assert_eq!(seen(&bench), (QUICK_LOCK_DELAY, None));
+}
+
+/// Its first lease is short, because it does not know yet which list is in force.
+#[test]
+fn a_leader_of_many_groups_does_not_skip_the_calm_time_after_a_long_lease_has_run_out() {
+    let (mut bench, number) = backed_by(terms(), VoterKind::Seldom);
+    bench.machine.core.params.options.waits_for_calm = true;
+    calm(&mut bench, number, ms(500), &[2, 3]);
+    lapse(&mut bench, number);
+    silence(&mut bench, ms(200), &[2, 3]);
+    bench.answer_read(guarded(10, "ours", number));
+    silence(&mut bench, ms(200), &[2, 3]);
+    assert_eq!(seen(&bench), (D, Some(Caution::Calming)));
 }
 
 #[test]
@@ -154,7 +254,7 @@ fn the_lease_stays_short_for_as_long_as_a_list_may_say_so() {
     bench.answer_group(50, vec![super::takeover::ours(), old], None);
     silence(&mut bench, ms(50), &[2, 3]);
     assert_eq!(bench.lease().terms().lock_delay(), QUICK_LOCK_DELAY);
-    bench.answer_read(super::vouching::guarded(10, "ours", number));
+    bench.answer_read(guarded(10, "ours", number));
     bench.pass(ms(10));
     assert_eq!(bench.lease().terms().lock_delay(), D);
 }

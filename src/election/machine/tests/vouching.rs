@@ -53,7 +53,7 @@ pub(super) fn vouches(number: u8, question: Timestamp) -> Event {
 }
 
 /// The list that the leader has asked the store to write, and its number.
-fn written(bench: &Bench) -> Option<(ListNumber, Vec<String>)> {
+pub(super) fn written(bench: &Bench) -> Option<(ListNumber, Vec<String>)> {
     bench.under_way.iter().find_map(|(_, call)| {
         if let Call::Change(Change::SetVoters {
             voters: Some(voters),

@@ -79,6 +79,7 @@ impl World<'_> {
                 one_of_many: false,
                 confirm_slots: 1,
                 waits_for_calm: false,
+                most_quick_hosts: usize::MAX,
                 in_crowd: false,
                 addresses: None,
                 gives_up_unanswered: false,
