@@ -160,12 +160,19 @@ fn lapse(bench: &mut Bench, number: ListNumber) {
     assert!(bench.leads());
 }
 
-/// A leader whose list with the short lock-delay is in force, and the number of that list.
-fn quick_leader() -> (Bench, ListNumber) {
-    let (mut bench, _) = backed_by(terms(), VoterKind::Prompt);
+/// A leader whose list with the short lock-delay is on its way, and the number of the list before it.
+fn announcing() -> (Bench, ListNumber) {
+    let (mut bench, number) = backed_by(terms(), VoterKind::Prompt);
     silence(&mut bench, ms(1_200), &[2, 3]);
     fenced(&mut bench);
     silence(&mut bench, ms(100), &[2, 3]);
+    assert_eq!(announced(&bench), Some(QUICK_LOCK_DELAY));
+    (bench, number)
+}
+
+/// A leader whose list with the short lock-delay is in force, and the number of that list.
+fn quick_leader() -> (Bench, ListNumber) {
+    let (mut bench, _) = announcing();
     let number = confirm_list(&mut bench, 10);
     (bench, number)
 }
@@ -188,11 +195,7 @@ fn a_leader_whose_short_lease_has_run_out_keeps_a_long_one_for_ten_minutes() {
 /// The store might carry that list out at any time, until the lock has changed.
 #[test]
 fn a_list_that_was_lost_and_is_no_longer_wanted_is_made_void() {
-    let (mut bench, number) = backed_by(terms(), VoterKind::Prompt);
-    silence(&mut bench, ms(1_200), &[2, 3]);
-    fenced(&mut bench);
-    silence(&mut bench, ms(100), &[2, 3]);
-    assert_eq!(announced(&bench), Some(QUICK_LOCK_DELAY));
+    let (mut bench, number) = announcing();
     bench.answer("SetVoters", Err(failure(FailureKind::Unavailable)));
     bench.machine.core.params.options.most_quick_hosts = 2;
     calm(&mut bench, number, ms(1_500), &[2, 3]);
@@ -243,11 +246,7 @@ fn a_leader_proves_its_first_list_at_once() {
 /// The list may be in force, although its answer is lost.
 #[test]
 fn the_lease_stays_short_for_as_long_as_a_list_may_say_so() {
-    let (mut bench, number) = backed_by(terms(), VoterKind::Prompt);
-    silence(&mut bench, ms(1_200), &[2, 3]);
-    fenced(&mut bench);
-    silence(&mut bench, ms(100), &[2, 3]);
-    assert_eq!(announced(&bench), Some(QUICK_LOCK_DELAY));
+    let (mut bench, number) = announcing();
     bench.answer("SetVoters", Err(failure(FailureKind::Unavailable)));
     // Nobody can vouch any more.
     let old = super::takeover::candidate("old", 0);
