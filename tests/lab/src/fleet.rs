@@ -38,7 +38,7 @@ enum Work {
     /// Start, stop, drain, reload and switch over at random; fail if an address is on no host for more
     /// than 10 s, or if memory, open files, sessions or keys grow
     Churn {
-        /// For how many minutes, after three to warm up
+        /// For how many minutes, after a warm-up in which each address leaves each host 16 times
         #[arg(long, value_name = "M", default_value_t = 10)]
         minutes: u64,
     },

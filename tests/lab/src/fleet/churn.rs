@@ -11,9 +11,12 @@ use crate::table::milliseconds;
 /// For how long an address may be on no host.
 const GAP: Duration = Duration::from_secs(10);
 
-/// For how long the work goes on before anything is sampled. Each group remembers its last 16 to 20 changes, and
-/// these lists and the holes between them stop growing only after about five minutes.
-const WARM_UP: Duration = Duration::from_secs(3 * 60);
+/// How often an address must have left each host, on average, before anything is sampled. A host remembers its
+/// last 16 sessions and changes of role for each group, and its memory grows until these lists are full.
+const WARM_UP_MOVES: usize = 16;
+
+/// The longest that this may take.
+const WARM_UP_LIMIT: Duration = Duration::from_secs(30 * 60);
 
 /// How many operations are drawn between two samples.
 const ROUND: usize = 12;
@@ -34,8 +37,9 @@ const FIT: usize = 2;
 pub(super) fn run(site: &mut Site, minutes: u64) -> anyhow::Result<bool> {
     let start = Instant::now();
     let (mut churn, mut measures) = (Churn::default(), Measures::of_many_groups());
-    let mut moves = 0;
-    while start.elapsed() < WARM_UP + Duration::from_secs(60 * minutes) {
+    let warm_up_moves = WARM_UP_MOVES * site.hosts.len() * site.cluster.groups().len();
+    let (mut moves, mut warm_at) = (0, None::<Instant>);
+    while warm_at.is_none_or(|at| at.elapsed() < Duration::from_secs(60 * minutes)) {
         let round = Instant::now();
         for _ in 0..ROUND {
             churn.operate(site)?;
@@ -48,8 +52,11 @@ pub(super) fn run(site: &mut Site, minutes: u64) -> anyhow::Result<bool> {
         site.screen.good(&format!(
             "settled: on no host for {gap} at most, {sessions} sessions, {memory} KiB"
         ));
-        if start.elapsed() > WARM_UP {
+        if warm_at.is_some() {
             measures.add(moves, sample);
+        } else if moves >= warm_up_moves || start.elapsed() > WARM_UP_LIMIT {
+            site.screen.note(&format!("warm after {moves} moves"));
+            warm_at = Some(Instant::now());
         }
     }
     let judged = measures.judge();
