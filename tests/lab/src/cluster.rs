@@ -18,6 +18,7 @@ mod proxy;
 mod pulse;
 mod setup;
 pub(crate) mod tasks;
+mod trial;
 mod unit;
 
 use std::collections::HashSet;
@@ -42,6 +43,7 @@ pub use order::COMMAND_LOG;
 pub use proxy::{Proxy, Trouble};
 pub(crate) use setup::AGENT_PORT;
 pub use setup::{CHECK_ID, Program, Setup, VIP};
+pub(crate) use trial::AGAIN;
 pub use unit::Unit;
 
 /// How long a cluster may take to recover completely. A server that comes back is not a voter for
@@ -56,7 +58,7 @@ pub enum Error {
     #[error("the lab's network failed")]
     Network(#[from] netns::Error),
     /// An observer failed.
-    #[error("a observer failed")]
+    #[error("an observer failed")]
     Observer(#[from] observer::Error),
     /// A program that the lab needs is not available.
     #[error(transparent)]

@@ -3,7 +3,8 @@
 //!
 //! The kernel tells [`Addresses`] which host has which address. [`Probe`] is a client that asks the
 //! virtual IP every few milliseconds which host has it, and [`Clients`] keep TCP connections to it.
-//! [`RollCall`] asks each host separately whether it answers for the virtual IP.
+//! [`RollCall`] asks each host separately whether it answers for the virtual IP, and [`Stalls`]
+//! notices when the machine itself stands still.
 //! The functions of [`measure`] turn these records into numbers.
 
 mod addresses;
@@ -14,6 +15,7 @@ mod message;
 mod probe;
 mod responder;
 mod roll_call;
+mod stalls;
 
 pub mod measure;
 
@@ -27,15 +29,16 @@ pub use probe::{Answer, Probe};
 pub use responder::Responder;
 pub use roll_call::RollCall;
 pub(crate) use roll_call::introduce;
+pub use stalls::Stalls;
 
 /// An observer could not be started, or it missed something.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A network namespace could not be used.
-    #[error("cannot post a observer")]
+    #[error("cannot post an observer")]
     Network(#[from] crate::netns::Error),
     /// A socket failed.
-    #[error("cannot {0} a observer's socket")]
+    #[error("cannot {0} an observer's socket")]
     Socket(&'static str, #[source] io::Error),
     /// The output of `ip -j address` could not be parsed.
     #[error("cannot read the addresses that a host has already")]

@@ -348,20 +348,6 @@ impl Setup {
         Ok(cluster)
     }
 
-    /// Builds the cluster, waits until it is settled, and runs `test` on it with the leader's name.
-    /// An error message includes the last lines of every daemon's log.
-    pub fn run(
-        &self,
-        test: impl FnOnce(&mut Cluster, &str) -> Result<(), Box<dyn std::error::Error>>,
-    ) -> Result<(), String> {
-        let mut cluster = self.start().map_err(|error| crate::chain(&error))?;
-        let result = match cluster.settle(super::SETTLE_LIMIT) {
-            Ok(leader) => test(&mut cluster, &leader),
-            Err(error) => Err(error.into()),
-        };
-        result.map_err(|error| format!("{}\n{}", crate::chain(error.as_ref()), cluster.logs()))
-    }
-
     fn host(
         &self,
         number: u8,

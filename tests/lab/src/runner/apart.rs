@@ -7,6 +7,7 @@ use libtest_mimic::{Failed, Trial};
 use nix::sys::signal::Signal;
 
 use super::{instead, said};
+use crate::cluster::AGAIN;
 use crate::netns::before_exec;
 
 /// Returns a trial that starts this binary again, for `trial` alone.
@@ -15,6 +16,7 @@ pub(super) fn trial(trial: &Trial) -> Trial {
     instead(trial, move || run(&name))
 }
 
+#[expect(clippy::print_stderr, reason = "no test is repeated in silence")]
 fn run(name: &str) -> Result<(), Failed> {
     // Both streams share one pipe, so that the output stays in order.
     let (mut output, end) = io::pipe()?;
@@ -37,6 +39,9 @@ fn run(name: &str) -> Result<(), Failed> {
     let status = process.wait()?;
     let printed = String::from_utf8_lossy(&printed);
     if status.success() && said::passed(&printed) {
+        for line in printed.lines().filter(|line| line.starts_with(AGAIN)) {
+            eprintln!("{name} {line}");
+        }
         return Ok(());
     }
     Err(match said::of_failed(name, &printed) {

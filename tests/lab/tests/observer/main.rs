@@ -5,14 +5,15 @@ mod roll_call;
 
 use std::error::Error;
 use std::net::Ipv4Addr;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
 use vip_lab::netns::{Namespace, Port, Switch};
 use vip_lab::observer::measure::{self, Span};
-use vip_lab::observer::{Addresses, Change, Probe, Responder, RollCall};
+use vip_lab::observer::{Addresses, Change, Probe, Responder, RollCall, Stalls};
 use vip_lab::runner;
+use vip_lab::time::until;
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 200);
 /// The approximate length of the gap and of the overlap that the lab must measure. The exact bounds
@@ -34,6 +35,7 @@ fn main() -> ExitCode {
             }),
             Trial::test("addresses_from_before_are_known", || check(inventory)),
             Trial::test("a_refreshed_lifetime_is_no_event", || check(refresh)),
+            Trial::test("a_known_stall_is_noticed", || check(known_stall)),
             Trial::test("clients_hang_where_nobody_tells_them", || {
                 check(clients::hang_where_nobody_tells_them)
             }),
@@ -223,6 +225,20 @@ fn refresh() -> Result<(), Box<dyn Error>> {
     })?;
     assert_eq!(changes, [Change::Appeared, Change::Gone]);
     Ok(())
+}
+
+/// To its threads, a process that is stopped is the same as a machine that stands still.
+fn known_stall() -> Result<(), Box<dyn Error>> {
+    const STALL: Duration = Duration::from_millis(400);
+    let (start, stalls) = (Instant::now(), Stalls::watch()?);
+    let script = "sleep 0.2; kill -STOP $PPID; sleep 0.5; kill -CONT $PPID";
+    assert!(Command::new("sh").args(["-c", script]).status()?.success());
+    let longest = until("the stall to be noticed", LIMIT, || {
+        let longest = stalls.longest();
+        let noticed = longest.filter(|longest| *longest >= STALL);
+        noticed.ok_or_else(|| format!("the longest is {longest:?}"))
+    })?;
+    expect_within(longest, STALL, start.elapsed())
 }
 
 fn expect_within(found: Duration, from: Duration, to: Duration) -> Result<(), Box<dyn Error>> {

@@ -1,0 +1,141 @@
+//! Driver: runs a test on a cluster, and says what went wrong.
+//!
+//! A leader rightly loses its address if the machine stands still for longer than its lease lasts. So a
+//! failure beside such a stall says nothing about the daemon, and the test runs again on a new cluster.
+//! No stall excuses two hosts that answer for one address.
+
+use std::any::Any;
+use std::error::Error;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::{Duration, Instant};
+
+use super::{Cluster, SETTLE_LIMIT, Setup};
+use crate::chain;
+use crate::observer::Stalls;
+
+/// How the line begins that says that a test runs again.
+pub(crate) const AGAIN: &str = "runs again: ";
+
+/// How often a test runs at most.
+const RUNS: usize = 3;
+
+/// Why a run has failed, and what the observers saw beside it.
+struct Failure {
+    message: String,
+    stall: Option<Duration>,
+    has_kept_promise: bool,
+}
+
+impl Setup {
+    /// Builds the cluster, waits until it is settled, and runs `test` on it with the leader's name.
+    /// An error message includes the last lines of every daemon's log, also after a failed assertion.
+    pub fn run(
+        &self,
+        mut test: impl FnMut(&mut Cluster, &str) -> Result<(), Box<dyn Error>>,
+    ) -> Result<(), String> {
+        repeat_if_stalled(|| self.run_once(&mut test))
+    }
+
+    fn run_once(
+        &self,
+        test: impl FnOnce(&mut Cluster, &str) -> Result<(), Box<dyn Error>>,
+    ) -> Result<(), Failure> {
+        let start = Instant::now();
+        let mut cluster = self.start().map_err(|error| Failure::at_start(&error))?;
+        let stalls = Stalls::watch().map_err(|error| Failure::at_start(&error))?;
+        let result = catch_unwind(AssertUnwindSafe(|| {
+            let leader = cluster.settle(SETTLE_LIMIT)?;
+            test(&mut cluster, &leader)
+        }));
+        let message = match result {
+            Ok(Ok(())) => return Ok(()),
+            Ok(Err(error)) => chain(error.as_ref()),
+            Err(panic) => message_of(panic.as_ref()).to_owned(),
+        };
+        let breaches = cluster.breaches(start..Instant::now());
+        Err(Failure {
+            message: format!("{message}\n{}", cluster.logs()),
+            stall: stalls.longest(),
+            has_kept_promise: breaches.is_ok_and(|breaches| breaches.is_empty()),
+        })
+    }
+}
+
+impl Failure {
+    fn at_start(error: &dyn Error) -> Self {
+        Self {
+            message: chain(error),
+            stall: None,
+            has_kept_promise: true,
+        }
+    }
+}
+
+#[expect(clippy::print_stderr, reason = "no test is repeated in silence")]
+fn repeat_if_stalled(mut run: impl FnMut() -> Result<(), Failure>) -> Result<(), String> {
+    let mut runs_left = RUNS;
+    while let Err(failure) = run() {
+        runs_left -= 1;
+        let Some(stall) = failure.stall else {
+            return Err(failure.message);
+        };
+        let stall = format!("the machine stood still for {} ms", stall.as_millis());
+        if runs_left == 0 || !failure.has_kept_promise {
+            return Err(format!("{}\n{stall}", failure.message));
+        }
+        eprintln!("\n{AGAIN}{stall}, and the test failed: {}", failure.message);
+    }
+    Ok(())
+}
+
+fn message_of(panic: &(dyn Any + Send)) -> &str {
+    let formatted = panic.downcast_ref::<String>().map(String::as_str);
+    let literal = || panic.downcast_ref::<&str>().copied();
+    formatted.or_else(literal).unwrap_or("the test panicked")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn failure(stall: Option<u64>, has_kept_promise: bool) -> Failure {
+        Failure {
+            message: "it moved".to_owned(),
+            stall: stall.map(Duration::from_millis),
+            has_kept_promise,
+        }
+    }
+
+    /// Returns the result of a test that fails in these ways and then passes, and how often it ran.
+    fn result_after(failures: impl IntoIterator<Item = Failure>) -> (Result<(), String>, usize) {
+        let (mut failures, mut runs) = (failures.into_iter(), 0);
+        let result = repeat_if_stalled(|| {
+            runs += 1;
+            failures.next().map_or(Ok(()), Err)
+        });
+        (result, runs)
+    }
+
+    #[test]
+    fn only_a_failure_beside_a_stall_is_repeated() {
+        let (stalled, plain) = (|| failure(Some(450), true), || failure(None, true));
+        assert_eq!(result_after([]), (Ok(()), 1));
+        assert_eq!(result_after([stalled(), stalled()]), (Ok(()), 3));
+        assert_eq!(result_after([plain()]), (Err("it moved".to_owned()), 1));
+        assert_eq!(
+            result_after([stalled(), plain()]),
+            (Err("it moved".to_owned()), 2)
+        );
+    }
+
+    #[test]
+    fn a_stall_excuses_neither_two_holders_nor_a_test_that_never_passes() {
+        let failed = Err("it moved\nthe machine stood still for 450 ms".to_owned());
+        assert_eq!(
+            result_after([failure(Some(450), false)]),
+            (failed.clone(), 1)
+        );
+        let always = std::iter::repeat_with(|| failure(Some(450), true));
+        assert_eq!(result_after(always), (failed, RUNS));
+    }
+}
