@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::{CALL_TIMEOUT, Core, Options};
 use crate::election::call::{Answer, Call, Change, Failure, OpId, Pending};
-use crate::election::candidate::{Contact, Secret};
+use crate::election::candidate::{Candidate, Contact, Secret};
 use crate::election::lock::LockState;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
@@ -187,10 +187,12 @@ impl Core {
         let group = &self.group;
         let lists = &backing.lists;
         backing.known.retain(|known| {
-            let is_there = |value: &str| group.other_voters(own).any(|other| other.value == value);
+            let Host { value, machine } = &known.host;
+            let is_its =
+                |other: &Candidate| other.value == *value && other.machine == Some(*machine);
             let listed = lists.iter().any(|list| list.others.contains(&known.host));
             let answers = known.answered.is_some_and(|at| now < at + silent_for);
-            listed || answers || is_there(&known.host.value)
+            listed || answers || group.other_voters(own).any(is_its)
         });
     }
 

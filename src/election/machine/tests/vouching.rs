@@ -279,6 +279,20 @@ fn a_list_that_another_process_wrote_is_replaced_before_it_counts() {
 }
 
 #[test]
+fn a_host_that_was_installed_anew_is_not_known_twice() {
+    let mut bench = leading_beside_voters(LeaseTerms::managed(D, T));
+    let anew = Candidate {
+        value: "web2".to_owned(),
+        ..voter(4)
+    };
+    bench.pass(ms(20));
+    bench.answer_group(20, vec![ours(), anew, voter(3)], None);
+    let contacts = bench.machine.core.backing.contacts();
+    let ports: Vec<_> = contacts.map(|contact| contact.address.port()).collect();
+    assert_eq!(ports, [3, 4]);
+}
+
+#[test]
 fn a_host_that_cannot_vouch_keeps_the_others_from_it() {
     let mut bench = Bench::leading(vouching(), vec![ours(), voter(2), candidate("old", 0)]);
     bench.pass(ms(350));
