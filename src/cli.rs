@@ -107,8 +107,8 @@ pub struct Flags {
     #[arg(long, value_name = "DURATION", help_heading = "Election")]
     pub ttl: Option<String>,
 
-    /// How long all hosts wait after a leader is lost, up to 60s [default: 3s with --manage-vip, else
-    /// vip-manager's interval plus 1s]
+    /// How long all hosts wait after a leader is lost, up to 60s [default: 3s with --manage-vip, and
+    /// 0.5s while other hosts vouch for the leader; without it, vip-manager's interval plus 1s]
     #[arg(long, value_name = "DURATION", help_heading = "Election")]
     pub lock_delay: Option<String>,
 

@@ -314,12 +314,11 @@ impl<S: Store, C: Clock, M: Memory, O: Peers> Driver<S, C, M, O> {
         let leader = status.holder.as_ref().filter(|_| !status.cut_off);
         let leader = leader.map(|leader| &leader.session);
         self.runner.peers.follow_address(leader);
-        journal::log(
-            &self.runner.group,
-            now,
-            &self.snapshot_tx.borrow().status,
-            &status,
-        );
+        {
+            let (group, before) = (&self.runner.group, &self.snapshot_tx.borrow().status);
+            journal::log_pause(group, now.since(due.unwrap_or(now)), before, &status);
+            journal::log(group, now, before, &status);
+        }
         self.publish(said, status);
     }
 

@@ -17,6 +17,7 @@ use vip_elector::election::candidate::GroupRead;
 use vip_elector::operate::{
     self, CommandContext, Consent, OperatorCommand, Settings, SettingsError, StatusOptions,
 };
+use vip_elector::status::takeover;
 use vip_elector::style::Style;
 use vip_elector::systemd::Systemd;
 use vip_elector::{acl, crash, daemon, doctor, logging, output, privileges};
@@ -264,10 +265,8 @@ fn check(config: &Config) -> anyhow::Result<ExitCode> {
         files.limit,
         GroupRead::MAX_CANDIDATES
     ));
-    if let Some(limit) = config::quick_limit(config.groups.len()).filter(|_| config.manage_vip) {
-        text.push_str(&format!(
-            "with more than {limit}, to replace a dead leader takes the lock-delay and about a second\n"
-        ));
+    if let Some(outlook) = takeover::outlook(config) {
+        text.push_str(&format!("{outlook}\n"));
     }
     if let Err(too_few) = files.check() {
         text.push_str(&format!(

@@ -130,7 +130,7 @@ impl Common {
             None => (self.with_times(group), PreviousSession::Nothing),
         };
         let group = &group;
-        let options = self.options(group);
+        let mut options = self.options(group);
         let terms = self.terms(group, options.in_crowd);
         snapshot_tx
             .send_if_modified(|seen| std::mem::replace(&mut seen.about.terms, terms) != terms);
@@ -139,6 +139,7 @@ impl Common {
             Some(peers) => peers.contact(),
             None => watch::channel(None).1,
         };
+        options.first_contact = *contact.borrow();
         let bound = self.config.check_mode == CheckMode::Session;
         let session = &group.session;
         let (seen, role) = (snapshot_tx.subscribe(), snapshot_tx.subscribe());
@@ -247,6 +248,7 @@ impl Common {
             preempt_after: group.preempt_after,
             liveness_ttl: group.liveness_ttl,
             peer_interval: self.config.peers.map(|peers| peers.interval),
+            first_contact: None,
             machine: self.machine(),
             witness: self.config.address_options.is_witness,
             one_of_many: self.config.has_many_groups(),

@@ -1,5 +1,7 @@
 //! The driver's log. It has each transition once, with the words that monitoring searches for.
 
+use std::time::Duration;
+
 use tracing::{error, info, warn};
 
 use crate::election::call::FailureKind;
@@ -8,6 +10,9 @@ use crate::election::status::{
 };
 use crate::election::time::Timestamp;
 use crate::logging::{REPEATED, TRANSITION};
+
+/// How late a process must wake up to count as paused: most of what a short lease has to spare.
+const PAUSE: Duration = Duration::from_millis(200);
 
 /// Logs that the next process will not know about our session.
 pub(super) fn not_remembered(group: &str, error: &str) {
@@ -18,6 +23,20 @@ pub(super) fn not_remembered(group: &str, error: &str) {
          waits for its end instead of going on with it; make the runtime directory writable, and see that it \
          is not full"
     );
+}
+
+/// Logs that a lease has run out because this process woke up so `late` after its deadline, if it has.
+pub(super) fn log_pause(group: &str, late: Duration, before: &Status, after: &Status) {
+    let leads = |status: &Status| matches!(status.phase, Phase::Leading(_));
+    let has_lapsed = leads(before) && !leads(after) && after.ending == Some(Ending::LeaseExpired);
+    if has_lapsed && late >= PAUSE {
+        warn!(
+            group,
+            late_ms = millis(late),
+            "this process did not run in time to keep its lease; find out what paused it or its machine, such as a \
+             snapshot, swapping or other load, or raise --lock-delay"
+        );
+    }
 }
 
 /// Logs the differences between two statuses of a group.
@@ -82,6 +101,13 @@ fn log_takeover(group: &str, before: &Status, after: &Status) {
         ),
         (true, false) => info!(group, "this host reaches the network of the address again"),
         (false, false) | (true, true) => {}
+    }
+    if let (None, Some(session)) = (&before.predecessor, &after.predecessor) {
+        info!(
+            group,
+            %session,
+            "an earlier process of this host has left a session behind and no note of it, ending that session"
+        );
     }
     if let Some(to) = &after.handed_to {
         info!(group, to, "lock handed over");

@@ -29,6 +29,7 @@ mod member;
 mod notice;
 mod params;
 mod peers;
+mod predecessor;
 mod preflight;
 mod question;
 mod reachability;
@@ -306,6 +307,7 @@ impl Machine {
                 && !self.core.params.options.witness,
             lost: self.core.lost.clone(),
             handed_to: self.core.handed_to.clone(),
+            predecessor: self.core.predecessor.clone(),
             refused_request: self.core.refused_request.clone(),
             deposed: self.core.deposed.clone(),
             cut_off: self.core.is_cut_off(),

@@ -50,6 +50,8 @@ pub struct Status {
     pub lost: BTreeMap<Feature, String>,
     /// The trigger value of the host to which we handed the lock over in the last step.
     pub handed_to: Option<String>,
+    /// The session of an earlier process that was found by its candidate entry, to be ended.
+    pub predecessor: Option<SessionId>,
     /// Why a switchover request cannot be followed, if that was found out in the last step.
     pub refused_request: Option<String>,
     /// The silent leader whose session we ended in the last step, and for how long it had been
@@ -93,7 +95,7 @@ pub enum Backing {
     Nobody(Unbacked),
 }
 
-/// Why a leader is not quick even if its voters and the store allow it.
+/// Why a leader is not quick although it has voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Caution {
     /// The group has more than so many hosts, which are all that the number of groups allows.
@@ -102,6 +104,8 @@ pub enum Caution {
     Lapsed,
     /// It has many groups, and will be quick if nothing happens for some seconds.
     Calming,
+    /// A voter answers only some of the heartbeats.
+    SeldomVoter,
 }
 
 /// Why no host vouches for a leader.

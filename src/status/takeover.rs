@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::config::{Config, Group, KernelLease};
+use crate::config::{Config, Group, KernelLease, quick_limit};
 use crate::election::lease::{LeaseTerms, QUICK_LOCK_DELAY};
 use crate::election::status::{Backing, Caution, Phase, Status};
 
@@ -65,6 +65,26 @@ pub fn setting(config: &Config, group: &Group, is_crowded: bool) -> Option<&'sta
     } else {
         None
     }
+}
+
+/// Says for `check-config` whether leaders shorten their lock-delay. `None` if no address is managed.
+pub fn outlook(config: &Config) -> Option<String> {
+    if !config.manage_vip || config.groups.is_empty() {
+        return None;
+    }
+    let obstacle = |group: &Arc<Group>| match config.vouches() {
+        true => setting(config, group, false),
+        false => Some("the hosts do not vouch for one another"),
+    };
+    let obstacles: Option<Vec<_>> = config.groups.iter().map(obstacle).collect();
+    let shortened =
+        "a default lock-delay is shortened to 0.5 s while other hosts vouch for the leader";
+    let limit = quick_limit(config.groups.len());
+    Some(match (obstacles.as_deref(), limit) {
+        (Some([why, ..]), _) => format!("the lock-delay is never shortened to 0.5 s: {why}"),
+        (_, Some(limit)) => format!("{shortened}, but not with more than {limit}"),
+        (_, None) => shortened.to_owned(),
+    })
 }
 
 /// How soon another host takes over from a leader that has died.
@@ -125,6 +145,11 @@ fn explain(caution: Caution) -> String {
         }
         Caution::Calming => {
             "with more than 16 groups, it first waits for 5 s without a handover, a restart or a late answer"
+                .to_owned()
+        }
+        Caution::SeldomVoter => {
+            "another host is stopping, or had more than 100 groups when the group began there; with fewer, a restart of \
+             that host ends that"
                 .to_owned()
         }
     }

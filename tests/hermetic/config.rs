@@ -24,6 +24,7 @@ use std::path::{Path, PathBuf};
 
 use vip_elector::cli::{self, Cli};
 use vip_elector::config::{Config, Problems, Sources, load, load_usable};
+use vip_elector::status::takeover::outlook;
 
 const FILE: &str = "/etc/vip-manager.yml";
 const MINIMAL: &str = "dcs-type: consul\ntrigger-key: service/db/leader\n";
@@ -165,4 +166,31 @@ fn warnings(config: &Config) -> String {
 
 fn missing() -> io::Error {
     io::Error::from_raw_os_error(2)
+}
+
+#[test]
+fn check_config_says_whether_the_lock_delay_is_shortened() {
+    let said_with = |flags: &[&str]| {
+        let host = Host::minimal("ip: 192.168.0.10\nnetmask: 24\ninterface: bond0\n");
+        let host = flags.iter().fold(host, |host, flag| host.argument(*flag));
+        outlook(&host.load().unwrap())
+    };
+    assert_eq!(said_with(&[]), None);
+    for (flag, end) in [
+        (
+            "--ttl=20s",
+            "is shortened to 0.5 s while other hosts vouch for the leader",
+        ),
+        (
+            "--lock-delay=3s",
+            "never shortened to 0.5 s: --lock-delay is set",
+        ),
+        (
+            "--peer-watch=off",
+            "never shortened to 0.5 s: the hosts do not vouch for one another",
+        ),
+    ] {
+        let said = said_with(&["--manage-vip", flag]).unwrap();
+        assert!(said.ends_with(end), "{flag}: {said}");
+    }
 }

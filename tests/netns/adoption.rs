@@ -22,16 +22,24 @@ const KERNEL_LATENESS: Duration = Duration::from_millis(1300);
 /// How soon a killed daemon must be back to keep an address that has a short lease.
 const RESTART: Duration = Duration::from_millis(400);
 
+/// Shorter than Consul keeps a session that is not renewed any more.
+const SOONER_THAN_TTL: Duration = Duration::from_secs(12);
+
 /// Longer than the lock-delay of 3 s plus the time that a session without renewals lives, which is
 /// twice its TTL of 10 s.
 const FREEZE: Duration = Duration::from_secs(25);
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let tests: [(&str, Option<u64>, Test); 3] = [
+    let tests: [(&str, Option<u64>, Test); 4] = [
         (
             "a_killed_daemon_that_is_restarted_leads_on_and_nobody_notices",
             Some(200),
             restarted,
+        ),
+        (
+            "a_standby_that_has_lost_its_runtime_directory_is_not_taken_for_its_dead_process",
+            None,
+            forgetful,
         ),
         (
             "the_kernel_removes_the_address_of_a_killed_daemon",
@@ -131,6 +139,27 @@ fn kill_and_rest(
     Ok(up_at - killed <= RESTART && !has_lapsed)
 }
 
+/// The new process passes the liveness check of the old session, which could so get the lock for twice its TTL.
+fn forgetful(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
+    let standby = cluster.others(leader).next().ok_or("no standby")?;
+    let (name, agent) = (standby.name().to_owned(), standby.agent());
+    let runtime = standby.directory().join("run");
+    let entry = format!("{}/candidates/{name}", cluster.key());
+    let session = || agent.key(&entry).ok().flatten().and_then(|key| key.session);
+    let old = session().ok_or("no candidate entry")?;
+    cluster.kill_daemon(&name)?;
+    for file in std::fs::read_dir(runtime)? {
+        std::fs::remove_file(file?.path())?;
+    }
+    cluster.start_daemon(&name)?;
+    until("a new session to hold the entry", SOONER_THAN_TTL, || {
+        let new = session().filter(|session| *session != old);
+        new.ok_or_else(|| format!("it is held by {:?}", session()))
+    })?;
+    assert_eq!(cluster.settle(SETTLE_LIMIT)?, leader);
+    Ok(())
+}
+
 fn not_restarted(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     let refreshes = Refreshes::of(cluster.host(leader)?)?;
     // Wait for one refresh, which shows that the monitor works and will also see the last one.
@@ -162,6 +191,7 @@ fn frozen(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     cluster.thaw_daemon(leader)?;
     let log = cluster.host(leader)?.log();
     log.wait_for("*** LOCK LOST ***", mark, LIMIT)?;
+    log.wait_for("this process did not run in time", mark, LIMIT)?;
     let now = cluster.settle(SETTLE_LIMIT)?;
     assert_eq!(now, *successor.by, "nobody preempts");
     assert_eq!(cluster.host(leader)?.daemon().id(), process);

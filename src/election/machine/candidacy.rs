@@ -197,6 +197,7 @@ impl Candidacy {
         let is_full = read.is_full(core.params.options.witness);
         core.group.update(now, read);
         core.record_group();
+        core.end_predecessor(now, own);
         core.meet_voters(now, own);
         core.group.drain = if core.group.is_drained(&core.params.value) {
             Drain::On

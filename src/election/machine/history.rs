@@ -247,7 +247,9 @@ impl Core {
                 machine.is_some() && entry.machine == machine && entry.value == self.params.value
             })
         };
-        self.history.sessions.contains(session) || self.history.restored.is_some() && names_us()
+        self.history.sessions.contains(session)
+            || self.predecessor.as_ref() == Some(session)
+            || self.history.restored.is_some() && names_us()
     }
 
     pub(super) const fn has_seen_other_leader(&self) -> bool {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::election::candidate::AddressesId;
+use crate::election::candidate::{AddressesId, Contact};
 use crate::election::health::Health;
 use crate::election::lease::LeaseTerms;
 use crate::election::lock::LockProof;
@@ -44,6 +44,8 @@ pub struct Options {
     pub liveness_ttl: Option<Duration>,
     /// The interval between two heartbeats, if any are sent.
     pub peer_interval: Option<Duration>,
+    /// How other hosts reach this one when the group begins, if they can.
+    pub first_contact: Option<Contact>,
     /// The machine that this host runs on, if it vouches for leaders that the store does not answer,
     /// and relies on others that do.
     pub machine: Option<MachineId>,
@@ -79,6 +81,7 @@ impl Default for Options {
             preempt_after: None,
             liveness_ttl: None,
             peer_interval: None,
+            first_contact: None,
             machine: None,
             witness: false,
             one_of_many: false,

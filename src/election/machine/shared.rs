@@ -39,6 +39,8 @@ pub(super) struct Core {
     pub(super) sessions: u64,
     /// The session of an earlier process, to be found and destroyed.
     pub(super) leftover: Option<Leftover>,
+    /// Such a session that no note has named.
+    pub(super) predecessor: Option<SessionId>,
     pub(super) stopping: bool,
     /// Whether one of several groups wants to give up its lock, and whether it may.
     pub(super) wants_turn: bool,
@@ -112,6 +114,7 @@ impl Core {
             ops: 0,
             sessions: 0,
             leftover,
+            predecessor: None,
             stopping: false,
             wants_turn: false,
             receipt_to: None,

@@ -7,6 +7,7 @@ mod crowd;
 mod drain;
 mod lock_delay;
 mod peers;
+mod predecessor;
 mod properties;
 mod quick;
 mod reachability;

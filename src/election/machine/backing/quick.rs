@@ -80,7 +80,11 @@ impl Core {
     pub(in crate::election::machine) fn shown_caution(&self) -> Option<Caution> {
         let backing = &self.backing;
         let is_reason = |caution: &_| *caution != Caution::Calming || backing.calm_since.is_some();
-        backing.caution.filter(is_reason)
+        let is_seldom =
+            |known: &KnownHost| known.answered.is_some() && known.voter == VoterKind::Seldom;
+        let waits_for_voter = !backing.is_quick && backing.known.iter().any(is_seldom);
+        let caution = backing.caution.filter(is_reason);
+        caution.or(waits_for_voter.then_some(Caution::SeldomVoter))
     }
 
     /// Records that the lease has run out.

@@ -97,6 +97,14 @@ fn nor_is_it_short_where_the_voters_may_answer_too_late() {
     }
 }
 
+#[test]
+fn the_status_says_that_a_voter_answers_seldom() {
+    let (mut bench, number) = backed_by(terms(), VoterKind::Seldom);
+    assert_eq!(seen(&bench), (D, Some(Caution::SeldomVoter)));
+    calm(&mut bench, number, ms(500), &[2, 3]);
+    assert_eq!(bench.machine.status().caution, None);
+}
+
 /// Lets time pass in which these hosts vouch, and the store answers at once.
 fn calm(bench: &mut Bench, number: ListNumber, time: Duration, hosts: &[u8]) {
     let end = bench.now + time;

@@ -192,6 +192,8 @@ impl World<'_> {
                 confirm_slots: 4,
                 in_crowd: true,
                 peer_interval: self.schedule.vouches.then_some(PEER_INTERVAL),
+                // No entry has this secret, so more sessions are ended than by a real process.
+                first_contact: Some(group::contact(host, u64::MAX)),
                 machine: self.schedule.vouches.then(|| group::machine(host)),
                 ..Options::default()
             },

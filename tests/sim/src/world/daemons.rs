@@ -74,6 +74,8 @@ impl World<'_> {
                 preempt_after: plan.preempt_after,
                 liveness_ttl: plan.liveness_ttl,
                 peer_interval: plan.peer_interval,
+                // No entry has this secret, so more sessions are ended than by a real process.
+                first_contact: Some(group::contact(host, u64::MAX)),
                 machine: plan.vouches().then(|| group::machine(host)),
                 witness: plan.witness,
                 one_of_many: false,

@@ -1,0 +1,82 @@
+//! Tests of a process that finds the candidate entry of the one before it, and no note.
+
+use std::net::SocketAddr;
+
+use super::*;
+use crate::election::candidate::{Candidate, Secret};
+
+fn contact(host: u8, process: u8) -> Contact {
+    Contact {
+        address: SocketAddr::from(([10, 0, 0, host], 8547)),
+        secret: Secret([process; 32]),
+    }
+}
+
+fn entry(value: &str, contact: Contact, session: &str) -> Candidate {
+    Candidate {
+        value: value.to_owned(),
+        session: SessionId::new(session),
+        priority: 0,
+        lock_delay: D,
+        contact: Some(contact),
+        machine: None,
+        addresses: None,
+    }
+}
+
+/// Returns process 1 of host 1, called web1, which has read this entry.
+fn seeing(entry: Candidate) -> Bench {
+    let options = Options {
+        candidates: true,
+        first_contact: Some(contact(1, 1)),
+        ..Options::default()
+    };
+    Bench::with(options, vec![entry])
+}
+
+#[test]
+fn the_session_of_an_entry_with_our_name_and_address_is_ended() {
+    let bench = seeing(entry("web1", contact(1, 0), "old"));
+    let old = SessionId::new("old");
+    let destroys = |(_, call): &(_, Call)| *call == Call::DestroySession(old.clone());
+    assert!(bench.under_way.iter().any(destroys));
+    assert_eq!(bench.machine.status().predecessor, Some(old));
+}
+
+#[test]
+fn sessions_of_a_clone_a_neighbour_and_this_process_are_left_alone() {
+    for entry in [
+        entry("web1", contact(2, 0), "clone"),
+        entry("web2", contact(1, 0), "neighbour"),
+        entry("web1", contact(1, 1), "shared"),
+    ] {
+        assert!(!seeing(entry.clone()).asks("DestroySession"), "{entry:?}");
+    }
+}
+
+#[test]
+fn it_is_ended_again_while_it_holds_the_entry() {
+    let mut bench = seeing(entry("web1", contact(1, 0), "old"));
+    bench.answer("DestroySession", Err(failure(FailureKind::Unavailable)));
+    bench.answer("RegisterCandidate", Err(failure(FailureKind::Held)));
+    assert!(bench.asks("DestroySession"));
+}
+
+#[test]
+fn a_process_that_has_found_a_note_goes_by_that() {
+    let mut bench = seeing(entry("web2", contact(2, 0), "theirs"));
+    let params = &mut bench.machine.core.params;
+    params.options.first_contact = Some(contact(1, 1));
+    params.previous_session = adoptable();
+    bench.pass(ms(20));
+    bench.answer_group(7, vec![entry("web1", contact(1, 0), "old")], None);
+    assert!(!bench.asks("DestroySession"));
+}
+
+#[test]
+fn an_entry_that_comes_later_is_not_of_the_process_before() {
+    let mut bench = seeing(entry("web2", contact(2, 0), "theirs"));
+    bench.pass(ms(20));
+    bench.answer_group(7, vec![entry("web1", contact(1, 0), "twin")], None);
+    assert!(!bench.asks("DestroySession"));
+}
