@@ -30,98 +30,90 @@ const SOONER_THAN_TTL: Duration = Duration::from_secs(12);
 const FREEZE: Duration = Duration::from_secs(25);
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let tests: [(&str, Option<u64>, Test); 4] = [
+    // With this interval the other hosts wait three times as long for a restart as by default,
+    // because processes start slowly on a busy machine.
+    let program = || Program::manager(DAEMON).args(["--log-level=debug", "--peer-interval=300ms"]);
+    let plain = || Setup::new().daemon(program());
+    // With this lock-delay the kernel keeps the address for at least 3 s without a daemon.
+    let patient = Setup::new().daemon(program().args(["--lock-delay=6s"]));
+    let tests: [(&str, Setup, Test); 5] = [
         (
             "a_killed_daemon_that_is_restarted_leads_on_and_nobody_notices",
-            Some(200),
+            patient.supervised(Duration::from_millis(200)),
             restarted,
         ),
         (
+            "a_restarted_daemon_does_not_take_off_an_address_with_a_short_lease",
+            plain().supervised(Duration::ZERO),
+            restarted_with_a_short_lease,
+        ),
+        (
             "a_standby_that_has_lost_its_runtime_directory_is_not_taken_for_its_dead_process",
-            None,
+            plain(),
             forgetful,
         ),
         (
             "the_kernel_removes_the_address_of_a_killed_daemon",
-            None,
+            plain(),
             not_restarted,
         ),
         (
             "a_frozen_leader_is_replaced_and_stands_by_when_it_wakes",
-            None,
+            plain(),
             frozen,
         ),
     ];
-    let trial = |(name, restart, test): (&str, Option<u64>, Test)| {
-        Trial::test(name, move || run(restart, test))
+    let trial = |(name, setup, test): (&str, Setup, Test)| {
+        Trial::test(name, move || setup.run(test).map_err(Failed::from))
     };
     tests.map(trial).into()
 }
 
-fn run(restart: Option<u64>, test: Test) -> Result<(), Failed> {
-    // With this interval the other hosts wait three times as long for a restart as by default,
-    // because processes start slowly on a busy machine.
-    let program = Program::manager(DAEMON).args(["--log-level=debug", "--peer-interval=300ms"]);
-    let setup = Setup::new().daemon(program);
-    let setup = match restart {
-        Some(after) => setup.supervised(Duration::from_millis(after)),
-        None => setup,
-    };
-    setup.run(test).map_err(Failed::from)
-}
-
-/// A busy machine may start a process late or hold it up, and the address is then rightly gone for a
-/// moment. Such a round shows only that the lock stays.
 fn restarted(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
-    const IN_TIME: u32 = 3;
-    const ROUNDS: u32 = 8;
-    // Measure for at least as long as one round takes.
-    let quiet = Instant::now();
-    std::thread::sleep(Duration::from_secs(4));
-    let noise = cluster.outage(quiet..Instant::now());
-    let before = lock(cluster, leader)?;
-    let mut in_time = 0;
-    for round in 1..=ROUNDS {
-        let (events, start) = (cluster.addresses().events()?.len(), Instant::now());
-        // All leases of the killed process end in this time.
-        let rest = Duration::from_millis(3_000 + 331 * u64::from(round));
-        let was_in_time = kill_and_rest(cluster, leader, rest)?;
-        let after = lock(cluster, leader)?;
-        // Each process writes its own list of voters, and nothing else.
-        assert_eq!(
-            (&before.session, &before.value),
-            (&after.session, &after.value)
-        );
-        assert_eq!(cluster.host(leader)?.daemon().restarts(), round);
-        if was_in_time {
-            let news = cluster.addresses().events()?.split_off(events);
-            assert_eq!(news, [], "the address has moved");
-            // Shorter outages come from the machine.
-            let outage = cluster.outage(start..Instant::now());
-            assert!(
-                outage <= noise + Duration::from_millis(300),
-                "{outage:?} without an answer; undisturbed {noise:?}"
-            );
-            in_time += 1;
-        }
-        if in_time == IN_TIME {
-            return Ok(());
-        }
+    const ROUNDS: u32 = 2;
+    let (events, start) = (cluster.addresses().events()?.len(), Instant::now());
+    for _ in 0..ROUNDS {
+        // Longer than the kernel keeps an address that the killed process has prolonged.
+        restart(cluster, leader, Duration::from_secs(4) + KERNEL_LATENESS)?;
     }
-    Err(
-        format!("only {in_time} of {ROUNDS} new processes were in time, and kept their lease")
-            .into(),
-    )
+    assert_eq!(cluster.host(leader)?.daemon().restarts(), ROUNDS);
+    let news = cluster.addresses().events()?.split_off(events);
+    assert_eq!(news, [], "the address has moved");
+    // Shorter outages come from the machine.
+    let outage = cluster.outage(start..Instant::now());
+    assert!(
+        outage < Duration::from_secs(1),
+        "{outage:?} without an answer"
+    );
+    Ok(())
 }
 
-/// Kills the leader's daemon, and lets the next process lead for a while. Returns whether that one was
-/// in time to prolong the address, and then let no lease run out.
-fn kill_and_rest(
+/// The kernel keeps such an address for half a second, in which a busy machine may not start a process.
+/// So the address may go, but only by the kernel or because a lease has run out.
+fn restarted_with_a_short_lease(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
+    let log = cluster.host(leader)?.log().clone();
+    for _ in 0..2 {
+        cluster.wait_for_answers(Instant::now(), LIMIT)?;
+        std::thread::sleep(Duration::from_secs(1));
+        let (mark, events) = (log.len(), cluster.addresses().events()?.len());
+        let took = restart(cluster, leader, Duration::from_secs(1) + KERNEL_LATENESS)?;
+        let said = |text| log.wait_for(text, mark, Duration::ZERO).is_ok();
+        let has_lapsed = said("the lease ran out");
+        assert!(has_lapsed || !said("address removed"), "it was taken off");
+        let news = cluster.addresses().events()?.split_off(events);
+        assert!(has_lapsed || took > RESTART || news.is_empty(), "{news:?}");
+    }
+    Ok(cluster.wait_for_answers(Instant::now(), LIMIT)?)
+}
+
+/// Kills the leader's daemon, lets the next process lead for `rest`, and checks that the lock is as it
+/// was. Returns how long it took until that process prolonged or added the address.
+fn restart(
     cluster: &mut Cluster,
     leader: &str,
     rest: Duration,
-) -> Result<bool, Box<dyn Error>> {
-    let log = cluster.host(leader)?.log().clone();
+) -> Result<Duration, Box<dyn Error>> {
+    let (before, log) = (lock(cluster, leader)?, cluster.host(leader)?.log().clone());
     let (mark, killed) = (log.len(), Instant::now());
     cluster.kill_supervised_daemon(leader)?;
     let adopted = "went on with the session of the process before";
@@ -133,10 +125,10 @@ fn kill_and_rest(
         leading.find(is_up).map(|line| line.at)
     })?;
     std::thread::sleep(rest);
-    let has_lapsed = log
-        .wait_for("the lease ran out", mark, Duration::ZERO)
-        .is_ok();
-    Ok(up_at - killed <= RESTART && !has_lapsed)
+    // Each process writes its own list of voters, and nothing else.
+    let after = lock(cluster, leader)?;
+    assert_eq!((before.session, before.value), (after.session, after.value));
+    Ok(up_at - killed)
 }
 
 /// The new process passes the liveness check of the old session, which could so get the lock for twice its TTL.

@@ -9,9 +9,10 @@ use std::error::Error;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
-use super::{Cluster, SETTLE_LIMIT, Setup};
+use super::{Cluster, Host, SETTLE_LIMIT, Setup};
 use crate::chain;
 use crate::observer::Stalls;
+use crate::process::Line;
 
 /// How the line begins that says that a test runs again.
 pub(crate) const AGAIN: &str = "runs again: ";
@@ -55,9 +56,26 @@ impl Setup {
         let breaches = cluster.breaches(start..Instant::now());
         Err(Failure {
             message: format!("{message}\n{}", cluster.logs()),
-            stall: stalls.longest(),
+            stall: stalls.longest().max(cluster.longest_pause()),
             has_kept_promise: breaches.is_ok_and(|breaches| breaches.is_empty()),
         })
+    }
+}
+
+impl Cluster {
+    /// Returns the longest pause that has cost a daemon a lease. One process may wait for a processor or
+    /// for the disk while the machine runs.
+    fn longest_pause(&self) -> Option<Duration> {
+        let pause = |line: &Line| {
+            let (_, rest) = line.text.split_once(" late_ms=")?;
+            let milliseconds = rest.split(' ').next()?.parse().ok()?;
+            Some(Duration::from_millis(milliseconds))
+        };
+        let of_host = |host: &Host| {
+            host.log()
+                .read(|lines| lines.iter().filter_map(pause).max())
+        };
+        self.hosts.iter().filter_map(of_host).max()
     }
 }
 
@@ -79,7 +97,10 @@ fn repeat_if_stalled(mut run: impl FnMut() -> Result<(), Failure>) -> Result<(),
         let Some(stall) = failure.stall else {
             return Err(failure.message);
         };
-        let stall = format!("the machine stood still for {} ms", stall.as_millis());
+        let stall = format!(
+            "the machine or a daemon stood still for {} ms",
+            stall.as_millis()
+        );
         if runs_left == 0 || !failure.has_kept_promise {
             return Err(format!("{}\n{stall}", failure.message));
         }
@@ -130,7 +151,7 @@ mod tests {
 
     #[test]
     fn a_stall_excuses_neither_two_holders_nor_a_test_that_never_passes() {
-        let failed = Err("it moved\nthe machine stood still for 450 ms".to_owned());
+        let failed = Err("it moved\nthe machine or a daemon stood still for 450 ms".to_owned());
         assert_eq!(
             result_after([failure(Some(450), false)]),
             (failed.clone(), 1)
