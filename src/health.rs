@@ -209,18 +209,19 @@ fn publish(group: &str, health: Health, sender: &watch::Sender<Health>) {
     match (before, health) {
         (Health::Good, Health::Good)
         | (Health::Unknown, Health::Unknown)
+        | (Health::Stale, Health::Stale)
         | (Health::Drained, Health::Drained) => {}
-        (Health::Unknown | Health::Bad(_) | Health::Drained, Health::Good) => {
+        (_, Health::Good) => {
             info!(group, "this host is healthy");
         }
         (_, Health::Drained) => {
             info!(target: TRANSITION, group, "an operator has drained this host for all of its groups");
         }
-        (Health::Unknown | Health::Good | Health::Drained, Health::Bad(reason)) => {
+        (Health::Unknown | Health::Good | Health::Stale | Health::Drained, Health::Bad(reason)) => {
             warn!(target: TRANSITION, group, reason, "this host is not healthy, and does not lead until it is");
         }
         (Health::Bad(_), Health::Bad(reason)) => debug!(group, reason, "still not healthy"),
-        (Health::Good | Health::Bad(_) | Health::Drained, Health::Unknown) => {
+        (_, Health::Unknown | Health::Stale) => {
             debug!(group, "how healthy this host is has to be found out");
         }
     }

@@ -384,7 +384,7 @@ fn judge_check(
 
 fn judge_maintenance(health: &Result<Health, Failure>, findings: &mut Findings) {
     match health {
-        Ok(Health::Good | Health::Unknown | Health::Drained) => {
+        Ok(Health::Good | Health::Unknown | Health::Stale | Health::Drained) => {
             findings.ok("maintenance", "none is on")
         }
         Ok(Health::Bad(why)) => findings.warning(

@@ -26,6 +26,19 @@ pub struct Candidate {
     pub addresses: Option<AddressesId>,
 }
 
+/// A host whose daemon runs, but that is no candidate. Its entry needs no session, so it may outlive the daemon.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Member {
+    /// Its trigger value.
+    pub value: String,
+    /// The index of the entry's last change.
+    pub index: u64,
+    /// Where it receives heartbeats.
+    pub contact: Contact,
+    /// Its machine, if it vouches for a leader that the store does not answer.
+    pub machine: Option<MachineId>,
+}
+
 /// Stands for the virtual IPs of a group, whatever their order. Hosts with another number hold other addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AddressesId(pub u64);
@@ -59,6 +72,8 @@ pub struct GroupRead {
     /// The hosts that vouch for the leader and never lead, from the keys
     /// `<trigger key>/witnesses/<trigger value>`.
     pub witnesses: Vec<Candidate>,
+    /// The other hosts of the group, from the keys `<trigger key>/members/<trigger value>`.
+    pub members: Vec<Member>,
     /// The request for another leader, if there is one.
     pub request: Option<Request>,
     /// The trigger values of the hosts that must not lead, from the keys

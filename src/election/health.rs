@@ -1,7 +1,6 @@
 //! Pure: whether this host is fit to lead, as far as it can tell by itself.
 
-/// The combined result of everything that the daemon looks at. The check that Consul binds to the
-/// session is not part of it.
+/// The combined result of everything that the daemon looks at.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Health {
     /// Not known yet. A leader goes on leading, but a standby does not start to lead.
@@ -11,6 +10,9 @@ pub enum Health {
     Good,
     /// Not fit to lead, with the reason for the operator.
     Bad(String),
+    /// The host's check has not been seen passing for too long, as when its agent is gone. A standby does not
+    /// start to lead, and a leader gives way to a host that is well.
+    Stale,
     /// An operator has drained this host for all of its groups.
     Drained,
 }

@@ -75,6 +75,9 @@ pub enum LockState {
 /// What a lock says that was missing and is there again. It does not say who had it before.
 pub const VACANT: &str = "(vacant)";
 
+/// What a lock says after an operator has declared that the last leader is off.
+pub const FORCED: &str = "(forced)";
+
 /// A key that is not a lock, described in the terms of its store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NotALock {

@@ -308,6 +308,7 @@ impl Machine {
             lost: self.core.lost.clone(),
             handed_to: self.core.handed_to.clone(),
             predecessor: self.core.predecessor.clone(),
+            twin: None,
             refused_request: self.core.refused_request.clone(),
             deposed: self.core.deposed.clone(),
             cut_off: self.core.is_cut_off(),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,6 +53,8 @@ pub struct Status {
     pub handed_to: Option<String>,
     /// The session of an earlier process that was found by its candidate entry, to be ended.
     pub predecessor: Option<SessionId>,
+    /// The address of another host that has lately used our trigger value.
+    pub twin: Option<SocketAddr>,
     /// Why a switchover request cannot be followed, if that was found out in the last step.
     pub refused_request: Option<String>,
     /// The silent leader whose session we ended in the last step, and for how long it had been
@@ -189,6 +192,9 @@ pub enum LockDelay {
     /// Until this instant, that leader may act without our knowledge, so we do not ask for the
     /// lock.
     Until(Timestamp),
+    /// The same for a host that is not one of that leader's voters. It takes minutes, unless a voter or an
+    /// operator frees the lock.
+    Unlisted(Timestamp),
     /// We have asked for the lock, and the store refuses it.
     Refused,
 }

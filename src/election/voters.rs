@@ -19,6 +19,7 @@
 //! the last one that a proof has shown, and those that it has sent since.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::num::NonZero;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,20 +44,22 @@ impl fmt::Debug for MachineId {
     }
 }
 
-/// A host of a group: its trigger value, and its machine.
+/// A host of a group: its trigger value, its machine and its address.
 #[derive(Clone, Debug, Eq, PartialOrd, Ord)]
 pub struct Host {
     /// The trigger value.
     pub value: String,
     /// The machine.
     pub machine: MachineId,
+    /// Where it receives heartbeats. Only this tells it from a clone. `None` in the list of an earlier version.
+    pub address: Option<SocketAddr>,
 }
 
 impl PartialEq for Host {
     /// A leader looks for each voter among all hosts, with each heartbeat of each group. The number tells most of
     /// them apart, and sooner than the name.
     fn eq(&self, other: &Self) -> bool {
-        self.machine == other.machine && self.value == other.value
+        self.machine == other.machine && self.address == other.address && self.value == other.value
     }
 }
 
@@ -82,6 +85,8 @@ pub struct Voters {
     pub number: ListNumber,
     /// The lock-delay of the leader that wrote it.
     pub lock_delay: Duration,
+    /// For how long that leader may act without a proof, so that a host which is not on the list has to wait.
+    pub unlisted_wait: Duration,
     /// The leader, and the hosts that it relies on.
     pub hosts: Vec<Host>,
 }
@@ -98,7 +103,22 @@ pub struct VotersRead {
 }
 
 impl Voters {
-    /// Returns whether a host is on the list.
+    /// Returns whether the host that receives heartbeats at `address` is on the list. Its port may have changed.
+    pub fn lists(
+        &self,
+        value: &str,
+        machine: Option<MachineId>,
+        address: Option<SocketAddr>,
+    ) -> bool {
+        let is_there = |listed: SocketAddr| address.is_some_and(|own| own.ip() == listed.ip());
+        self.hosts.iter().any(|host| {
+            host.value == value
+                && Some(host.machine) == machine
+                && host.address.is_none_or(is_there)
+        })
+    }
+
+    /// Returns whether a host is on the list, or a clone of it.
     pub fn names(&self, value: &str, machine: Option<MachineId>) -> bool {
         let is_host = |host: &Host| host.value == value && Some(host.machine) == machine;
         self.hosts.iter().any(is_host)

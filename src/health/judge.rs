@@ -27,7 +27,8 @@ pub(super) fn sum(parts: impl IntoIterator<Item = Health>) -> Health {
     for part in parts {
         match part {
             Health::Good => {}
-            Health::Unknown => sum = Health::Unknown,
+            Health::Unknown if sum == Health::Stale => {}
+            Health::Unknown | Health::Stale => sum = part,
             Health::Bad(_) | Health::Drained => return part,
         }
     }
@@ -210,7 +211,7 @@ mod tests {
             let found = match checks(&seen, &wanted(mode, id)) {
                 Health::Good => String::new(),
                 Health::Bad(reason) => reason,
-                Health::Unknown | Health::Drained => panic!("the checks were seen"),
+                Health::Unknown | Health::Stale | Health::Drained => panic!("the checks were seen"),
             };
             assert_eq!(found, expected, "{mode:?} {id}: {seen:?}");
         }

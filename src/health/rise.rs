@@ -29,7 +29,7 @@ impl HealthCounter {
                 self.against = 0;
                 return &self.health;
             }
-            (Health::Unknown, Ok(()) | Err(_)) => 1,
+            (Health::Unknown | Health::Stale, Ok(()) | Err(_)) => 1,
             (Health::Good, Err(_)) => self.fall,
             (Health::Bad(_) | Health::Drained, Ok(())) => self.rise,
         };
@@ -65,7 +65,7 @@ mod tests {
                 _ => Err("x".to_owned()),
             };
             match counter.take(answer) {
-                Health::Unknown => '?',
+                Health::Unknown | Health::Stale => '?',
                 Health::Good => '+',
                 Health::Bad(_) | Health::Drained => '-',
             }

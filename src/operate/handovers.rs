@@ -236,6 +236,7 @@ mod tests {
             index: 9,
             candidates: Vec::new(),
             witnesses: Vec::new(),
+            members: Vec::new(),
             request: index.map(|index| candidate::Request { index, to: None }),
             drained: Vec::new(),
             voters: None,

@@ -103,6 +103,7 @@ fn usual() -> GroupData {
             drained: vec!["web3".to_owned()],
             voters: None,
             witnesses: Vec::new(),
+            members: Vec::new(),
         },
         since: BTreeMap::from([("web2".to_owned(), "2026-11-22T11:00:00Z".to_owned())]),
         led_since: None,
@@ -278,9 +279,11 @@ fn a_leader_that_goes_on_without_a_session_leads() {
     let host = |value: &str| Host {
         value: value.to_owned(),
         machine: MachineId(1),
+        address: None,
     };
     let voters = Voters {
         number,
+        unlisted_wait: Duration::from_secs(600),
         lock_delay: Duration::from_secs(3),
         hosts: vec![host("web1"), host("web2")],
     };
@@ -462,6 +465,7 @@ fn the_leader_itself_says_since_when_it_leads_a_group() {
     let hosts = Vec::new();
     let voters = Voters {
         number,
+        unlisted_wait: Duration::from_secs(600),
         lock_delay: Duration::from_secs(3),
         hosts,
     };

@@ -409,7 +409,9 @@ impl Snapshot {
     /// for the lock; `None` where it is not waiting for that.
     pub fn lock_delay_left(&self, now: Timestamp) -> Option<Duration> {
         match self.reason()? {
-            NotLeading::LockDelay(LockDelay::Until(until)) => Some(until.since(now)),
+            NotLeading::LockDelay(LockDelay::Until(until) | LockDelay::Unlisted(until)) => {
+                Some(until.since(now))
+            }
             NotLeading::LockDelay(LockDelay::Refused)
             | NotLeading::Adopting
             | NotLeading::Clearing

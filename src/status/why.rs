@@ -63,7 +63,7 @@ impl<'a> NotLeading<'a> {
                     (None, _, Some(blocker), _) if status.was_blocked => Self::WasBlocked(blocker),
                     (None, _, Some(blocker), _) => Self::Blocked(blocker),
                     (None, _, None, Some(leader)) => Self::Follows(leader),
-                    (None, Health::Unknown, None, None) => Self::HealthUnknown,
+                    (None, Health::Unknown | Health::Stale, None, None) => Self::HealthUnknown,
                     (None, Health::Good, None, None) => trouble
                         .or(status.lock_delay.map(Self::LockDelay))
                         .unwrap_or(Self::Free(ending)),
@@ -145,7 +145,7 @@ impl fmt::Display for NotLeading<'_> {
             Self::Follows(leader) => write!(f, "{leader} leads"),
             Self::HealthUnknown => f.write_str("it is not known yet whether this host is healthy"),
             Self::Trouble(trouble) => f.write_str(&trouble.message),
-            Self::LockDelay(LockDelay::Until(_)) => {
+            Self::LockDelay(LockDelay::Until(_) | LockDelay::Unlisted(_)) => {
                 f.write_str("it waits until a leader that was lost cannot have the address any more")
             }
             // <https://developer.hashicorp.com/consul/api-docs/session#lockdelay>

@@ -3,6 +3,7 @@
 //! ```text
 //! <trigger key>/candidates/<trigger value>   a candidate, as JSON; held by its host's session
 //! <trigger key>/drain/<trigger value>        this host must not lead, whatever the key contains
+//! <trigger key>/members/<trigger value>      a host that is no candidate now, as JSON; held by no session
 //! <trigger key>/switchover                   the trigger value of the host that should lead;
 //!                                            empty for the best candidate
 //! <trigger key>/witnesses/<trigger value>    a host that vouches and never leads, like a candidate
@@ -19,10 +20,12 @@ use std::time::{Duration, SystemTime};
 use serde::{Deserialize, Serialize};
 
 use crate::calendar::rfc3339;
-use crate::election::candidate::{AddressesId, Candidate, Contact, GroupRead, Request, Secret};
+use crate::election::candidate::{
+    AddressesId, Candidate, Contact, GroupRead, Member, Request, Secret,
+};
 use crate::election::lease::MAX_LOCK_DELAY;
 use crate::election::session::SessionId;
-use crate::election::voters::{Host, ListNumber, MachineId, Voters, VotersRead};
+use crate::election::voters::{Host, ListNumber, MachineId, UNLISTED_WAIT, Voters, VotersRead};
 use crate::store::text::{is_name, shorten};
 
 /// How many candidates of a group are read at most. If there are more, those that come later by name
@@ -35,7 +38,10 @@ const MAX_ENTRY: usize = 1024;
 
 /// The longest list of voters that is read, in bytes. It has room for [`MAX_CANDIDATES`] hosts with
 /// the longest names.
-const MAX_VOTERS: usize = 80 * 1024;
+const MAX_VOTERS: usize = 160 * 1024;
+
+/// The longest wait that a list of voters can ask for.
+const MAX_UNLISTED_WAIT: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The longest time in a list of voters, in bytes.
 const MAX_TIME: usize = 32;
@@ -119,6 +125,11 @@ pub(crate) fn describe_voters(
         number: voters.number.0.get(),
         lock_delay_ms: milliseconds(voters.lock_delay),
         since: since.map(rfc3339),
+        unlisted_wait_ms: Some(milliseconds(voters.unlisted_wait)),
+        peers: hosts
+            .clone()
+            .filter_map(|host| Some((host.value.clone(), host.address?)))
+            .collect(),
         hosts: hosts
             .map(|host| (host.value.clone(), machine_text(host.machine)))
             .collect(),
@@ -136,6 +147,7 @@ pub(crate) fn read(
         index,
         candidates: Vec::new(),
         witnesses: Vec::new(),
+        members: Vec::new(),
         request: None,
         drained: Vec::new(),
         voters: None,
@@ -169,6 +181,11 @@ pub(crate) fn read(
                 Some(_) => Err(format!("there are {MAX_CANDIDATES} others")),
                 None => Ok(()),
             }
+        } else if let Some(value) = name.strip_prefix(MEMBERS) {
+            match group.members.len() {
+                MAX_CANDIDATES => Err(format!("there are {MAX_CANDIDATES} others")),
+                _ => member(value, &entry).map(|member| group.members.push(member)),
+            }
         } else if let Some(value) = name.strip_prefix(DRAIN) {
             trigger_value(value).map(|value| group.drained.push(value.to_owned()))
         } else {
@@ -188,24 +205,39 @@ pub(crate) fn is_trigger_value(text: &str) -> bool {
 
 const CANDIDATES: &str = "candidates/";
 const DRAIN: &str = "drain/";
+const MEMBERS: &str = "members/";
 const SWITCHOVER: &str = "switchover";
 const VOTERS: &str = "voters";
 const WITNESSES: &str = "witnesses/";
 
+fn parse<'a, T: Deserialize<'a>>(entry: &'a Entry, longest: usize) -> Result<T, String> {
+    if entry.value.len() > longest {
+        return Err(format!("longer than {longest} bytes"));
+    }
+    serde_json::from_slice(&entry.value).map_err(|error| shorten(error.to_string().as_bytes()))
+}
+
+fn contact(address: SocketAddr, secret: &str) -> Result<Contact, String> {
+    let secret = unhex(secret).ok_or("the secret is not 64 hexadecimal digits")?;
+    Ok(Contact { address, secret })
+}
+
+fn member(value: &str, entry: &Entry) -> Result<Member, String> {
+    let wire: WireMember = parse(entry, MAX_ENTRY)?;
+    Ok(Member {
+        value: trigger_value(value)?.to_owned(),
+        index: entry.index,
+        contact: contact(wire.peer, &wire.secret)?,
+        machine: wire.machine.as_deref().and_then(machine),
+    })
+}
+
 fn candidate(value: &str, session: SessionId, entry: &Entry) -> Result<Candidate, String> {
     let value = trigger_value(value)?;
-    let text = entry.value.as_slice();
-    if text.len() > MAX_ENTRY {
-        return Err(format!("longer than {MAX_ENTRY} bytes"));
-    }
-    let wire: WireCandidateRead =
-        serde_json::from_slice(text).map_err(|error| shorten(error.to_string().as_bytes()))?;
+    let wire: WireCandidateRead = parse(entry, MAX_ENTRY)?;
     let contact = match (wire.peer, wire.secret) {
         (None, None) => None,
-        (Some(address), Some(secret)) => Some(Contact {
-            address,
-            secret: unhex(&secret).ok_or("the secret is not 64 hexadecimal digits")?,
-        }),
+        (Some(address), Some(secret)) => Some(contact(address, &secret)?),
         (Some(_), None) | (None, Some(_)) => {
             return Err("peer and secret go together".to_owned());
         }
@@ -224,22 +256,26 @@ fn candidate(value: &str, session: SessionId, entry: &Entry) -> Result<Candidate
 /// Reads the list of voters. If it cannot be read, it names nobody, so that every host waits until
 /// the last leader has certainly given up. Also returns what is wrong with it.
 fn voters(entry: &Entry) -> (VotersRead, Option<String>) {
-    let parsed = match entry.value.len() > MAX_VOTERS {
-        true => Err(format!("longer than {MAX_VOTERS} bytes")),
-        false => serde_json::from_slice::<WireVoters>(&entry.value)
-            .map_err(|error| shorten(error.to_string().as_bytes())),
-    };
-    let (wire, problem) = match parsed {
+    let (wire, problem) = match parse::<WireVoters>(entry, MAX_VOTERS) {
         Ok(wire) => (wire, None),
         Err(problem) => (WireVoters::default(), Some(problem)),
     };
     let host = |(value, text): (String, String)| {
         let machine = machine(&text)?;
-        Some(Host { value, machine })
+        let address = wire.peers.get(&value).copied();
+        Some(Host {
+            value,
+            machine,
+            address,
+        })
     };
     let voters = Voters {
         number: ListNumber(NonZero::new(wire.number).unwrap_or(NonZero::<u32>::MIN)),
         lock_delay: Duration::from_millis(wire.lock_delay_ms).min(MAX_LOCK_DELAY),
+        unlisted_wait: wire
+            .unlisted_wait_ms
+            .map_or(UNLISTED_WAIT, Duration::from_millis)
+            .min(MAX_UNLISTED_WAIT),
         hosts: wire.hosts.into_iter().filter_map(host).collect(),
     };
     let index = entry.index;
@@ -320,8 +356,16 @@ struct WireCandidate<'a> {
     addresses: Option<String>,
 }
 
-/// The list of voters: its number, the leader's lock-delay, since when it leads, and the machine of each
-/// host. The time is only for people.
+#[derive(Deserialize, Serialize)]
+struct WireMember {
+    peer: SocketAddr,
+    secret: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    machine: Option<String>,
+}
+
+/// The list of voters: its number, how long others wait, since when the leader leads, and the machine and the
+/// address of each host. The time is only for people.
 #[derive(Default, Deserialize, Serialize)]
 struct WireVoters {
     number: u32,
@@ -329,6 +373,9 @@ struct WireVoters {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     since: Option<String>,
     hosts: BTreeMap<String, String>,
+    #[serde(default)]
+    peers: BTreeMap<String, SocketAddr>,
+    unlisted_wait_ms: Option<u64>,
 }
 
 /// The fields of a candidate entry that are read. The session is not one of them, because the store

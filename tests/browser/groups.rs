@@ -120,6 +120,7 @@ impl Told {
             index: 1,
             candidates: ready.iter().map(candidate).collect(),
             witnesses: Vec::new(),
+            members: Vec::new(),
             request: None,
             drained: drained.iter().map(|host| (*host).to_owned()).collect(),
             voters: None,

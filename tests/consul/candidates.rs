@@ -200,6 +200,7 @@ async fn a_handover_is_one_commit() {
             drained: Vec::new(),
             voters: None,
             witnesses: Vec::new(),
+            members: Vec::new(),
         }
     );
 

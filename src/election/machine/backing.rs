@@ -172,7 +172,11 @@ impl Core {
                 continue;
             };
             let value = other.value.clone();
-            let host = Host { value, machine };
+            let host = Host {
+                value,
+                machine,
+                address: None,
+            };
             match backing.known.iter_mut().find(|known| known.host == host) {
                 Some(known) => known.contact = contact,
                 None => backing.known.push(KnownHost {
@@ -187,7 +191,7 @@ impl Core {
         let group = &self.group;
         let lists = &backing.lists;
         backing.known.retain(|known| {
-            let Host { value, machine } = &known.host;
+            let Host { value, machine, .. } = &known.host;
             let is_its =
                 |other: &Candidate| other.value == *value && other.machine == Some(*machine);
             let listed = lists.iter().any(|list| list.others.contains(&known.host));
@@ -343,11 +347,13 @@ impl Core {
         let host = |machine| Host {
             value: self.params.value.clone(),
             machine,
+            address: None,
         };
         let leader = self.params.options.machine.map(host);
         let voters = number.map(|number| Voters {
             number,
             lock_delay,
+            unlisted_wait: usual.unlisted_wait(),
             hosts: leader.into_iter().chain(others.iter().cloned()).collect(),
         });
         // From now on, this list may be in force.

@@ -70,6 +70,7 @@ impl Group {
             request,
             drained,
             voters,
+            members: _,
             index: _,
         } = read;
         self.arrivals.retain(|(_, at)| now < *at + SETTLING);

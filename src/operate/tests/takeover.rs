@@ -8,9 +8,11 @@ fn how_soon_a_dead_leader_is_replaced() {
     let hosts = ["web1", "web2"].map(|value| Host {
         value: value.to_owned(),
         machine: MachineId(1),
+        address: None,
     });
     let voters = Voters {
         number,
+        unlisted_wait: Duration::from_secs(600),
         lock_delay: Duration::from_millis(500),
         hosts: hosts.into(),
     };

@@ -23,6 +23,7 @@ fn entries(ready: &[&str], drained: &[&str]) -> GroupRead {
         index: 1,
         candidates: ready.iter().map(candidate).collect(),
         witnesses: Vec::new(),
+        members: Vec::new(),
         request: None,
         drained: drained.iter().map(|host| (*host).to_owned()).collect(),
         voters: None,

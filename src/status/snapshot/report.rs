@@ -29,7 +29,7 @@ impl Snapshot {
             ..
         } = &self.about;
         let healthy = match &self.status.health {
-            Health::Unknown => None,
+            Health::Unknown | Health::Stale => None,
             Health::Good => Some(true),
             Health::Bad(_) | Health::Drained => Some(false),
         };
@@ -77,6 +77,7 @@ impl Snapshot {
                 Health::Unknown => "not known yet".to_owned(),
                 Health::Good => "healthy".to_owned(),
                 Health::Bad(reason) => reason.clone(),
+                Health::Stale => "not known any more".to_owned(),
                 Health::Drained => "drained".to_owned(),
             },
             drained: self.status.drained,

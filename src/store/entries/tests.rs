@@ -84,6 +84,7 @@ fn what_is_written_is_read_back() {
                 drained: Vec::new(),
                 voters: None,
                 witnesses: Vec::new(),
+                members: Vec::new(),
             }
         );
     }
@@ -226,9 +227,11 @@ fn voters() -> Voters {
     let host = |value: &str, machine| Host {
         value: value.to_owned(),
         machine: MachineId(machine),
+        address: None,
     };
     Voters {
         number: ListNumber(NonZero::new(77).unwrap()),
+        unlisted_wait: Duration::from_secs(600),
         lock_delay: Duration::from_secs(3),
         hosts: vec![host("host1", 1), host("my \"host\"", u64::MAX)],
     }

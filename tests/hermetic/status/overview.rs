@@ -61,6 +61,7 @@ fn entries(ready: &[&str], drained: &[&str]) -> GroupRead {
         index: 1,
         candidates: ready.iter().map(candidate).collect(),
         witnesses: Vec::new(),
+        members: Vec::new(),
         request: None,
         drained: drained.iter().map(|host| (*host).to_owned()).collect(),
         voters: None,
@@ -246,6 +247,7 @@ fn a_leader_that_was_there_before_the_daemon_says_since_when_it_leads() {
             index: 7,
             voters: Voters {
                 number,
+                unlisted_wait: Duration::from_secs(600),
                 lock_delay,
                 hosts,
             },

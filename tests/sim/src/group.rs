@@ -63,6 +63,7 @@ pub fn written_voters(voters: &Voters) -> Vec<u8> {
         number: ListNumber(number),
         lock_delay,
         hosts,
+        ..
     } = voters;
     let mut text = format!("{number} {}", lock_delay.as_millis());
     for host in hosts {
@@ -80,6 +81,7 @@ fn voters(entry: &Entry, text: &str) -> Option<VotersRead> {
         Some(Host {
             value: value.to_owned(),
             machine: MachineId(machine.parse().ok()?),
+            address: None,
         })
     };
     let hosts = words.map(host).collect::<Option<_>>()?;
@@ -87,6 +89,7 @@ fn voters(entry: &Entry, text: &str) -> Option<VotersRead> {
         index: entry.modify_index,
         voters: Voters {
             number,
+            unlisted_wait: crate::schedule::UNLISTED_WAIT,
             lock_delay,
             hosts,
         },
@@ -138,6 +141,7 @@ pub fn read(trigger_key: &str, listing: &Listing) -> GroupRead {
         drained: Vec::new(),
         voters: None,
         witnesses: Vec::new(),
+        members: Vec::new(),
     };
     for (key, entry) in &listing.entries {
         let text = entry.value.as_deref().unwrap_or_default();

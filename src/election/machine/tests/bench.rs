@@ -182,6 +182,7 @@ impl Bench {
             drained: Vec::new(),
             voters: None,
             witnesses: Vec::new(),
+            members: Vec::new(),
         };
         self.answer("WatchGroup", Ok(Answer::Group(read)));
     }
@@ -199,6 +200,7 @@ impl Bench {
             drained: drained.iter().map(ToString::to_string).collect(),
             voters: None,
             witnesses: Vec::new(),
+            members: Vec::new(),
         };
         self.answer("WatchGroup", Ok(Answer::Group(read)));
     }

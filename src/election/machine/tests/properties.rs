@@ -93,6 +93,7 @@ fn answer(call: &Call, index: u64, choice: u8) -> Result<Answer, Failure> {
             drained: Vec::new(),
             voters: None,
             witnesses: Vec::new(),
+            members: Vec::new(),
         }),
     })
 }

@@ -365,9 +365,11 @@ pub(super) fn listing(
     let host = |(value, machine): &(&str, u64)| Host {
         value: (*value).to_owned(),
         machine: MachineId(*machine),
+        address: None,
     };
     let voters = Voters {
         number,
+        unlisted_wait: UNLISTED_WAIT,
         lock_delay,
         hosts: hosts.iter().map(host).collect(),
     };
@@ -382,6 +384,7 @@ pub(super) fn listing(
             since: None,
         }),
         witnesses: Vec::new(),
+        members: Vec::new(),
     }
 }
 
