@@ -114,6 +114,7 @@ pub fn run<S: Store, C: Clock, M: Memory, O: Peers>(
         one_of_many,
         in_crowd,
         published_at: Timestamp::ZERO,
+        countdown: journal::Countdown::default(),
         snapshot_tx: snapshot,
         turns,
         turn: None,
@@ -139,6 +140,7 @@ struct Driver<S, C, M, O> {
     /// Whether it has so many that they do not hear every heartbeat.
     in_crowd: bool,
     published_at: Timestamp,
+    countdown: journal::Countdown,
     snapshot_tx: watch::Sender<Snapshot>,
     turns: Arc<Semaphore>,
     turn: Option<Turn>,
@@ -251,7 +253,7 @@ impl<S: Store, C: Clock, M: Memory, O: Peers> Driver<S, C, M, O> {
             news = self.runner.peers.news(listens_to) => match news {
                 News::Heard(heard) => Some(heard.into()),
                 News::Silence => None,
-                News::Moved => Some(Event::Moved),
+                News::Moved(contact) => Some(Event::Moved(contact)),
                 News::Reachability { leader, found } => Some(Event::Reachability { leader, found }),
                 News::Vouched(answers) => Some(Event::Vouched(answers)),
             },
@@ -276,14 +278,16 @@ impl<S: Store, C: Clock, M: Memory, O: Peers> Driver<S, C, M, O> {
     fn turn(&mut self, deadline: Option<Timestamp>, event: Option<Event>) {
         // The time is read after the wait, so that it includes any time for which this process was
         // frozen. The machine compares it with the lease before it does anything about the event.
-        let now = self.clock.now();
+        let mut now = self.clock.now();
         let due = deadline.filter(|at| *at <= now);
         if due.is_some()
             && let Some(leader) = self.machine.listens_to()
             && let Some(heard) = self.runner.peers.unheard(leader)
         {
             // The machine gets this heartbeat before it concludes anything from the leader's
-            // silence.
+            // silence. It may have arrived after the look at the clock, and a promise must not count from
+            // before its question.
+            now = self.clock.now();
             self.step(now, heard.into());
             if event.is_none() && self.machine.deadline().is_none_or(|(at, _)| at > now) {
                 // It waited for this heartbeat only. That is so several times a second in each group, and
@@ -318,6 +322,7 @@ impl<S: Store, C: Clock, M: Memory, O: Peers> Driver<S, C, M, O> {
             let (group, before) = (&self.runner.group, &self.snapshot_tx.borrow().status);
             journal::log_pause(group, now.since(due.unwrap_or(now)), before, &status);
             journal::log(group, now, before, &status);
+            self.countdown.log(group, now, &status);
         }
         self.publish(said, status);
     }

@@ -41,7 +41,7 @@ pub enum News {
     /// Hosts vouch for this one: the newest answer of each.
     Vouched(Vec<VoterAnswer>),
     /// From now on, the other hosts reach this host at another address, or not at all.
-    Moved,
+    Moved(Option<Contact>),
     /// Whether the address of a leader answers this host.
     Reachability {
         /// The session of that leader.

@@ -380,7 +380,7 @@ impl Peers for GroupPeers {
             // In this order: after an address change, the leader still sends to our old address,
             // and must not be taken for silent.
             biased;
-            Ok(()) = self.contact.changed() => News::Moved,
+            Ok(()) = self.contact.changed() => News::Moved(*self.contact.borrow()),
             news = self.inbox.news(leader) => news,
             Finding { leader, found } = next_finding(self.answers.as_mut()) => {
                 News::Reachability { leader, found }

@@ -6,13 +6,42 @@ use tracing::{error, info, warn};
 
 use crate::election::call::FailureKind;
 use crate::election::status::{
-    Backing, Doing, Ending, Feature, Phase, Status, Trouble, Unanswered, Unbacked,
+    Backing, Doing, Ending, Feature, LockDelay, Phase, Status, Trouble, Unanswered, Unbacked,
 };
 use crate::election::time::Timestamp;
 use crate::logging::{REPEATED, TRANSITION};
 
 /// How late a process must wake up to count as paused: most of what a short lease has to spare.
 const PAUSE: Duration = Duration::from_millis(200);
+
+/// When the long wait of a host that is no voter is first logged, and how often after that. Usually a voter has
+/// ended it before.
+const COUNTDOWN_BEGINS: Duration = Duration::from_secs(5);
+const COUNTDOWN_STEP: Duration = Duration::from_secs(60);
+
+/// Counts that wait down.
+#[derive(Debug, Default)]
+pub(super) struct Countdown {
+    next: Option<Timestamp>,
+}
+
+impl Countdown {
+    pub(super) fn log(&mut self, group: &str, now: Timestamp, status: &Status) {
+        let Some(LockDelay::Unlisted(until)) = status.lock_delay else {
+            self.next = None;
+            return;
+        };
+        if now >= *self.next.get_or_insert(now + COUNTDOWN_BEGINS) {
+            self.next = Some(now + COUNTDOWN_STEP);
+            warn!(
+                group,
+                left_s = until.since(now).as_secs(),
+                "nobody holds the lock, and this host waits: it was no voter of the last leader, which may still have the \
+                 address; if you know that this leader is off, end the wait with `vip-elector failover --force`"
+            );
+        }
+    }
+}
 
 /// Logs that the next process will not know about our session.
 pub(super) fn not_remembered(group: &str, error: &str) {
@@ -108,6 +137,16 @@ fn log_takeover(group: &str, before: &Status, after: &Status) {
             %session,
             "an earlier process of this host has left a session behind and no note of it, ending that session"
         );
+    }
+    match (before.twin, after.twin) {
+        (None, Some(other)) => warn!(
+            group,
+            %other,
+            "another host has the same trigger value as this one, as a clone would, and only one of them can be a \
+             candidate or a voter; give each its own --hostname and /etc/machine-id"
+        ),
+        (Some(_), None) => info!(group, "no other host has this trigger value any more"),
+        (None, None) | (Some(_), Some(_)) => {}
     }
     if let Some(to) = &after.handed_to {
         info!(group, to, "lock handed over");

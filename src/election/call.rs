@@ -141,6 +141,15 @@ pub enum Change {
     RegisterCandidate(SessionId),
     /// Deletes our candidate entry if this session holds it.
     UnregisterCandidate(SessionId),
+    /// Writes our member entry, which needs no session.
+    RegisterMember,
+    /// Deletes a member entry if it has not changed since `index`.
+    UnregisterMember {
+        /// The trigger value of its host.
+        value: String,
+        /// The index at which the entry was written.
+        index: u64,
+    },
     /// Deletes the switchover request if it has not changed since `index`.
     DropSwitchover {
         /// The index at which the request was written.
@@ -228,6 +237,8 @@ impl Call {
                 Change::DetachSession { .. } => 22,
                 Change::SetVoters { .. } => 23,
                 Change::Free { .. } => 24,
+                Change::RegisterMember => 25,
+                Change::UnregisterMember { .. } => 26,
             },
         })
     }
@@ -264,6 +275,8 @@ impl fmt::Display for Change {
             Self::HandOver { .. } => "handing the lock over",
             Self::RegisterCandidate(_) => "registering as a candidate",
             Self::UnregisterCandidate(_) => "leaving the candidates",
+            Self::RegisterMember => "registering as a member",
+            Self::UnregisterMember { .. } => "deleting the entry of a member",
             Self::DropSwitchover { .. } => "deleting the switchover request",
             Self::DetachSession { .. } => "leaving the session to others",
             Self::SetVoters { .. } => "writing the list of voters",

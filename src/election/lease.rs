@@ -4,15 +4,14 @@
 //!
 //! Let D be the lock-delay. Let c be the instant at which the leader *sent* the newest request
 //! whose answer proved that our session holds the key. However the lock is lost after that, nobody
-//! else can get it before `c + D`, for two reasons:
+//! else can get it before `c + D`. A standby of ours waits for D, counted from the *answer* of a
+//! consistent read that shows the key as lost. Consul carried out that read after our proof. The
+//! standby then acquires the lock only if nothing has happened to the key since that read.
 //!
-//! - A standby of ours waits for D, counted from the *answer* of a consistent read that shows the
-//!   key as lost. Consul carried out that read after our proof. The standby then acquires the lock
-//!   only if nothing has happened to the key since that read.
-//! - When a session dies, Consul refuses the lock to everybody for that session's lock-delay
-//!   (<https://developer.hashicorp.com/consul/docs/dynamic-app-config/sessions>).
+//! Nothing here relies on Consul's own lock-delay, which may be shorter
+//! ([`LeaseTerms::session_lock_delay`]).
 //!
-//! Our address is gone by then, also for two reasons:
+//! Our address is gone by then, for two reasons:
 //!
 //! - The daemon removes it at [`Lease::end`]. That is before `c + D`, by a margin for differing
 //!   clock rates (1 %) and for the time between the daemon's look at the clock and what the kernel
@@ -188,8 +187,8 @@ impl LeaseTerms {
         self.kernel_lease && self.lock_delay >= STRICT_LOCK_DELAY
     }
 
-    /// Returns the lock-delay that the store is given for this host's sessions. It is a second
-    /// safeguard, and must not hold up those who have waited.
+    /// Returns the lock-delay that the store is given for this host's sessions. It must not hold up
+    /// those who have waited, so it is the shortest one that this host may announce.
     pub fn session_lock_delay(&self) -> Duration {
         match self.may_be_quick() {
             true => self.quick().lock_delay,

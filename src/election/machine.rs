@@ -8,6 +8,8 @@
 //!                                   └──────────┴─ Resigning ┘─► Stopped
 //! ```
 //!
+//! That is the life of the session. Beside it, the host is a member of its group, with a session or without.
+//!
 //! Each event changes what the machine knows. Then `settle` makes every transition that follows
 //! from it, and sends every request that is due. At most one request of a kind is under way, except
 //! for those that are repeated without waiting for an answer. An answer to a request that is no
@@ -19,6 +21,7 @@ mod backing;
 mod candidacy;
 mod exchange;
 mod group;
+mod group_watch;
 mod guard;
 mod heartbeat_monitor;
 mod history;
@@ -26,6 +29,7 @@ mod joining;
 mod leading;
 mod liveness;
 mod member;
+mod member_entry;
 mod notice;
 mod params;
 mod peers;
@@ -34,6 +38,7 @@ mod preflight;
 mod question;
 mod reachability;
 mod resigning;
+mod session;
 mod setback;
 mod shared;
 mod standby;
@@ -41,8 +46,10 @@ mod tenure;
 #[cfg(test)]
 mod tests;
 mod troubles;
+mod vouching;
 mod watch;
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use self::adopting::Adopting;
@@ -54,14 +61,19 @@ pub use self::params::{Options, Params};
 pub(crate) use self::peers::LONGEST_CROWD_BEAT;
 use self::preflight::Preflight;
 use self::resigning::Resigning;
+use self::session::Session;
 use self::shared::{Core, Leftover};
+use self::standby::Standby;
+use self::vouching::RECOVERY;
 use crate::election::call::{Answer, Failure, OpId};
 use crate::election::note::PreviousSession;
-use crate::election::peer::{Message, VoterAnswer};
+use crate::election::peer::{Datagram, Message, VoterAnswer};
+use crate::election::rules::Rule;
 use crate::election::session::SessionId;
 use crate::election::status::{Outcome, Phase, Status};
 use crate::election::target::VipOrder;
 use crate::election::time::Timestamp;
+use crate::election::voters::LOYALTY;
 
 /// The timeout of most requests. Confirms, renewals, watches and a few others have their own.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -76,6 +88,9 @@ const LOW_PRIORITY_DELAY: Duration = Duration::from_millis(50);
 pub struct Machine {
     core: Core,
     state: State,
+    member: Box<Member>,
+    /// The time of the last step.
+    now: Timestamp,
 }
 
 #[derive(Debug)]
@@ -84,9 +99,19 @@ enum State {
     Clearing,
     Preflight(Preflight),
     Joining(Joining),
-    Member(Box<Member>),
+    InSession(Session),
     Resigning(Resigning),
     Stopped(Outcome),
+}
+
+impl State {
+    const fn live_session(&self) -> Option<&Session> {
+        if let Self::InSession(session) = self {
+            Some(session)
+        } else {
+            None
+        }
+    }
 }
 
 impl Machine {
@@ -101,8 +126,14 @@ impl Machine {
                 (State::Adopting(Adopting::new(name, session, now)), None)
             }
         };
-        let core = Core::new(params, now, seed, leftover);
-        let mut machine = Self { core, state: role };
+        let mut core = Core::new(params, now, seed, leftover);
+        let member = Box::new(Member::new(&mut core, now));
+        let mut machine = Self {
+            core,
+            state: role,
+            member,
+            now,
+        };
         machine.settle(now);
         let actions = machine.core.take_actions();
         (machine, actions)
@@ -123,21 +154,13 @@ impl Machine {
             }
             Event::Remembered { op, kept } => self.remembered(now, op, kept),
             Event::Heard { at, from, said } => {
-                if let Message::Heartbeat { question, .. } = said.message
-                    && question != 0
-                    && self.vouches(now)
-                {
-                    self.has_vouched(now);
-                    self.core.actions.push(Action::Vouch { to: from, question });
-                }
+                self.vouch(now, from, &said);
                 let own = self.session();
                 if let State::Resigning(resigning) = &mut self.state {
                     resigning.heard(&self.core, now, &said);
                 }
                 if self.core.accept_notice(own.as_ref(), &said) {
-                    if let State::Member(member) = &mut self.state {
-                        member.look_again(now);
-                    }
+                    self.member.look_again(now);
                 } else {
                     self.core
                         .heard(now, (at.min(now), from), own.as_ref(), said);
@@ -148,14 +171,17 @@ impl Machine {
             Event::Reachability { leader, found } => {
                 self.core.record_reachability(now, leader, found);
             }
-            Event::Moved => {
-                self.core.moved(now);
-                if let State::Member(member) = &mut self.state {
-                    member.candidacy.rewrite(now);
+            Event::Moved(contact) => {
+                self.core.moved(now, contact);
+                if let State::InSession(session) = &mut self.state {
+                    session.candidacy.rewrite(now);
                 }
             }
             Event::Health(health) => self.core.health = health,
-            Event::Stop => self.core.stopping = true,
+            Event::Stop => {
+                self.core.stopping = true;
+                self.core.leave_members(now);
+            }
             Event::Turn => self.core.has_turn = true,
         }
         self.settle(now);
@@ -190,10 +216,7 @@ impl Machine {
     /// Returns whether the leader's heartbeats would change nothing until the next step, except that this host
     /// vouches. The caller may then do that instead, and calls [`has_vouched`](Self::has_vouched) before that step.
     pub fn only_vouches(&self) -> bool {
-        let State::Member(member) = &self.state else {
-            return false;
-        };
-        self.is_voter() && member.sees_other_leader() && self.core.hears_leader()
+        self.is_voter() && self.sees_leader() && self.core.hears_leader()
     }
 
     /// Returns whether the leader's short lease rests on the answers of this host.
@@ -204,13 +227,14 @@ impl Machine {
         // A heartbeat is newer than the list, but a host that is no candidate keeps none.
         let is_quick = self.core.hears_quick_leader();
         let is_quick = is_quick.unwrap_or(voters.lock_delay < self.core.params.terms.lock_delay());
-        let stands_by = matches!(self.state, State::Member(_)) && self.core.listens_to().is_some();
+        let stands_by =
+            self.takes_part() && (self.core.listens_to().is_some() || self.sees_leader());
         self.is_voter() && stands_by && is_quick
     }
 
     /// Records that the caller has vouched in the name of this machine, at the latest `now`.
-    pub const fn has_vouched(&mut self, now: Timestamp) {
-        self.core.vouched_at = Some(now);
+    pub fn has_vouched(&mut self, now: Timestamp) {
+        self.core.vouching.promise(now);
     }
 
     fn deadlines(&self) -> Vec<(Timestamp, DeadlineReason)> {
@@ -219,12 +243,15 @@ impl Machine {
             deadlines.push((carried.tenure.lease.end(), DeadlineReason::LeaseEnd));
             deadlines.extend(self.core.beat_deadline());
         }
+        if self.takes_part() {
+            self.member
+                .deadlines(&self.core, self.state.live_session(), &mut deadlines);
+        }
         match &self.state {
-            State::Clearing | State::Stopped(_) => {}
+            State::Clearing | State::InSession(_) | State::Stopped(_) => {}
             State::Adopting(adopting) => deadlines.extend(adopting.deadline(&self.core)),
             State::Preflight(preflight) => deadlines.extend(preflight.deadline()),
             State::Joining(joining) => deadlines.extend(joining.deadline()),
-            State::Member(member) => member.deadlines(&self.core, &mut deadlines),
             State::Resigning(resigning) => deadlines.extend(resigning.deadline(&self.core)),
         }
         deadlines
@@ -249,21 +276,14 @@ impl Machine {
 
     /// Returns the state of the machine, as other parts of the daemon see it.
     pub fn status(&self) -> Status {
-        let member = match &self.state {
-            State::Member(member) => Some(member),
-            State::Adopting(_)
-            | State::Clearing
-            | State::Preflight(_)
-            | State::Joining(_)
-            | State::Resigning(_)
-            | State::Stopped(_) => None,
-        };
+        let session = self.state.live_session();
         let carried = self.core.carried.as_ref();
-        let leads = carried.is_some()
-            || member.is_some_and(|member| matches!(member.position, Position::Leading(_)));
+        let leads = carried.is_some() || self.member.leading().is_some();
+        let standby = self.member.standby().filter(|_| self.takes_part());
         let setback = self.core.setback().filter(|_| !leads);
-        let vouches_for = member.and_then(|member| member.vouches_for(&self.core));
-        let holder = member.and_then(|member| member.holder());
+        let vouches_for = standby.and_then(|standby| standby.vouches_for(&self.core, self.now));
+        let holder = standby.and_then(Standby::holder);
+        let holder = holder.filter(|holder| Some(&holder.session) != self.session().as_ref());
         Status {
             phase: match (carried, &self.state) {
                 (Some(carried), _) => Phase::Leading(carried.tenure.lease),
@@ -271,7 +291,7 @@ impl Machine {
                 (None, State::Clearing) => Phase::Clearing,
                 (None, State::Preflight(_)) => Phase::Preflight,
                 (None, State::Joining(_)) => Phase::Joining,
-                (None, State::Member(member)) => match &member.position {
+                (None, State::InSession(_)) => match &self.member.position {
                     Position::Standby(_) => Phase::Standby,
                     Position::Leading(leading) => Phase::Leading(leading.tenure.lease),
                 },
@@ -287,28 +307,28 @@ impl Machine {
             ending: self.core.ending.clone(),
             blocker: self.core.blocker().or(setback).cloned(),
             was_blocked: self.core.blocker().is_none() && setback.is_some(),
-            lock_delay: member
-                .and_then(|member| member.lock_delay(&self.core))
-                .filter(|_| vouches_for.is_none()),
+            lock_delay: standby
+                .and_then(|standby| standby.lock_delay(&self.core, self.now))
+                .filter(|_| vouches_for.is_none() && !leads),
             trouble: self
                 .core
                 .troubles
                 .values()
                 .max_by_key(|trouble| trouble.severity())
                 .cloned(),
-            not_a_lock: member
-                .and_then(|member| member.not_a_lock())
+            not_a_lock: standby
+                .and_then(Standby::not_a_lock)
                 .filter(|_| !self.core.was_lock())
                 .cloned(),
             overwritten: self.core.overwritten,
             health: self.core.fitness(),
             drained: self.core.is_drained(),
-            candidate: member.is_some_and(|member| member.candidacy.registered)
+            candidate: session.is_some_and(|session| session.candidacy.registered)
                 && !self.core.params.options.witness,
             lost: self.core.lost.clone(),
             handed_to: self.core.handed_to.clone(),
             predecessor: self.core.predecessor.clone(),
-            twin: None,
+            twin: self.core.twin.map(|(address, _)| address),
             refused_request: self.core.refused_request.clone(),
             deposed: self.core.deposed.clone(),
             cut_off: self.core.is_cut_off(),
@@ -319,7 +339,7 @@ impl Machine {
 
     fn session(&self) -> Option<SessionId> {
         match &self.state {
-            State::Member(member) => Some(member.session.id.clone()),
+            State::InSession(session) => Some(session.id.clone()),
             State::Resigning(resigning) => Some(resigning.session.clone()),
             State::Adopting(adopting) => Some(adopting.session.clone()),
             State::Clearing | State::Preflight(_) | State::Joining(_) | State::Stopped(_) => None,
@@ -335,24 +355,54 @@ impl Machine {
             return;
         }
         if let Some(gone) = core.deposed(now, op, &result) {
-            if let State::Member(member) = &mut self.state
-                && gone
-            {
-                member.look_again(now);
+            if gone {
+                self.member.look_again(now);
             }
             return;
+        }
+        if core.lacks_session {
+            self.member.completed(core, now, op, None, result.clone());
         }
         let next = match &mut self.state {
             State::Clearing | State::Stopped(_) => None,
             State::Adopting(adopting) => adopting.completed(core, now, op, result),
             State::Preflight(preflight) => preflight.completed(core, now, op, result),
             State::Joining(joining) => joining.completed(core, now, op, result),
-            State::Member(member) => member.completed(core, now, op, result),
+            State::InSession(session) => {
+                self.member.completed(core, now, op, Some(session), result)
+            }
             State::Resigning(resigning) => resigning.completed(core, now, op, result),
         };
         if let Some(role) = next {
-            self.state = role;
+            self.enter(now, role);
         }
+    }
+
+    fn enter(&mut self, now: Timestamp, state: State) {
+        let begins = state.live_session();
+        let is_adopted = begins.is_some_and(|session| session.is_adopted);
+        let has_lacked = begins.is_some() && std::mem::take(&mut self.core.lacks_session);
+        if self.state.live_session().is_some() || is_adopted || has_lacked {
+            self.member.change_session(&self.core, now, is_adopted);
+        }
+        self.state = state;
+    }
+
+    /// Returns whether this host watches its group. It only pauses for the moment that it takes to get another
+    /// session if nothing goes wrong: its requests would delay the next leader's.
+    fn takes_part(&self) -> bool {
+        let Core {
+            lacks_session,
+            stopping,
+            params,
+            ..
+        } = &self.core;
+        self.state.live_session().is_some()
+            || *lacks_session && !stopping && params.terms.keeps(Rule::MemberNeedsNoSession)
+    }
+
+    fn sees_leader(&self) -> bool {
+        self.member.standby().is_some_and(Standby::sees_leader)
     }
 
     fn vouched(&mut self, now: Timestamp, answers: &[VoterAnswer]) {
@@ -366,12 +416,7 @@ impl Machine {
             }
         }
         if is_answered {
-            let leading = if let State::Member(member) = &mut self.state {
-                member.tenure()
-            } else {
-                None
-            };
-            self.core.prolong_by_voters(now, leading);
+            self.core.prolong_by_voters(now, self.member.tenure());
         }
     }
 
@@ -384,65 +429,78 @@ impl Machine {
     /// Makes every transition that follows from what is known, then sends the requests that are
     /// due.
     fn settle(&mut self, now: Timestamp) {
+        self.now = now;
         self.core.wants_turn = false;
         self.core.look_at_setbacks(now);
         self.core.forget_old_answers(now);
         self.core.check_carried(now);
-        self.core.order(&self.state);
+        self.order();
         while let Some(role) = self.next_state(now) {
-            self.state = role;
-            self.core.order(&self.state);
+            self.enter(now, role);
+            self.order();
         }
-        self.core.order(&self.state);
+        self.order();
+        if self.core.lacks_session && self.takes_part() {
+            self.member.send(&mut self.core, now, None);
+        }
         let core = &mut self.core;
         match &mut self.state {
             State::Clearing | State::Stopped(_) => {}
             State::Adopting(adopting) => adopting.send(core, now),
             State::Preflight(preflight) => preflight.send(core, now),
             State::Joining(joining) => joining.send(core, now),
-            State::Member(member) => member.send(core, now),
+            State::InSession(session) => self.member.send(core, now, Some(session)),
             State::Resigning(resigning) => resigning.send(core, now),
         }
         if let Some(carried) = &core.carried {
             let session = carried.session.clone();
             core.beat(now, &session);
         }
+        // A leader may just have shortened its lease.
+        self.order();
         self.show_backing(now);
+    }
+
+    fn order(&mut self) {
+        self.core.order(&self.state, &self.member.position);
     }
 
     const fn is_voter(&self) -> bool {
         self.core.params.options.machine.is_some() && self.core.carried.is_none()
     }
 
-    /// Returns whether this host vouches for a leader that asks it to.
-    fn vouches(&self, now: Timestamp) -> bool {
-        self.is_voter()
-            && match &self.state {
-                State::Member(member) => match &member.position {
-                    Position::Standby(standby) => standby.vouches(now),
-                    Position::Leading(_) => false,
-                },
-                // It has no session yet, or none any more.
-                State::Adopting(_)
-                | State::Clearing
-                | State::Preflight(_)
-                | State::Joining(_)
-                | State::Resigning(_) => true,
-                State::Stopped(_) => false,
+    /// Vouches for a leader that asks for it, or finds out that this has to end.
+    fn vouch(&mut self, now: Timestamp, to: SocketAddr, said: &Datagram) {
+        if !self.is_voter() || matches!(self.state, State::Stopped(_)) {
+            return;
+        }
+        let (core, Position::Standby(standby)) = (&mut self.core, &mut self.member.position) else {
+            return;
+        };
+        let group = core.params.group;
+        if said.message == (Message::GivingWay { group }) {
+            core.review_leader(now, standby, &said.leader, RECOVERY);
+        } else if let Message::Heartbeat {
+            question: question @ 1..,
+            ..
+        } = said.message
+        {
+            core.review_leader(now, standby, &said.leader, LOYALTY);
+            if core.vouching.is_for(&said.leader) {
+                core.vouching.promise(now);
+                core.actions.push(Action::Vouch { to, question });
             }
+        }
     }
 
     fn show_backing(&mut self, now: Timestamp) {
         let core = &self.core;
         let shown = match (&core.carried, &self.state) {
             (Some(carried), _) => Some(core.shown_backing(now, &carried.session, true)),
-            (None, State::Member(member)) => match &member.position {
-                Position::Leading(leading) => {
-                    let needed = leading.stands_on_voters(now);
-                    Some(core.shown_backing(now, &member.session.id, needed))
-                }
-                Position::Standby(_) => None,
-            },
+            (None, State::InSession(session)) => self
+                .member
+                .leading()
+                .map(|leading| core.shown_backing(now, &session.id, leading.stands_on_voters(now))),
             (None, _) => None,
         };
         self.core.shown_backing = shown.filter(|_| self.core.params.terms.is_managed());
@@ -466,7 +524,7 @@ impl Machine {
             State::Clearing => Some(State::Preflight(Preflight::new(now))),
             State::Preflight(_) => None,
             State::Joining(joining) => joining.next_state(core),
-            State::Member(member) => member.next_state(core, now),
+            State::InSession(session) => self.member.next_state(core, now, session),
             State::Resigning(resigning) => resigning.next_state(core, now),
         }
     }

@@ -78,6 +78,12 @@ pub enum Message {
         /// The group whose lock was given.
         group: GroupId,
     },
+    /// The sender leads on the word of its voters, and has long not known whether it is well. A host that is
+    /// should lead instead.
+    GivingWay {
+        /// The group that it leads.
+        group: GroupId,
+    },
     /// The sender has asked whether the leader's address answers.
     Asked {
         /// The group whose address that is.

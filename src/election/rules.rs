@@ -81,6 +81,26 @@ pub enum Rule {
     /// A lock that lost its guard while there are voters gets it back before anybody takes it. If
     /// broken, it is taken like a lock without voters.
     GuardIsRestored,
+    /// A proof that shows an older lock than one that has overtaken it counts for nothing. If broken, the
+    /// leader forgets the lists that it has sent since.
+    OvertakenProofIsIgnored,
+    /// A list with a short lock-delay is written only over another list, so that a process which finds no
+    /// list may take a long lease. If broken, the first list may be short.
+    ShortListFollowsList,
+    /// A host is on a list only if its address is, too. If broken, a clone counts as listed.
+    VoterIsOneMachine,
+    /// A leader forgets a host whose secret has come back under another name or address. If broken, the
+    /// answers count for the old one, which stays on the list.
+    SecretHasOneHost,
+    /// Every running daemon is known to the leader, and watches the lock. If broken, only candidates are
+    /// known, and only hosts with a session watch.
+    MemberNeedsNoSession,
+    /// A leader that knows that it is ill gives the address up. If broken, it does so only while the store
+    /// confirms its lock.
+    IllLeaderLetsGo,
+    /// A leader whose health has long been unknown gives way to a host that is well. If broken, it counts
+    /// as well itself.
+    StaleLeaderGivesWay,
     /// A read that several groups share answers only the groups that asked before it was sent. If
     /// broken, an answer that has just arrived is given to a group that asks later.
     ReadAnswersEarlierCalls,
@@ -105,7 +125,7 @@ impl Rule {
     ];
 
     /// All rules about a single group.
-    pub const ALL: [Self; 23] = [
+    pub const ALL: [Self; 30] = [
         Self::LeaseWithinLockDelay,
         Self::ConfirmByConsistentRead,
         Self::LeaseCountsFromRequest,
@@ -129,6 +149,13 @@ impl Rule {
         Self::UnlistedWaitsLonger,
         Self::LeaseWithinUnlistedWait,
         Self::GuardIsRestored,
+        Self::OvertakenProofIsIgnored,
+        Self::ShortListFollowsList,
+        Self::VoterIsOneMachine,
+        Self::SecretHasOneHost,
+        Self::MemberNeedsNoSession,
+        Self::IllLeaderLetsGo,
+        Self::StaleLeaderGivesWay,
     ];
 
     /// Returns the rule as a short sentence.
@@ -157,6 +184,13 @@ impl Rule {
             Self::UnlistedWaitsLonger => "who is no voter waits for much longer",
             Self::LeaseWithinUnlistedWait => "a leader without a proof gives up in the end",
             Self::GuardIsRestored => "a lock is guarded while there are voters",
+            Self::OvertakenProofIsIgnored => "an overtaken proof counts for nothing",
+            Self::ShortListFollowsList => "a short list is written only over another list",
+            Self::VoterIsOneMachine => "a voter is one machine",
+            Self::SecretHasOneHost => "an answer counts for the host as it is now",
+            Self::MemberNeedsNoSession => "a member needs neither health nor a session",
+            Self::IllLeaderLetsGo => "an ill leader lets go, with a session or without",
+            Self::StaleLeaderGivesWay => "a leader of unknown health gives way",
             Self::ReadAnswersEarlierCalls => "a shared read answers those who asked before it",
             Self::LeftSessionIsNotReturned => "a group is never given a session that it has left",
             Self::OneGroupEndsNoOther => "a group does not end a session that others use",

@@ -17,6 +17,9 @@
 //! A host that acquires the lock does so only if the lock, and with it the list, is still as it was
 //! when the host judged its case. So a leader has to count with every list that may be in force:
 //! the last one that a proof has shown, and those that it has sent since.
+//!
+//! A voter must be the very machine that has vouched. A clone has its name and its machine id, so the list
+//! also has the address that the leader sends its questions to.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -28,13 +31,12 @@ use std::time::Duration;
 /// leader rides out a silent store.
 pub const UNLISTED_WAIT: Duration = Duration::from_secs(600);
 
-/// How long a host goes on vouching for a leader that has lost the lock, and does not take it
-/// again. That leader has lost the store, and others have not. A Consul agent that was restarted may
-/// take two minutes to tell its servers that the leader's check passes, and there is no session until
-/// then.
+/// How long a host goes on vouching for a leader that has lost the lock and takes itself for well, although
+/// another host could lead. A Consul agent that was restarted may take two minutes to tell its servers that
+/// the leader's check passes, and there is no session until then.
 pub const LOYALTY: Duration = Duration::from_secs(150);
 
-/// Tells a host from another one that has the same trigger value, such as its replacement.
+/// Tells a host from its replacement, which has the same trigger value. A clone may have the same one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MachineId(pub u64);
 

@@ -40,6 +40,7 @@ const HEARD: u8 = 3;
 const GIVEN: u8 = 4;
 // 5 and 6 are the kinds of a list, and of a host that vouches.
 const ASKED: u8 = 7;
+const GIVING_WAY: u8 = 8;
 
 const ID: usize = 16;
 const SIGNED: usize = MAGIC.len() + 2 + ID + 2 * uuid::LENGTH + 8 + 8 + 4;
@@ -98,6 +99,7 @@ impl Key {
             Message::Given {
                 group: GroupId(group),
             } => (GIVEN, group, Duration::ZERO),
+            Message::GivingWay { group } => (GIVING_WAY, group.0, Duration::ZERO),
             Message::Asked {
                 group: GroupId(group),
                 silence,
@@ -143,7 +145,7 @@ impl<'a> Sealed<'a> {
         let mut rest = &body[..];
         let known = take(&mut rest)? == MAGIC && take(&mut rest)? == [VERSION];
         let [kind] = take(&mut rest)?;
-        let is_ours = matches!(kind, HEARTBEAT..=GIVEN | ASKED);
+        let is_ours = matches!(kind, HEARTBEAT..=GIVEN | ASKED | GIVING_WAY);
         (known && is_ours).then_some(Self {
             kind,
             to: SecretId(take(&mut rest)?),
@@ -179,6 +181,9 @@ impl<'a> Sealed<'a> {
                 ago: time,
             },
             GIVEN => Message::Given {
+                group: GroupId(number),
+            },
+            GIVING_WAY => Message::GivingWay {
                 group: GroupId(number),
             },
             ASKED => Message::Asked {

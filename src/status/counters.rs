@@ -226,6 +226,7 @@ impl Timed {
             | Call::WatchGroup { .. }
             | Call::Change(Change::RegisterCandidate(_))
             | Call::Change(Change::UnregisterCandidate(_))
+            | Call::Change(Change::RegisterMember | Change::UnregisterMember { .. })
             | Call::Change(Change::DropSwitchover { .. })
             | Call::Depose(_)
             | Call::Change(Change::DetachSession { .. }) => None,

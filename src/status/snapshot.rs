@@ -200,7 +200,7 @@ impl Snapshot {
                 | Event::Vouched(_)
                 | Event::Neighbours(_)
                 | Event::Reachability { .. }
-                | Event::Moved
+                | Event::Moved(_)
                 | Event::Health(_)
                 | Event::Stop
                 | Event::Turn,

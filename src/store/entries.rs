@@ -64,6 +64,11 @@ pub(crate) fn witness_key(trigger_key: &str, value: &str) -> String {
     format!("{trigger_key}/{WITNESSES}{value}")
 }
 
+/// Returns the key of a member's entry.
+pub(crate) fn member_key(trigger_key: &str, value: &str) -> String {
+    format!("{trigger_key}/{MEMBERS}{value}")
+}
+
 /// Returns the key of the list of voters.
 pub(crate) fn voters_key(trigger_key: &str) -> String {
     format!("{trigger_key}/{VOTERS}")
@@ -112,6 +117,18 @@ pub(crate) fn describe(candidate: &Candidate, since: SystemTime) -> serde_json::
         secret: contact.map(|contact| hex(&contact.secret)),
         machine: candidate.machine.map(machine_text),
         addresses: candidate.addresses.map(|id| format!("{:016x}", id.0)),
+    })
+}
+
+/// Returns the content of a member's entry.
+pub(crate) fn describe_member(
+    contact: Contact,
+    machine: Option<MachineId>,
+) -> serde_json::Result<Vec<u8>> {
+    serde_json::to_vec(&WireMember {
+        peer: contact.address,
+        secret: hex(&contact.secret),
+        machine: machine.map(machine_text),
     })
 }
 

@@ -75,7 +75,7 @@ async fn next(letterbox: &mut Inbox) -> Datagram {
 async fn heard(inbox: &mut Inbox, leader: Option<SessionId>) -> Heard {
     match inbox.news(leader).await {
         News::Heard(heard) => heard,
-        other @ (News::Silence | News::Vouched(_) | News::Moved | News::Reachability { .. }) => {
+        other @ (News::Silence | News::Vouched(_) | News::Moved(_) | News::Reachability { .. }) => {
             panic!("{other:?}")
         }
     }

@@ -57,9 +57,10 @@ struct Transaction<'a> {
     change: &'a Change,
     /// What the change does, as it follows "cannot" in messages.
     doing: String,
-    /// For a handover, the key of the successor's candidate entry. For a registration, the content
-    /// of our own candidate entry. Otherwise empty.
-    other: Vec<u8>,
+    /// The key of the entry that a handover checks, or of a member's entry. Otherwise empty.
+    other_key: String,
+    /// The content of the entry or the list that is written. Otherwise empty.
+    content: Vec<u8>,
 }
 
 impl<'a> Transaction<'a> {
@@ -68,7 +69,7 @@ impl<'a> Transaction<'a> {
         let locking = |what: &str, session: &SessionId| {
             format!("{what} of key '{key}' with session {session}")
         };
-        let mut other = Vec::new();
+        let (mut other_key, mut content) = (String::new(), Vec::new());
         let doing = match change {
             Change::MarkAbandoned { .. } => format!("mark key '{key}' as vacant"),
             Change::Acquire { session, .. } => locking("acquire the lock", session),
@@ -78,7 +79,7 @@ impl<'a> Transaction<'a> {
                 let doing = locking("change the voters beside the lock", session);
                 if let Some(voters) = voters {
                     let since = binding.since_source.as_ref().map(|since| since());
-                    other = entries::describe_voters(voters, since).map_err(|why| {
+                    content = entries::describe_voters(voters, since).map_err(|why| {
                         error::unavailable(&doing, &format!("the list cannot be written: {why}"))
                     })?;
                 }
@@ -92,7 +93,7 @@ impl<'a> Transaction<'a> {
             Change::HandOver {
                 session, successor, ..
             } => {
-                other = entries::candidate_key(key, &successor.value).into_bytes();
+                other_key = entries::candidate_key(key, &successor.value);
                 format!(
                     "hand the lock of key '{key}' from session {session} to {} with session {}",
                     successor.value, successor.session
@@ -110,7 +111,7 @@ impl<'a> Transaction<'a> {
                     machine: settings.machine,
                     addresses: binding.addresses,
                 };
-                other = entries::describe(&candidate, SystemTime::now()).map_err(
+                content = entries::describe(&candidate, SystemTime::now()).map_err(
                     // Cannot happen: strings and numbers can always be serialized.
                     |why| {
                         error::unavailable(&doing, &format!("the entry cannot be written: {why}"))
@@ -121,6 +122,19 @@ impl<'a> Transaction<'a> {
             Change::UnregisterCandidate(session) => {
                 format!("leave the candidates with session {session}")
             }
+            Change::RegisterMember => {
+                let (doing, settings) = ("register as a member", &binding.settings);
+                let contact = *settings.contact.borrow();
+                other_key = entries::member_key(key, &settings.value);
+                content = contact
+                    .and_then(|contact| entries::describe_member(contact, settings.machine).ok())
+                    .ok_or_else(|| error::unavailable(doing, "this host has lost its address"))?;
+                doing.to_owned()
+            }
+            Change::UnregisterMember { value, .. } => {
+                other_key = entries::member_key(key, value);
+                format!("delete the entry of member {value}")
+            }
             Change::DropSwitchover { .. } => "delete the switchover request".to_owned(),
             Change::DetachSession { session, .. } => {
                 format!("leave session {session} without key '{key}'")
@@ -130,44 +144,29 @@ impl<'a> Transaction<'a> {
             binding,
             change,
             doing,
-            other,
+            other_key,
+            content,
         })
     }
 
     fn part(&self) -> Part<'_> {
-        let uses_list = |voters: &VotersChange| *voters != VotersChange::Ignored;
         let in_group = match self.change {
             Change::MarkAbandoned { voters, .. } | Change::Acquire { voters, .. } => {
-                uses_list(voters)
+                *voters != VotersChange::Ignored
             }
+            Change::Release { registered, .. } | Change::DetachSession { registered, .. } => {
+                *registered
+            }
+            Change::Restore(_) => false,
             Change::SetVoters { .. }
             | Change::Free { .. }
-            | Change::Restore(_)
-            | Change::Release { .. }
             | Change::HandOver { .. }
             | Change::RegisterCandidate(_)
             | Change::UnregisterCandidate(_)
-            | Change::DropSwitchover { .. }
-            | Change::DetachSession { .. } => false,
+            | Change::RegisterMember
+            | Change::UnregisterMember { .. }
+            | Change::DropSwitchover { .. } => true,
         };
-        let in_group = in_group
-            || matches!(
-                self.change,
-                Change::SetVoters { .. }
-                    | Change::Free { .. }
-                    | Change::HandOver { .. }
-                    | Change::Release {
-                        registered: true,
-                        ..
-                    }
-                    | Change::RegisterCandidate(_)
-                    | Change::UnregisterCandidate(_)
-                    | Change::DropSwitchover { .. }
-                    | Change::DetachSession {
-                        registered: true,
-                        ..
-                    }
-            );
         Part {
             operation: if in_group {
                 Operation::TransactGroup
@@ -244,7 +243,7 @@ impl<'a> Transaction<'a> {
                 };
                 let written = Write {
                     key: list,
-                    value: &self.other,
+                    value: &self.content,
                     flags: 0,
                 };
                 vec![
@@ -284,9 +283,8 @@ impl<'a> Transaction<'a> {
                 successor,
                 requested,
             } => {
-                let theirs = std::str::from_utf8(&self.other).unwrap_or_default();
                 let mut operations = vec![
-                    Op::CheckSession(theirs, &successor.session),
+                    Op::CheckSession(&self.other_key, &successor.session),
                     Op::Unlock(trigger(b""), session),
                     Op::Lock(trigger(successor.value.as_bytes()), &successor.session),
                 ];
@@ -298,7 +296,7 @@ impl<'a> Transaction<'a> {
             Change::RegisterCandidate(session) => {
                 let write = Write {
                     key: entry,
-                    value: &self.other,
+                    value: &self.content,
                     flags: LOCK_FLAG,
                 };
                 vec![Op::Lock(write, session)]
@@ -306,6 +304,15 @@ impl<'a> Transaction<'a> {
             Change::UnregisterCandidate(session) => {
                 vec![Op::CheckSession(entry, session), Op::Delete(entry)]
             }
+            Change::RegisterMember => vec![Op::Set(Write {
+                key: &self.other_key,
+                value: &self.content,
+                flags: 0,
+            })],
+            Change::UnregisterMember { index, .. } => vec![
+                Op::CheckIndex(&self.other_key, *index),
+                Op::Delete(&self.other_key),
+            ],
             Change::DropSwitchover { index } => {
                 vec![Op::CheckIndex(request, *index), Op::Delete(request)]
             }

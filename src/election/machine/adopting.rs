@@ -2,12 +2,12 @@
 //!
 //! Only one thing is taken for granted: the previous process has given the session its name, and no
 //! other process ever uses that name. The session may be dead, or may not hold the lock. The
-//! [`Member`] that goes on with it finds that out like any other: by a consistent read before it
+//! host that goes on with it finds that out like any other: by a consistent read before it
 //! leads, and by a renewal. Until then, nobody prolongs the address, and the kernel removes it when
 //! its lifetime is over.
 
 use super::attempt::Series;
-use super::member::Member;
+use super::session::Session;
 use super::{CALL_TIMEOUT, Core, DeadlineReason, State};
 use crate::election::backoff::Backoff;
 use crate::election::call::{Answer, Call, Failure, FailureKind, OpId};
@@ -67,9 +67,7 @@ impl Adopting {
             Ok(Answer::Found(Some(found))) if found == self.session => {
                 let name = self.name.clone();
                 core.record_session(&found);
-                Some(State::Member(Box::new(Member::adopted(
-                    core, name, found, now,
-                ))))
+                Some(State::InSession(Session::adopted(core, name, found, now)))
             }
             Ok(_) => Some(State::Clearing),
             Err(failure) => match failure.kind {

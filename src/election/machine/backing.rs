@@ -1,33 +1,28 @@
 //! Pure: the hosts that vouch for this one while it leads, and the list of them beside the lock.
 //! [`voters`](crate::election::voters) has the argument.
 
+mod hosts;
 mod quick;
 
+use std::net::{Ipv4Addr, SocketAddr};
 use std::num::NonZero;
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::hosts::KnownHost;
 use super::{CALL_TIMEOUT, Core, Options};
 use crate::election::call::{Answer, Call, Change, Failure, OpId, Pending};
-use crate::election::candidate::{Candidate, Contact, Secret};
+use crate::election::candidate::Contact;
 use crate::election::lock::LockState;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
 use crate::election::status::{Backing as Shown, Caution, Doing, Feature, Unbacked};
 use crate::election::time::Timestamp;
-use crate::election::voters::{Host, ListNumber, VoterKind, Voters};
+use crate::election::voters::{Host, ListNumber, Voters};
 
 /// How long a host may be silent before it is taken off the list. A daemon that is restarted
 /// answers again before that.
 const SILENT_FOR: Duration = Duration::from_secs(2);
-
-/// How many heartbeats a host must have missed that another one has answered, before a handover avoids it. The
-/// voters of a crowd answer only some, so there it is a time.
-const MISSED_BEATS: u32 = 4;
-const MISSED_IN_CROWD: Duration = Duration::from_secs(1);
-
-/// A host that is still a candidate after so long a silence is alive: only its datagrams are lost.
-const PRESUMED_DEAD_FOR: Duration = Duration::from_secs(30);
 
 /// The shortest time between two changes of the list.
 const LIST_PACE: Duration = Duration::from_secs(1);
@@ -45,6 +40,8 @@ pub(super) struct Backing {
     in_force: Option<ListNumber>,
     /// The index of the lock at the last proof. A new list is written only over that.
     lock_index: Option<u64>,
+    /// When the last proof came.
+    proof_came_at: Timestamp,
     /// The request that writes a list.
     writing: Option<Pending>,
     /// Whether the first list has just been written, and counts as soon as a proof shows it.
@@ -65,27 +62,12 @@ pub(super) struct Backing {
     late: [bool; 2],
 }
 
-#[derive(Debug)]
-struct KnownHost {
-    host: Host,
-    contact: Contact,
-    /// When the newest question was sent that this host has answered.
-    answered: Option<Timestamp>,
-    /// What it said when it last vouched. Before that, nothing is expected of it.
-    voter: VoterKind,
-}
-
-impl KnownHost {
-    /// Returns whether the store's own leader runs elsewhere, as far as this host has said.
-    fn is_apart(&self) -> bool {
-        self.voter != VoterKind::BesideStoreLeader
-    }
-}
-
 /// A list that was sent to the store. Without a number, the request takes the guard off.
 #[derive(Debug)]
 struct SentList {
     number: Option<ListNumber>,
+    /// The address of this leader in it.
+    address: Option<SocketAddr>,
     others: Vec<Host>,
     /// Their trigger values, which the status shows after each heartbeat.
     names: Arc<[String]>,
@@ -114,6 +96,12 @@ impl Backing {
         known.any(|known| known.host.value == value && !known.is_apart())
     }
 
+    /// Returns when the newest question was sent that a host with this trigger value has answered.
+    pub(super) fn last_answer_of(&self, value: &str) -> Option<Timestamp> {
+        let named = self.known.iter().filter(|known| known.host.value == value);
+        named.filter_map(|known| known.answered).max()
+    }
+
     /// Records that a proof has shown the lock as ours. Requests that check an older index are void.
     fn observe(&mut self, index: u64, number: Option<ListNumber>) {
         self.lists
@@ -132,7 +120,7 @@ impl Backing {
     }
 
     /// Returns whether this leader has written the list with this number.
-    fn wrote(&self, number: Option<ListNumber>) -> bool {
+    pub(super) fn wrote(&self, number: Option<ListNumber>) -> bool {
         number.is_some() && self.lists.iter().any(|list| list.number == number)
     }
 }
@@ -144,71 +132,6 @@ impl Options {
 }
 
 impl Core {
-    /// Returns whether the host with this trigger value has vouched after `since`, and then stopped while another
-    /// one went on. It is probably dead, which the store notices only seconds later.
-    pub(super) fn has_fallen_silent(&self, value: &str, since: Option<Timestamp>) -> bool {
-        let (known, options) = (&self.backing.known, &self.params.options);
-        let missed = options.peer_interval.unwrap_or_default() * MISSED_BEATS;
-        let missed = match options.in_crowd {
-            true => missed.max(MISSED_IN_CROWD),
-            false => missed,
-        };
-        let newest = known.iter().filter_map(|known| known.answered).max();
-        let own = known.iter().filter(|known| known.host.value == value);
-        let last = own.filter_map(|known| known.answered).max();
-        let silence = newest.zip(last).map(|(newest, last)| newest.since(last));
-        last >= since && silence.is_some_and(|it| missed < it && it < PRESUMED_DEAD_FOR)
-    }
-
-    /// Updates how the other hosts are reached, after the candidates have been read. A host that is
-    /// no candidate any more is remembered for as long as it answers.
-    pub(super) fn meet_voters(&mut self, now: Timestamp, own: &SessionId) {
-        let value = &self.params.value;
-        let others = self.group.other_voters(own);
-        let others = others.filter(|other| other.value != *value);
-        let backing = &mut self.backing;
-        for other in others {
-            let (Some(machine), Some(contact)) = (other.machine, other.contact) else {
-                continue;
-            };
-            let value = other.value.clone();
-            let host = Host {
-                value,
-                machine,
-                address: None,
-            };
-            match backing.known.iter_mut().find(|known| known.host == host) {
-                Some(known) => known.contact = contact,
-                None => backing.known.push(KnownHost {
-                    host,
-                    contact,
-                    answered: None,
-                    voter: VoterKind::Seldom,
-                }),
-            }
-        }
-        let silent_for = SILENT_FOR * self.params.options.crowd_factor();
-        let group = &self.group;
-        let lists = &backing.lists;
-        backing.known.retain(|known| {
-            let Host { value, machine, .. } = &known.host;
-            let is_its =
-                |other: &Candidate| other.value == *value && other.machine == Some(*machine);
-            let listed = lists.iter().any(|list| list.others.contains(&known.host));
-            let answers = known.answered.is_some_and(|at| now < at + silent_for);
-            listed || answers || group.other_voters(own).any(is_its)
-        });
-    }
-
-    /// Records that the host with this secret has answered a question that was sent at `asked_at`.
-    pub(super) fn vouched(&mut self, asked_at: Timestamp, by: &Secret, voter: VoterKind) {
-        let mut known = self.backing.known.iter_mut();
-        if let Some(known) = known.find(|known| known.contact.secret == *by) {
-            known.answered = known.answered.max(Some(asked_at));
-            known.voter = voter;
-        }
-    }
-
     /// Returns when the oldest question was sent that the voters have answered, if all of them have:
     /// those on the list that is in force, and those on every list that may be.
     pub(super) fn backed(&self) -> Option<Timestamp> {
@@ -236,9 +159,26 @@ impl Core {
         }
     }
 
+    /// Returns whether a proof shows an older lock than one that came while it was under way. By its index, the
+    /// lists that were sent since would be taken for void. An older lock in a later proof comes from a snapshot.
+    pub(super) fn is_overtaken(&self, sent: Pending, state: &LockState) -> bool {
+        let backing = &self.backing;
+        state
+            .index()
+            .is_some_and(|index| Some(index) < backing.lock_index)
+            && sent.issued_at <= backing.proof_came_at
+            && self.params.terms.keeps(Rule::OvertakenProofIsIgnored)
+    }
+
     /// Records that a proof has shown the lock as ours.
-    pub(super) fn observe_lock(&mut self, index: u64, list: Option<ListNumber>) {
-        self.backing.observe(index, list);
+    pub(super) fn observe_lock(&mut self, now: Timestamp, index: u64, list: Option<ListNumber>) {
+        let backing = &mut self.backing;
+        if backing.in_force.is_none() && list.is_some() && !self.params.options.waits_for_calm {
+            // The first list is long, and a short one follows at once.
+            backing.change_at = now;
+        }
+        backing.proof_came_at = now;
+        backing.observe(index, list);
     }
 
     /// Records that this host has just got the lock. Which list is in force is known after the next
@@ -271,7 +211,8 @@ impl Core {
 
     /// Returns the hosts that should vouch for this leader, or why none can. The host of the store's
     /// own leader is left out if another one answers: if that host is lost, the store is silent until
-    /// it has another leader.
+    /// it has another leader. It stays if it is the only one that is ready, because the others may not reach the
+    /// store to free the lock for it.
     fn wanted_voters(&self, now: Timestamp, own: &SessionId) -> Result<Vec<&KnownHost>, Unbacked> {
         if self.params.options.machine.is_none() {
             return Err(Unbacked::Off);
@@ -289,7 +230,13 @@ impl Core {
         let answering = |known: &&KnownHost| known.answered.is_some_and(|at| now < at + silent_for);
         let mut voters: Vec<&KnownHost> = self.backing.known.iter().collect();
         voters.retain(answering);
-        if voters.iter().any(|voter| voter.is_apart()) {
+        // A list has one host of each name. Its twin waits as a host that is no voter.
+        voters.dedup_by(|one, other| one.host.value == other.host.value);
+        let is_any_ready = voters.iter().any(|voter| voter.is_ready);
+        if voters
+            .iter()
+            .any(|voter| voter.is_apart() && voter.is_ready == is_any_ready)
+        {
             voters.retain(|voter| voter.is_apart());
         }
         match voters.is_empty() {
@@ -326,12 +273,17 @@ impl Core {
         let usual = self.params.terms;
         let is_known = self.vip_is_fenced(&usual.quick()) || !usual.keeps(Rule::LeaseFollowsList);
         let is_wanted = self.backing.is_quick && self.backing.caution.is_none();
-        let is_quick = is_wanted && is_known && self.can_be_quick(now, own);
+        // The next process takes a long lease if it finds no list, and this one may still be on its way then.
+        let follows_list =
+            self.backing.in_force.is_some() || !usual.keeps(Rule::ShortListFollowsList);
+        let is_quick = is_wanted && is_known && follows_list && self.can_be_quick(now, own);
         let terms = if is_quick { usual.quick() } else { usual };
         let lock_delay = terms.lock_delay();
         let in_force = self.backing.in_force;
-        let is_as_wanted =
-            |list: &SentList| list.has_exactly(&wanted) && list.lock_delay == lock_delay;
+        let address = self.contact.map(|own| own.address);
+        let is_as_wanted = |list: &SentList| {
+            list.has_exactly(&wanted) && list.lock_delay == lock_delay && list.address == address
+        };
         // A list that was lost on its way counts until the lock changes, so it is written over as well.
         let is_right = match self.backing.wrote(in_force) {
             true => self.backing.lists.iter().all(is_as_wanted),
@@ -347,7 +299,8 @@ impl Core {
         let host = |machine| Host {
             value: self.params.value.clone(),
             machine,
-            address: None,
+            // No host has this address, so no clone takes itself for a leader that has none.
+            address: address.or(Some((Ipv4Addr::UNSPECIFIED, 0).into())),
         };
         let leader = self.params.options.machine.map(host);
         let voters = number.map(|number| Voters {
@@ -359,6 +312,7 @@ impl Core {
         // From now on, this list may be in force.
         self.backing.lists.push(SentList {
             number,
+            address,
             names: others.iter().map(|host| host.value.clone()).collect(),
             others,
             lock_delay,

@@ -1,10 +1,8 @@
-//! Pure: this host's own candidate entry, and the watch of all entries.
+//! Pure: this host's own candidate entry.
 
 use std::time::Duration;
 
 use super::attempt::Attempt;
-use super::group::Drain;
-use super::member::{WATCH_DELAY_AFTER_NEWS, WATCH_PACE};
 use super::{CALL_TIMEOUT, Core, DeadlineReason};
 use crate::election::backoff::{Backoff, jitter};
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind, OpId};
@@ -19,18 +17,9 @@ const ENTRY_PAUSE: Duration = Duration::from_millis(500);
 /// How long the request for an entry may take in a crowd, whose entries are all written at once.
 const TIMEOUT_IN_CROWD: Duration = Duration::from_secs(5);
 
-/// How often the first read below the trigger key may fail before a host goes on without it. If
-/// nobody leads, that is worse than if a drained host does.
-const FIRST_LOOKS: u32 = 3;
-
-/// The candidate entry of one session, and the blocking `?stale` read of all entries.
+/// The candidate entry of one session.
 #[derive(Debug)]
 pub(super) struct Candidacy {
-    watch: Attempt,
-    backoff: Backoff,
-    index: u64,
-    /// How often the first read has failed.
-    unseen: u32,
     entry: Attempt,
     /// What the request for the entry that is under way asks for: `true` to write it, `false` to
     /// delete it.
@@ -38,6 +27,8 @@ pub(super) struct Candidacy {
     entry_backoff: Backoff,
     /// Whether the session holds its entry, as far as we know.
     pub(super) registered: bool,
+    /// Whether another session was in the way when the entry was last written.
+    pub(super) is_taken: bool,
     /// Whether the entry says something that is no longer true.
     outdated: bool,
     /// Whether there are so many other candidates that nobody would see this one.
@@ -47,42 +38,25 @@ pub(super) struct Candidacy {
 impl Candidacy {
     pub(super) fn new(now: Timestamp) -> Self {
         Self {
-            watch: Attempt::Due(now),
-            backoff: Backoff::default(),
-            index: 0,
-            unseen: 0,
             entry: Attempt::Due(now),
             asked: None,
             entry_backoff: Backoff::default(),
             registered: false,
+            is_taken: false,
             outdated: false,
             left_out: false,
         }
     }
 
-    pub(super) fn deadlines(&self, core: &Core, into: &mut Vec<(Timestamp, DeadlineReason)>) {
-        if !core.has_candidates() {
-            return;
-        }
-        into.extend(self.watch.deadline(DeadlineReason::Retry));
-        if self.is_wrong(core) {
-            into.extend(self.entry.deadline(DeadlineReason::Retry));
-        }
+    pub(super) fn deadline(&self, core: &Core) -> Option<(Timestamp, DeadlineReason)> {
+        let due = self.entry.deadline(DeadlineReason::Retry);
+        due.filter(|_| core.has_candidates() && self.is_wrong(core))
     }
 
     pub(super) fn send(&mut self, core: &mut Core, now: Timestamp, own: &SessionId) {
         if !core.has_candidates() {
             return;
         }
-        let index = self.index;
-        // The first read does not wait for a change.
-        let timeout = if index == 0 {
-            core.queued_timeout(CALL_TIMEOUT)
-        } else {
-            core.watch_timeout()
-        };
-        self.watch
-            .send_if_due(core, now, timeout, || Call::WatchGroup { index });
         let stands = self.stands(core);
         if self.is_wrong(core)
             && let Attempt::Due(_) = self.entry
@@ -124,7 +98,7 @@ impl Candidacy {
         differs && !core.wants_turn
     }
 
-    /// Handles an answer. Returns whether `op` is the id of one of the requests for the candidates.
+    /// Handles an answer. Returns whether `op` is the id of the request for the entry.
     pub(super) fn completed(
         &mut self,
         core: &mut Core,
@@ -133,77 +107,23 @@ impl Candidacy {
         own: &SessionId,
         result: &Result<Answer, Failure>,
     ) -> bool {
-        if let Some(sent) = self.watch.answered_by(op) {
-            self.watched(core, now, sent.issued_at, own, result);
-        } else if self.entry.answered_by(op).is_some() {
-            if !self.left_out {
-                core.note(Doing::Standing, result);
-            }
-            self.entry_changed(core, now, result);
-            if result
-                .as_ref()
-                .is_err_and(|it| it.kind == FailureKind::Held)
-            {
-                core.end_restored_candidate(now, own);
-            }
-        } else {
+        if self.entry.answered_by(op).is_none() {
             return false;
+        }
+        if !self.left_out {
+            core.note(Doing::Standing, result);
+        }
+        self.entry_changed(core, now, result);
+        self.is_taken = matches!(result, Err(failure) if failure.kind == FailureKind::Held);
+        if self.is_taken {
+            core.end_restored_candidate(now, own);
         }
         true
     }
 
-    fn watched(
-        &mut self,
-        core: &mut Core,
-        now: Timestamp,
-        sent_at: Timestamp,
-        own: &SessionId,
-        result: &Result<Answer, Failure>,
-    ) {
-        let read = match result {
-            Ok(Answer::Group(read)) => read.clone(),
-            Err(failure) if failure.is_final() => {
-                core.disable_feature(Feature::Candidates, failure);
-                return;
-            }
-            Ok(_) | Err(_) => {
-                self.watch = Attempt::Due(now + self.backoff.next(&mut core.rng));
-                self.unseen = self.unseen.saturating_add(1);
-                if self.unseen >= FIRST_LOOKS {
-                    core.assume_not_drained();
-                }
-                return;
-            }
-        };
-        self.backoff.reset();
-        if read.index < self.index {
-            // The server has fallen behind, or was restored. The entries that it no longer shows
-            // may still exist.
-            self.index = read.index.max(1);
-            self.watch = Attempt::Due(sent_at + WATCH_PACE);
-            return;
-        }
-        // While there is no candidate, every write to any other key ends the watch.
-        let at_once = read.index > self.index && !read.candidates.is_empty();
-        self.index = read.index.max(1);
-        self.watch = Attempt::Due(if at_once {
-            now + WATCH_DELAY_AFTER_NEWS
-        } else {
-            sent_at + WATCH_PACE
-        });
-        for candidate in &read.candidates {
-            core.others_lock_delay = core.others_lock_delay.max(candidate.lock_delay);
-        }
-        let is_full = read.is_full(core.params.options.witness);
-        core.group.update(now, read);
-        core.record_group();
-        core.end_predecessor(now, own);
-        core.meet_voters(now, own);
-        core.group.drain = if core.group.is_drained(&core.params.value) {
-            Drain::On
-        } else {
-            Drain::Off
-        };
+    /// Compares what is believed of the entry with what a read of the group has just shown.
+    pub(super) fn compare(&mut self, core: &mut Core, now: Timestamp, own: &SessionId) {
+        let is_full = core.group.is_full(core.params.options.witness);
         let is_listed = core.group.by_session(own).is_some();
         let left_out = is_full && !is_listed;
         if std::mem::replace(&mut self.left_out, left_out) != left_out {

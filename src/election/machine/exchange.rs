@@ -55,7 +55,7 @@ pub enum Event {
         found: Option<Reachability>,
     },
     /// From now on, this host receives datagrams at another address, or at none.
-    Moved,
+    Moved(Option<Contact>),
     /// How fit this host is to lead has changed.
     Health(Health),
     /// The machine must give everything up and stop.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::Core;
 use crate::election::call::{Failure, FailureKind, Successor};
-use crate::election::candidate::{Candidate, GroupRead, Request};
+use crate::election::candidate::{Candidate, GroupRead, Member, Request};
 use crate::election::health::Health;
 use crate::election::peer::GroupId;
 use crate::election::session::SessionId;
@@ -38,6 +38,9 @@ pub(super) struct Group {
     candidates: Vec<Candidate>,
     /// The hosts that vouch and never lead.
     witnesses: Vec<Candidate>,
+    /// The hosts that are neither, and since when they have been the same. `None` before the first read.
+    pub(super) members: Vec<Member>,
+    pub(super) members_since: Option<Timestamp>,
     /// When each candidate was first seen, by its session.
     since: Vec<(SessionId, Timestamp)>,
     /// Which hosts have become candidates lately, and when. A host that comes and goes is there
@@ -70,7 +73,7 @@ impl Group {
             request,
             drained,
             voters,
-            members: _,
+            members,
             index: _,
         } = read;
         self.arrivals.retain(|(_, at)| now < *at + SETTLING);
@@ -101,6 +104,30 @@ impl Group {
         self.drained = drained.into_iter().collect();
         self.voters = voters;
         self.witnesses = witnesses;
+        if self.members_since.is_none() || self.members != members {
+            self.members_since = Some(now);
+            self.members = members;
+        }
+    }
+
+    /// Returns whether there is no room for another candidate, or for another witness.
+    pub(super) fn is_full(&self, of_witnesses: bool) -> bool {
+        let listed = match of_witnesses {
+            true => &self.witnesses,
+            false => &self.candidates,
+        };
+        listed.len() >= GroupRead::MAX_CANDIDATES
+    }
+
+    /// Returns the entries that a session holds: those of the candidates and the witnesses.
+    pub(super) fn held_entries(&self) -> impl Iterator<Item = &Candidate> {
+        self.candidates.iter().chain(&self.witnesses)
+    }
+
+    /// Returns whether a host is fit to lead that has none of these trigger values.
+    pub(super) fn has_candidate_except(&self, values: [&str; 2]) -> bool {
+        let mut all = self.candidates.iter().map(|one| one.value.as_str());
+        all.any(|value| !values.contains(&value) && !self.is_drained(value))
     }
 
     /// Returns whether a new candidate was one a moment ago, with another session. If that counted as coming and
@@ -159,8 +186,7 @@ impl Group {
 
     /// Returns the other hosts that may vouch.
     pub(super) fn other_voters(&self, own: &SessionId) -> impl Iterator<Item = &Candidate> {
-        let witnesses = self.witnesses.iter().filter(|one| one.session != *own);
-        self.others(own).chain(witnesses)
+        self.held_entries().filter(move |one| one.session != *own)
     }
 
     pub(super) fn is_drained(&self, value: &str) -> bool {
@@ -175,9 +201,7 @@ impl Group {
     }
 
     pub(super) fn by_session(&self, session: &SessionId) -> Option<&Candidate> {
-        self.candidates
-            .iter()
-            .chain(&self.witnesses)
+        self.held_entries()
             .find(|candidate| candidate.session == *session)
     }
 
@@ -342,15 +366,6 @@ impl Core {
 impl GroupRead {
     /// How many candidates of a group are read at most, and how many witnesses.
     pub const MAX_CANDIDATES: usize = 256;
-
-    /// Returns whether there is no room for another candidate, or for another witness.
-    pub(super) fn is_full(&self, of_witnesses: bool) -> bool {
-        let listed = match of_witnesses {
-            true => &self.witnesses,
-            false => &self.candidates,
-        };
-        listed.len() >= Self::MAX_CANDIDATES
-    }
 }
 
 impl Failure {

@@ -10,31 +10,49 @@ use crate::election::rules::Rule;
 use crate::election::voters::{ListNumber, Voters};
 
 impl Core {
-    /// Returns how long this host waits for a lock that the last leader has not released.
+    /// Returns how long a voter waits for a lock that the last leader has not released. Nobody waits for less.
     pub(super) fn wait_for(&self, list: Option<ListNumber>) -> Duration {
-        let wait = self.longest_wait();
-        let terms = &self.params.terms;
-        match (list, self.voters_of(list)) {
-            (None, _) => wait,
-            (Some(_), Some(voters)) => {
-                let said = voters.lock_delay + WAIT_EXTRA;
-                match self.was_held_beside(list) {
-                    true => said,
-                    false if self.was_led_without_us() => terms.unlisted_wait(),
-                    false => wait.max(said),
-                }
-            }
-            (Some(_), None) if !terms.keeps(Rule::UnlistedWaitsLonger) => wait,
-            (Some(_), None) => terms.unlisted_wait(),
+        match self.voters_of(list).map(|it| it.lock_delay + WAIT_EXTRA) {
+            Some(said) if self.was_held_beside(list) => said,
+            said => self.longest_wait().max(said.unwrap_or_default()),
         }
+    }
+
+    /// Returns how long this host waits for that lock if the last leader may rely on other hosts alone.
+    pub(super) fn unlisted_wait(&self, list: Option<ListNumber>) -> Option<Duration> {
+        let terms = &self.params.terms;
+        let is_unlisted = match self.voters_of(list) {
+            Some(_) => !self.was_held_beside(list) && self.was_led_without_us(),
+            None => list.is_some() && terms.keeps(Rule::UnlistedWaitsLonger),
+        };
+        let said = self.group.voters().map(|read| read.voters.unlisted_wait);
+        is_unlisted.then(|| terms.unlisted_wait().max(said.unwrap_or_default()))
     }
 
     /// Returns the list with this number, if it is known and this host is on it.
     pub(super) fn voters_of(&self, list: Option<ListNumber>) -> Option<&Voters> {
-        let read = self.group.voters()?;
-        let Params { value, options, .. } = &self.params;
-        let is_listed = read.voters.names(value, options.machine);
-        (Some(read.voters.number) == list && is_listed).then_some(&read.voters)
+        let voters = &self.group.voters()?.voters;
+        (Some(voters.number) == list && self.is_listed(voters)).then_some(voters)
+    }
+
+    fn is_listed(&self, voters: &Voters) -> bool {
+        let Params {
+            value,
+            options,
+            terms,
+            ..
+        } = &self.params;
+        if !terms.keeps(Rule::VoterIsOneMachine) {
+            return voters.names(value, options.machine);
+        }
+        if voters.hosts.iter().any(|host| host.address.is_none()) {
+            // An earlier version has written the list, and may mean either of two twins.
+            return self.twin.is_none() && voters.names(value, options.machine);
+        }
+        // A voter stays one if it loses its address.
+        voters.lists(value, options.machine, self.contact.map(|own| own.address))
+            || self.was_voter_on(voters.number)
+            || self.backing.wrote(Some(voters.number))
     }
 
     /// Returns the last list that this host has seen, if it is on it.
@@ -44,7 +62,7 @@ impl Core {
     }
 
     /// Returns whether this host knows of the list of voters, and may change it.
-    fn minds_voters(&self) -> bool {
+    pub(super) fn minds_voters(&self) -> bool {
         self.has_candidates() && self.params.terms.is_managed()
     }
 

@@ -16,7 +16,7 @@ use super::standby::WAIT_EXTRA;
 use super::{CALL_TIMEOUT, Core};
 use crate::election::call::Call;
 use crate::election::lease::MAX_LOCK_DELAY;
-use crate::election::lock::{LockRead, LockState, VACANT};
+use crate::election::lock::{FORCED, LockRead, LockState, VACANT};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
@@ -49,6 +49,8 @@ pub(super) struct History {
     guarded_by: Option<ListNumber>,
     /// The list of voters beside which the last leader was seen to hold the lock.
     held_beside: Option<ListNumber>,
+    /// The index of the lock then.
+    held_at: u64,
     /// The last lists of voters that named this host.
     voter_on: VecDeque<ListNumber>,
     /// The last sessions of this process.
@@ -71,6 +73,10 @@ struct Restored {
     index: u64,
     /// Until when a leader that Consul has forgotten may still act.
     until: Timestamp,
+    /// When that was noticed.
+    since: Timestamp,
+    /// Whether that leader had voters, and this host was none of them.
+    is_unlisted: bool,
 }
 
 /// A lock that this process has seen. Somebody may have written over it since.
@@ -79,7 +85,7 @@ struct SeenLock {
     holder: Option<SessionId>,
 }
 
-fn remember<T: PartialEq>(all: &mut VecDeque<T>, one: T) {
+pub(super) fn remember<T: PartialEq>(all: &mut VecDeque<T>, one: T) {
     if !all.contains(&one) {
         all.truncate(REMEMBERED - 1);
         all.push_front(one);
@@ -132,7 +138,10 @@ impl History {
                 self.lock.take_if(|lock| lock.holder.as_ref() != Some(by));
                 self.overwritten = Some(by.clone());
             }
-            LockState::Held { by, list, .. } => {
+            LockState::Held {
+                by, list, index, ..
+            } => {
+                self.held_at = *index;
                 self.guarded_by = *list;
                 self.held_beside = *list;
                 self.lock = Some(SeenLock {
@@ -205,10 +214,19 @@ impl Core {
     }
 
     /// Returns whether this host has last seen the leader hold the lock beside a list that does not
-    /// name this host.
+    /// name this host, and no list was written since.
     pub(super) fn was_led_without_us(&self) -> bool {
-        let list = self.history.held_beside;
-        list.is_some_and(|list| !self.history.voter_on.contains(&list))
+        let History {
+            held_beside,
+            held_at,
+            ..
+        } = self.history;
+        let is_replaced = self.group.voters().is_some_and(|it| it.index > held_at);
+        !is_replaced && held_beside.is_some_and(|list| !self.was_voter_on(list))
+    }
+
+    pub(super) fn was_voter_on(&self, list: ListNumber) -> bool {
+        self.history.voter_on.contains(&list)
     }
 
     /// Records a session of this host.
@@ -216,10 +234,20 @@ impl Core {
         remember(&mut self.history.sessions, session.clone());
     }
 
+    /// Returns whether this process has used a session.
+    pub(super) fn has_had(&self, session: &SessionId) -> bool {
+        self.history.sessions.contains(session)
+    }
+
     /// Ends a session of this host that Consul has brought back, if it holds the lock again. Nobody
     /// uses it any more, and everybody would wait for its TTL.
-    pub(super) fn end_restored_session(&mut self, now: Timestamp, own: &SessionId, by: &SessionId) {
-        if by != own && self.was_ours(by) {
+    pub(super) fn end_restored_session(
+        &mut self,
+        now: Timestamp,
+        own: Option<&SessionId>,
+        by: &SessionId,
+    ) {
+        if Some(by) != own && self.was_ours(by) {
             self.call(now, CALL_TIMEOUT, Call::DestroySession(by.clone()));
         }
     }
@@ -234,7 +262,7 @@ impl Core {
             .find(|session| self.was_ours(session))
             .cloned();
         if let Some(session) = restored {
-            self.end_restored_session(now, own, &session);
+            self.end_restored_session(now, Some(own), &session);
         }
     }
 
@@ -247,7 +275,7 @@ impl Core {
                 machine.is_some() && entry.machine == machine && entry.value == self.params.value
             })
         };
-        self.history.sessions.contains(session)
+        self.has_had(session)
             || self.predecessor.as_ref() == Some(session)
             || self.history.restored.is_some() && names_us()
     }
@@ -323,13 +351,18 @@ impl Core {
             // A holder was seen, and its lock-delay may be any. The restored Consul does not know it.
             wait = wait.max(MAX_LOCK_DELAY + WAIT_EXTRA);
         }
-        let history = &self.history;
-        let list = history.guarded_by;
-        if list.is_some_and(|list| !history.voter_on.contains(&list)) {
+        let list = self.history.guarded_by;
+        let is_unlisted = list.is_some_and(|list| !self.was_voter_on(list));
+        if is_unlisted {
             wait = wait.max(self.params.terms.unlisted_wait());
         }
         let until = self.forgotten_until().max(now + wait);
-        self.history.restored = Some(Restored { index, until });
+        self.history.restored = Some(Restored {
+            index,
+            until,
+            since: now,
+            is_unlisted: is_unlisted || self.forgotten_unlisted_until() > Some(now),
+        });
     }
 
     /// Checks an acquire of this host that was carried out, and that was only to be carried out if the
@@ -351,15 +384,26 @@ impl Core {
         restored.map_or(Timestamp::ZERO, |restored| restored.until)
     }
 
+    /// Returns that instant if it is so late because this host was no voter of the forgotten leader.
+    pub(super) fn forgotten_unlisted_until(&self) -> Option<Timestamp> {
+        let restored = self.history.restored.as_ref()?;
+        restored.is_unlisted.then_some(restored.until)
+    }
+
     /// Returns whether this state of the key shows that no forgotten leader acts any more. Another
     /// host has got the lock since Consul went back, and has waited for that leader itself. Or an
-    /// operator has deleted the key to end the wait.
+    /// operator has ended the wait.
     pub(super) fn is_over(&self, state: &LockState) -> bool {
         let Some(restored) = &self.history.restored else {
             return false;
         };
         match state {
             LockState::Missing => true,
+            // The snapshot itself may show an earlier declaration.
+            LockState::Abandoned { value, .. } if value == FORCED => self
+                .history
+                .newest
+                .is_some_and(|(_, known)| known > restored.since),
             LockState::Held {
                 index,
                 is_marked: true,

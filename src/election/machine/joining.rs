@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::attempt::Attempt;
-use super::member::Member;
 use super::resigning::{DEREGISTER_TIMEOUT, Resigning};
+use super::session::Session;
 use super::{CALL_TIMEOUT, Core, DeadlineReason, Leftover, State};
 use crate::election::backoff::{Backoff, jitter};
 use crate::election::call::{Answer, Call, Failure, FailureKind, OpId};
@@ -127,6 +127,7 @@ impl Joining {
             self.attempt = Attempt::Due(now);
             return None;
         }
+        core.lacks_session |= result.is_err();
         if result.is_ok() {
             // Creating a session takes several requests, and its check must pass until the session
             // exists.
@@ -247,6 +248,9 @@ fn joined(
     core.sessions += 1;
     core.record_session(&session);
     core.troubles.clear();
+    // What was found out without a session may be old.
+    core.without.remove(&Feature::Candidates);
+    core.recheck_drain();
     core.remember(Note::Live {
         name: name.clone(),
         session: session.clone(),
@@ -254,8 +258,5 @@ fn joined(
     if core.stopping {
         return State::Resigning(Resigning::holding_nothing(session, now));
     }
-    State::Member(Box::new(match core.params.proven.take() {
-        Some(proven) => Member::after(core, name, session, made_at, now, proven),
-        None => Member::new(core, name, session, made_at, now),
-    }))
+    State::InSession(Session::new(core, name, session, made_at, now))
 }

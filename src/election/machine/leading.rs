@@ -6,6 +6,7 @@ use super::attempt::{Attempt, Series};
 use super::member::Next;
 use super::standby::Standby;
 use super::tenure::Tenure;
+use super::vouching::RECOVERY;
 use super::{CALL_TIMEOUT, Core, DeadlineReason};
 use crate::election::backoff::jitter;
 use crate::election::call::{Answer, Call, Change, Failure, OpId, Pending};
@@ -31,6 +32,8 @@ const RESTORE_PAUSE: Duration = Duration::from_secs(1);
 pub(super) struct Leading {
     pub(super) tenure: Tenure,
     confirm: Series,
+    /// Since when the store has confirmed the lock without a break.
+    confirmed_since: Timestamp,
     /// Whether the next confirm is due later, because the voters answer.
     relaxed: bool,
     /// Whether a hint came while a confirm was under way. The answer to that confirm may be older
@@ -57,6 +60,7 @@ impl Leading {
         let interval = tenure.lease.terms().confirm_interval();
         Self {
             confirm: Series::due(tenure.proven_at + interval),
+            confirmed_since: tenure.proven_at,
             relaxed: false,
             tenure,
             again: false,
@@ -76,8 +80,8 @@ impl Leading {
             return Some((Ending::Blocked(blocker.clone()), HandoverPlan::default()));
         }
         if self.stands_on_voters(now) {
-            // The store is silent, so nobody else can lead.
-            return None;
+            // The store is silent, so the lock cannot be handed over.
+            return Some((core.illness()?, HandoverPlan::default()));
         }
         if let Health::Bad(reason) = core.fitness() {
             let ending = if core.is_drained() {
@@ -86,6 +90,14 @@ impl Leading {
                 Ending::Unhealthy(reason)
             };
             return Some((ending, HandoverPlan::default()));
+        }
+        if core.gives_way()
+            && self.tenure.proven_at >= self.confirmed_since + RECOVERY
+            && !self.is_proof_old(now)
+            && core.successor(own, None).is_some()
+        {
+            let reason = "its check has not been seen passing for too long".to_owned();
+            return Some((Ending::Unhealthy(reason), HandoverPlan::default()));
         }
         if let Some(request) = self.new_request(core)
             && let Some(successor) = core.successor(own, request.to.as_deref())
@@ -302,6 +314,9 @@ impl Leading {
                 // A confirm that was sent later has already been answered.
                 return None;
             }
+            if matches!(&result, Ok(Answer::Lock(read)) if core.is_overtaken(sent, &read.state)) {
+                return None;
+            }
             core.note(Doing::Reading, &result);
             return self.confirmed(core, now, sent, own, result);
         }
@@ -354,7 +369,7 @@ impl Leading {
             LockState::Held {
                 by, index, list, ..
             } if by == own => {
-                core.observe_lock(*index, *list);
+                core.observe_lock(now, *index, *list);
                 core.record_answer_time(now.since(sent.issued_at));
                 self.prolong(core, sent, now, again);
                 core.record_sign_of_life();
@@ -415,6 +430,9 @@ impl Leading {
     fn prolong(&mut self, core: &Core, sent: Pending, now: Timestamp, again: bool) {
         let terms = *self.tenure.lease.terms();
         let lease = Lease::from_confirm(terms, sent.issued_at, now);
+        if self.is_proof_old(now) {
+            self.confirmed_since = now;
+        }
         self.tenure.prove(lease, sent.issued_at);
         // The voters of a crowd answer too rarely for that.
         let is_backed = core.backed().is_some_and(|at| now < self.missed_at(at));

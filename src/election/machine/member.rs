@@ -1,21 +1,23 @@
-//! Pure: a host with a live session, either as a standby or as the leader.
+//! Pure: this host as a member of its group, either as a standby or as the leader.
+//!
+//! Every running daemon is a member: it watches the lock and the other hosts, and frees the lock for them.
+//! It needs a session only to be a candidate, and to take the lock.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use super::attempt::Series;
-use super::candidacy::Candidacy;
+use super::group_watch::GroupWatch;
 use super::leading::{HandoverPlan, Leading};
+use super::member_entry::MemberEntry;
 use super::resigning::Resigning;
+use super::session::Session;
 use super::standby::Standby;
 use super::tenure::Tenure;
 use super::watch::{Hint, Watches};
 use super::{Core, DeadlineReason, State};
-use crate::election::backoff::{Backoff, jitter};
-use crate::election::call::{Answer, Call, Failure, FailureKind, OpId, Pending};
-use crate::election::lock::{LockProof, NotALock};
+use crate::election::backoff::jitter;
+use crate::election::call::{Answer, Failure, OpId};
 use crate::election::session::SessionId;
-use crate::election::status::{Doing, Ending, Holder, LockDelay};
+use crate::election::status::{Doing, Ending};
 use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
 
@@ -35,21 +37,10 @@ pub(super) const DELAY_AFTER_SETBACK: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(super) struct Member {
-    pub(super) session: Session,
     watches: Watches,
-    pub(super) candidacy: Candidacy,
+    group_watch: GroupWatch,
+    entry: MemberEntry,
     pub(super) position: Position,
-}
-
-/// Our session, kept alive by renewals, which prove nothing about the lock.
-#[derive(Debug)]
-pub(super) struct Session {
-    pub(super) id: SessionId,
-    name: String,
-    /// When the last answered renewal was sent, or the request that created the session.
-    proven_at: Option<Timestamp>,
-    renewal: Series,
-    backoff: Backoff,
 }
 
 #[derive(Debug)]
@@ -59,56 +50,46 @@ pub(super) enum Position {
 }
 
 impl Member {
-    /// Returns a standby with a session that was requested at `made_at`, if that is known.
-    pub(super) fn new(
-        core: &Core,
-        name: String,
-        session: SessionId,
-        made_at: Option<Timestamp>,
-        now: Timestamp,
-    ) -> Self {
-        let renew_at = made_at.map_or(now, |at| at + core.renewal_interval());
+    /// Returns a standby that knows what was proven before the machine ran, if anything was.
+    pub(super) fn new(core: &mut Core, now: Timestamp) -> Self {
+        let mut watches = Watches::new(core, now);
+        let standby = match core.params.proven.clone() {
+            Some(proven) => {
+                watches.proven(proven.read.index);
+                Standby::after(core, proven)
+            }
+            None => Standby::unknown(now),
+        };
         Self {
-            session: Session {
-                id: session,
-                name,
-                proven_at: made_at,
-                renewal: Series::due(renew_at),
-                backoff: Backoff::default(),
-            },
-            watches: Watches::new(core, now),
-            candidacy: Candidacy::new(now),
-            position: Position::Standby(Standby::unknown(now)),
+            watches,
+            group_watch: GroupWatch::new(now),
+            entry: MemberEntry::new(now),
+            position: Position::Standby(standby),
         }
     }
 
-    /// Does the same for a lock that was proven to be abandoned before the machine ran.
-    pub(super) fn after(
-        core: &mut Core,
-        name: String,
-        session: SessionId,
-        made_at: Option<Timestamp>,
-        now: Timestamp,
-        proven: LockProof,
-    ) -> Self {
-        let mut member = Self::new(core, name, session, made_at, now);
-        member.watches.proven(proven.read.index);
-        member.position = Position::Standby(Standby::after(core, proven));
-        member
+    /// Looks at everything anew, because a session begins or ends. A wait that has begun goes on.
+    pub(super) fn change_session(&mut self, core: &Core, now: Timestamp, is_adopted: bool) {
+        self.watches = Watches::new(core, now);
+        self.group_watch = GroupWatch::new(now);
+        self.position = Position::Standby(match self.standby() {
+            _ if is_adopted => Standby::adopted(now),
+            Some(standby) => standby.waiting_on(now),
+            None => Standby::unknown(now),
+        });
     }
 
-    /// Returns a standby that goes on with the session of the previous process.
-    pub(super) fn adopted(core: &Core, name: String, session: SessionId, now: Timestamp) -> Self {
-        Self {
-            position: Position::Standby(Standby::adopted(now)),
-            ..Self::new(core, name, session, None, now)
-        }
-    }
-
-    pub(super) fn holder(&self) -> Option<Holder> {
+    pub(super) const fn standby(&self) -> Option<&Standby> {
         match &self.position {
-            Position::Standby(standby) => standby.holder().filter(|h| h.session != self.session.id),
+            Position::Standby(standby) => Some(standby),
             Position::Leading(_) => None,
+        }
+    }
+
+    pub(super) const fn leading(&self) -> Option<&Leading> {
+        match &self.position {
+            Position::Leading(leading) => Some(leading),
+            Position::Standby(_) => None,
         }
     }
 
@@ -127,87 +108,90 @@ impl Member {
         }
     }
 
-    pub(super) fn sees_other_leader(&self) -> bool {
-        matches!(&self.position, Position::Standby(standby) if standby.sees_leader())
-    }
-
-    pub(super) fn vouches_for(&self, core: &Core) -> Option<String> {
-        match &self.position {
-            Position::Standby(standby) => standby.vouches_for(core),
-            Position::Leading(_) => None,
-        }
-    }
-
-    pub(super) fn not_a_lock(&self) -> Option<&Arc<NotALock>> {
-        match &self.position {
-            Position::Standby(standby) => standby.not_a_lock(),
-            Position::Leading(_) => None,
-        }
-    }
-
-    pub(super) fn lock_delay(&self, core: &Core) -> Option<LockDelay> {
-        match &self.position {
-            Position::Standby(standby) => standby.lock_delay(core),
-            Position::Leading(_) => None,
-        }
-    }
-
-    pub(super) fn deadlines(&self, core: &Core, into: &mut Vec<(Timestamp, DeadlineReason)>) {
-        into.push(self.session.renewal.deadline(DeadlineReason::Renew));
+    pub(super) fn deadlines(
+        &self,
+        core: &Core,
+        session: Option<&Session>,
+        into: &mut Vec<(Timestamp, DeadlineReason)>,
+    ) {
         into.extend(core.question.deadline());
         into.extend(core.setback_deadline());
         self.watches.deadlines(into);
-        self.candidacy.deadlines(core, into);
+        into.extend(self.group_watch.deadline(core));
+        into.extend(self.entry.deadline(core, session));
+        if let Some(standby) = self.standby() {
+            standby.deadlines(core, session.map(|session| &session.id), into);
+        }
+        let Some(session) = session else { return };
+        session.deadlines(core, into);
         match &self.position {
             Position::Standby(standby) => {
-                standby.deadlines(core, &self.session.id, into);
                 core.listen_deadlines(into);
                 into.extend(core.reachability_deadline(standby.holder().as_ref()));
             }
             Position::Leading(leading) => {
-                leading.deadlines(core, &self.session.id, into);
+                leading.deadlines(core, &session.id, into);
                 into.extend(core.beat_deadline());
             }
         }
     }
 
-    pub(super) fn send(&mut self, core: &mut Core, now: Timestamp) {
-        let id = &self.session.id;
-        match &self.position {
-            Position::Leading(_) => {
-                core.beat(now, id);
-                core.send_receipt(now, id);
+    pub(super) fn send(
+        &mut self,
+        core: &mut Core,
+        now: Timestamp,
+        mut session: Option<&mut Session>,
+    ) {
+        let own = session.as_ref().map(|session| &session.id);
+        // The datagrams and requests that a takeover waits for go first.
+        match (&mut self.position, own) {
+            (Position::Leading(leading), Some(own)) => {
+                core.beat(now, own);
+                core.send_receipt(now, own);
+                leading.send(core, now, own);
+                self.entry.delete_silent(core, now, leading.tenure.since);
             }
-            Position::Standby(_) if core.carried.is_some() => {}
-            Position::Standby(standby) => {
-                core.listen(now, id, standby.seen_leader());
-                core.look_for_neighbours(now);
-                core.tell_reachability(now, id, standby.holder().as_ref());
+            (Position::Leading(_), None) => {}
+            (Position::Standby(standby), own) => {
+                match own {
+                    _ if core.carried.is_some() => {}
+                    Some(own) => {
+                        core.listen(now, own, standby.seen_leader());
+                        core.look_for_neighbours(now);
+                        core.tell_reachability(now, own, standby.holder().as_ref());
+                    }
+                    None => core.follow(standby.holder()),
+                }
+                if core.peers.wants_proof() {
+                    standby.look_again(now);
+                }
+                standby.send(core, now, own);
             }
         }
-        if core.peers.wants_proof() {
-            self.look_again(now);
+        if let Some(session) = &mut session {
+            session.renew(core, now);
+            core.feed(now, self.leading().is_some() || core.carried.is_some());
         }
-        let id = &self.session.id;
-        // The requests that a takeover waits for go first.
-        match &mut self.position {
-            Position::Standby(standby) => standby.send(core, now, id),
-            Position::Leading(leading) => leading.send(core, now, id),
-        }
-        self.session.renew(core, now);
-        let leads = matches!(self.position, Position::Leading(_)) || core.carried.is_some();
-        core.feed(now, leads);
         self.watches.send(core, now);
         core.send_question(now);
-        self.candidacy.send(core, now, &self.session.id);
+        self.group_watch.send(core, now);
+        if let Some(session) = &mut session {
+            session.candidacy.send(core, now, &session.id);
+        }
+        self.entry.send(core, now, session.as_deref());
     }
 
-    pub(super) fn next_state(&mut self, core: &mut Core, now: Timestamp) -> Option<State> {
-        let registered = self.candidacy.registered;
+    pub(super) fn next_state(
+        &mut self,
+        core: &mut Core,
+        now: Timestamp,
+        session: &Session,
+    ) -> Option<State> {
+        let registered = session.candidacy.registered;
         let give_up = |plan: HandoverPlan| {
             State::Resigning(Resigning::holding_the_lock(
-                &self.session.name,
-                &self.session.id,
+                &session.name,
+                &session.id,
                 registered,
                 plan,
                 now,
@@ -220,7 +204,7 @@ impl Member {
                 core.record_lapse();
                 core.peers.hold_off(now);
                 self.position = Position::Standby(Standby::in_doubt(now));
-                self.next_state(core, now)
+                self.next_state(core, now, session)
             }
             Position::Leading(leading) if core.stopping => {
                 core.take_turn(leading.is_proof_old(now))?;
@@ -228,7 +212,7 @@ impl Member {
                 Some(give_up(HandoverPlan::default()))
             }
             Position::Leading(leading) => {
-                let (ending, plan) = leading.reason_to_resign(core, now, &self.session.id)?;
+                let (ending, plan) = leading.reason_to_resign(core, now, &session.id)?;
                 core.take_turn(leading.is_proof_old(now))?;
                 if let Ending::Blocked(blocker) = &ending {
                     core.record_setback(now, leading.tenure.since, blocker.clone());
@@ -244,7 +228,7 @@ impl Member {
             Position::Standby(standby)
                 if !core.stopping
                     && standby.proofs_come_too_late()
-                    && core.successor(&self.session.id, None).is_some() =>
+                    && core.successor(&session.id, None).is_some() =>
             {
                 core.record_setback(now, now, Blocker::SlowConsul);
                 core.ending = Some(Ending::Blocked(Blocker::SlowConsul));
@@ -253,16 +237,16 @@ impl Member {
             }
             Position::Standby(standby) if core.stopping => {
                 if core.params.options.in_crowd {
-                    core.take_turn(self.session.is_proof_old(core, now))?;
+                    core.take_turn(session.is_proof_old(core, now))?;
                 }
                 core.ending = Some(Ending::Stopping);
                 if standby.may_hold() {
                     return Some(give_up(HandoverPlan::default()));
                 }
-                let session = self.session.id.clone();
+                let id = session.id.clone();
                 Some(State::Resigning(match registered {
-                    true => Resigning::of_a_candidate(&self.session.name, session, now),
-                    false => Resigning::holding_nothing(session, now),
+                    true => Resigning::of_a_candidate(&session.name, id, now),
+                    false => Resigning::holding_nothing(id, now),
                 }))
             }
             Position::Standby(_) => None,
@@ -274,126 +258,89 @@ impl Member {
         core: &mut Core,
         now: Timestamp,
         op: OpId,
+        mut session: Option<&mut Session>,
         result: Result<Answer, Failure>,
     ) -> Option<State> {
-        if let Some(sent) = self.session.renewal.answered_by(op) {
-            let outdated = self.session.proven_at > Some(sent.issued_at);
-            if outdated
-                && matches!(&result, Err(failure) if failure.kind == FailureKind::Unavailable)
+        if let Some(session) = &mut session {
+            if let Some(is_gone) = session.renewed(core, now, op, self.leading().is_some(), &result)
             {
-                // A renewal that was sent later has already been answered.
+                return is_gone.then(|| self.session_gone(core, now, session));
+            }
+            if session
+                .candidacy
+                .completed(core, now, op, &session.id, &result)
+            {
                 return None;
             }
-            core.note(Doing::Renewing, &result);
-            return self.renewed(core, now, sent, result);
         }
-        if let Some(hint) = self.watches.completed(core, now, op, &result) {
-            core.note(Doing::Watching, &result);
-            let next = self.on_watch_result(core, now, hint?);
-            return self.next(core, now, next?);
-        }
-        let session = self.session.id.clone();
-        if self.candidacy.completed(core, now, op, &session, &result) {
+        if let Some(is_read) = self.group_watch.completed(core, now, op, &result) {
+            if is_read && let Some(session) = session {
+                core.end_predecessor(now, &session.id);
+                session.candidacy.compare(core, now, &session.id);
+            }
             return None;
         }
-        let next = match &mut self.position {
-            Position::Standby(standby) => standby.completed(core, now, op, &session, result),
-            Position::Leading(leading) => leading.completed(core, now, op, &session, result),
+        let own = session.as_ref().map(|session| &session.id);
+        let next = if let Some(hint) = self.watches.completed(core, now, op, &result) {
+            core.note(Doing::Watching, &result);
+            self.on_watch_result(core, now, own, hint?)
+        } else {
+            match &mut self.position {
+                Position::Standby(standby) => standby.completed(core, now, op, own, result),
+                Position::Leading(leading) => leading.completed(core, now, op, own?, result),
+            }
         };
-        self.next(core, now, next?)
-    }
-
-    fn next(&mut self, core: &mut Core, now: Timestamp, next: Next) -> Option<State> {
-        match next {
+        match next? {
             Next::Seen(index) => self.watches.proven(index),
             Next::Lead(leading) => {
                 core.begin_to_be_reached();
+                core.vouching.begin_tenure();
                 self.position = Position::Leading(leading);
             }
             Next::StandBy(standby, ending) => {
                 core.ending = Some(ending);
                 core.peers.hold_off(now);
-                // The session may have died together with the lock. Find out now, not at the next
-                // renewal.
-                if !self.session.renewal.is_under_way() {
-                    self.session.renewal.hurry(now);
-                }
                 self.position = Position::Standby(standby);
+                // The session may have died together with the lock.
+                session?.renew_now(now);
             }
-            Next::SessionGone => return Some(self.session_gone(core, now)),
+            Next::SessionGone => return Some(self.session_gone(core, now, session?)),
         }
         None
-    }
-
-    fn renewed(
-        &mut self,
-        core: &mut Core,
-        now: Timestamp,
-        sent: Pending,
-        result: Result<Answer, Failure>,
-    ) -> Option<State> {
-        let next = match result {
-            Ok(_) => {
-                self.session.backoff.reset();
-                core.record_sign_of_life();
-                self.session.proven_at = self.session.proven_at.max(Some(sent.issued_at));
-                let interval = self.renewal_interval(core);
-                match core.params.options.in_crowd {
-                    // Groups that renew at the same instant share a request, whenever they got their sessions.
-                    true => core.shared_instant(sent.issued_at + interval, interval),
-                    false => sent.issued_at + interval,
-                }
-            }
-            Err(failure) if failure.kind == FailureKind::SessionGone => {
-                return Some(self.session_gone(core, now));
-            }
-            Err(_) => {
-                self.session.handle_late_renewal(core, now);
-                now + self.session.backoff.next(&mut core.rng)
-            }
-        };
-        self.session.renewal.schedule_next(sent, next);
-        None
-    }
-
-    /// Returns the interval between two renewals. A leader's confirms prove as well as renewals
-    /// that it is alive.
-    fn renewal_interval(&self, core: &Core) -> Duration {
-        match &self.position {
-            // This holds as long as they come often enough for the liveness check.
-            Position::Leading(_)
-                if core.params.terms.confirm_interval() <= core.renewal_interval() =>
-            {
-                core.params.terms.ttl() / 3
-            }
-            Position::Standby(_) | Position::Leading(_) => core.renewal_interval(),
-        }
     }
 
     /// Destroys the session, although it is said to be gone. If that were wrong, the session would
     /// live on and keep the lock from everybody, including us. The address need not be off first:
-    /// unlike a release, the end of a session is followed by its lock-delay, and our lease is over
-    /// before that ends.
+    /// unlike a release, the end of a session is waited out, and our lease is over
+    /// before that wait is.
     ///
     /// A leader goes on until then, and longer if its voters vouch for it.
-    fn session_gone(&mut self, core: &mut Core, now: Timestamp) -> State {
+    fn session_gone(&mut self, core: &mut Core, now: Timestamp, session: &Session) -> State {
         let standby = Position::Standby(Standby::unknown(now));
         match std::mem::replace(&mut self.position, standby) {
             Position::Leading(leading) if core.params.options.machine.is_some() => {
-                core.carry(now, &self.session.id, leading.tenure);
+                core.carry(now, &session.id, leading.tenure);
             }
             Position::Leading(_) => {
                 core.peers.hold_off(now);
                 core.ending = Some(Ending::SessionGone);
             }
-            Position::Standby(_) => core.ending = Some(Ending::SessionGone),
+            standby @ Position::Standby(_) => {
+                self.position = standby;
+                core.ending = Some(Ending::SessionGone);
+            }
         }
-        State::Resigning(Resigning::holding_nothing(self.session.id.clone(), now))
+        State::Resigning(Resigning::holding_nothing(session.id.clone(), now))
     }
 
     /// Handles what a watch shows. That never decides anything: it only makes us look.
-    fn on_watch_result(&mut self, core: &mut Core, now: Timestamp, hint: Hint) -> Option<Next> {
-        let own = &self.session.id;
+    fn on_watch_result(
+        &mut self,
+        core: &mut Core,
+        now: Timestamp,
+        own: Option<&SessionId>,
+        hint: Hint,
+    ) -> Option<Next> {
         if let Hint::News(read) = &hint {
             core.record_lock_state(now, read);
         }
@@ -411,38 +358,9 @@ impl Member {
                 None
             }
             (Position::Leading(leading), Hint::News(read) | Hint::Restored(read)) => {
-                leading.on_watch_result(core, now, own, &read);
+                leading.on_watch_result(core, now, own?, &read);
                 None
             }
-        }
-    }
-}
-
-impl Session {
-    /// Returns whether another renewal should have been answered by now.
-    fn is_proof_old(&self, core: &Core, now: Timestamp) -> bool {
-        self.proven_at
-            .is_none_or(|at| now >= at + core.renewal_interval() * 2)
-    }
-
-    /// Renews the session if that is due. A renewal may take as long as a leader's confirm, so that
-    /// a host which is able to lead can keep its session, too.
-    fn renew(&mut self, core: &mut Core, now: Timestamp) {
-        let terms = core.params.terms;
-        let pace = (terms.ttl() / 5).min(core.renewal_interval());
-        let renewal = || Call::RenewSession(self.id.clone());
-        let counts = terms.longest_answer();
-        if self.renewal.send_if_due(core, now, pace, counts, renewal) {
-            self.handle_late_renewal(core, now);
-        }
-    }
-
-    /// Handles a renewal that has failed or is overdue. The liveness check may still be passed as
-    /// long as the session's TTL has not run out since the last successful renewal.
-    fn handle_late_renewal(&self, core: &mut Core, now: Timestamp) {
-        let ttl = core.params.terms.ttl();
-        if self.proven_at.is_some_and(|at| now < at + ttl) {
-            core.record_sign_of_life();
         }
     }
 }

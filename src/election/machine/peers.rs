@@ -66,6 +66,8 @@ const BEATS_ON_VOTERS: u32 = 15;
 pub(super) struct Peers {
     /// When our next heartbeat is due, if we lead.
     beat_at: Timestamp,
+    /// When to say again that this leader gives way, if it does.
+    give_way_at: Timestamp,
     hearing: Option<HeartbeatMonitor>,
     /// Whether this leader needs the answers of its voters now, because the store is late.
     needs_voters: bool,
@@ -96,6 +98,7 @@ impl Peers {
     pub(super) fn new(now: Timestamp) -> Self {
         Self {
             beat_at: now,
+            give_way_at: now,
             hearing: None,
             needs_voters: false,
             followed: None,
@@ -165,7 +168,7 @@ impl Core {
         self.params.options.peer_interval
     }
 
-    /// Sends a heartbeat to all candidates if one is due.
+    /// Sends a heartbeat to all other hosts if one is due.
     pub(super) fn beat(&mut self, now: Timestamp, own: &SessionId) {
         self.peers.hearing = None;
         self.peers.due = None;
@@ -185,12 +188,18 @@ impl Core {
         let message = Message::Heartbeat { patience, question };
         self.say_to_all(now, own, own, message);
         let lock_delay = self.params.terms.lock_delay();
-        let own = match (self.params.options.in_crowd, self.peers.needs_voters) {
+        let pause = match (self.params.options.in_crowd, self.peers.needs_voters) {
             (false, _) => Duration::ZERO,
             (true, false) => (lock_delay / 3).clamp(CROWD_BEAT, LONGEST_CROWD_BEAT),
             (true, true) => CROWD_BEAT.min(lock_delay / BEATS_ON_VOTERS),
         };
-        self.peers.beat_at = now + interval.max(own);
+        self.peers.beat_at = now + interval.max(pause);
+        if self.gives_way() && question != 0 && now >= self.peers.give_way_at {
+            // The groups of a crowd do not share this datagram, so they send it more rarely.
+            self.peers.give_way_at = now + CROWD_BEAT * u32::from(self.params.options.in_crowd);
+            let group = self.params.group;
+            self.say_to_all(now, own, own, Message::GivingWay { group });
+        }
     }
 
     pub(super) fn beat_deadline(&self) -> Option<(Timestamp, DeadlineReason)> {
@@ -236,7 +245,7 @@ impl Core {
         if absent {
             hearing.restart(now);
         }
-        // A leader sends its heartbeats only to hosts with a candidate entry.
+        // A leader of an earlier version sends its heartbeats only to hosts with a candidate entry.
         if self.group.by_session(own).is_none() {
             hearing.require_new_heartbeat(now);
         }
@@ -261,6 +270,15 @@ impl Core {
             Verdict::Silent { asked_at, .. } => self.depose(now, asked_at),
         }
         self.peers.due = self.next_look(now, interval);
+    }
+
+    /// Follows the leader without a session: its heartbeats are answered, but its silence is not judged.
+    pub(super) fn follow(&mut self, leader: Option<Holder>) {
+        self.peers.hearing = None;
+        self.peers.due = None;
+        if let Some(leader) = leader {
+            self.peers.followed = Some(leader.session);
+        }
     }
 
     /// Records who answers on the network of the address.
@@ -304,7 +322,13 @@ impl Core {
 
     /// Records that this host receives datagrams at another address from now on. Until the leader
     /// knows that, its heartbeats go to the old one.
-    pub(super) fn moved(&mut self, now: Timestamp) {
+    pub(super) fn moved(&mut self, now: Timestamp, contact: Option<Contact>) {
+        self.contact = contact;
+        if contact.is_some() && self.params.options.machine.is_some() {
+            // A clone may have had this address until now, and have vouched from it.
+            self.vouching.promise(now);
+            self.record_group();
+        }
         if let Some(hearing) = &mut self.peers.hearing {
             hearing.require_new_heartbeat(now);
         }
@@ -402,8 +426,8 @@ impl Core {
             return;
         };
         match said.message {
-            // `accept_notice` has already handled the ones that matter.
-            Message::Given { .. } | Message::Asked { .. } => {}
+            // Those that matter have been handled already.
+            Message::Given { .. } | Message::GivingWay { .. } | Message::Asked { .. } => {}
             Message::Heartbeat { patience, .. } => {
                 if said.from == said.leader {
                     self.peers.cut_off = false;
@@ -493,11 +517,15 @@ impl Core {
             })
             .filter_map(|candidate| candidate.contact)
             .collect();
-        if let Message::Heartbeat { .. } = message {
-            // A voter may be no candidate any more.
-            let voters = self.backing.contacts();
-            let others: Vec<_> = voters.filter(|one| !contacts.contains(one)).collect();
-            contacts.extend(others);
+        if message != Message::Question {
+            // A leader speaks to all members, and to voters whose entry has gone.
+            let members = self.group.members.iter();
+            let members = members.filter(|member| member.value != self.params.value);
+            for contact in members.map(|it| it.contact).chain(self.backing.contacts()) {
+                if !contacts.contains(&contact) {
+                    contacts.push(contact);
+                }
+            }
         }
         for contact in contacts {
             let datagram = Datagram {

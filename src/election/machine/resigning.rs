@@ -12,8 +12,8 @@ use std::time::Duration;
 use super::attempt::Attempt;
 use super::joining::Joining;
 use super::leading::HandoverPlan;
-use super::member::Member;
 use super::notice::Notice;
+use super::session::Session;
 use super::{CALL_TIMEOUT, Core, DeadlineReason, LOW_PRIORITY_DELAY, State};
 use crate::election::backoff::Backoff;
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind, OpId, Successor};
@@ -303,8 +303,12 @@ impl Resigning {
         let broken = !core.params.terms.keeps(Rule::SpentSessionNeverLeads);
         (broken && result.is_err() && !core.stopping).then(|| {
             // Nothing is written down about this session, so it needs no name.
-            let member = Member::adopted(core, String::new(), self.session.clone(), now);
-            State::Member(Box::new(member))
+            State::InSession(Session::adopted(
+                core,
+                String::new(),
+                self.session.clone(),
+                now,
+            ))
         })
     }
 
@@ -418,6 +422,7 @@ impl Resigning {
                     Err(failure) => failure.kind == FailureKind::SessionGone,
                 };
                 self.tries += 1;
+                core.lacks_session |= !gone;
                 match (gone, core.stopping) {
                     (true, true) => {
                         core.remember(Note::Nothing);

@@ -1,6 +1,7 @@
 //! Pure: the state that all roles share, and what each of them may do with it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::backing::Backing;
@@ -13,6 +14,7 @@ use super::question::Question;
 use super::reachability::AddressReachability;
 use super::setback::Setbacks;
 use super::tenure::Carried;
+use super::vouching::Vouching;
 use super::{Action, Params, State};
 use crate::election::call::{Call, OpId, Pending};
 use crate::election::candidate::Contact;
@@ -41,6 +43,12 @@ pub(super) struct Core {
     pub(super) leftover: Option<Leftover>,
     /// Such a session that no note has named.
     pub(super) predecessor: Option<SessionId>,
+    /// Whether a request has failed that this host needs for its next session.
+    pub(super) lacks_session: bool,
+    /// How other hosts reach this one, if they can.
+    pub(super) contact: Option<Contact>,
+    /// Another host with our trigger value, and when it was last seen.
+    pub(super) twin: Option<(SocketAddr, Timestamp)>,
     pub(super) stopping: bool,
     /// Whether one of several groups wants to give up its lock, and whether it may.
     pub(super) wants_turn: bool,
@@ -64,8 +72,7 @@ pub(super) struct Core {
     pub(super) peers: Peers,
     pub(super) reachability: AddressReachability,
     pub(super) backing: Backing,
-    /// When this host last vouched for another one.
-    pub(super) vouched_at: Option<Timestamp>,
+    pub(super) vouching: Vouching,
     /// How this host leads without a session, if it does.
     pub(super) carried: Option<Carried>,
     /// Who keeps this host leading, as the status shows it.
@@ -109,6 +116,9 @@ impl Core {
         let mut core = Self {
             health: params.options.health.clone(),
             reachability: AddressReachability::after(&params.previous_session),
+            contact: params.options.first_contact,
+            lacks_session: false,
+            twin: None,
             params,
             rng: fastrand::Rng::with_seed(seed),
             ops: 0,
@@ -129,7 +139,7 @@ impl Core {
             liveness: Liveness::default(),
             peers: Peers::new(now),
             backing: Backing::default(),
-            vouched_at: None,
+            vouching: Vouching::default(),
             carried: None,
             shown_backing: None,
             without: BTreeSet::new(),
@@ -183,7 +193,7 @@ impl Core {
     }
 
     /// Makes the order for the address follow the role.
-    pub(super) fn order(&mut self, role: &State) {
+    pub(super) fn order(&mut self, role: &State, position: &Position) {
         let Some(vip) = &mut self.vip else { return };
         // The address can only stay as it is if that was so from the start: once it was ordered
         // off, it stays off.
@@ -196,7 +206,7 @@ impl Core {
             _ if carried.is_some() => carried.map_or(VipTarget::Absent, |carried| {
                 VipTarget::HeldUntil(carried.tenure.lease)
             }),
-            State::Member(member) => match &member.position {
+            State::InSession(_) => match position {
                 Position::Leading(leading) => VipTarget::HeldUntil(leading.tenure.lease),
                 Position::Standby(standby) if standby.keeps_address() => kept,
                 Position::Standby(_) => VipTarget::Absent,

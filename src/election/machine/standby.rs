@@ -2,6 +2,7 @@
 
 mod answers;
 mod turn;
+mod wait;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,9 +18,8 @@ use crate::election::lease::Lease;
 use crate::election::lock::{LockProof, LockRead, LockState, NotALock, VACANT};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
-use crate::election::status::{Holder, LockDelay};
+use crate::election::status::Holder;
 use crate::election::time::Timestamp;
-use crate::election::voters::{LOYALTY, ListNumber};
 
 /// Added to every wait for another host's lease to end.
 pub(super) const WAIT_EXTRA: Duration = Duration::from_millis(10);
@@ -44,6 +44,8 @@ pub(super) struct Standby {
     backoff: Backoff,
     /// The index of an abandoned lock, and when that state was first proven.
     abandoned: Option<(u64, Timestamp)>,
+    /// When the last proof was asked for.
+    proven_at: Option<Timestamp>,
     /// Whether the last acquire was refused because of the lock-delay, and nothing has been proven
     /// since.
     delayed: bool,
@@ -76,6 +78,7 @@ enum Request {
         index: Option<u64>,
     },
     Acquire {
+        session: SessionId,
         index: u64,
         voters: VotersChange,
     },
@@ -107,12 +110,21 @@ impl Standby {
             not_before: now,
             backoff: Backoff::default(),
             abandoned: None,
+            proven_at: None,
             delayed: false,
             hint: 0,
             may_hold: false,
             unanswered: None,
             adopted: false,
             late: 0,
+        }
+    }
+
+    /// Returns a standby that knows nothing but since when this one has waited.
+    pub(super) fn waiting_on(&self, now: Timestamp) -> Self {
+        Self {
+            abandoned: self.abandoned,
+            ..Self::unknown(now)
         }
     }
 
@@ -174,36 +186,32 @@ impl Standby {
         }
     }
 
-    /// Returns the leader that this host has vouched for since the leader's session ended.
-    pub(super) fn vouches_for(&self, core: &Core) -> Option<String> {
-        let View::Known(LockState::Abandoned { list, value, .. }) = &self.view else {
+    /// Returns the trigger value of a leader with voters that has lost the lock, and since when that is known.
+    pub(super) fn abandoned_by(&self) -> Option<(&str, Timestamp)> {
+        let View::Known(LockState::Abandoned {
+            list: Some(_),
+            value,
+            ..
+        }) = &self.view
+        else {
             return None;
         };
-        let (_, since) = self.abandoned?;
-        let has_vouched = list.is_some() && core.vouched_at? > since;
-        has_vouched.then(|| value.clone())
+        Some((value, self.abandoned?.1))
+    }
+
+    pub(super) fn is_proven_since(&self, then: Timestamp) -> bool {
+        self.proven_at >= Some(then)
+    }
+
+    /// Returns the leader that this host vouches for although the leader's session has ended.
+    pub(super) fn vouches_for(&self, core: &Core, now: Timestamp) -> Option<String> {
+        let ((value, since), last) = (self.abandoned_by()?, core.vouching.last_at?);
+        (since < last && now < last + core.longest_wait()).then(|| value.to_owned())
     }
 
     pub(super) fn not_a_lock(&self) -> Option<&Arc<NotALock>> {
         match &self.view {
             View::Known(LockState::NotALock { found, .. }) => Some(found),
-            View::Known(_) | View::Unknown => None,
-        }
-    }
-
-    /// Returns what we wait for if the lock is free, but a leader that was lost may still act.
-    pub(super) fn lock_delay(&self, core: &Core) -> Option<LockDelay> {
-        match &self.view {
-            View::Known(LockState::Abandoned { .. } | LockState::Released { .. })
-                if self.delayed =>
-            {
-                Some(LockDelay::Refused)
-            }
-            View::Known(LockState::Abandoned { list, .. })
-                if self.under_way.is_none() && core.may_lead() =>
-            {
-                Some(LockDelay::Until(self.waited_out(core, *list)))
-            }
             View::Known(_) | View::Unknown => None,
         }
     }
@@ -222,13 +230,13 @@ impl Standby {
     pub(super) fn deadlines(
         &self,
         core: &Core,
-        own: &SessionId,
+        own: Option<&SessionId>,
         into: &mut Vec<(Timestamp, DeadlineReason)>,
     ) {
         into.extend(self.wanted(core, own).map(|(at, reason, _)| (at, reason)));
     }
 
-    pub(super) fn send(&mut self, core: &mut Core, now: Timestamp, own: &SessionId) {
+    pub(super) fn send(&mut self, core: &mut Core, now: Timestamp, own: Option<&SessionId>) {
         let Some((at, _, request)) = self.wanted(core, own) else {
             return;
         };
@@ -241,8 +249,12 @@ impl Standby {
                 index,
                 voters: core.voters_when_marked(),
             }),
-            Request::Acquire { index, voters } => Call::Change(Change::Acquire {
-                session: own.clone(),
+            Request::Acquire {
+                ref session,
+                index,
+                voters,
+            } => Call::Change(Change::Acquire {
+                session: session.clone(),
                 index: if core.params.terms.keeps(Rule::AcquireChecksIndex) {
                     index
                 } else {
@@ -257,13 +269,29 @@ impl Standby {
     }
 
     /// Returns the next request, when to send it, and why then.
-    fn wanted(&self, core: &Core, own: &SessionId) -> Option<(Timestamp, DeadlineReason, Request)> {
+    fn wanted(
+        &self,
+        core: &Core,
+        own: Option<&SessionId>,
+    ) -> Option<(Timestamp, DeadlineReason, Request)> {
         if self.under_way.is_some() {
             return None;
         }
         let at = self.not_before;
         let retry = |request| Some((at, DeadlineReason::Retry, request));
-        let can_hold = core.may_lead();
+        let can_hold = own.is_some() && core.may_lead();
+        let acquire = |at, reason, index: &u64, voters| {
+            let (session, index) = (own?.clone(), *index);
+            Some((
+                at,
+                reason,
+                Request::Acquire {
+                    session,
+                    index,
+                    voters,
+                },
+            ))
+        };
         match &self.view {
             View::Unknown => retry(Request::Proof),
             // This host leads on without a session, and takes its lock again.
@@ -277,21 +305,13 @@ impl Standby {
                     number,
                     index: index_of_list,
                 };
-                retry(Request::Acquire {
-                    index: *index,
-                    voters,
-                })
+                acquire(at, DeadlineReason::Retry, index, voters)
             }
             View::Known(LockState::Missing) if can_hold => retry(Request::Mark { index: None }),
             View::Known(LockState::Released { index }) if can_hold => {
                 let at = at.max(core.campaign_after).max(core.forgotten_until());
                 let voters = core.voters_when_taken(false, true);
-                let index = *index;
-                Some((
-                    at,
-                    DeadlineReason::Retry,
-                    Request::Acquire { index, voters },
-                ))
+                acquire(at, DeadlineReason::Retry, index, voters)
             }
             // Somebody has written over the lock.
             View::Known(LockState::Abandoned {
@@ -307,18 +327,14 @@ impl Standby {
                 })
             }
             View::Known(LockState::Abandoned { index, list, value }) if can_hold => {
-                let turn_at = core.turn_at(own, self.waited_out(core, *list), value == VACANT);
+                let turn_at = core.turn_at(own?, self.waited_out(core, *list), value == VACANT);
                 let at = at.max(core.campaign_after).max(turn_at);
                 let voters = core.voters_when_taken(list.is_some(), false);
-                let index = *index;
-                Some((
-                    at,
-                    DeadlineReason::WaitedOut,
-                    Request::Acquire { index, voters },
-                ))
+                acquire(at, DeadlineReason::WaitedOut, index, voters)
             }
+            // This host may have been the last leader itself.
             View::Known(LockState::Abandoned { index, list, .. })
-                if core.voters_of(*list).is_some() =>
+                if core.voters_of(*list).is_some() && core.vip_is_off() =>
             {
                 // The voters that can lead go first.
                 let at = self.waited_out(core, *list) + AFTER_ALL_RANKS;
@@ -332,48 +348,6 @@ impl Standby {
                 | LockState::Abandoned { .. }
                 | LockState::NotALock { .. },
             ) => None,
-        }
-    }
-
-    /// Returns when the last leader's lease is certainly over, whoever that leader was.
-    ///
-    /// That leader sent its last successful confirm before the key was in the state that we have
-    /// proven, and its lease is no longer than its lock-delay. So the wait counts from the *answer*
-    /// of our proof, never from its request. If the leader relied on voters, the wait also counts
-    /// from when this host last vouched, or is much longer if this host is none of them.
-    fn waited_out(&self, core: &Core, list: Option<ListNumber>) -> Timestamp {
-        let terms = &core.params.terms;
-        if !terms.keeps(Rule::UncleanEndingWaitedOut) {
-            return self.not_before;
-        }
-        let proven = self.abandoned.map_or(self.not_before, |(_, since)| since);
-        let forgotten_until = core.forgotten_until();
-        let vouched = core
-            .vouched_at
-            .filter(|_| terms.keeps(Rule::VouchingIsWaitedOut));
-        (proven.max(vouched.unwrap_or(proven)) + core.wait_for(list)).max(forgotten_until)
-    }
-
-    /// Returns whether this host vouches for a leader that asks it to. To vouch is always safe. But
-    /// who vouches cannot take the lock, so it ends when it is known that the leader has lost it.
-    pub(super) fn vouches(&self, now: Timestamp) -> bool {
-        match &self.view {
-            View::Unknown | View::Known(LockState::Held { .. }) => true,
-            // The leader's session has ended. It may take the lock again.
-            View::Known(LockState::Abandoned {
-                list: Some(_),
-                value,
-                ..
-            }) if value != VACANT => {
-                let since = self.abandoned.map(|(_, since)| since);
-                since.is_none_or(|since| now < since + LOYALTY)
-            }
-            View::Known(
-                LockState::Missing
-                | LockState::Released { .. }
-                | LockState::Abandoned { .. }
-                | LockState::NotALock { .. },
-            ) => false,
         }
     }
 
@@ -402,6 +376,7 @@ impl Standby {
         if let LockState::Held { by, .. } = &state {
             core.question.about(now, by);
         }
+        core.vouching.see(&state);
         self.view = View::Known(state);
     }
 
@@ -410,7 +385,7 @@ impl Standby {
         &mut self,
         core: &mut Core,
         now: Timestamp,
-        own: &SessionId,
+        own: Option<&SessionId>,
         read: &LockRead,
     ) -> Option<Next> {
         self.hint = read.index;
@@ -420,7 +395,7 @@ impl Standby {
             self.look_again(now);
             return None;
         }
-        let ours = state.holder() == Some(own);
+        let ours = own.is_some() && state.holder() == own;
         if ours && !core.params.terms.keeps(Rule::HandedOverLockIsConfirmed) {
             let lease = Lease::from_confirm(core.params.terms, now, now);
             return Some(Next::Lead(Leading::new(Tenure::new(lease, None))));
@@ -469,7 +444,7 @@ impl Standby {
     }
 
     /// Forgets what is known of the lock, so that the key is read again.
-    fn invalidate(&mut self, now: Timestamp) {
+    pub(super) fn invalidate(&mut self, now: Timestamp) {
         if self.under_way.is_none() {
             self.view = View::Unknown;
             self.not_before = self.not_before.max(now);

@@ -2,7 +2,9 @@
 //! taken.
 
 use super::Core;
+use crate::election::health::Health;
 use crate::election::lease::{Lease, LeaseTerms};
+use crate::election::rules::Rule;
 use crate::election::session::SessionId;
 use crate::election::status::Ending;
 use crate::election::time::Timestamp;
@@ -107,7 +109,6 @@ impl Core {
     }
 
     /// Ends the lead of a host without a session if its lease is over, or if something prevents it.
-    /// Its health does not end it: nobody else can lead before the lock is taken again.
     pub(super) fn check_carried(&mut self, now: Timestamp) {
         let Some(carried) = &self.carried else { return };
         if !carried.tenure.lease.is_live(now) {
@@ -116,6 +117,22 @@ impl Core {
             self.drop_carried(now, Ending::Stopping);
         } else if let Some(blocker) = self.blocker().cloned() {
             self.drop_carried(now, Ending::Blocked(blocker));
+        } else if let Some(ending) = self.illness() {
+            self.drop_carried(now, ending);
         }
+    }
+
+    /// Returns why a leader lets go even if no other host can take over: it knows that its service does not work.
+    pub(super) fn illness(&self) -> Option<Ending> {
+        let Health::Bad(reason) = &self.health else {
+            return None;
+        };
+        let keeps_rule = self.params.terms.keeps(Rule::IllLeaderLetsGo);
+        keeps_rule.then(|| Ending::Unhealthy(reason.clone()))
+    }
+
+    /// Returns whether a leader gives way to any host that is well.
+    pub(super) fn gives_way(&self) -> bool {
+        self.health == Health::Stale && self.params.terms.keeps(Rule::StaleLeaderGivesWay)
     }
 }

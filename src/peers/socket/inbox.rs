@@ -153,7 +153,7 @@ impl Inbox {
             Message::Heartbeat { .. } => {}
             Message::Question => return self.ask(now, interval, contact, datagram),
             Message::Heard { question, .. } => return self.answer(contact, question, datagram),
-            Message::Given { .. } | Message::Asked { .. } => {
+            Message::Given { .. } | Message::GivingWay { .. } | Message::Asked { .. } => {
                 return self.socket.say(contact, datagram);
             }
         }

@@ -130,9 +130,9 @@ impl SharedInboxes {
                     .map(put)
                     .sum()
             }
-            Message::Given { group } | Message::Asked { group, .. } => {
-                self.of(group).map(put).next().unwrap_or_default()
-            }
+            Message::Given { group }
+            | Message::GivingWay { group }
+            | Message::Asked { group, .. } => self.of(group).map(put).next().unwrap_or_default(),
             Message::Heard { ago, .. } => self.open().map(|inside| inside.answer(heard, ago)).sum(),
         }
     }

@@ -114,7 +114,7 @@ fn what_is_no_datagram_is_not_looked_at_any_further() {
         ("version 2", changed(4, 2)),
         ("kind 0", changed(5, 0)),
         ("kind 5", changed(5, 5)),
-        ("kind 8", changed(5, 8)),
+        ("kind 9", changed(5, 9)),
     ] {
         assert!(Sealed::parse(&changed).is_none(), "{what}");
     }
@@ -202,6 +202,9 @@ fn any_message() -> impl Strategy<Value = Message> {
         Just(Message::Question),
         (any::<u64>(), time()).prop_map(|(question, ago)| Message::Heard { question, ago }),
         any::<u64>().prop_map(|group| Message::Given {
+            group: GroupId(group)
+        }),
+        any::<u64>().prop_map(|group| Message::GivingWay {
             group: GroupId(group)
         }),
         (any::<u64>(), time()).prop_map(|(group, silence)| Message::Asked {

@@ -227,7 +227,7 @@ fn voters() -> Voters {
     let host = |value: &str, machine| Host {
         value: value.to_owned(),
         machine: MachineId(machine),
-        address: None,
+        address: (machine == 1).then(|| "10.0.0.1:8547".parse().unwrap()),
     };
     Voters {
         number: ListNumber(NonZero::new(77).unwrap()),
@@ -242,7 +242,7 @@ fn a_list_of_voters_is_read_back() {
     let text = describe_voters(&voters(), None).unwrap();
     assert_eq!(
         String::from_utf8_lossy(&text),
-        r#"{"number":77,"lock_delay_ms":3000,"hosts":{"host1":"0000000000000001","my \"host\"":"ffffffffffffffff"}}"#
+        r#"{"number":77,"lock_delay_ms":3000,"hosts":{"host1":"0000000000000001","my \"host\"":"ffffffffffffffff"},"peers":{"host1":"10.0.0.1:8547"},"unlisted_wait_ms":600000}"#
     );
     let (group, ignored) = read_all(vec![("voters", entry(&text, None))]);
     assert_eq!(ignored, [""; 0]);
@@ -276,4 +276,37 @@ fn a_witness_is_no_candidate() {
         panic!("{:?}", group.witnesses)
     };
     assert_eq!(witness.value, "third");
+}
+
+#[test]
+fn a_member_is_read_back_without_a_session() {
+    let contact = Contact {
+        address: "10.0.0.1:8547".parse().unwrap(),
+        secret: Secret([7; 32]),
+    };
+    let machine = Some(MachineId(3));
+    let entry = |value| Entry {
+        value,
+        session: None,
+        index: 5,
+    };
+    let entries = [
+        (
+            member_key("k", "db1"),
+            entry(describe_member(contact, machine).unwrap()),
+        ),
+        (member_key("k", "db2"), entry(b"{}".to_vec())),
+    ];
+    let (group, ignored) = super::read("k", 5, entries);
+    let value = "db1".to_owned();
+    assert_eq!(
+        group.members,
+        [Member {
+            value,
+            index: 5,
+            contact,
+            machine
+        }]
+    );
+    assert_eq!((group.candidates.len(), ignored.len()), (0, 1));
 }

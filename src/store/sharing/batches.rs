@@ -179,13 +179,16 @@ impl Sharing {
 /// Returns how many operations a change takes in a transaction, at most.
 pub(super) fn most_operations(change: &Change) -> usize {
     match change {
-        Change::RegisterCandidate(_) => 1,
+        Change::RegisterCandidate(_) | Change::RegisterMember => 1,
         Change::MarkAbandoned { voters, .. } | Change::Acquire { voters, .. } => {
             2 + usize::from(*voters != VotersChange::Ignored)
         }
         Change::Free { .. } => 3,
         Change::SetVoters { .. } => 4,
-        Change::Restore(_) | Change::UnregisterCandidate(_) | Change::DropSwitchover { .. } => 2,
+        Change::Restore(_)
+        | Change::UnregisterCandidate(_)
+        | Change::UnregisterMember { .. }
+        | Change::DropSwitchover { .. } => 2,
         Change::Release { registered, .. } => 2 + 2 * usize::from(*registered),
         Change::HandOver {
             registered,

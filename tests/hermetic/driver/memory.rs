@@ -286,6 +286,7 @@ impl State {
             | Call::WatchGroup { .. }
             | Call::Change(Change::RegisterCandidate(_))
             | Call::Change(Change::UnregisterCandidate(_))
+            | Call::Change(Change::RegisterMember | Change::UnregisterMember { .. })
             | Call::Change(Change::DropSwitchover { .. })
             | Call::Depose(_)
             | Call::Change(Change::DetachSession { .. }) => Err(failure(FailureKind::Denied)),

@@ -50,9 +50,10 @@ impl Core {
             || backing.lock_index.is_none() && backing.is_quick;
         let shortened = Lease::new(usual.quick(), lease.confirmed_at());
         let half = usual.quick().span() / 2;
-        // Until there is a list, proofs of the store keep the lease up.
         let answered = self.backed().is_some_and(|at| now < at + half);
-        let is_first = backing.in_force.is_none() && backing.lock_index.is_some();
+        let is_first = backing.in_force.is_none()
+            && backing.lock_index.is_some()
+            && !usual.keeps(Rule::ShortListFollowsList);
         let begins = (answered || is_first) && shortened.left(now) > half;
         let (was_quick, can_be_quick) = (backing.is_quick, self.can_be_quick(now, own));
         let is_calm = can_be_quick && (was_quick || answered);
@@ -66,7 +67,9 @@ impl Core {
     /// Returns why this leader is not to be quick even if the voters and the store allow it.
     fn caution(&self, now: Timestamp, own: &SessionId) -> Option<Caution> {
         let (backing, options) = (&self.backing, &self.params.options);
-        if self.group.other_voters(own).count() >= options.most_quick_hosts {
+        if self.group.other_voters(own).count() + self.group.members.len()
+            >= options.most_quick_hosts
+        {
             Some(Caution::TooManyHosts(options.most_quick_hosts))
         } else if now < backing.wary_until {
             Some(Caution::Lapsed)

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{Request, Standby, View};
 use crate::election::backoff::jitter;
-use crate::election::call::{Answer, Failure, FailureKind, OpId, Pending};
+use crate::election::call::{Answer, Failure, FailureKind, OpId, Pending, VotersChange};
 use crate::election::lease::Lease;
 use crate::election::lock::{LockRead, LockState};
 use crate::election::machine::Core;
@@ -28,7 +28,7 @@ impl Standby {
         core: &mut Core,
         now: Timestamp,
         op: OpId,
-        own: &SessionId,
+        own: Option<&SessionId>,
         result: Result<Answer, Failure>,
     ) -> Option<Next> {
         if self
@@ -50,9 +50,9 @@ impl Standby {
                 self.pause_after(core, now, &result);
                 None
             }
-            Request::Acquire { index, .. } => {
+            Request::Acquire { index, voters, .. } => {
                 core.note(Doing::Locking, &result);
-                self.acquired(core, now, sent, index, result)
+                self.acquired(core, now, sent, index, voters, result)
             }
         }
     }
@@ -62,7 +62,7 @@ impl Standby {
         core: &mut Core,
         now: Timestamp,
         sent: Pending,
-        own: &SessionId,
+        own: Option<&SessionId>,
         result: Result<Answer, Failure>,
     ) -> Option<Next> {
         let Ok(Answer::Lock(read)) = result else {
@@ -82,11 +82,12 @@ impl Standby {
                 core.end_restored_session(now, own, by);
             }
         }
-        let ours = state.holder() == Some(own) || core.is_left_to_us(&state);
+        let holds = own.is_some() && state.holder() == own;
+        let ours = holds || core.is_left_to_us(&state);
         if has_gone_back || !ours {
             core.drop_carried(now, ending_of(&state));
         }
-        if state.holder() == Some(own) {
+        if holds {
             if let Some((index, at)) = self.unanswered.take()
                 && now < at + MAX_DELIVERY
             {
@@ -107,6 +108,7 @@ impl Standby {
             core.peers.proven(sent.issued_at);
             self.backoff.reset();
         }
+        self.proven_at = Some(sent.issued_at);
         self.prove(core, now, state);
         Some(Next::Seen(index))
     }
@@ -117,6 +119,7 @@ impl Standby {
         now: Timestamp,
         sent: Pending,
         index: u64,
+        voters: VotersChange,
         result: Result<Answer, Failure>,
     ) -> Option<Next> {
         let Err(failure) = result else {
@@ -127,7 +130,9 @@ impl Standby {
                 self.not_before = core.forgotten_until();
                 return None;
             }
-            return self.lead(core, now, sent, None, false);
+            // The lease may have run out while this host was taking its lock again. Its list is still in force.
+            let is_guarded = matches!(voters, VotersChange::Kept { .. });
+            return self.lead(core, now, sent, None, is_guarded);
         };
         self.delayed = failure.kind == FailureKind::LockDelayed;
         match failure.kind {

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use super::*;
 use crate::election::candidate::{Candidate, GroupRead, Request};
+use crate::election::rules::Rule;
 
 /// A machine, its clock, and the requests that it waits for.
 pub(super) struct Bench {
@@ -114,6 +115,18 @@ impl Bench {
         assert!(bench.leads());
         bench.on();
         bench
+    }
+
+    /// Breaks a rule from now on, so that a test can show that it would notice.
+    pub(super) fn break_rule(&mut self, rule: Option<Rule>) {
+        let terms = &mut self.machine.core.params.terms;
+        *terms = rule.map_or(*terms, |rule| terms.breaking(rule));
+    }
+
+    /// Forgets the requests whose name starts with `name`, as if their answers were lost.
+    pub(super) fn lose(&mut self, name: &str) {
+        self.under_way
+            .retain(|(_, call)| !call_name(call).starts_with(name));
     }
 
     pub(super) fn step(&mut self, event: Event) {

@@ -345,7 +345,7 @@ fn who_has_moved_is_told_so_before_it_misses_anybody() {
     bench.answer_read(held(6, "theirs"));
     bench.answer("RegisterCandidate", Ok(Answer::Done));
     bench.step(answered(&bench, ms(100)));
-    bench.step(Event::Moved);
+    bench.step(Event::Moved(None));
     assert!(
         bench.asks("RegisterCandidate"),
         "the others must know where it is"

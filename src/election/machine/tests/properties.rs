@@ -83,7 +83,11 @@ fn answer(call: &Call, index: u64, choice: u8) -> Result<Answer, Failure> {
         | Call::DeregisterLivenessCheck
         | Call::Change(Change::RegisterCandidate(_))
         | Call::Change(Change::UnregisterCandidate(_))
-        | Call::Change(Change::DropSwitchover { .. })
+        | Call::Change(
+            Change::DropSwitchover { .. }
+            | Change::RegisterMember
+            | Change::UnregisterMember { .. },
+        )
         | Call::Depose(_)
         | Call::Change(Change::DetachSession { .. }) => Answer::Done,
         Call::WatchGroup { .. } => Answer::Group(GroupRead {
@@ -270,7 +274,11 @@ impl Watcher {
                 | Call::WatchGroup { .. }
                 | Call::Change(Change::RegisterCandidate(_))
                 | Call::Change(Change::UnregisterCandidate(_))
-                | Call::Change(Change::DropSwitchover { .. })
+                | Call::Change(
+                    Change::DropSwitchover { .. }
+                    | Change::RegisterMember
+                    | Change::UnregisterMember { .. },
+                )
                 | Call::Depose(_)
                 | Call::Change(Change::DetachSession { .. }) => {}
             }

@@ -6,14 +6,14 @@ use crate::election::lease::QUICK_LOCK_DELAY;
 use crate::election::status::Caution;
 use crate::election::voters::{ListNumber, VoterKind};
 
-fn terms() -> LeaseTerms {
+pub(super) fn terms() -> LeaseTerms {
     LeaseTerms::managed(D, T)
         .with_fence()
         .with_quick_lock_delay()
 }
 
 /// The lock-delay that a list of voters says which is on its way to the store.
-fn announced(bench: &Bench) -> Option<Duration> {
+pub(super) fn announced(bench: &Bench) -> Option<Duration> {
     bench.under_way.iter().find_map(|(_, call)| {
         if let Call::Change(Change::SetVoters { voters, .. }) = call {
             voters.as_ref().map(|voters| voters.lock_delay)
@@ -24,7 +24,7 @@ fn announced(bench: &Bench) -> Option<Duration> {
 }
 
 /// Tells the machine that the kernel mutes the address when the lease ends.
-fn fenced(bench: &mut Bench) {
+pub(super) fn fenced(bench: &mut Bench) {
     let version = bench.machine.vip_order().unwrap().version;
     bench.step(Event::Vip(VipReport {
         version,
@@ -56,9 +56,12 @@ fn a_kernel_that_keeps_to_a_longer_lease_is_not_enough() {
         bench.step(vouches(host, bench.now));
     }
     bench.answer_read(held(8, "ours"));
-    bench.pass(ms(100));
+    let (number, _) = written(&bench).unwrap();
+    bench.answer("SetVoters", Ok(Answer::Done));
+    bench.answer_read(guarded(9, "ours", number));
+    silence(&mut bench, ms(200), &[2, 3]);
     assert_eq!(bench.lease().terms().lock_delay(), QUICK_LOCK_DELAY);
-    assert_eq!(announced(&bench), Some(ms(2_400)));
+    assert_eq!(announced(&bench), None);
 }
 
 /// If a voter is lost then, the proofs of such a store could not keep a short lease up.

@@ -26,7 +26,7 @@ pub(super) fn vouching() -> Options {
 }
 
 /// A candidate that can vouch. Its number is also in its address and its secret.
-fn voter(number: u8) -> Candidate {
+pub(super) fn voter(number: u8) -> Candidate {
     let machine = Some(MachineId(number.into()));
     let contact = Some(Contact {
         address: SocketAddr::from((Ipv4Addr::LOCALHOST, number.into())),
@@ -82,7 +82,7 @@ pub(super) fn guarded(index: u64, by: &str, list: ListNumber) -> LockRead {
     }
 }
 
-fn left(index: u64, value: &str, list: Option<ListNumber>) -> LockRead {
+pub(super) fn left(index: u64, value: &str, list: Option<ListNumber>) -> LockRead {
     let value = value.to_owned();
     LockRead {
         index,
@@ -99,7 +99,7 @@ const fn kind(beside_store_leader: bool) -> VoterKind {
 }
 
 /// A leader for whom web2 and web3 vouch.
-fn backed() -> (Bench, ListNumber) {
+pub(super) fn backed() -> (Bench, ListNumber) {
     backed_by(LeaseTerms::managed(D, T), VoterKind::Prompt)
 }
 
@@ -169,7 +169,7 @@ pub(super) fn silence(bench: &mut Bench, time: Duration, hosts: &[u8]) {
 }
 
 /// Lets the store end the leader's session. The leader notices that its lock is free.
-fn end_session(bench: &mut Bench, list: ListNumber) {
+pub(super) fn end_session(bench: &mut Bench, list: ListNumber) {
     silence(bench, ms(1_500), &[2, 3]);
     bench.answer_read(left(10, "web1", Some(list)));
     bench.answer("DestroySession", Ok(Answer::Done));
@@ -289,7 +289,7 @@ fn a_host_that_was_installed_anew_is_not_known_twice() {
     bench.answer_group(20, vec![ours(), anew, voter(3)], None);
     let contacts = bench.machine.core.backing.contacts();
     let ports: Vec<_> = contacts.map(|contact| contact.address.port()).collect();
-    assert_eq!(ports, [3, 4]);
+    assert_eq!(ports, [4, 3]);
 }
 
 #[test]
@@ -341,7 +341,7 @@ fn the_host_of_the_stores_own_leader_is_the_successor_only_without_another_one()
 }
 
 /// A standby that reads that the lock is free, beside a list of voters with these hosts.
-fn after_a_loss(hosts: &[(&str, u64)]) -> Bench {
+pub(super) fn after_a_loss(hosts: &[(&str, u64)]) -> Bench {
     let mut bench = Bench::with(vouching(), all());
     show_voters(&mut bench, 7, NUMBER, hosts);
     let lost = left(8, "web2", Some(NUMBER));
@@ -351,7 +351,12 @@ fn after_a_loss(hosts: &[(&str, u64)]) -> Bench {
 }
 
 /// A read of the group shows a list of voters with these hosts.
-fn show_voters(bench: &mut Bench, index: u64, number: ListNumber, hosts: &[(&str, u64)]) {
+pub(super) fn show_voters(
+    bench: &mut Bench,
+    index: u64,
+    number: ListNumber,
+    hosts: &[(&str, u64)],
+) {
     let read = listing(index, number, hosts, D);
     bench.answer("WatchGroup", Ok(Answer::Group(read)));
 }
@@ -388,7 +393,7 @@ pub(super) fn listing(
     }
 }
 
-fn heartbeat(question: u64) -> Event {
+pub(super) fn heartbeat(question: u64) -> Event {
     Event::Heard {
         at: Timestamp::from_boot(Duration::MAX),
         from: SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 2),
@@ -498,7 +503,14 @@ fn who_was_no_voter_of_the_last_leader_is_none_by_an_earlier_list() {
     let lost = left(33, "web2", Some(NUMBER));
     bench.answer("Watch {", Ok(Answer::Lock(lost.clone())));
     bench.answer_read(lost);
-    show_voters(&mut bench, 33, NUMBER, &[("web2", 2), ("web1", 1)]);
+    let snapshot = listing(7, NUMBER, &[("web2", 2), ("web1", 1)], D);
+    bench.answer(
+        "WatchGroup",
+        Ok(Answer::Group(GroupRead {
+            index: 33,
+            ..snapshot
+        })),
+    );
     bench.pass(UNLISTED_WAIT - ms(500));
     assert!(!bench.asks("Acquire"));
     bench.pass(ms(600));
@@ -523,6 +535,9 @@ fn nobody_vouches_for_ever_for_a_leader_that_has_lost_the_store() {
     for _ in 0..160 {
         question += 1;
         bench.step(heartbeat(question));
+        if bench.asks("Read") {
+            bench.answer_read(left(8, "web2", Some(NUMBER)));
+        }
         bench.pass(ms(1_000));
     }
     assert!(

@@ -1,0 +1,109 @@
+//! Pure: the blocking `?stale` read of the keys below the trigger key.
+
+use super::attempt::Attempt;
+use super::group::Drain;
+use super::member::{WATCH_DELAY_AFTER_NEWS, WATCH_PACE};
+use super::{CALL_TIMEOUT, Core, DeadlineReason};
+use crate::election::backoff::Backoff;
+use crate::election::call::{Answer, Call, Failure, OpId};
+use crate::election::status::Feature;
+use crate::election::time::Timestamp;
+
+/// How often the first read below the trigger key may fail before a host goes on without it. If
+/// nobody leads, that is worse than if a drained host does.
+const FIRST_LOOKS: u32 = 3;
+
+#[derive(Debug)]
+pub(super) struct GroupWatch {
+    watch: Attempt,
+    backoff: Backoff,
+    index: u64,
+    /// How often the first read has failed.
+    unseen: u32,
+}
+
+impl GroupWatch {
+    pub(super) fn new(now: Timestamp) -> Self {
+        Self {
+            watch: Attempt::Due(now),
+            backoff: Backoff::default(),
+            index: 0,
+            unseen: 0,
+        }
+    }
+
+    pub(super) fn deadline(&self, core: &Core) -> Option<(Timestamp, DeadlineReason)> {
+        let due = self.watch.deadline(DeadlineReason::Retry);
+        due.filter(|_| core.has_candidates())
+    }
+
+    pub(super) fn send(&mut self, core: &mut Core, now: Timestamp) {
+        if !core.has_candidates() {
+            return;
+        }
+        let index = self.index;
+        // The first read does not wait for a change.
+        let timeout = if index == 0 {
+            core.queued_timeout(CALL_TIMEOUT)
+        } else {
+            core.watch_timeout()
+        };
+        self.watch
+            .send_if_due(core, now, timeout, || Call::WatchGroup { index });
+    }
+
+    /// Handles an answer. Returns whether the group was read, or `None` if `op` is the id of another request.
+    pub(super) fn completed(
+        &mut self,
+        core: &mut Core,
+        now: Timestamp,
+        op: OpId,
+        result: &Result<Answer, Failure>,
+    ) -> Option<bool> {
+        let sent_at = self.watch.answered_by(op)?.issued_at;
+        let read = match result {
+            Ok(Answer::Group(read)) => read.clone(),
+            Err(failure) if failure.is_final() => {
+                core.disable_feature(Feature::Candidates, failure);
+                return Some(false);
+            }
+            Ok(_) | Err(_) => {
+                self.watch = Attempt::Due(now + self.backoff.next(&mut core.rng));
+                self.unseen = self.unseen.saturating_add(1);
+                if self.unseen >= FIRST_LOOKS {
+                    core.assume_not_drained();
+                }
+                return Some(false);
+            }
+        };
+        self.backoff.reset();
+        if read.index < self.index {
+            // The server has fallen behind, or was restored. The entries that it no longer shows
+            // may still exist.
+            self.index = read.index.max(1);
+            self.watch = Attempt::Due(sent_at + WATCH_PACE);
+            return Some(false);
+        }
+        // While there is no candidate, every write to any other key ends the watch.
+        let at_once = read.index > self.index && !read.candidates.is_empty();
+        self.index = read.index.max(1);
+        self.watch = Attempt::Due(if at_once {
+            now + WATCH_DELAY_AFTER_NEWS
+        } else {
+            sent_at + WATCH_PACE
+        });
+        for candidate in &read.candidates {
+            core.others_lock_delay = core.others_lock_delay.max(candidate.lock_delay);
+        }
+        core.look_for_twin(now, &read);
+        core.group.update(now, read);
+        core.record_group();
+        core.meet_voters(now);
+        core.group.drain = if core.group.is_drained(&core.params.value) {
+            Drain::On
+        } else {
+            Drain::Off
+        };
+        Some(true)
+    }
+}

@@ -1,0 +1,144 @@
+//! Tests of when vouching ends: for a leader that is ill, that may be, or whose tenure is over.
+
+use super::takeover::{ours, successor};
+use super::vouching::{
+    NUMBER, after_a_loss, all, backed, end_session, guarded, heartbeat, left, listing, silence,
+    vouching,
+};
+use super::*;
+use crate::election::candidate::GroupRead;
+use crate::election::peer::Message;
+use crate::election::rules::Rule;
+
+const BOTH: [(&str, u64); 2] = [("web2", 2), ("web1", 1)];
+
+fn vouches_for_theirs(bench: &mut Bench) -> bool {
+    bench.vouched.clear();
+    bench.step(heartbeat(bench.now.sequence()));
+    !bench.vouched.is_empty()
+}
+
+fn hear_giving_way(bench: &mut Bench) {
+    let mut event = heartbeat(1);
+    if let Event::Heard { said, .. } = &mut event {
+        said.message = Message::GivingWay {
+            group: bench.machine.core.params.group,
+        };
+    }
+    bench.step(event);
+}
+
+#[test]
+fn an_ill_leader_lets_go_with_a_session_or_without() {
+    for has_session in [true, false] {
+        let leads = |broken| {
+            let (mut bench, list) = backed();
+            bench.break_rule(broken);
+            if !has_session {
+                end_session(&mut bench, list);
+            }
+            silence(&mut bench, D * 2, &[2, 3]);
+            bench.step(Event::Health(Health::Bad("refused".into())));
+            bench.leads()
+        };
+        assert_eq!(
+            [None, Some(Rule::IllLeaderLetsGo)].map(leads),
+            [false, true]
+        );
+    }
+}
+
+#[test]
+fn a_leader_of_unknown_health_says_so_and_leads_until_somebody_can_take_over() {
+    let (mut bench, list) = backed();
+    bench.step(Event::Health(Health::Stale));
+    silence(&mut bench, Duration::from_secs(60), &[2, 3]);
+    assert!(
+        bench
+            .sent
+            .iter()
+            .any(|said| matches!(said.message, Message::GivingWay { .. }))
+    );
+    bench.lose("Read");
+    let leads_after = [2, 4].map(|seconds| {
+        for _ in 0..seconds * 10 {
+            silence(&mut bench, ms(100), &[2, 3]);
+            if bench.asks("Read") {
+                bench.answer_read(guarded(9, "ours", list));
+            }
+        }
+        bench.leads()
+    });
+    assert_eq!(leads_after, [true, false], "it has time to see its check");
+    bench.off();
+    assert!(successor(&bench).is_some());
+}
+
+#[test]
+fn a_voter_drops_a_leader_that_gives_way_only_if_a_well_host_can_take_the_lock() {
+    for (is_well, store_answers) in [(true, true), (true, false), (false, true)] {
+        let mut bench = after_a_loss(&BOTH);
+        let alone = GroupRead {
+            index: 9,
+            candidates: vec![ours()],
+            ..listing(7, NUMBER, &BOTH, D)
+        };
+        bench.answer("WatchGroup", Ok(Answer::Group(alone)));
+        if !is_well {
+            bench.step(Event::Health(Health::Bad("replica".into())));
+        }
+        for _ in 0..16 {
+            assert!(vouches_for_theirs(&mut bench));
+            bench.pass(ms(1_000));
+        }
+        hear_giving_way(&mut bench);
+        if store_answers && bench.asks("Read") {
+            bench.answer_read(left(8, "web2", Some(NUMBER)));
+        }
+        hear_giving_way(&mut bench);
+        assert_eq!(vouches_for_theirs(&mut bench), !(is_well && store_answers));
+    }
+}
+
+#[test]
+fn a_voter_vouches_for_nobody_else_once_it_has_seen_another_holder() {
+    for (next, is_same_tenure) in [
+        (held(9, "clone"), false),
+        (guarded(9, "again", NUMBER), true),
+    ] {
+        let mut bench = Bench::with(vouching(), all());
+        bench.answer("Watch {", Ok(Answer::Lock(guarded(7, "theirs", NUMBER))));
+        assert!(vouches_for_theirs(&mut bench));
+        bench.answer("Watch {", Ok(Answer::Lock(next)));
+        assert_eq!(vouches_for_theirs(&mut bench), is_same_tenure);
+    }
+}
+
+#[test]
+fn a_leader_that_was_never_seen_is_vouched_for_until_a_proof_shows_another_one() {
+    let mut bench = Bench::of(Params {
+        options: vouching(),
+        ..params(LeaseTerms::managed(D, T))
+    });
+    bench.off();
+    assert!(vouches_for_theirs(&mut bench));
+    bench.answer_read(held(5, "other"));
+    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("ours"))));
+    bench.answer_read(held(5, "other"));
+    bench.pass(ms(100));
+    assert!(
+        vouches_for_theirs(&mut bench),
+        "it may have just got the lock"
+    );
+    bench.answer_read(held(5, "other"));
+    assert!(!vouches_for_theirs(&mut bench));
+}
+
+#[test]
+fn nobody_is_vouched_for_after_the_key_was_seen_missing() {
+    let mut bench = after_a_loss(&BOTH);
+    bench.answer("Watch {", Ok(Answer::Lock(missing(9))));
+    bench.answer_read(missing(9));
+    bench.answer("MarkAbandoned", Err(failure(FailureKind::Unavailable)));
+    assert!(!vouches_for_theirs(&mut bench));
+}

@@ -1,0 +1,95 @@
+//! Tests that a leader counts with every list of voters that can still be carried out.
+
+use super::quick::{announced, fenced, terms};
+use super::vouching::{
+    backed, backed_by, end_session, guarded, leading_beside_voters, left, silence, vouches, written,
+};
+use super::*;
+use crate::election::lease::QUICK_LOCK_DELAY;
+use crate::election::rules::Rule;
+use crate::election::voters::{ListNumber, VoterKind};
+
+/// Answers the leader's proofs with `read` while these hosts vouch, until it writes a list.
+fn until_written(bench: &mut Bench, read: &LockRead, hosts: &[u8]) -> ListNumber {
+    for _ in 0..50 {
+        if let Some((number, _)) = written(bench) {
+            return number;
+        }
+        silence(bench, ms(100), hosts);
+        if bench.asks("Read") {
+            bench.answer_read(read.clone());
+        }
+    }
+    panic!("no list is written");
+}
+
+#[test]
+fn an_overtaken_proof_makes_a_leader_forget_no_list() {
+    let goes_on_without_web3 = |broken| {
+        let (mut bench, first) = backed();
+        bench.break_rule(broken);
+        let old = guarded(9, "ours", first);
+        let without = guarded(10, "ours", until_written(&mut bench, &old, &[2]));
+        silence(&mut bench, ms(400), &[2]);
+        let op = bench.remove("Read").unwrap();
+        bench.answer("SetVoters", Ok(Answer::Done));
+        silence(&mut bench, ms(400), &[2]);
+        bench.answer_read(without.clone());
+        // web3 is back, and the list that names it is on its way when the old answer comes.
+        until_written(&mut bench, &without, &[2, 3]);
+        while !bench.asks("Read") && bench.leads() {
+            silence(&mut bench, ms(100), &[2, 3]);
+        }
+        bench.step(Event::Completed {
+            op,
+            result: Ok(Answer::Lock(old)),
+        });
+        bench.answer_read(without);
+        silence(&mut bench, D * 2, &[2]);
+        bench.leads()
+    };
+    assert_eq!(
+        [None, Some(Rule::OvertakenProofIsIgnored)].map(goes_on_without_web3),
+        [false, true]
+    );
+}
+
+#[test]
+fn a_short_list_is_written_only_over_another_list() {
+    let second_try = |broken| {
+        let mut bench = leading_beside_voters(terms());
+        bench.break_rule(broken);
+        bench.step(vouches(2, bench.now));
+        until_written(&mut bench, &held(8, "ours"), &[2, 3]);
+        bench.answer("SetVoters", Err(failure(FailureKind::Unavailable)));
+        fenced(&mut bench);
+        until_written(&mut bench, &held(8, "ours"), &[2, 3]);
+        announced(&bench).unwrap()
+    };
+    assert_eq!(
+        [None, Some(Rule::ShortListFollowsList)].map(second_try),
+        [D, QUICK_LOCK_DELAY]
+    );
+}
+
+#[test]
+fn a_lock_that_is_taken_again_after_the_lease_has_run_out_keeps_its_short_lease() {
+    let (mut bench, _) = backed_by(terms(), VoterKind::Prompt);
+    silence(&mut bench, ms(200), &[2, 3]);
+    fenced(&mut bench);
+    assert_eq!(announced(&bench), Some(QUICK_LOCK_DELAY));
+    let (short, _) = written(&bench).unwrap();
+    end_session(&mut bench, short);
+    bench.lose("Read");
+    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("new"))));
+    bench.pass(bench.lease().left(bench.now) - ms(10));
+    bench.answer_read(left(10, "web1", Some(short)));
+    bench.pass(ms(20));
+    assert!(!bench.leads());
+    bench.answer("Acquire", Ok(Answer::Done));
+    assert_eq!(bench.lease().terms().lock_delay(), QUICK_LOCK_DELAY);
+    assert_eq!(
+        bench.machine.vip_order().unwrap().target,
+        VipTarget::HeldUntil(bench.lease())
+    );
+}

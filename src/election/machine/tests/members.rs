@@ -1,0 +1,260 @@
+//! Tests of who is a member of the group and who is a voter, whatever their health and their sessions.
+
+use std::net::SocketAddr;
+use std::num::NonZero;
+
+use super::takeover::ours;
+use super::vouching::{
+    NUMBER, after_a_loss, all, backed, end_session, guarded, left, listing, show_voters, silence,
+    voter, vouches, vouching, written,
+};
+use super::*;
+use crate::election::candidate::{Candidate, GroupRead, Member, Secret};
+use crate::election::lock::FORCED;
+use crate::election::peer::VoterAnswer;
+use crate::election::rules::Rule;
+use crate::election::status::LockDelay;
+use crate::election::voters::{ListNumber, MachineId, UNLISTED_WAIT, VoterKind};
+
+const WITH_US: [(&str, u64); 2] = [("web2", 2), ("web1", 1)];
+const WITHOUT_US: [(&str, u64); 2] = [("web2", 2), ("web3", 3)];
+
+fn contact(number: u8) -> Contact {
+    Contact {
+        address: SocketAddr::from(([10, 0, 0, number], 8547)),
+        secret: Secret([number; 32]),
+    }
+}
+
+fn member(value: &str, number: u8) -> Member {
+    Member {
+        value: value.to_owned(),
+        index: 7,
+        contact: contact(number),
+        machine: Some(MachineId(number.into())),
+    }
+}
+
+fn standby_at(number: u8) -> Bench {
+    Bench::with(
+        Options {
+            first_contact: Some(contact(number)),
+            ..vouching()
+        },
+        all(),
+    )
+}
+
+fn show(bench: &mut Bench, index: u64, candidates: Vec<Candidate>, members: Vec<Member>) {
+    let read = GroupRead {
+        candidates,
+        members,
+        voters: None,
+        ..listing(index, NUMBER, &[], D)
+    };
+    bench.answer("WatchGroup", Ok(Answer::Group(read)));
+}
+
+fn show_lock(bench: &mut Bench, read: LockRead) {
+    bench.answer("Watch {", Ok(Answer::Lock(read.clone())));
+    bench.answer_read(read);
+}
+
+/// Ends the session of a standby, and answers its request for another one.
+fn change_session(bench: &mut Bench, created: Result<Answer, Failure>) {
+    bench.pass(T / 2);
+    bench.answer("RenewSession", Err(failure(FailureKind::SessionGone)));
+    bench.answer("DestroySession", Ok(Answer::Done));
+    bench.lose("Watch");
+    bench.answer("CreateSession", created);
+}
+
+#[test]
+fn a_voter_without_a_session_is_a_member_and_frees_the_lock() {
+    let mut bench = standby_at(1);
+    change_session(&mut bench, Err(failure(FailureKind::CheckCritical)));
+    bench.answer_read(guarded(7, "theirs", NUMBER));
+    show_voters(&mut bench, 7, NUMBER, &WITH_US);
+    assert!(bench.asks("RegisterMember"));
+    show_lock(&mut bench, left(8, "web2", Some(NUMBER)));
+    bench.pass(D);
+    assert!(!bench.asks("Free"));
+    bench.pass(ms(400));
+    assert!(bench.asks("Free"));
+}
+
+#[test]
+fn the_last_leader_frees_the_lock_when_its_address_is_off() {
+    let (mut bench, list) = backed();
+    end_session(&mut bench, list);
+    bench.lose("Read");
+    bench.lose("Watch");
+    bench.answer("CreateSession", Err(failure(FailureKind::CheckCritical)));
+    bench.answer_read(left(10, "web1", Some(list)));
+    show_voters(&mut bench, 9, list, &WITH_US);
+    bench.pass(D * 2);
+    assert!(!bench.asks("Free"));
+    bench.off();
+    assert!(bench.asks("Free"));
+}
+
+#[test]
+fn a_wait_goes_on_across_sessions() {
+    let mut bench = after_a_loss(&WITHOUT_US);
+    let wait = Some(LockDelay::Unlisted(bench.now + UNLISTED_WAIT));
+    assert_eq!(bench.machine.status().lock_delay, wait);
+    change_session(&mut bench, Ok(Answer::Created(SessionId::new("new"))));
+    bench.answer_read(left(8, "web2", Some(NUMBER)));
+    assert_eq!(bench.machine.status().lock_delay, wait);
+}
+
+#[test]
+fn who_is_no_voter_waits_for_as_long_as_the_list_says() {
+    let mut bench = after_a_loss(&WITHOUT_US);
+    let until = bench.now + UNLISTED_WAIT * 2;
+    let mut read = listing(9, NUMBER, &WITHOUT_US, D);
+    read.voters.as_mut().unwrap().voters.unlisted_wait = UNLISTED_WAIT * 2;
+    bench.answer("WatchGroup", Ok(Answer::Group(read)));
+    bench.pass(until.since(bench.now) - ms(100));
+    assert!(!bench.asks("Acquire"));
+    bench.pass(ms(200));
+    assert!(bench.asks("Acquire"));
+}
+
+#[test]
+fn a_forced_failover_is_followed_by_the_long_lock_delay() {
+    let mut bench = after_a_loss(&WITHOUT_US);
+    show(&mut bench, 9, all(), Vec::new());
+    show_lock(&mut bench, left(9, FORCED, None));
+    bench.pass(D);
+    assert!(!bench.asks("Acquire"));
+    bench.pass(ms(100));
+    assert!(bench.asks("Acquire"));
+}
+
+#[test]
+fn a_host_that_was_listed_in_the_leaders_last_moment_is_a_voter() {
+    let earlier = ListNumber(NonZero::new(8).unwrap());
+    let mut bench = standby_at(1);
+    bench.answer("Watch {", Ok(Answer::Lock(guarded(7, "theirs", earlier))));
+    show_voters(&mut bench, 8, NUMBER, &WITH_US);
+    show_lock(&mut bench, left(9, "web2", Some(NUMBER)));
+    bench.pass(D + ms(100));
+    assert!(bench.asks("Acquire"));
+}
+
+#[test]
+fn a_clone_of_a_voter_is_no_voter() {
+    for (at, broken, asks) in [
+        (1, None, true),
+        (9, None, false),
+        (9, Some(Rule::VoterIsOneMachine), true),
+    ] {
+        let mut bench = standby_at(at);
+        bench.break_rule(broken);
+        let mut read = listing(7, NUMBER, &WITH_US, D);
+        for (host, number) in read
+            .voters
+            .as_mut()
+            .unwrap()
+            .voters
+            .hosts
+            .iter_mut()
+            .zip([2, 1])
+        {
+            host.address = Some(contact(number).address);
+        }
+        bench.answer("WatchGroup", Ok(Answer::Group(read)));
+        show_lock(&mut bench, left(8, "web2", Some(NUMBER)));
+        bench.pass(D * 2);
+        assert_eq!(bench.asks("Acquire"), asks, "{at} {broken:?}");
+    }
+}
+
+#[test]
+fn both_twins_notice_the_other_one_until_it_has_gone() {
+    let twin = Candidate {
+        value: "web1".to_owned(),
+        contact: Some(contact(9)),
+        ..voter(9)
+    };
+    for (candidates, members) in [(vec![twin], vec![]), (all(), vec![member("web1", 9)])] {
+        let mut bench = standby_at(1);
+        show(&mut bench, 7, candidates, members);
+        assert_eq!(bench.machine.status().twin, Some(contact(9).address));
+        bench.pass(Duration::from_secs(31));
+        show(&mut bench, 8, all(), Vec::new());
+        assert_eq!(bench.machine.status().twin, None);
+    }
+}
+
+#[test]
+fn a_host_has_a_member_entry_only_while_it_is_no_candidate() {
+    let mut bench = standby_at(1);
+    bench.answer("RegisterCandidate", Ok(Answer::Done));
+    assert!(!bench.asks("RegisterMember"));
+    bench.step(Event::Health(Health::Bad("replica".into())));
+    bench.answer("UnregisterCandidate", Ok(Answer::Done));
+    bench.answer("RegisterMember", Ok(Answer::Done));
+    show(&mut bench, 7, vec![voter(2)], vec![member("web1", 1)]);
+    bench.pass(T);
+    assert!(!bench.asks("RegisterMember") && !bench.asks("UnregisterMember"));
+    bench.step(Event::Health(Health::Good));
+    bench.answer("RegisterCandidate", Ok(Answer::Done));
+    assert!(bench.asks("UnregisterMember"));
+}
+
+/// The host of the store's own leader is listed, too: the member may not be able to free the lock for it.
+#[test]
+fn a_member_that_was_never_a_candidate_becomes_a_voter() {
+    let mut bench = Bench::leading(vouching(), vec![ours()]);
+    show(
+        &mut bench,
+        7,
+        vec![ours(), voter(3)],
+        vec![member("web2", 2)],
+    );
+    bench.pass(ms(350));
+    assert!(bench.sent_to.contains(&contact(2).address));
+    bench.step(vouches(2, bench.now));
+    bench.step(Event::Vouched(vec![VoterAnswer {
+        by: Secret([3; 32]),
+        question: bench.now.sequence(),
+        voter: VoterKind::BesideStoreLeader,
+    }]));
+    bench.answer_read(held(8, "ours"));
+    assert_eq!(written(&bench).unwrap().1, ["web1", "web2", "web3"]);
+}
+
+#[test]
+fn a_leader_deletes_the_entry_of_a_member_that_has_gone() {
+    let (mut bench, list) = backed();
+    show(&mut bench, 9, all(), vec![member("web4", 4)]);
+    let deletes = [590, 20].map(|seconds| {
+        for _ in 0..seconds {
+            silence(&mut bench, ms(1_000), &[2, 3]);
+            while bench.asks("Read") {
+                bench.answer_read(guarded(9, "ours", list));
+            }
+        }
+        bench.asks("UnregisterMember")
+    });
+    assert_eq!(deletes, [false, true]);
+}
+
+#[test]
+fn a_voter_that_was_renamed_is_listed_by_its_new_name() {
+    let next_list = |broken| {
+        let (mut bench, _) = backed();
+        bench.break_rule(broken);
+        let renamed = Candidate {
+            value: "web9".to_owned(),
+            ..voter(3)
+        };
+        show(&mut bench, 20, vec![ours(), voter(2), renamed], Vec::new());
+        silence(&mut bench, ms(1_100), &[2, 3]);
+        written(&bench).map(|(_, hosts)| hosts.join(" "))
+    };
+    assert_eq!(next_list(None).unwrap(), "web1 web2 web9");
+    assert_eq!(next_list(Some(Rule::SecretHasOneHost)), None);
+}
