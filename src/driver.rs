@@ -278,16 +278,14 @@ impl<S: Store, C: Clock, M: Memory, O: Peers> Driver<S, C, M, O> {
     fn turn(&mut self, deadline: Option<Timestamp>, event: Option<Event>) {
         // The time is read after the wait, so that it includes any time for which this process was
         // frozen. The machine compares it with the lease before it does anything about the event.
-        let mut now = self.clock.now();
+        let now = self.clock.now();
         let due = deadline.filter(|at| *at <= now);
         if due.is_some()
             && let Some(leader) = self.machine.listens_to()
             && let Some(heard) = self.runner.peers.unheard(leader)
         {
             // The machine gets this heartbeat before it concludes anything from the leader's
-            // silence. It may have arrived after the look at the clock, and a promise must not count from
-            // before its question.
-            now = self.clock.now();
+            // silence.
             self.step(now, heard.into());
             if event.is_none() && self.machine.deadline().is_none_or(|(at, _)| at > now) {
                 // It waited for this heartbeat only. That is so several times a second in each group, and

@@ -154,7 +154,8 @@ impl Machine {
             }
             Event::Remembered { op, kept } => self.remembered(now, op, kept),
             Event::Heard { at, from, said } => {
-                self.vouch(now, from, &said);
+                // A promise must not count from before its question.
+                self.vouch(now.max(at), from, &said);
                 let own = self.session();
                 if let State::Resigning(resigning) = &mut self.state {
                     resigning.heard(&self.core, now, &said);
@@ -415,7 +416,21 @@ impl Machine {
                 is_answered = true;
             }
         }
-        if is_answered {
+        if !is_answered {
+            return;
+        }
+        if self.core.carried.is_none() && self.member.leading().is_none() {
+            // The other groups of its last session still send heartbeats, which the voters take for this one's.
+            if self.core.params.options.one_of_many
+                && self
+                    .core
+                    .ending
+                    .as_ref()
+                    .is_some_and(|it| !it.is_intended())
+            {
+                self.core.say_giving_way(now);
+            }
+        } else {
             self.core.prolong_by_voters(now, self.member.tenure());
         }
     }

@@ -78,8 +78,7 @@ pub enum Message {
         /// The group whose lock was given.
         group: GroupId,
     },
-    /// The sender leads on the word of its voters, and has long not known whether it is well. A host that is
-    /// should lead instead.
+    /// A host that is well should lead instead of the sender, which cannot hand the lock over.
     GivingWay {
         /// The group that it leads.
         group: GroupId,

@@ -2,6 +2,7 @@
 //! handover between candidates.
 
 use std::net::SocketAddr;
+use std::num::NonZero;
 use std::time::Duration;
 
 use libtest_mimic::Trial;
@@ -13,6 +14,7 @@ use vip_elector::consul::{BindingSettings, WATCH_TIMEOUT};
 use vip_elector::election::call::{Answer, Call, Change, FailureKind, Successor};
 use vip_elector::election::candidate::{Candidate, Contact, GroupRead, Secret};
 use vip_elector::election::session::SessionId;
+use vip_elector::election::voters::{ListNumber, MachineId, Voters};
 
 use crate::agent::Agent;
 use crate::{Host, KEY, access, trial};
@@ -27,6 +29,11 @@ pub(crate) fn trials() -> Vec<Trial> {
             "a_candidate_goes_with_its_session",
             a_candidate_goes_with_its_session,
         ),
+        trial(
+            "a_list_of_voters_changes_only_with_its_lock",
+            a_list_of_voters_changes_only_with_its_lock,
+        ),
+        trial("a_member_needs_no_session", a_member_needs_no_session),
         trial("a_handover_is_one_commit", a_handover_is_one_commit),
         trial(
             "a_request_that_is_withdrawn_too_late_is_followed",
@@ -316,6 +323,65 @@ async fn a_refused_handover_changes_nothing() {
     let late = from(&s2, successor("host1", &s3), false);
     two.fails(late, FailureKind::LockDelayed).await;
     assert_eq!(two.read().await.entry, None);
+}
+
+async fn a_list_of_voters_changes_only_with_its_lock() {
+    let agent = Agent::server();
+    let settings = BindingSettings {
+        machine: Some(MachineId(1)),
+        ..crate::terms("host1", LONG)
+    };
+    let one = Host::of(&access(&[agent.url()]), settings);
+    let session = one.session("one").await;
+    agent.ask(
+        "PUT",
+        &format!("kv/{}?acquire={session}", encoded(KEY)),
+        "host1",
+    );
+    let index = one.read().await.entry.unwrap().modify_index;
+    let list = |number| Voters {
+        number: ListNumber(NonZero::new(number).unwrap()),
+        lock_delay: LONG,
+        unlisted_wait: LONG,
+        hosts: Vec::new(),
+    };
+    let write = |number| {
+        Call::Change(Change::SetVoters {
+            session: session.clone(),
+            index,
+            voters: Some(list(number)),
+        })
+    };
+    one.done(write(1)).await;
+    one.fails(write(2), FailureKind::Changed).await;
+    assert_eq!(group(&one, 0).await.voters.unwrap().voters, list(1));
+    one.done(Call::Change(Change::Release {
+        session,
+        registered: true,
+    }))
+    .await;
+    assert_eq!(group(&one, 0).await.voters, None);
+}
+
+async fn a_member_needs_no_session() {
+    let agent = Agent::server();
+    let one = host(&access(&[agent.url()]), "host 1", 0);
+    one.done(Call::Change(Change::RegisterMember)).await;
+    let member = group(&one, 0).await.members.remove(0);
+    assert_eq!(
+        (&*member.value, member.contact),
+        ("host 1", contact("host 1"))
+    );
+    let delete = |index| {
+        Call::Change(Change::UnregisterMember {
+            value: member.value.clone(),
+            index,
+        })
+    };
+    one.fails(delete(member.index - 1), FailureKind::Changed)
+        .await;
+    one.done(delete(member.index)).await;
+    assert_eq!(group(&one, 0).await.members, []);
 }
 
 fn host(access: &Access, value: &str, priority: i32) -> Host {

@@ -148,7 +148,13 @@ impl Core {
             .lists
             .iter()
             .filter(|list| each || list.number == Some(in_force));
-        if lists.clone().any(|list| list.number.is_none()) {
+        // A clone may get the address that this leader has left, and would take itself for listed.
+        let address = self.contact.map(|own| own.address);
+        let has_moved = |list: &SentList| list.address.is_some() && list.address != address;
+        if lists
+            .clone()
+            .any(|list| list.number.is_none() || has_moved(list))
+        {
             return None;
         }
         let voters = lists.flat_map(|list| &list.others);

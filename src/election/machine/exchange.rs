@@ -35,7 +35,7 @@ pub enum Event {
     },
     /// A datagram with a valid signature has arrived from another host.
     Heard {
-        /// When it arrived. Never later than the call of [`Machine::step`](super::Machine::step).
+        /// When it arrived. That may be after the caller has looked at the clock for this step.
         at: Timestamp,
         /// The address that it came from. The host may have published another one.
         from: SocketAddr,

@@ -63,7 +63,8 @@ impl GroupWatch {
         let sent_at = self.watch.answered_by(op)?.issued_at;
         let read = match result {
             Ok(Answer::Group(read)) => read.clone(),
-            Err(failure) if failure.is_final() => {
+            // Only the next session would try again, and a host that is ill may never get one.
+            Err(failure) if failure.is_final() && !core.lacks_session => {
                 core.disable_feature(Feature::Candidates, failure);
                 return Some(false);
             }

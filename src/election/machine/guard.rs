@@ -47,11 +47,10 @@ impl Core {
         }
         if voters.hosts.iter().any(|host| host.address.is_none()) {
             // An earlier version has written the list, and may mean either of two twins.
-            return self.twin.is_none() && voters.names(value, options.machine);
+            return self.list_beside_twin != Some(voters.number)
+                && voters.names(value, options.machine);
         }
-        // A voter stays one if it loses its address.
         voters.lists(value, options.machine, self.contact.map(|own| own.address))
-            || self.was_voter_on(voters.number)
             || self.backing.wrote(Some(voters.number))
     }
 

@@ -225,7 +225,7 @@ impl Core {
         !is_replaced && held_beside.is_some_and(|list| !self.was_voter_on(list))
     }
 
-    pub(super) fn was_voter_on(&self, list: ListNumber) -> bool {
+    fn was_voter_on(&self, list: ListNumber) -> bool {
         self.history.voter_on.contains(&list)
     }
 

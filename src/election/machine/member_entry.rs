@@ -97,6 +97,9 @@ impl Core {
         if let Some(twin) = held.chain(written.map(|it| it.contact)).find(is_other) {
             self.twin = Some((twin.address, now));
         }
+        if self.twin.is_some() {
+            self.list_beside_twin = read.voters.as_ref().map(|read| read.voters.number);
+        }
     }
 
     fn entry_with_our_name(&self) -> Option<&Member> {
@@ -110,6 +113,11 @@ fn wanted(core: &Core, session: Option<&Session>) -> Option<Change> {
     let is_read = core.minds_voters() && core.group.members_since.is_some();
     if !is_read || core.stopping || core.wants_turn {
         return None;
+    }
+    let is_renamed =
+        |entry: &&Member| Some(entry.contact) == core.contact && entry.value != core.params.value;
+    if let Some(earlier) = core.group.members.iter().find(is_renamed) {
+        return Some(deletion(earlier));
     }
     let entry = core.entry_with_our_name();
     let is_needed = match session.map(|session| &session.candidacy) {

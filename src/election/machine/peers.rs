@@ -66,6 +66,8 @@ const BEATS_ON_VOTERS: u32 = 15;
 pub(super) struct Peers {
     /// When our next heartbeat is due, if we lead.
     beat_at: Timestamp,
+    /// The session in our last heartbeat.
+    led_as: Option<SessionId>,
     /// When to say again that this leader gives way, if it does.
     give_way_at: Timestamp,
     hearing: Option<HeartbeatMonitor>,
@@ -98,6 +100,7 @@ impl Peers {
     pub(super) fn new(now: Timestamp) -> Self {
         Self {
             beat_at: now,
+            led_as: None,
             give_way_at: now,
             hearing: None,
             needs_voters: false,
@@ -194,12 +197,30 @@ impl Core {
             (true, true) => CROWD_BEAT.min(lock_delay / BEATS_ON_VOTERS),
         };
         self.peers.beat_at = now + interval.max(pause);
-        if self.gives_way() && question != 0 && now >= self.peers.give_way_at {
-            // The groups of a crowd do not share this datagram, so they send it more rarely.
-            self.peers.give_way_at = now + CROWD_BEAT * u32::from(self.params.options.in_crowd);
-            let group = self.params.group;
-            self.say_to_all(now, own, own, Message::GivingWay { group });
+        self.peers.led_as = Some(own.clone());
+        if self.gives_way() && question != 0 {
+            self.say_giving_way(now);
         }
+    }
+
+    /// Tells the voters not to vouch for this host if another one can lead. The groups of a crowd do not share
+    /// this datagram, so they send it more rarely.
+    pub(super) fn say_giving_way(&mut self, now: Timestamp) {
+        let Some(own) = self
+            .peers
+            .led_as
+            .clone()
+            .filter(|_| now >= self.peers.give_way_at)
+        else {
+            return;
+        };
+        self.peers.give_way_at = now
+            + match self.params.options.in_crowd {
+                true => CROWD_BEAT,
+                false => self.peer_interval().unwrap_or_default(),
+            };
+        let group = self.params.group;
+        self.say_to_all(now, &own, &own, Message::GivingWay { group });
     }
 
     pub(super) fn beat_deadline(&self) -> Option<(Timestamp, DeadlineReason)> {

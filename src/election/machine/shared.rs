@@ -28,6 +28,7 @@ use crate::election::session::SessionId;
 use crate::election::status::{self, Doing, Ending, Feature, Holder, Trouble};
 use crate::election::target::{Blocker, VipOrder, VipReport, VipTarget};
 use crate::election::time::Timestamp;
+use crate::election::voters::ListNumber;
 
 /// How long a request may wait for those of other groups at most, with its answer.
 const LONGEST_QUEUE: Duration = Duration::from_secs(10);
@@ -49,6 +50,8 @@ pub(super) struct Core {
     pub(super) contact: Option<Contact>,
     /// Another host with our trigger value, and when it was last seen.
     pub(super) twin: Option<(SocketAddr, Timestamp)>,
+    /// The last list of voters that was in force beside such a host.
+    pub(super) list_beside_twin: Option<ListNumber>,
     pub(super) stopping: bool,
     /// Whether one of several groups wants to give up its lock, and whether it may.
     pub(super) wants_turn: bool,
@@ -119,6 +122,7 @@ impl Core {
             contact: params.options.first_contact,
             lacks_session: false,
             twin: None,
+            list_beside_twin: None,
             params,
             rng: fastrand::Rng::with_seed(seed),
             ops: 0,

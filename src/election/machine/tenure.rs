@@ -133,6 +133,7 @@ impl Core {
 
     /// Returns whether a leader gives way to any host that is well.
     pub(super) fn gives_way(&self) -> bool {
-        self.health == Health::Stale && self.params.terms.keeps(Rule::StaleLeaderGivesWay)
+        (self.health == Health::Stale || self.is_drained() && !self.wants_turn)
+            && self.params.terms.keeps(Rule::StaleLeaderGivesWay)
     }
 }

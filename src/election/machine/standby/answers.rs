@@ -9,7 +9,7 @@ use crate::election::lease::Lease;
 use crate::election::lock::{LockRead, LockState};
 use crate::election::machine::Core;
 use crate::election::machine::leading::{Leading, ending_of};
-use crate::election::machine::member::Next;
+use crate::election::machine::member::{Next, WATCH_PACE};
 use crate::election::machine::tenure::Tenure;
 use crate::election::session::SessionId;
 use crate::election::status::Doing;
@@ -48,6 +48,10 @@ impl Standby {
                 core.note(Doing::Locking, &result);
                 self.view = View::Unknown;
                 self.pause_after(core, now, &result);
+                if result.is_err() && matches!(request, Request::Mark { index: Some(_) }) {
+                    // The list may be gone, which only the watch of the group can show.
+                    self.not_before = self.not_before.max(now + WATCH_PACE);
+                }
                 None
             }
             Request::Acquire { index, voters, .. } => {

@@ -129,7 +129,13 @@ impl Bench {
             .retain(|(_, call)| !call_name(call).starts_with(name));
     }
 
-    pub(super) fn step(&mut self, event: Event) {
+    /// Passes an event on. A datagram that says that it comes at the end of time comes now.
+    pub(super) fn step(&mut self, mut event: Event) {
+        if let Event::Heard { at, .. } = &mut event
+            && at.since_boot() == Duration::MAX
+        {
+            *at = self.now;
+        }
         let actions = self.machine.step(self.now, event);
         self.take(actions);
     }

@@ -142,3 +142,29 @@ fn nobody_is_vouched_for_after_the_key_was_seen_missing() {
     bench.answer("MarkAbandoned", Err(failure(FailureKind::Unavailable)));
     assert!(!vouches_for_theirs(&mut bench));
 }
+
+#[test]
+fn a_promise_counts_from_no_earlier_than_its_question_came() {
+    let mut bench = after_a_loss(&BOTH);
+    let mut late = heartbeat(1);
+    if let Event::Heard { at, .. } = &mut late {
+        *at = bench.now + ms(500);
+    }
+    bench.step(late);
+    bench.pass(D + ms(500));
+    assert!(!bench.asks("Acquire"));
+    bench.pass(ms(100));
+    assert!(bench.asks("Acquire"));
+}
+
+#[test]
+fn a_group_that_has_let_go_says_so_to_those_who_hear_the_other_groups_of_its_session() {
+    let (mut bench, list) = backed();
+    bench.machine.core.params.options.one_of_many = true;
+    end_session(&mut bench, list);
+    bench.blocked();
+    bench.sent.clear();
+    silence(&mut bench, ms(100), &[2]);
+    assert!(matches!(bench.sent[0].message, Message::GivingWay { .. }));
+    assert_eq!(bench.sent[0].leader.as_str(), "ours");
+}

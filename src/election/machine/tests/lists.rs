@@ -93,3 +93,23 @@ fn a_lock_that_is_taken_again_after_the_lease_has_run_out_keeps_its_short_lease(
         VipTarget::HeldUntil(bench.lease())
     );
 }
+
+#[test]
+fn a_lease_that_has_run_out_does_not_come_back_by_the_voters_word() {
+    let (mut bench, _) = backed();
+    bench.now = bench.lease().end().before(ms(1));
+    bench.step(vouches(2, bench.now));
+    bench.now = bench.lease().end();
+    bench.step(vouches(3, bench.now));
+    assert!(!bench.leads());
+}
+
+#[test]
+fn a_listed_host_is_relied_on_after_its_entry_has_gone() {
+    let (mut bench, _) = backed();
+    silence(&mut bench, D, &[2, 3]);
+    bench.pass(ms(2_000));
+    bench.answer_group(20, Vec::new(), None);
+    silence(&mut bench, D * 3, &[2, 3]);
+    assert!(bench.leads());
+}

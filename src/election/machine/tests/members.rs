@@ -258,3 +258,47 @@ fn a_voter_that_was_renamed_is_listed_by_its_new_name() {
     assert_eq!(next_list(None).unwrap(), "web1 web2 web9");
     assert_eq!(next_list(Some(Rule::SecretHasOneHost)), None);
 }
+
+#[test]
+fn a_list_without_addresses_does_not_count_for_a_host_that_has_seen_its_twin() {
+    let mut bench = standby_at(1);
+    let members = vec![member("web1", 9)];
+    bench.answer(
+        "WatchGroup",
+        Ok(Answer::Group(GroupRead {
+            members,
+            ..listing(7, NUMBER, &WITH_US, D)
+        })),
+    );
+    show_lock(&mut bench, left(8, "web2", Some(NUMBER)));
+    bench.pass(Duration::from_secs(40));
+    show_voters(&mut bench, 9, NUMBER, &WITH_US);
+    assert!(!bench.asks("Acquire"));
+}
+
+#[test]
+fn a_leader_that_has_left_its_listed_address_relies_on_nobody() {
+    let (mut bench, _) = backed();
+    bench.step(Event::Moved(Some(contact(1))));
+    silence(&mut bench, D * 2, &[2, 3]);
+    assert!(bench.leads() && written(&bench).is_some());
+    bench.step(Event::Moved(Some(contact(9))));
+    silence(&mut bench, D, &[2, 3]);
+    assert!(!bench.leads());
+}
+
+#[test]
+fn a_member_without_a_session_looks_again_after_a_refusal() {
+    let mut bench = standby_at(1);
+    change_session(&mut bench, Err(failure(FailureKind::CheckCritical)));
+    bench.answer("WatchGroup", Err(failure(FailureKind::Denied)));
+    bench.pass(ms(200));
+    assert!(bench.asks("WatchGroup"));
+}
+
+#[test]
+fn a_host_deletes_the_entry_with_its_earlier_name() {
+    let mut bench = standby_at(1);
+    show(&mut bench, 7, all(), vec![member("before", 1)]);
+    assert!(bench.asks("UnregisterMember"));
+}
