@@ -40,6 +40,17 @@ pub enum Record {
     OtherBoot,
 }
 
+/// How the check of a dead service shows in the agent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Symptom {
+    /// It is critical, and says why.
+    Loud,
+    /// It is critical without output, like one that has not run yet.
+    Silent,
+    /// It was deregistered with its service.
+    Deregistered,
+}
+
 /// How reliably the network delivers messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct NetworkConditions {
@@ -140,11 +151,19 @@ pub enum Fault {
     RemoveFence { whom: Target, goes_on: bool },
     /// The runtime directory cannot be written. With `full`, files can still be removed from it.
     NoMemory { whom: Target, full: bool },
+    /// The service behind the address is dead.
+    ServiceDown { whom: Target, symptom: Symptom },
+    /// The daemon gets SIGTERM. When the fault ends, one with another trigger value is started.
+    Rename { whom: Target },
+    /// The host loses power. When the fault ends, one with its name and another machine id boots.
+    Replace { whom: Target },
+    /// Consul answers reads, but transactions are lost or take seconds.
+    SlowWrites,
 }
 
 impl Fault {
     /// The names of all kinds, as returned by [`kind`](Self::kind).
-    pub const KINDS: [&str; 33] = [
+    pub const KINDS: [&str; 37] = [
         "kill",
         "freeze",
         "freeze daemon and server",
@@ -178,6 +197,10 @@ impl Fault {
         "consul restored",
         "consul's data lost",
         "fence removed",
+        "service down",
+        "host renamed",
+        "host replaced",
+        "slow writes",
     ];
 
     /// Returns the name of the fault's kind.
@@ -216,6 +239,10 @@ impl Fault {
             Self::Restore => 30,
             Self::LoseData => 31,
             Self::RemoveFence { .. } => 32,
+            Self::ServiceDown { .. } => 33,
+            Self::Rename { .. } => 34,
+            Self::Replace { .. } => 35,
+            Self::SlowWrites => 36,
         }]
     }
 
@@ -242,6 +269,9 @@ impl Fault {
             | Self::DeleteEntry { whom }
             | Self::Drain { whom }
             | Self::CutPort { whom }
+            | Self::ServiceDown { whom, .. }
+            | Self::Rename { whom }
+            | Self::Replace { whom }
             | Self::RemoveFence { whom, .. }
             | Self::NoMemory { whom, .. } => Some(*whom),
             Self::FreezeRaftLeader
@@ -254,6 +284,7 @@ impl Fault {
             | Self::Switchover { .. }
             | Self::Restore
             | Self::LoseData
+            | Self::SlowWrites
             | Self::Replay => None,
         }
     }

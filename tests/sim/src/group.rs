@@ -8,7 +8,7 @@ use vip_elector::election::candidate::{Candidate, Contact, GroupRead, Request as
 use vip_elector::election::session::SessionId;
 use vip_elector::election::voters::{Host, ListNumber, MachineId, Voters, VotersRead};
 
-use crate::store::Listing;
+use crate::store::{Listing, Store};
 
 /// The folder of the candidate entries, below the trigger key.
 const CANDIDATES: &str = "candidates/";
@@ -72,6 +72,13 @@ pub fn written_voters(voters: &Voters) -> Vec<u8> {
     text.into_bytes()
 }
 
+/// Returns the list of voters that a server has.
+pub fn stored_voters(key: &str, store: &Store) -> Option<Voters> {
+    let entry = store.read(&voters_key(key)).entry?;
+    let text = std::str::from_utf8(entry.value.as_deref()?).ok()?;
+    Some(voters(&entry, text)?.voters)
+}
+
 fn voters(entry: &Entry, text: &str) -> Option<VotersRead> {
     let mut words = text.split(' ');
     let number = ListNumber(words.next()?.parse().ok()?);
@@ -97,6 +104,30 @@ fn voters(entry: &Entry, text: &str) -> Option<VotersRead> {
     })
 }
 
+/// What a host calls itself. A clone has the identity of another host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Identity {
+    /// The number in its trigger value.
+    pub name: usize,
+    /// Its machine id.
+    pub machine: MachineId,
+}
+
+impl Identity {
+    /// Returns the identity that a host is installed with.
+    pub const fn of(host: usize) -> Self {
+        Self {
+            name: host,
+            machine: machine(host),
+        }
+    }
+
+    /// Returns the trigger value.
+    pub fn value(&self) -> String {
+        crate::request::value(self.name)
+    }
+}
+
 /// What a candidate writes into its entry.
 #[derive(Clone, Copy, Debug)]
 pub struct Standing {
@@ -108,6 +139,8 @@ pub struct Standing {
     pub listens: bool,
     /// The host that it runs on.
     pub host: usize,
+    /// Who it says that it is.
+    pub identity: Identity,
     /// The number of its secret.
     pub secret: u64,
     /// Whether it vouches for leaders.
@@ -121,13 +154,14 @@ impl Standing {
     pub fn written(&self) -> Vec<u8> {
         let (delay, listens) = (self.lock_delay.as_millis(), u8::from(self.listens));
         let vouches = u8::from(self.vouches);
+        let MachineId(machine) = self.identity.machine;
         let Self {
             priority,
             host,
             secret,
             ..
         } = self;
-        format!("{priority} {delay} {listens} {host} {secret} {vouches}").into_bytes()
+        format!("{priority} {delay} {listens} {host} {secret} {vouches} {machine}").into_bytes()
     }
 }
 
@@ -205,13 +239,14 @@ fn candidate(value: &str, session: &SessionId, text: &str) -> Option<Candidate> 
     let host = words.next()?.parse().ok()?;
     let secret = words.next()?.parse().ok()?;
     let vouches = words.next()? == "1";
+    let machine = MachineId(words.next()?.parse().ok()?);
     Some(Candidate {
         value: value.to_owned(),
         session: session.clone(),
         priority,
         lock_delay,
         contact: listens.then(|| contact(host, secret)),
-        machine: (listens && vouches).then(|| machine(host)),
+        machine: (listens && vouches).then_some(machine),
         addresses: None,
     })
 }
@@ -254,8 +289,8 @@ mod tests {
         let listing = Listing {
             index: 9,
             entries: vec![
-                (below("candidates/a"), entry("3 2500 1 1 42 1", Some("s"))),
-                (below("candidates/b"), entry("3 2500 1 1 42 1", None)),
+                (below("candidates/a"), entry("3 2500 1 1 42 1 1", Some("s"))),
+                (below("candidates/b"), entry("3 2500 1 1 42 1 1", None)),
                 (below("candidates/c"), entry("garbage", Some("t"))),
                 (below("switchover"), entry("a", None)),
             ],

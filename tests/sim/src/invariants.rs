@@ -5,6 +5,9 @@
 //! - No host has the address for longer than its lock-delay after the true sending time of the
 //!   request that last proved its lock, or of the last question that another host has answered by
 //!   vouching for it.
+//! - No lease lasts until another host may lead by a list of voters that is in force or can still be
+//!   carried out.
+//! - With the shipped settings, each [`Promise`] is kept in time.
 //! - A process has at most one live session. A second one that nobody renews is allowed if Consul
 //!   created it after the daemon had given up the request, or by carrying out a duplicated request
 //!   twice.
@@ -40,6 +43,7 @@
 
 mod bounds;
 mod death;
+mod promise;
 mod restored;
 #[cfg(test)]
 mod tests;
@@ -54,9 +58,10 @@ use vip_elector::election::session::SessionId;
 pub use self::bounds::{TIDYING, recovery_bound, takeover_bound};
 pub use self::death::Cause;
 use self::death::Death;
+pub use self::promise::Promise;
 pub use self::restored::{Restored, Shows};
 use crate::request::Request;
-use crate::schedule::{TTL, UNLISTED_WAIT};
+use crate::schedule::TTL;
 use crate::world::CountedViolations;
 
 /// How long a daemon that was just started or thawed may need before it can remove the address
@@ -86,6 +91,10 @@ pub enum Violation {
     DrainedLeads(usize, Duration),
     /// The machine of this host asks again and again to be called at the same instant.
     Spins(usize),
+    /// The lease of the first host ends this long after a list of voters may let the second one lead.
+    BeyondList(usize, usize, Duration),
+    /// A promise about this host was not kept in time.
+    Broken(Promise, usize),
 }
 
 impl Violation {
@@ -100,6 +109,8 @@ impl Violation {
             Self::WrongDepose(_) => "a leader that is well deposed",
             Self::DrainedLeads(..) => "a drained host with the address",
             Self::Spins(_) => "a machine that spins",
+            Self::BeyondList(..) => "lease beyond a list",
+            Self::Broken(promise, _) => promise.breach(),
         }
     }
 }
@@ -135,6 +146,17 @@ impl fmt::Display for Violation {
                 over.as_secs_f64()
             ),
             Self::Spins(host) => write!(f, "the machine of host{host} spins"),
+            Self::BeyondList(host, other, by) => write!(
+                f,
+                "the lease of host{host} ends {:.4} s after a list may let host{other} lead",
+                by.as_secs_f64()
+            ),
+            Self::Broken(promise, host) => write!(
+                f,
+                "{} for more than {:?} (host{host})",
+                promise.breach(),
+                promise.bound()
+            ),
         }
     }
 }
@@ -176,6 +198,8 @@ impl Seen {
 /// Checks the invariants of a simulation.
 #[derive(Debug)]
 pub struct Invariants {
+    /// How long a host that is no voter waits.
+    unlisted_wait: Duration,
     /// For each host: when the request was sent whose answer last proved that the host has the
     /// lock, and the host's lock-delay.
     proofs: Vec<(Duration, Duration)>,
@@ -210,8 +234,9 @@ struct Owner {
 
 impl Invariants {
     /// Returns the invariants for this many hosts.
-    pub fn new(hosts: usize) -> Self {
+    pub fn new(hosts: usize, unlisted_wait: Duration) -> Self {
         Self {
+            unlisted_wait,
             proofs: vec![(Duration::ZERO, Duration::ZERO); hosts],
             vouches: vec![Duration::ZERO; hosts],
             deleted: None,
@@ -228,12 +253,17 @@ impl Invariants {
         self.proofs[host] = self.proofs[host].max((sent, lock_delay));
     }
 
+    /// Returns when the request was sent whose answer last proved that a host has the lock.
+    pub fn last_proof(&self, host: usize) -> Duration {
+        self.proofs[host].0
+    }
+
     /// Records that another host has vouched for this one, in answer to a question sent at `asked`.
     /// Returns whether the lease of the host would have been over without such answers.
     pub fn vouched(&mut self, host: usize, asked: Duration) -> bool {
         self.vouches[host] = self.vouches[host].max(asked);
         let (proof, lock_delay) = self.proofs[host];
-        asked > proof + lock_delay && asked < proof + UNLISTED_WAIT
+        asked > proof + lock_delay && asked < proof + self.unlisted_wait
     }
 
     /// Records that somebody deletes the trigger key.
@@ -442,7 +472,7 @@ impl Invariants {
             Duration::ZERO
         };
         // A leader that others vouch for may act for longer, but not for ever.
-        let vouched = (self.vouches[host] + lock_delay).min(proof + UNLISTED_WAIT);
+        let vouched = (self.vouches[host] + lock_delay).min(proof + self.unlisted_wait);
         (vouched.max(proof + lock_delay), excuse)
     }
 }

@@ -32,6 +32,8 @@ pub struct Network {
     ports: [u32; NODES],
     /// How many active faults replay old datagrams.
     pub replays: u32,
+    /// How many active faults lose or delay transactions.
+    pub slow_writes: u32,
     /// How many active faults stop the messages from a daemon to its agent, and those back.
     local: [[u32; 2]; NODES],
     weather: Vec<(usize, NetworkConditions)>,
@@ -46,6 +48,11 @@ impl Network {
             calm: true,
             ..Self::default()
         }
+    }
+
+    /// Returns whether no message is lost or late, except on links that are cut.
+    pub fn is_calm(&self) -> bool {
+        self.calm && self.weather.is_empty() && self.slow_writes == 0
     }
 
     /// Returns whether messages from one node reach another.

@@ -107,6 +107,12 @@ impl Cluster {
         }
     }
 
+    /// Returns the state after all committed commands.
+    pub fn newest(&self) -> &Store {
+        let newest = self.servers.iter().max_by_key(|server| server.applied);
+        &newest.unwrap_or(&self.servers[0]).store
+    }
+
     /// Lets all servers apply a command by which they have lost everything, and drops what was under
     /// way between them.
     pub fn begin_anew(&mut self, now: Duration) {

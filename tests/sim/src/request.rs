@@ -92,6 +92,7 @@ pub fn command(request: &Request, ttl: Duration, id: u64) -> Option<Command> {
         lock_delay: plan.lock_delay,
         listens: plan.peer_interval.is_some(),
         host: request.host,
+        identity: plan.identity,
         secret: request.secret,
         vouches: plan.vouches(),
         witness: plan.witness,
@@ -152,7 +153,7 @@ pub fn transaction(change: &Change, key: &str, standing: Standing) -> Vec<Op> {
         flags: LOCK_FLAG,
     };
     let key = || key.to_owned();
-    let ours = value(standing.host);
+    let ours = standing.identity.value();
     let list = || group::voters_key(&key());
     // What becomes of the list of voters, and the flags of the lock beside it.
     let beside = |voters: &VotersChange| match voters {

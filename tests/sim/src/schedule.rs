@@ -3,6 +3,7 @@
 mod added;
 mod mix;
 mod plan;
+mod shipped;
 
 use std::fmt;
 use std::time::Duration;
@@ -10,14 +11,16 @@ use std::time::Duration;
 use fastrand::Rng;
 use vip_elector::election::lease::{KERNEL_LATENESS, LeaseTerms, MISSED_HEARTBEATS};
 use vip_elector::election::status::Feature;
+use vip_elector::election::voters;
 
 use crate::fault::{Fault, Record, Target};
+use crate::group::Identity;
 
 /// The session TTL: the default of the daemon, and the shortest that Consul accepts by default.
 pub const TTL: Duration = Duration::from_secs(10);
 
-/// How long a host that is no voter waits. The daemon waits for ten minutes; no schedule lasts as
-/// long.
+/// How long a host that is no voter waits, so that schedules get there. Those with the shipped
+/// settings have the daemon's ten minutes.
 pub const UNLISTED_WAIT: Duration = Duration::from_secs(25);
 
 /// The earliest time of a fault. A leader has had the time to come up before that.
@@ -32,11 +35,18 @@ pub struct Schedule {
     pub hosts: Vec<HostPlan>,
     /// The faults, in the order in which they begin.
     pub faults: Vec<Timed>,
+    /// Whether the hosts have the shipped defaults and constants, and the network loses nothing by
+    /// itself. The times that the manual promises are checked then.
+    pub is_shipped: bool,
 }
 
 /// The configuration of one host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HostPlan {
+    /// Its trigger value and its machine id.
+    pub identity: Identity,
+    /// Whether its daemon asks the agent about the check of its service, as with `--check-id`.
+    pub has_check_id: bool,
     /// The lock-delay of its daemon and sessions. It differs between hosts while a new
     /// configuration is rolled out.
     pub lock_delay: Duration,
@@ -90,6 +100,9 @@ pub struct Timed {
 impl Schedule {
     /// Draws the schedule of a seed. The same seed always gives the same schedule.
     pub fn draw(seed: u64) -> Self {
+        if shipped::has(seed) {
+            return shipped::draw(seed);
+        }
         let mut draw = Rng::with_seed(seed);
         let count = [2, 3, 3, 3, 3, 3, 3, 4][draw.usize(..8)];
         let mut hosts = plan::hosts(&mut draw, count);
@@ -113,6 +126,7 @@ impl Schedule {
             seed,
             hosts,
             faults,
+            is_shipped: false,
         }
     }
 
@@ -127,9 +141,17 @@ impl Schedule {
         }
     }
 
-    /// Returns whether the schedule has only one fault.
+    /// Returns whether the schedule has only one fault, whose exact outcome is checked.
     pub const fn is_alone(&self) -> bool {
-        self.faults.len() == 1
+        self.faults.len() == 1 && !self.is_shipped
+    }
+
+    /// Returns how long a host that is no voter waits.
+    pub const fn unlisted_wait(&self) -> Duration {
+        match self.is_shipped {
+            true => voters::UNLISTED_WAIT,
+            false => UNLISTED_WAIT,
+        }
     }
 
     /// Returns how many leaders may lose their session because another host no longer hears them.
@@ -158,7 +180,7 @@ impl Schedule {
                 }
                 | Fault::RemoveFence { .. }
         );
-        (one || none).then_some(u32::from(one))
+        (self.is_alone() && (one || none)).then_some(u32::from(one))
     }
 
     /// Returns how long a host's daemon may be silent before its session ends, if its agent notices
@@ -209,7 +231,11 @@ impl Schedule {
             // data, hosts wait for a leader whose lock-delay they did not get to know.
             matches!(
                 fault,
-                Fault::Crash { .. } | Fault::NoMemory { .. } | Fault::Restore | Fault::LoseData
+                Fault::Crash { .. }
+                    | Fault::Replace { .. }
+                    | Fault::NoMemory { .. }
+                    | Fault::Restore
+                    | Fault::LoseData
             ) || matches!(fault, Fault::Kill { record, .. } if *record != Record::Kept)
         };
         let silences = (0..self.hosts.len()).map(|host| self.silence_of(host));
@@ -276,6 +302,9 @@ impl HostPlan {
         if self.vouches() {
             words += ", vouches";
         }
+        if self.has_check_id {
+            words += ", check id";
+        }
         if self.witness {
             words += ", witness";
         }
@@ -292,6 +321,9 @@ impl HostPlan {
 impl fmt::Display for Schedule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (host, plan) in self.hosts.iter().enumerate() {
+            if plan.identity != Identity::of(host) {
+                writeln!(f, "host{host} is a clone of {}", plan.identity.value())?;
+            }
             writeln!(
                 f,
                 "host{host}: lock-delay {:?}{}{}{}, clock {:+.2} %, starts at {:?}",

@@ -4,13 +4,16 @@
 mod account;
 mod agent;
 mod catalog;
+mod check;
 mod consul;
 mod daemons;
 mod event;
 mod fence;
+mod lists;
 mod notes;
 mod observer;
 mod peers;
+mod promises;
 mod raft;
 mod restore;
 mod strikes;
@@ -28,7 +31,10 @@ use vip_elector::election::note::Note;
 use vip_elector::election::rules::Rule;
 
 use self::agent::Service;
+use self::check::Check;
 use self::event::{Coming, Event};
+use self::lists::SentList;
+use self::promises::Overdue;
 use self::takeover::LostLeader;
 use crate::clock::Clock;
 use crate::invariants::{Invariants, Violation, recovery_bound};
@@ -135,6 +141,9 @@ struct World<'a> {
     /// The leader whose daemon was killed or frozen by the only fault of the schedule, until
     /// another host has taken over.
     vacated: Option<LostLeader>,
+    /// The lists of voters that are in force, or can still be carried out.
+    lists: Vec<SentList>,
+    overdue: Overdue,
     tally: Tally,
     trace: Trace,
 }
@@ -148,9 +157,9 @@ struct Host {
     process: Option<Process>,
     /// Until when another program changes the rules of nftables. Nobody else can do so meanwhile.
     nftables_busy_until: Duration,
-    /// The note in the runtime directory, with the host's boot number and lock-delay at the time of
+    /// The note in the runtime directory, with the host's boot number and settings at the time of
     /// writing.
-    note: Option<(Note, u32, Duration)>,
+    note: Option<(Note, u32, HostPlan)>,
     boot: u32,
     /// What a process that is about to start has proven of the lock, and the boot in which it did so.
     proven: Option<(LockProof, u32)>,
@@ -160,8 +169,9 @@ struct Host {
     /// `read_only` counts those of them that also keep files from being removed.
     full: u32,
     read_only: u32,
-    /// How many active faults make the host's check critical.
-    critical: u32,
+    check: Check,
+    /// When it last vouched for a leader.
+    vouched: Duration,
     /// The longest lock-delay that the host's last daemon knew of: its own, and those that Consul
     /// has reported for other holders.
     told: Duration,
@@ -212,7 +222,8 @@ impl<'a> World<'a> {
                 boot: 0,
                 full: 0,
                 read_only: 0,
-                critical: 0,
+                check: Check::default(),
+                vouched: Duration::ZERO,
                 told: plan.lock_delay,
                 off: 0,
                 unfit: 0,
@@ -240,10 +251,10 @@ impl<'a> World<'a> {
                     ..Node::default()
                 })
                 .collect(),
-            invariants: Invariants::new(hosts.len()),
+            invariants: Invariants::new(hosts.len(), schedule.unlisted_wait()),
             hosts,
             cluster: Cluster::new(&clocks),
-            network: if schedule.is_alone() {
+            network: if schedule.is_alone() || schedule.is_shipped {
                 Network::calm()
             } else {
                 Network::default()
@@ -255,6 +266,8 @@ impl<'a> World<'a> {
             last_holder: None,
             deposes: 0,
             vacated: None,
+            lists: Vec::new(),
+            overdue: Overdue::default(),
             tally: Tally::default(),
             trace,
         }
@@ -270,6 +283,9 @@ impl<'a> World<'a> {
             self.at(timed.until, Event::Mend(number));
         }
         self.at(self.schedule.healed(), Event::Healed);
+        if self.schedule.is_shipped {
+            self.poll();
+        }
     }
 
     fn play(&mut self) -> Option<(Duration, Violation)> {
@@ -294,6 +310,7 @@ impl<'a> World<'a> {
                 return Some((at, violation));
             }
             if at > healed + stays
+                && self.overdue.is_empty()
                 && let Some(since) = self.leader_since()
                 && at > since.max(healed) + stays
             {
@@ -368,6 +385,7 @@ impl<'a> World<'a> {
             Event::Strike(number) => self.strike(number),
             Event::Mend(number) => self.mend(number),
             Event::Healed => self.healed(),
+            Event::Poll => self.poll(),
             Event::Tidy => self.tidy(),
             Event::Nothing => {}
         }

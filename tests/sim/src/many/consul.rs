@@ -294,6 +294,7 @@ impl World<'_> {
             priority: 0,
             lock_delay: self.schedule.lock_delay,
             listens: self.schedule.vouches,
+            identity: group::Identity::of(request.host),
             host: request.host,
             secret: request.process,
             vouches: self.schedule.vouches,

@@ -276,11 +276,11 @@ fn fault(draw: &mut Rng, hosts: usize) -> (Fault, f64, f64) {
     (fault, shortest, longest)
 }
 
-fn ways(draw: &mut Rng) -> Ways {
+pub(super) fn ways(draw: &mut Rng) -> Ways {
     [Ways::Both, Ways::Both, Ways::Out, Ways::In][draw.usize(..4)]
 }
 
-fn weather(draw: &mut Rng) -> NetworkConditions {
+pub(super) fn weather(draw: &mut Rng) -> NetworkConditions {
     let mut share = |most: f64| if draw.bool() { draw.f64() * most } else { 0.0 };
     NetworkConditions {
         loss: share(0.4),

@@ -7,6 +7,7 @@ use vip_elector::election::lease::{LeaseTerms, STRICT_LOCK_DELAY};
 use vip_elector::election::status::Feature;
 
 use super::{HostPlan, lock_delay, millis};
+use crate::group::Identity;
 
 /// By how many millionths a host's clock may run fast or slow. Any two clocks then differ by no
 /// more than the 1 % that the lease's margin covers.
@@ -18,7 +19,7 @@ pub(super) const LIVENESS_TTL: Duration = Duration::from_secs(3);
 /// The shortest TTL of the liveness check that can be configured, unless the kernel needs more.
 const LEAST_LIVENESS_TTL: Duration = Duration::from_secs(1);
 
-/// The default interval between heartbeats.
+/// The interval between heartbeats: twice the default, which halves the work.
 const PEER_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The settings that all hosts of a schedule share. `lock_delay` is `None` if each host draws its
@@ -39,7 +40,34 @@ struct Common {
 
 pub(super) fn hosts(draw: &mut Rng, count: usize) -> Vec<HostPlan> {
     let common = common(draw);
-    (0..count).map(|_| host(draw, &common)).collect()
+    (0..count)
+        .map(|number| host(draw, &common, number))
+        .collect()
+}
+
+/// Draws hosts that have the defaults of the daemon.
+pub(super) fn shipped_hosts(draw: &mut Rng, count: usize) -> Vec<HostPlan> {
+    let common = Common {
+        lock_delay: Some(Duration::from_secs(3)),
+        kernel_lease: true,
+        candidates: true,
+        liveness_ttl: Some(LIVENESS_TTL),
+        peer_interval: Some(PEER_INTERVAL / 2),
+        vouch: true,
+        ranked: false,
+        preempt_after: None,
+        unknown: draw.bool(),
+        denied: None,
+    };
+    let has_check_id = draw.u8(..4) > 0;
+    let shipped = |number| HostPlan {
+        has_check_id,
+        has_fence: true,
+        may_be_quick: true,
+        old: false,
+        ..host(draw, &common, number)
+    };
+    (0..count).map(shipped).collect()
 }
 
 fn common(draw: &mut Rng) -> Common {
@@ -83,8 +111,10 @@ impl HostPlan {
     }
 }
 
-fn host(draw: &mut Rng, common: &Common) -> HostPlan {
+fn host(draw: &mut Rng, common: &Common, number: usize) -> HostPlan {
     HostPlan {
+        identity: Identity::of(number),
+        has_check_id: false,
         lock_delay: common.lock_delay.unwrap_or_else(|| lock_delay(draw)),
         kernel_lease: common.kernel_lease,
         has_fence: false,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{Event, World};
+use crate::fault::Symptom;
 use crate::raft::SERVERS;
 use crate::request::{self, CHECK, LIVE, SERF};
 use crate::store::{Command, Health};
@@ -75,12 +76,17 @@ impl World<'_> {
         });
         match leader {
             Some(leader) => {
-                let health = if self.hosts[node].critical > 0 {
-                    Health::Critical
-                } else {
-                    Health::Passing
+                let command = match self.hosts[node].check.symptom(self.now) {
+                    None => set_check(node, CHECK, Health::Passing),
+                    Some(Symptom::Loud | Symptom::Silent) => {
+                        set_check(node, CHECK, Health::Critical)
+                    }
+                    Some(Symptom::Deregistered) => Command::DeregisterCheck {
+                        node: request::node(node),
+                        check: CHECK.to_owned(),
+                    },
                 };
-                self.propose(leader, set_check(node, CHECK, health), None);
+                self.propose(leader, command, None);
                 self.tell_of_service(leader, node);
             }
             None => self.after(Duration::from_secs(1), Event::AntiEntropy { node }),

@@ -9,6 +9,7 @@ use vip_elector::election::session::SessionId;
 use vip_elector::election::status::Phase;
 
 use super::{Event, World};
+use crate::network::LATEST;
 use crate::process::Process;
 use crate::raft::SERVERS;
 use crate::request::{self, KEY, Request, failure};
@@ -44,8 +45,17 @@ impl World<'_> {
             carried_out: Cell::new(false),
         });
         process.pending.insert(op, Rc::clone(&request));
+        self.record_list(&request);
         if !self.network.asks(host) {
             self.schedule_timeout(&request);
+            return;
+        }
+        if self.network.slow_writes > 0 && matches!(request.call, Call::Change(_)) {
+            self.schedule_timeout(&request);
+            if self.draw.bool() {
+                let transit = LATEST.mul_f64(self.draw.f64().powi(2));
+                self.after(transit, Event::Arrive(request));
+            }
             return;
         }
         match self.network.transit(&mut self.draw) {

@@ -24,7 +24,6 @@ use crate::group;
 use crate::invariants::Violation;
 use crate::process::{Process, Stop};
 use crate::request::{self, KEY, failure};
-use crate::schedule::UNLISTED_WAIT;
 use crate::trace::Who;
 
 /// How long a stop may take, as in `daemon`.
@@ -56,7 +55,9 @@ impl World<'_> {
             let process = number;
             self.after(pause, Event::Probe { host, process });
         }
-        let mut terms = plan.terms().with_unlisted_wait(UNLISTED_WAIT);
+        let mut terms = plan
+            .terms()
+            .with_unlisted_wait(self.schedule.unlisted_wait());
         // An earlier version leaves a lock alone that somebody has written over.
         let missing = plan.old.then_some(Rule::GuardIsRestored);
         let broken = missing.or(self.game.broken);
@@ -64,7 +65,7 @@ impl World<'_> {
         plan.liveness_ttl = plan.liveness(&terms);
         let params = Params {
             terms,
-            value: request::value(host),
+            value: plan.identity.value(),
             session_name: format!("p{number}"),
             group: GroupId(1),
             previous_session: self.before(host),
@@ -76,7 +77,7 @@ impl World<'_> {
                 peer_interval: plan.peer_interval,
                 // No entry has this secret, so more sessions are ended than by a real process.
                 first_contact: Some(group::contact(host, u64::MAX)),
-                machine: plan.vouches().then(|| group::machine(host)),
+                machine: plan.vouches().then_some(plan.identity.machine),
                 witness: plan.witness,
                 one_of_many: false,
                 confirm_slots: 1,
@@ -444,6 +445,7 @@ impl World<'_> {
                 });
             }
             self.wake_vip_task(host);
+            self.look_at_lists(host);
         }
         self.see_whether_stopped(host);
     }

@@ -78,6 +78,8 @@ pub(super) enum Event {
     Start { host: usize },
     /// A stop may have taken too long.
     TooLong { host: usize, process: u64 },
+    /// The daemons ask their agents about the check, and the promises are looked at.
+    Poll,
     /// A fault begins.
     Strike(usize),
     /// A fault ends.

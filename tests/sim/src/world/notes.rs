@@ -18,18 +18,20 @@ impl World<'_> {
         }
         self.trace
             .say(self.now, Who::Host(host), || format!("notes {note:?}"));
-        let lock_delay = it.process.as_ref().map(|process| process.plan.lock_delay);
-        it.note = written.then_some((note, it.boot, lock_delay.unwrap_or_default()));
+        let plan = it.process.as_ref().map_or(it.plan, |process| process.plan);
+        it.note = written.then_some((note, it.boot, plan));
         true
     }
 
     /// Returns what the previous process left, as `runtime::session` judges it.
     pub(super) fn before(&self, host: usize) -> PreviousSession {
         let it = &self.hosts[host];
-        let Some((note, boot, lock_delay)) = it.note.clone() else {
+        let Some((note, boot, plan)) = it.note.clone() else {
             return PreviousSession::Nothing;
         };
-        let same_terms = boot == it.boot && lock_delay == it.plan.lock_delay;
+        let same_terms = boot == it.boot
+            && plan.lock_delay == it.plan.lock_delay
+            && plan.identity == it.plan.identity;
         match note {
             Note::Nothing => PreviousSession::Nothing,
             Note::Live { name, session } if same_terms => {

@@ -70,6 +70,7 @@ impl World<'_> {
 
     /// Lets a host vouch for the one that has this address.
     pub(super) fn vouch(&mut self, from: usize, to: SocketAddr, question: u64) {
+        self.hosts[from].vouched = self.now;
         let Some(host) = group::host_at(to.ip()) else {
             return;
         };

@@ -9,6 +9,7 @@ use vip_elector::election::time::Timestamp;
 
 use super::catalog::set_check;
 use super::{Event, World};
+use crate::fault::Symptom;
 use crate::raft::{Proposal, SERVERS};
 use crate::request::{self, CHECK, KEY, Request, SERF, failure};
 use crate::store::{Command, Health, Timers};
@@ -167,10 +168,11 @@ impl World<'_> {
     }
 
     /// Returns the kind of a failure as the client finds it out: only the check of the service says
-    /// that the service is ill.
+    /// that the service is ill, and only if it has output.
     fn told_kind(&self, server: usize, host: usize, kind: FailureKind) -> FailureKind {
         let store = &self.cluster.servers[server].store;
-        let is_ill = store.check(&request::node(host), CHECK) == Some(Health::Critical);
+        let is_ill = store.check(&request::node(host), CHECK) == Some(Health::Critical)
+            && self.hosts[host].check.symptom(self.now) != Some(Symptom::Silent);
         if kind == FailureKind::CheckCritical && !is_ill {
             FailureKind::CheckPending
         } else {

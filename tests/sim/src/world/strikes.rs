@@ -8,7 +8,7 @@ use vip_elector::consul::lock::LOCK_FLAG;
 use vip_elector::election::lock::LockState;
 
 use super::{Event, World};
-use crate::fault::{Fault, Target};
+use crate::fault::{Fault, Symptom, Target};
 use crate::group;
 use crate::invariants::TIDYING;
 use crate::raft::SERVERS;
@@ -50,13 +50,15 @@ impl World<'_> {
                 self.nodes[host].frozen += 1;
             }
             Fault::FreezeServer { .. } | Fault::FreezeRaftLeader => self.nodes[host].frozen += 1,
-            Fault::Crash { .. } => {
+            Fault::Crash { .. } | Fault::Replace { .. } => {
                 self.die(host);
                 self.hosts[host].off += 1;
                 self.hosts[host].kernel.remove();
                 self.take_down(host, false);
             }
-            Fault::Stop { .. } | Fault::Reconfigure { .. } => self.ask_to_stop(host),
+            Fault::Stop { .. } | Fault::Rename { .. } | Fault::Reconfigure { .. } => {
+                self.ask_to_stop(host)
+            }
             Fault::CutAgent { ways, .. } => self.network.cut_local(host, ways, false),
             Fault::Isolate { ways, .. } => {
                 for other in 0..self.nodes.len() {
@@ -81,10 +83,9 @@ impl World<'_> {
                     self.lead(server);
                 }
             }
-            Fault::FlapCheck { .. } => {
-                self.hosts[host].critical += 1;
-                self.anti_entropy(host);
-            }
+            Fault::FlapCheck { .. } => self.fail_check(host, Symptom::Loud),
+            Fault::ServiceDown { symptom, .. } => self.fail_check(host, symptom),
+            Fault::SlowWrites => self.network.slow_writes += 1,
             Fault::Lag { .. } => {
                 if let Some(server) = self.cluster.servers.get_mut(host) {
                     server.lags += 1;
@@ -134,7 +135,7 @@ impl World<'_> {
                 }
                 self.hosts[host].drained.get_or_insert(self.now);
                 self.by_hand(Command::Put(Write {
-                    key: group::drain(KEY, &request::value(host)),
+                    key: group::drain(KEY, &self.hosts[host].plan.identity.value()),
                     value: Vec::new(),
                     flags: 0,
                 }));
@@ -152,7 +153,7 @@ impl World<'_> {
             Fault::RemoveFence { goes_on, .. } => self.remove_fence(host, goes_on),
             Fault::Replay => self.network.replays += 1,
             Fault::DeleteEntry { .. } => {
-                let entry = group::entry(KEY, &request::value(host));
+                let entry = group::entry(KEY, &self.hosts[host].plan.identity.value());
                 self.by_hand(Command::Delete(entry));
             }
             Fault::NoMemory { full, .. } => {
@@ -161,6 +162,7 @@ impl World<'_> {
             }
         }
         self.reachability_changed();
+        self.look_at_promises();
     }
 
     /// Ends a fault.
@@ -176,6 +178,10 @@ impl World<'_> {
                 self.start(host);
             }
             Fault::Stop { .. } => self.start(host),
+            Fault::Rename { .. } => {
+                self.hosts[host].plan.identity.name = self.hosts.len() + number;
+                self.start(host);
+            }
             Fault::Reconfigure { lock_delay, .. } => {
                 self.hosts[host].plan.lock_delay = lock_delay;
                 self.start(host);
@@ -186,7 +192,12 @@ impl World<'_> {
                 self.thaw_node(host);
             }
             Fault::FreezeServer { .. } | Fault::FreezeRaftLeader => self.thaw_node(host),
-            Fault::Crash { .. } => {
+            Fault::Crash { .. } | Fault::Replace { .. } => {
+                if let Fault::Replace { .. } = fault {
+                    self.hosts[host].plan.identity.machine =
+                        group::machine(self.hosts.len() + number);
+                    self.hosts[host].note = None;
+                }
                 self.hosts[host].off -= 1;
                 if self.hosts[host].off == 0 {
                     let it = &mut self.hosts[host];
@@ -215,10 +226,9 @@ impl World<'_> {
                 self.service_restarts(host, forgets);
                 self.bring_up(host);
             }
-            Fault::FlapCheck { .. } => {
-                self.hosts[host].critical -= 1;
-                self.anti_entropy(host);
-            }
+            Fault::FlapCheck { .. } => self.mend_check(host, Symptom::Loud),
+            Fault::ServiceDown { symptom, .. } => self.mend_check(host, symptom),
+            Fault::SlowWrites => self.network.slow_writes -= 1,
             Fault::Lag { .. } => {
                 if let Some(server) = self.cluster.servers.get_mut(host) {
                     server.lags -= 1;
@@ -275,7 +285,10 @@ impl World<'_> {
 
     fn resume(&mut self, host: usize) {
         self.hosts[host].drained = None;
-        self.by_hand(Command::Delete(group::drain(KEY, &request::value(host))));
+        self.by_hand(Command::Delete(group::drain(
+            KEY,
+            &self.hosts[host].plan.identity.value(),
+        )));
     }
 
     /// Acts as an operator: removes what is not a lock from the trigger key, because daemons leave
@@ -289,7 +302,7 @@ impl World<'_> {
             return;
         };
         for host in 0..self.hosts.len() {
-            let drain = group::drain(KEY, &request::value(host));
+            let drain = group::drain(KEY, &self.hosts[host].plan.identity.value());
             let store = &self.cluster.servers[leader].store;
             if store.read(&drain).entry.is_some() {
                 self.resume(host);
@@ -334,6 +347,7 @@ impl World<'_> {
                 self.cluster.leader = None;
             }
         }
+        self.restart_check(node);
         self.after(Duration::from_millis(200), Event::AntiEntropy { node });
     }
 

@@ -1,0 +1,96 @@
+//! Pure: the one schedule in eight whose hosts have the shipped defaults and constants. Its faults
+//! last long enough for a slow reaction to show, and its hosts may be cloned, renamed and replaced.
+
+use std::time::Duration;
+
+use fastrand::Rng;
+
+use super::{CALM, HostPlan, Schedule, Timed, millis, mix, plan, spread};
+use crate::fault::{Fault, Record, Symptom, Target};
+
+/// Returns whether the schedule of this seed is such a one.
+pub(super) const fn has(seed: u64) -> bool {
+    seed % 8 == 1
+}
+
+pub(super) fn draw(seed: u64) -> Schedule {
+    let draw = &mut Rng::with_seed(seed);
+    let count = [2, 2, 3, 3, 3, 4][draw.usize(..6)];
+    let mut hosts = plan::shipped_hosts(draw, count);
+    if draw.u8(..8) == 0 {
+        hosts[count - 1].identity = hosts[draw.usize(..count - 1)].identity;
+    }
+    let mut faults = Vec::new();
+    let mut at = CALM + millis(draw, 0, 2_000);
+    for _ in 0..draw.usize(1..=6) {
+        let until = at
+            + match draw.u8(..3) {
+                0 => spread(draw, 50.0, 2_000.0),
+                1 => millis(draw, 2_000, 15_000),
+                _ => millis(draw, 20_000, 35_000),
+            };
+        let fault = fault(draw, &hosts);
+        faults.push(Timed { at, until, fault });
+        at += match draw.u8(..4) {
+            0 => spread(draw, 1.0, 500.0),
+            _ => millis(draw, 500, 5_000),
+        };
+    }
+    if draw.u8(..6) == 0 {
+        // As with a database, whose replicas are not healthy until they are promoted.
+        let primary = draw.usize(..count);
+        for replica in (0..count).filter(|host| *host != primary) {
+            faults.push(Timed {
+                at: Duration::ZERO,
+                until: at + millis(draw, 0, 25_000),
+                fault: illness(draw, &hosts, Target::Host(replica)),
+            });
+        }
+    }
+    faults.sort_by_key(|timed| timed.at);
+    Schedule {
+        seed,
+        hosts,
+        faults,
+        is_shipped: true,
+    }
+}
+
+fn fault(draw: &mut Rng, hosts: &[HostPlan]) -> Fault {
+    let whom = [Target::LastLeader, Target::Standby][draw.usize(..2)];
+    let (with, ways) = (draw.usize(..hosts.len()), mix::ways(draw));
+    match draw.u8(..32) {
+        0..=5 => illness(draw, hosts, whom),
+        6..=9 => Fault::RestartAgent {
+            whom,
+            leave: draw.bool(),
+            forgets: draw.bool(),
+        },
+        10..=12 => Fault::Kill {
+            whom,
+            record: Record::Kept,
+        },
+        13 => Fault::Crash { whom },
+        14 | 15 => Fault::Replace { whom },
+        16 | 17 => Fault::Rename { whom },
+        18 | 19 => Fault::SlowWrites,
+        20 | 21 => Fault::Weather(mix::weather(draw)),
+        22 | 23 => Fault::CutPeers { whom, with, ways },
+        24 => Fault::CutAgent { whom, ways },
+        25 => Fault::Isolate { whom, ways },
+        26 => Fault::Stop { whom },
+        27 => Fault::Freeze { whom },
+        28 => Fault::Drain { whom },
+        29 => Fault::DestroySession,
+        30 => Fault::FreezeRaftLeader,
+        _ => Fault::ChangeRaftLeader,
+    }
+}
+
+fn illness(draw: &mut Rng, hosts: &[HostPlan], whom: Target) -> Fault {
+    let symptoms = [Symptom::Loud, Symptom::Silent, Symptom::Deregistered];
+    match symptoms.get(draw.usize(..4)) {
+        Some(&symptom) if hosts[0].has_check_id => Fault::ServiceDown { whom, symptom },
+        Some(_) | None => Fault::Unfit { whom },
+    }
+}

@@ -1,0 +1,97 @@
+//! Pure: checks each lease against every list of voters that is in force or can still be carried out.
+//!
+//! For all that a leader knows, such a list was carried out as soon as it was sent, and the session
+//! ended right after the last proof. A host on that list leads one lock-delay after that, or after it
+//! last vouched. A lease that lasts longer is wrong, even if this schedule makes no second holder of it.
+
+use std::time::Duration;
+
+use vip_elector::election::call::{Call, Change};
+use vip_elector::election::target::VipTarget;
+use vip_elector::election::voters::Voters;
+
+use super::World;
+use crate::group::Identity;
+use crate::invariants::Violation;
+use crate::request::{KEY, Request};
+
+/// A request that writes a list. It counts even if it is lost, or if its process is gone.
+#[derive(Debug)]
+pub(super) struct SentList {
+    host: usize,
+    sent: Duration,
+    /// The index of the lock that the request checks.
+    index: u64,
+    /// `None` takes the guard off, so that every host may lead.
+    voters: Option<Voters>,
+    lock_delay: Duration,
+}
+
+impl World<'_> {
+    /// Records a request if it writes a list.
+    pub(super) fn record_list(&mut self, request: &Request) {
+        let Call::Change(Change::SetVoters { index, voters, .. }) = &request.call else {
+            return;
+        };
+        self.lists.push(SentList {
+            host: request.host,
+            sent: request.sent,
+            index: *index,
+            voters: voters.clone(),
+            lock_delay: voters
+                .as_ref()
+                .map_or(request.plan.lock_delay, |it| it.lock_delay),
+        });
+        self.look_at_lists(request.host);
+    }
+
+    /// Checks the lease that a host has ordered, if it leads.
+    pub(super) fn look_at_lists(&mut self, host: usize) {
+        // An index says nothing in a store that has gone back in time.
+        if self.lists.is_empty() || self.invariants.restored.is_some() {
+            return;
+        }
+        let it = &self.hosts[host];
+        let order = it
+            .process
+            .as_ref()
+            .and_then(|process| process.machine.vip_order());
+        let Some(VipTarget::HeldUntil(lease)) = order.map(|order| order.target) else {
+            return;
+        };
+        let end = it.clock.when(lease.end());
+        let lock = self.cluster.newest().read(KEY).lock(KEY).state;
+        self.lists.retain(|list| {
+            let is_in_force = |voters: &Voters| Some(voters.number) == lock.list();
+            Some(list.index) == lock.index() || list.voters.as_ref().is_some_and(is_in_force)
+        });
+        let proof = self.invariants.last_proof(host);
+        for list in self.lists.iter().filter(|list| list.host == host) {
+            for other in (0..self.hosts.len()).filter(|other| *other != host) {
+                let leads = proof.max(list.sent).max(self.hosts[other].vouched) + list.lock_delay;
+                if end > leads
+                    && list
+                        .voters
+                        .as_ref()
+                        .is_none_or(|it| self.is_listed(other, it))
+                {
+                    self.violation = Some(Violation::BeyondList(host, other, end - leads));
+                }
+            }
+        }
+    }
+
+    /// Returns whether a host finds itself on a list.
+    pub(super) fn is_listed(&self, host: usize, voters: &Voters) -> bool {
+        let identity = self.identity(host);
+        voters.names(&identity.value(), Some(identity.machine))
+    }
+
+    /// Returns the identity of a host's daemon, or of its next one.
+    pub(super) fn identity(&self, host: usize) -> Identity {
+        let it = &self.hosts[host];
+        it.process
+            .as_ref()
+            .map_or(it.plan.identity, |process| process.plan.identity)
+    }
+}

@@ -1,0 +1,149 @@
+//! Pure: finds the states that a [`Promise`] rules out, and measures how long they last. It looks at
+//! hosts, links and Consul's keys, whichever faults have made them so.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use vip_elector::election::voters::{Host, Voters};
+
+use super::World;
+use super::check::CHECK_INTERVAL;
+use crate::fault::Fault;
+use crate::group;
+use crate::invariants::{Promise, Violation};
+use crate::process::Stop;
+use crate::request::KEY;
+
+/// How soon an agent must be back and have the check passing, for its restart to cost nothing.
+const QUICK_RESTART: Duration = Duration::from_secs(15);
+
+/// The promises that are still to be kept, each with its host, and since when.
+pub(super) type Overdue = BTreeMap<(Promise, usize), Duration>;
+
+impl World<'_> {
+    pub(super) fn look_at_promises(&mut self) {
+        if !self.schedule.is_shipped {
+            return;
+        }
+        let store = self.cluster.newest();
+        let list = group::stored_voters(KEY, store);
+        let mut open = match self.holder() {
+            Some(leader) => self.owed_by_leader(leader, list.as_ref()),
+            None => self.owed_without_leader(list.as_ref()),
+        };
+        open.extend(self.owed_after_restart());
+        self.overdue.retain(|owed, _| open.contains(owed));
+        for (promise, host) in open {
+            let since = *self.overdue.entry((promise, host)).or_insert(self.now);
+            if self.now >= since + promise.bound() {
+                self.violation = Some(Violation::Broken(promise, host));
+            }
+        }
+    }
+
+    /// Returns whether the daemon of a host runs, and is not about to stop.
+    pub(super) fn runs(&self, host: usize) -> bool {
+        let process = self.hosts[host].process.as_ref();
+        process.is_some_and(|process| process.frozen == 0 && process.stop == Stop::No)
+    }
+
+    fn owed_by_leader(&self, leader: usize, list: Option<&Voters>) -> Vec<(Promise, usize)> {
+        let mut open = Vec::new();
+        let it = &self.hosts[leader];
+        if it.unfit > 0 || self.agent_answers(leader) && it.check.shows_illness(self.now) {
+            open.push((Promise::IllLetsGo, leader));
+        }
+        let others = (0..self.hosts.len()).filter(|host| *host != leader);
+        let in_touch = others.filter(|host| {
+            self.reaches_store(*host)
+                && self.network.talks(leader, *host)
+                && self.network.talks(*host, leader)
+        });
+        if it.plan.has_check_id
+            && !self.agent_answers(leader)
+            && in_touch.clone().any(|host| self.is_fit(host))
+        {
+            open.push((Promise::StaleGivesWay, leader));
+        }
+        if !self.is_fit(leader) {
+            return open;
+        }
+        for host in in_touch {
+            let is_wanted = self.cluster.leader != Some(host) && !self.has_twin(host);
+            if is_wanted && !list.is_some_and(|list| self.is_listed(host, list)) {
+                open.push((Promise::EveryDaemonVotes, host));
+            }
+        }
+        if list.is_some_and(|list| !list.hosts.iter().all(|voter| self.exists(voter))) {
+            open.push((Promise::EveryVoterExists, leader));
+        }
+        open
+    }
+
+    fn owed_without_leader(&self, list: Option<&Voters>) -> Vec<(Promise, usize)> {
+        // How long a session outlives its daemon has bounds of its own.
+        if self
+            .cluster
+            .newest()
+            .read(KEY)
+            .lock(KEY)
+            .state
+            .holder()
+            .is_some()
+        {
+            return Vec::new();
+        }
+        let hosts = 0..self.hosts.len();
+        let can_free =
+            |host| self.reaches_store(host) && list.is_none_or(|list| self.is_listed(host, list));
+        if !hosts.clone().any(can_free) {
+            return Vec::new();
+        }
+        let promise = Promise::SomebodyLeads;
+        hosts
+            .filter(|host| self.is_fit(*host))
+            .map(|host| (promise, host))
+            .collect()
+    }
+
+    /// If nothing has happened so far but a quick restart of an agent, the first leader still has the address.
+    fn owed_after_restart(&self) -> Option<(Promise, usize)> {
+        let (first, later) = self.schedule.faults.split_first()?;
+        let is_quick = matches!(first.fault, Fault::RestartAgent { .. })
+            && first.until + CHECK_INTERVAL <= first.at + QUICK_RESTART;
+        let is_all = self.now > first.at && later.iter().all(|timed| self.now < timed.at);
+        let has_voters = !(0..self.hosts.len()).any(|host| self.has_twin(host));
+        let is_kept = self.leader_since().is_some_and(|since| since < first.at);
+        (is_quick && is_all && has_voters && !is_kept)
+            .then_some((Promise::RestartIsFree, self.victims[0]))
+    }
+
+    fn reaches_store(&self, host: usize) -> bool {
+        let is_reached = |leader| self.quorum(leader) && self.network.joined(host, leader);
+        self.runs(host)
+            && self.network.is_calm()
+            && self.agent_answers(host)
+            && self.cluster.leader.is_some_and(is_reached)
+    }
+
+    fn is_fit(&self, host: usize) -> bool {
+        let it = &self.hosts[host];
+        let drain = group::drain(KEY, &self.identity(host).value());
+        self.reaches_store(host)
+            && it.unfit == 0
+            && it.check.symptom(self.now).is_none()
+            && self.cluster.newest().read(&drain).entry.is_none()
+    }
+
+    fn has_twin(&self, host: usize) -> bool {
+        let name = self.identity(host).name;
+        (0..self.hosts.len()).any(|other| other != host && self.identity(other).name == name)
+    }
+
+    fn exists(&self, voter: &Host) -> bool {
+        let running = (0..self.hosts.len()).filter(|host| self.runs(*host));
+        running
+            .map(|host| self.identity(host))
+            .any(|it| it.machine == voter.machine && it.value() == voter.value)
+    }
+}
