@@ -21,7 +21,7 @@ mod takeover;
 mod vip;
 mod watches;
 
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ use vip_elector::election::rules::Rule;
 
 use self::agent::Service;
 use self::check::Check;
-use self::event::{Coming, Event};
+use self::event::{Agenda, Event};
 use self::lists::SentList;
 use self::promises::Overdue;
 use self::takeover::LostLeader;
@@ -119,8 +119,7 @@ struct World<'a> {
     schedule: &'a Schedule,
     game: RunOptions,
     now: Duration,
-    coming: BinaryHeap<Coming>,
-    drawn: u64,
+    coming: Agenda,
     draw: Rng,
     hosts: Vec<Host>,
     nodes: Vec<Node>,
@@ -242,8 +241,7 @@ impl<'a> World<'a> {
             schedule,
             game,
             now: Duration::ZERO,
-            coming: BinaryHeap::with_capacity(256),
-            drawn: 0,
+            coming: Agenda::default(),
             draw: Rng::with_seed(schedule.seed ^ 0x5eed_5eed_5eed_5eed),
             nodes: (0..hosts.len().max(SERVERS))
                 .map(|_| Node {
@@ -297,7 +295,7 @@ impl<'a> World<'a> {
             healed + bound + stays + Duration::from_millis(1),
             Event::Nothing,
         );
-        while let Some(Coming { at, event, .. }) = self.coming.pop() {
+        while let Some((at, event)) = self.coming.pop() {
             self.now = at;
             self.tally.events += 1;
             // The kernels have been in this state since the previous event.
@@ -392,12 +390,7 @@ impl<'a> World<'a> {
     }
 
     fn at(&mut self, at: Duration, event: Event) {
-        self.drawn += 1;
-        self.coming.push(Coming {
-            at,
-            number: self.drawn,
-            event,
-        });
+        self.coming.push(at, event);
     }
 
     fn after(&mut self, pause: Duration, event: Event) {

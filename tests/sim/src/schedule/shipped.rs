@@ -6,7 +6,7 @@ use std::time::Duration;
 use fastrand::Rng;
 
 use super::{CALM, HostPlan, Schedule, Timed, millis, mix, plan, spread};
-use crate::fault::{Fault, Record, Symptom, Target};
+use crate::fault::{Fault, NetworkConditions, Record, Symptom, Target};
 
 /// Returns whether the schedule of this seed is such a one.
 pub(super) const fn has(seed: u64) -> bool {
@@ -20,6 +20,47 @@ pub(super) fn draw(seed: u64) -> Schedule {
     if draw.u8(..8) == 0 {
         hosts[count - 1].identity = hosts[draw.usize(..count - 1)].identity;
     }
+    let mut faults = match draw.u8(..3) {
+        0 => storm(draw, &hosts),
+        _ => outages(draw, &hosts),
+    };
+    faults.sort_by_key(|timed| timed.at);
+    Schedule {
+        seed,
+        hosts,
+        faults,
+        is_shipped: true,
+    }
+}
+
+/// Draws a few short faults that come again and again while messages are late. Races need many
+/// tries, and would get few among all kinds of fault.
+fn storm(draw: &mut Rng, hosts: &[HostPlan]) -> Vec<Timed> {
+    let (mut at, until) = (CALM, CALM + Duration::from_secs(25));
+    let late = NetworkConditions {
+        late: draw.f64() / 2.0,
+        by: millis(draw, 300, 3_000),
+        ..NetworkConditions::default()
+    };
+    let lasting = [Fault::Weather(late), Fault::SlowWrites];
+    let lasting = &lasting[[0..1, 1..2, 0..2][draw.usize(..3)].clone()];
+    let mut faults: Vec<_> = lasting
+        .iter()
+        .map(|&fault| Timed { at, until, fault })
+        .collect();
+    let kinds = [(); 3].map(|()| fault(draw, hosts));
+    while at < until {
+        let until = at + spread(draw, 50.0, 5_000.0);
+        let fault = kinds[draw.usize(..kinds.len())];
+        faults.push(Timed { at, until, fault });
+        at += millis(draw, 100, 3_000);
+    }
+    faults
+}
+
+/// Draws faults of any kind and length, which often overlap.
+fn outages(draw: &mut Rng, hosts: &[HostPlan]) -> Vec<Timed> {
+    let count = hosts.len();
     let mut faults = Vec::new();
     let mut at = CALM + millis(draw, 0, 2_000);
     for _ in 0..draw.usize(1..=6) {
@@ -29,7 +70,7 @@ pub(super) fn draw(seed: u64) -> Schedule {
                 1 => millis(draw, 2_000, 15_000),
                 _ => millis(draw, 20_000, 35_000),
             };
-        let fault = fault(draw, &hosts);
+        let fault = fault(draw, hosts);
         faults.push(Timed { at, until, fault });
         at += match draw.u8(..4) {
             0 => spread(draw, 1.0, 500.0),
@@ -43,17 +84,11 @@ pub(super) fn draw(seed: u64) -> Schedule {
             faults.push(Timed {
                 at: Duration::ZERO,
                 until: at + millis(draw, 0, 25_000),
-                fault: illness(draw, &hosts, Target::Host(replica)),
+                fault: illness(draw, hosts, Target::Host(replica)),
             });
         }
     }
-    faults.sort_by_key(|timed| timed.at);
-    Schedule {
-        seed,
-        hosts,
-        faults,
-        is_shipped: true,
-    }
+    faults
 }
 
 fn fault(draw: &mut Rng, hosts: &[HostPlan]) -> Fault {

@@ -52,8 +52,8 @@ impl World<'_> {
         }
         if self.network.slow_writes > 0 && matches!(request.call, Call::Change(_)) {
             self.schedule_timeout(&request);
-            if self.draw.bool() {
-                let transit = LATEST.mul_f64(self.draw.f64().powi(2));
+            if self.draw.u8(..3) > 0 {
+                let transit = LATEST.mul_f64(self.draw.f64().powi(4));
                 self.after(transit, Event::Arrive(request));
             }
             return;

@@ -348,7 +348,8 @@ impl World<'_> {
                         self.wake_driver(host, at);
                         return;
                     }
-                    None => return,
+                    // A machine that has stopped has no deadline.
+                    None => return self.see_whether_stopped(host),
                 }
             };
             let Some(process) = &mut self.hosts[host].process else {
@@ -447,17 +448,12 @@ impl World<'_> {
             self.wake_vip_task(host);
             self.look_at_lists(host);
         }
-        self.see_whether_stopped(host);
     }
 
     fn see_whether_stopped(&mut self, host: usize) {
         let Some(process) = &mut self.hosts[host].process else {
             return;
         };
-        // A machine that has stopped has no deadline.
-        if process.machine.deadline().is_some() {
-            return;
-        }
         let Phase::Stopped(outcome) = process.machine.status().phase else {
             return;
         };

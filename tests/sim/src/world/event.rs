@@ -1,6 +1,5 @@
 //! Pure: the events of a simulation, in the order of their times.
 
-use std::cmp::Ordering;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -92,33 +91,22 @@ pub(super) enum Event {
     Nothing,
 }
 
-/// An event and its time.
-#[derive(Debug)]
-pub(super) struct Coming {
-    pub(super) at: Duration,
-    /// The order in which events were scheduled. Of two events at the same time, the one that was
-    /// scheduled first happens first.
-    pub(super) number: u64,
-    pub(super) event: Event,
+/// The events to come. Of two at the same time, the one that was scheduled first happens first.
+///
+/// Most events are due within a millisecond, so a sorted list is faster than a heap.
+#[derive(Debug, Default)]
+pub(super) struct Agenda {
+    latest_first: Vec<(Duration, Event)>,
 }
 
-impl PartialEq for Coming {
-    fn eq(&self, other: &Self) -> bool {
-        self.cmp(other) == Ordering::Equal
+impl Agenda {
+    pub(super) fn push(&mut self, at: Duration, event: Event) {
+        let later = self.latest_first.iter().rposition(|(other, _)| *other > at);
+        self.latest_first
+            .insert(later.map_or(0, |place| place + 1), (at, event));
     }
-}
 
-impl Eq for Coming {}
-
-impl PartialOrd for Coming {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for Coming {
-    /// The earliest event is the greatest, so that it is on top of the heap.
-    fn cmp(&self, other: &Self) -> Ordering {
-        (other.at, other.number).cmp(&(self.at, self.number))
+    pub(super) fn pop(&mut self) -> Option<(Duration, Event)> {
+        self.latest_first.pop()
     }
 }
