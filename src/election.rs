@@ -8,6 +8,7 @@ pub mod backoff;
 pub mod balance;
 pub mod call;
 pub mod candidate;
+pub mod check;
 pub mod health;
 
 pub mod lease;
