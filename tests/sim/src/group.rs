@@ -4,7 +4,9 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use vip_elector::consul::kv::Entry;
-use vip_elector::election::candidate::{Candidate, Contact, GroupRead, Request as Wish, Secret};
+use vip_elector::election::candidate::{
+    Candidate, Contact, GroupRead, Member, Request as Wish, Secret,
+};
 use vip_elector::election::session::SessionId;
 use vip_elector::election::voters::{Host, ListNumber, MachineId, Voters, VotersRead};
 
@@ -21,6 +23,9 @@ const SWITCHOVER: &str = "switchover";
 
 /// The folder of the witnesses, below the trigger key.
 const WITNESSES: &str = "witnesses/";
+
+/// The folder of the members, below the trigger key.
+const MEMBERS: &str = "members/";
 
 /// The list of voters, below the trigger key.
 const VOTERS: &str = "voters";
@@ -40,6 +45,11 @@ pub fn entry(key: &str, value: &str) -> String {
 /// Returns the key of a witness's entry.
 pub fn witness_entry(key: &str, value: &str) -> String {
     format!("{key}/{WITNESSES}{value}")
+}
+
+/// Returns the key of a member's entry.
+pub fn member_entry(key: &str, value: &str) -> String {
+    format!("{key}/{MEMBERS}{value}")
 }
 
 /// Returns the key with which an operator requests a switchover.
@@ -62,12 +72,19 @@ pub fn written_voters(voters: &Voters) -> Vec<u8> {
     let Voters {
         number: ListNumber(number),
         lock_delay,
+        unlisted_wait,
         hosts,
-        ..
     } = voters;
-    let mut text = format!("{number} {}", lock_delay.as_millis());
+    let mut text = format!(
+        "{number} {} {}",
+        lock_delay.as_millis(),
+        unlisted_wait.as_millis()
+    );
     for host in hosts {
         text += &format!(" {}={}", host.value, host.machine.0);
+        if let Some(address) = host.address {
+            text += &format!("={address}");
+        }
     }
     text.into_bytes()
 }
@@ -83,12 +100,13 @@ fn voters(entry: &Entry, text: &str) -> Option<VotersRead> {
     let mut words = text.split(' ');
     let number = ListNumber(words.next()?.parse().ok()?);
     let lock_delay = Duration::from_millis(words.next()?.parse().ok()?);
+    let unlisted_wait = Duration::from_millis(words.next()?.parse().ok()?);
     let host = |word: &str| {
-        let (value, machine) = word.split_once('=')?;
+        let mut parts = word.split('=');
         Some(Host {
-            value: value.to_owned(),
-            machine: MachineId(machine.parse().ok()?),
-            address: None,
+            value: parts.next()?.to_owned(),
+            machine: MachineId(parts.next()?.parse().ok()?),
+            address: parts.next().and_then(|address| address.parse().ok()),
         })
     };
     let hosts = words.map(host).collect::<Option<_>>()?;
@@ -96,8 +114,9 @@ fn voters(entry: &Entry, text: &str) -> Option<VotersRead> {
         index: entry.modify_index,
         voters: Voters {
             number,
-            unlisted_wait: crate::schedule::UNLISTED_WAIT,
+
             lock_delay,
+            unlisted_wait,
             hosts,
         },
         since: None,
@@ -193,6 +212,8 @@ pub fn read(trigger_key: &str, listing: &Listing) -> GroupRead {
             });
         } else if name == VOTERS {
             read.voters = voters(entry, text);
+        } else if let Some(value) = name.strip_prefix(MEMBERS) {
+            read.members.extend(member(value, entry.modify_index, text));
         } else if let Some(value) = name.strip_prefix(DRAIN) {
             read.drained.push(value.to_owned());
         } else if let Some(value) = name.strip_prefix(CANDIDATES)
@@ -229,6 +250,16 @@ pub fn addressee(contact: &Contact) -> (usize, u64) {
     let mut number = [0; 8];
     number.copy_from_slice(&secret[..8]);
     (host, u64::from_le_bytes(number))
+}
+
+fn member(value: &str, index: u64, text: &str) -> Option<Member> {
+    let entry = candidate(value, &SessionId::new(""), text)?;
+    Some(Member {
+        value: entry.value,
+        index,
+        contact: entry.contact?,
+        machine: entry.machine,
+    })
 }
 
 fn candidate(value: &str, session: &SessionId, text: &str) -> Option<Candidate> {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use vip_elector::election::call::{Answer, Failure, OpId};
 use vip_elector::election::candidate::Secret;
+use vip_elector::election::check::CheckJudge;
 use vip_elector::election::health::Health;
 use vip_elector::election::machine::Machine;
 use vip_elector::election::peer::{Datagram, Neighbours};
@@ -47,6 +48,10 @@ pub struct Process {
     pub report: Option<VipReport>,
     /// The newest health of the host, if the driver has not handled it yet.
     pub health: Option<Health>,
+    /// The judge of the check of `--check-id`, once the agent was asked about it.
+    pub judge: Option<CheckJudge>,
+    /// What that check says about the health of the host.
+    pub checked: Health,
     /// Datagrams that the driver has not handled yet: when each arrived, from which host, and its
     /// content. The time is `None` if the process was frozen when the datagram arrived.
     pub heard: VecDeque<(Option<Timestamp>, usize, Rc<Datagram>)>,
@@ -147,6 +152,11 @@ impl Process {
             pending: BTreeMap::new(),
             report: None,
             health: None,
+            judge: None,
+            checked: match plan.has_check_id {
+                true => Health::Unknown,
+                false => Health::Good,
+            },
             heard: VecDeque::new(),
             vouched: VecDeque::new(),
             answered: None,

@@ -268,6 +268,15 @@ pub fn transaction(change: &Change, key: &str, standing: Standing) -> Vec<Op> {
             Op::CheckSession(entry(), session.clone()),
             Op::Delete(entry()),
         ],
+        Change::RegisterMember => vec![Op::Set(Write {
+            key: group::member_entry(&key(), &ours),
+            value: standing.written(),
+            flags: 0,
+        })],
+        Change::UnregisterMember { value, index } => {
+            let entry = group::member_entry(&key(), value);
+            vec![Op::CheckIndex(entry.clone(), *index), Op::Delete(entry)]
+        }
         Change::DropSwitchover { index } => {
             let wish = group::switchover(&key());
             vec![Op::CheckIndex(wish.clone(), *index), Op::Delete(wish)]

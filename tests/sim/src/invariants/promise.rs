@@ -17,6 +17,8 @@ pub enum Promise {
     RestartIsFree,
     /// A fit host takes a lock that nobody holds, if any daemon on the list reaches the store.
     SomebodyLeads,
+    /// If none does, the status of a fit host shows the long wait, so that an operator can end it.
+    LongWaitShows,
     /// Every running daemon is on the list, except the one beside the raft leader.
     EveryDaemonVotes,
     /// Every host on the list has a running daemon.
@@ -30,7 +32,10 @@ impl Promise {
             Self::IllLetsGo => Duration::from_secs(5),
             Self::StaleGivesWay => Duration::from_secs(20),
             Self::RestartIsFree => Duration::ZERO,
-            Self::SomebodyLeads | Self::EveryDaemonVotes | Self::EveryVoterExists => CATCHING_UP,
+            Self::SomebodyLeads
+            | Self::LongWaitShows
+            | Self::EveryDaemonVotes
+            | Self::EveryVoterExists => CATCHING_UP,
         }
     }
 
@@ -41,6 +46,7 @@ impl Promise {
             Self::StaleGivesWay => "a leader without its agent",
             Self::RestartIsFree => "address lost to a restart",
             Self::SomebodyLeads => "a fit host waits in vain",
+            Self::LongWaitShows => "a long wait without a word",
             Self::EveryDaemonVotes => "a daemon that is no voter",
             Self::EveryVoterExists => "a voter that does not exist",
         }

@@ -177,6 +177,8 @@ impl World<'_> {
         self.trace.say(self.now, Who::Host(host), || {
             format!("g{group} is {local_id:?}, before it {before:?}")
         });
+        let process = self.hosts[host].process.as_ref();
+        let contact = process.map(|process| group::contact(host, process.number));
         let params = Params {
             terms: LeaseTerms::managed(self.schedule.lock_delay, TTL)
                 .with_unlisted_wait(UNLISTED_WAIT),
@@ -192,8 +194,7 @@ impl World<'_> {
                 confirm_slots: 4,
                 in_crowd: true,
                 peer_interval: self.schedule.vouches.then_some(PEER_INTERVAL),
-                // No entry has this secret, so more sessions are ended than by a real process.
-                first_contact: Some(group::contact(host, u64::MAX)),
+                first_contact: contact.filter(|_| self.schedule.vouches),
                 machine: self.schedule.vouches.then(|| group::machine(host)),
                 ..Options::default()
             },

@@ -44,6 +44,7 @@ impl World<'_> {
                 Call::WatchGroup { .. }
                     | Call::Change(Change::RegisterCandidate(_))
                     | Call::Change(Change::UnregisterCandidate(_))
+                    | Call::Change(Change::RegisterMember | Change::UnregisterMember { .. })
                     | Call::Change(Change::HandOver { .. })
                     | Call::Change(Change::DropSwitchover { .. })
             ),

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use vip_elector::election::check::{CheckJudge, POLL_INTERVAL, Seen, Verdict};
+use vip_elector::election::health::Health;
+
 use super::{Event, World};
 use crate::fault::Symptom;
+use crate::trace::Who;
 
 /// The time between two runs of the check. After a restart, the agent runs it at some point in there.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-
-/// How often a daemon asks its agent about the check.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// For how long after the agent's start a check may be taken for one that has not run yet.
 const GRACE: Duration = Duration::from_secs(16);
@@ -74,17 +75,68 @@ impl World<'_> {
 
     pub(super) fn poll(&mut self) {
         for host in 0..self.hosts.len() {
-            if self.hosts[host].plan.has_check_id && self.runs(host) {
-                self.ask_agent(host);
-            }
+            self.ask_agent(host);
         }
         self.look_at_promises();
         self.after(POLL_INTERVAL, Event::Poll);
     }
 
-    fn ask_agent(&mut self, host: usize) {
-        if self.agent_answers(host) && self.hosts[host].check.symptom(self.now).is_none() {
-            self.hosts[host].check.restarted = None;
+    /// Lets a daemon with `--check-id` ask its agent, and tells its machine if the health has changed.
+    pub(super) fn ask_agent(&mut self, host: usize) {
+        if !self.hosts[host].plan.has_check_id || !self.runs(host) {
+            return;
         }
+        let (answers, is_refused) = (self.agent_answers(host), self.nodes[host].down > 0);
+        let it = &mut self.hosts[host];
+        let Some(process) = &mut it.process else {
+            return;
+        };
+        let now = it.clock.read(self.now);
+        let is_first = process.judge.is_none();
+        let judge = process.judge.get_or_insert_with(|| CheckJudge::new(now));
+        if is_refused {
+            judge.interrupted(now);
+        } else if answers {
+            let symptom = it.check.symptom(self.now);
+            it.check.restarted.take_if(|_| symptom.is_none());
+            judge.saw(now, seen(symptom));
+        }
+        let health = match judge.verdict(now) {
+            Verdict::NeverSeen | Verdict::Passing => Health::Good,
+            Verdict::NotRunYet => Health::Unknown,
+            Verdict::Stale => Health::Stale,
+            Verdict::Critical { .. } | Verdict::Dropped => Health::Bad("check".to_owned()),
+        };
+        if is_first || health != process.checked {
+            self.trace.say(self.now, Who::Host(host), || {
+                format!("by its check: {health:?}")
+            });
+            process.checked = health;
+            self.probe(host);
+        }
+    }
+
+    /// Breaks the connection over which a daemon asks its agent.
+    pub(super) fn interrupt_judge(&mut self, host: usize) {
+        let it = &mut self.hosts[host];
+        if let Some(judge) = it
+            .process
+            .as_mut()
+            .and_then(|process| process.judge.as_mut())
+        {
+            judge.interrupted(it.clock.read(self.now));
+        }
+    }
+}
+
+fn seen(symptom: Option<Symptom>) -> Seen {
+    let critical = |output: &str| Seen::Critical {
+        output: output.to_owned(),
+    };
+    match symptom {
+        None => Seen::Passing,
+        Some(Symptom::Loud) => critical("refused"),
+        Some(Symptom::Silent) => critical(""),
+        Some(Symptom::Deregistered) => Seen::Missing,
     }
 }

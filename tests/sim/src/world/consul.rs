@@ -19,6 +19,10 @@ use crate::trace::Who;
 impl World<'_> {
     /// Sends a request from a daemon to its agent.
     pub(super) fn send(&mut self, host: usize, op: OpId, call: Call, timeout: Duration) {
+        // An earlier version knows no members. The machine waits for no answer to this.
+        if self.hosts[host].plan.old && call == Call::Change(Change::RegisterMember) {
+            return;
+        }
         let times_out = self.now + self.hosts[host].clock.lasts(timeout);
         if let Call::RegisterLivenessCheck { .. } | Call::PassLivenessCheck = call {
             self.hosts[host].fed = self.now;
@@ -160,17 +164,7 @@ impl World<'_> {
             | Call::DeregisterLivenessCheck
             | Call::CreateSession { .. }
             | Call::DestroySession(_)
-            | Call::Change(Change::MarkAbandoned { .. })
-            | Call::Change(Change::SetVoters { .. })
-            | Call::Change(Change::Free { .. })
-            | Call::Change(Change::Acquire { .. })
-            | Call::Change(Change::Restore(_))
-            | Call::Change(Change::Release { .. })
-            | Call::Change(Change::HandOver { .. })
-            | Call::Change(Change::RegisterCandidate(_))
-            | Call::Change(Change::UnregisterCandidate(_))
-            | Call::Change(Change::DropSwitchover { .. })
-            | Call::Change(Change::DetachSession { .. })
+            | Call::Change(_)
             | Call::Depose(_) => {
                 let id = self.number();
                 if let Some(command) = request::command(&request, TTL, id) {

@@ -63,6 +63,10 @@ impl World<'_> {
         let broken = missing.or(self.game.broken);
         terms = broken.map_or(terms, |rule| terms.breaking(rule));
         plan.liveness_ttl = plan.liveness(&terms);
+        let secret = match self.hosts[host].secret {
+            Some((secret, boot)) if boot == self.hosts[host].boot => secret,
+            Some(_) | None => number,
+        };
         let params = Params {
             terms,
             value: plan.identity.value(),
@@ -75,8 +79,7 @@ impl World<'_> {
                 preempt_after: plan.preempt_after,
                 liveness_ttl: plan.liveness_ttl,
                 peer_interval: plan.peer_interval,
-                // No entry has this secret, so more sessions are ended than by a real process.
-                first_contact: Some(group::contact(host, u64::MAX)),
+                first_contact: plan.peer_interval.map(|_| group::contact(host, secret)),
                 machine: plan.vouches().then_some(plan.identity.machine),
                 witness: plan.witness,
                 one_of_many: false,
@@ -87,7 +90,7 @@ impl World<'_> {
                 addresses: None,
                 gives_up_unanswered: false,
                 candidates: plan.candidates,
-                health: if plan.unknown {
+                health: if plan.unknown || plan.has_check_id {
                     Health::Unknown
                 } else {
                     self.fitness(host)
@@ -105,10 +108,7 @@ impl World<'_> {
         let (machine, actions) = Machine::start(params, it.clock.read(self.now), seed);
         let reconciler = Reconciler::new(Announcing::of(ADDRESS));
         let mut process = Process::new(number, self.now, plan, machine, reconciler, first);
-        process.secret = match it.secret {
-            Some((secret, boot)) if boot == it.boot => secret,
-            Some(_) | None => number,
-        };
+        process.secret = secret;
         if it.full == 0 {
             it.secret = Some((process.secret, it.boot));
         }
@@ -123,6 +123,7 @@ impl World<'_> {
         it.process = Some(process);
         self.do_all(host, actions);
         self.plan_turn(host, Duration::ZERO);
+        self.ask_agent(host);
         self.pump(host);
     }
 
@@ -207,7 +208,8 @@ impl World<'_> {
         if self.hosts[host].unfit > 0 {
             Health::Bad("unfit".to_owned())
         } else {
-            Health::Good
+            let process = self.hosts[host].process.as_ref();
+            process.map_or(Health::Good, |process| process.checked.clone())
         }
     }
 

@@ -7,11 +7,12 @@
 use std::time::Duration;
 
 use vip_elector::election::call::{Call, Change};
+use vip_elector::election::rules::Rule;
 use vip_elector::election::target::VipTarget;
 use vip_elector::election::voters::Voters;
 
 use super::World;
-use crate::group::Identity;
+use crate::group::{self, Identity};
 use crate::invariants::Violation;
 use crate::request::{KEY, Request};
 
@@ -84,7 +85,11 @@ impl World<'_> {
     /// Returns whether a host finds itself on a list.
     pub(super) fn is_listed(&self, host: usize, voters: &Voters) -> bool {
         let identity = self.identity(host);
-        voters.names(&identity.value(), Some(identity.machine))
+        let (value, machine) = (identity.value(), Some(identity.machine));
+        match self.game.broken == Some(Rule::VoterIsOneMachine) {
+            true => voters.names(&value, machine),
+            false => voters.lists(&value, machine, Some(group::address(host))),
+        }
     }
 
     /// Returns the identity of a host's daemon, or of its next one.

@@ -55,8 +55,9 @@ impl World<'_> {
         let it = &mut self.hosts[host];
         match record {
             Record::Kept => {}
+            Record::Lost => (it.note, it.secret) = (None, None),
             // A note that cannot be read counts as missing.
-            Record::Lost | Record::Garbage => it.note = None,
+            Record::Garbage => it.note = None,
             Record::OtherBoot => {
                 if let Some((_, boot, _)) = &mut it.note {
                     *boot = u32::MAX;

@@ -4,6 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use vip_elector::consul::lock::LOCK_FLAG;
+use vip_elector::election::lock::FORCED;
+use vip_elector::election::status::LockDelay;
 use vip_elector::election::voters::{Host, Voters};
 
 use super::World;
@@ -13,6 +16,7 @@ use crate::group;
 use crate::invariants::{Promise, Violation};
 use crate::process::Stop;
 use crate::request::KEY;
+use crate::store::{Command, Op, Write};
 
 /// How soon an agent must be back and have the check passing, for its restart to cost nothing.
 const QUICK_RESTART: Duration = Duration::from_secs(15);
@@ -35,7 +39,12 @@ impl World<'_> {
         self.overdue.retain(|owed, _| open.contains(owed));
         for (promise, host) in open {
             let since = *self.overdue.entry((promise, host)).or_insert(self.now);
-            if self.now >= since + promise.bound() {
+            if self.now < since + promise.bound() {
+                continue;
+            }
+            if promise == Promise::LongWaitShows && self.shows_long_wait(host) {
+                self.force_failover();
+            } else {
                 self.violation = Some(Violation::Broken(promise, host));
             }
         }
@@ -45,6 +54,27 @@ impl World<'_> {
     pub(super) fn runs(&self, host: usize) -> bool {
         let process = self.hosts[host].process.as_ref();
         process.is_some_and(|process| process.frozen == 0 && process.stop == Stop::No)
+    }
+
+    fn shows_long_wait(&self, host: usize) -> bool {
+        let process = self.hosts[host].process.as_ref();
+        let shown = process.and_then(|process| process.machine.status().lock_delay);
+        matches!(shown, Some(LockDelay::Unlisted(_)))
+    }
+
+    /// Acts as an operator who finds that the address does not answer, and runs `failover --force`.
+    fn force_failover(&mut self) {
+        self.tally.saw("failovers forced");
+        let forced = Write {
+            key: KEY.to_owned(),
+            value: FORCED.into(),
+            flags: LOCK_FLAG,
+        };
+        self.by_hand(Command::Txn(vec![
+            Op::CheckIndex(KEY.to_owned(), self.cluster.newest().index_at(KEY)),
+            Op::Delete(group::voters_key(KEY)),
+            Op::Set(forced),
+        ]));
     }
 
     fn owed_by_leader(&self, leader: usize, list: Option<&Voters>) -> Vec<(Promise, usize)> {
@@ -96,10 +126,10 @@ impl World<'_> {
         let hosts = 0..self.hosts.len();
         let can_free =
             |host| self.reaches_store(host) && list.is_none_or(|list| self.is_listed(host, list));
-        if !hosts.clone().any(can_free) {
-            return Vec::new();
-        }
-        let promise = Promise::SomebodyLeads;
+        let promise = match hosts.clone().any(can_free) {
+            true => Promise::SomebodyLeads,
+            false => Promise::LongWaitShows,
+        };
         hosts
             .filter(|host| self.is_fit(*host))
             .map(|host| (promise, host))

@@ -333,6 +333,7 @@ impl World<'_> {
         }
         self.nodes[node].down += 1;
         self.nodes[node].held.clear();
+        self.interrupt_judge(node);
     }
 
     fn bring_up(&mut self, node: usize) {

@@ -102,6 +102,7 @@ fn read(store: &Store, watch: &Request) -> Answer {
         if watch.plan.old {
             read.voters = None;
             read.witnesses.clear();
+            read.members.clear();
         }
         Answer::Group(read)
     } else {
