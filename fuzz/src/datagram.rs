@@ -7,6 +7,7 @@ use ring::hmac;
 use vip_elector::election::candidate::Secret;
 use vip_elector::election::peer::{Datagram, Message};
 use vip_elector::election::session::SessionId;
+use vip_elector::peers::wire::inquiry::Inquiry;
 use vip_elector::peers::wire::{Key, LENGTH, Sealed, list, vouch};
 
 const SECRET: Secret = Secret([7; 32]);
@@ -25,6 +26,16 @@ pub(crate) fn take(input: &[u8]) {
     signed(&key, input);
     listed(&key, input);
     vouched(&key, input);
+    inquired(input);
+}
+
+/// Checks the input as an inquiry, which anybody may send: its answer is no longer, and gets no answer itself.
+fn inquired(input: &[u8]) {
+    if let Some(inquiry) = Inquiry::parse(input) {
+        assert_eq!(inquiry.question(), input);
+        assert!(inquiry.answer().len() <= input.len());
+        assert_eq!(Inquiry::parse(&inquiry.answer()), None);
+    }
 }
 
 /// Checks the input itself as a datagram. It practically never has a valid signature.

@@ -7,7 +7,7 @@
 //!
 //! A flood of datagrams costs only the time to read them. They are read a few at a time, so that
 //! every other task gets its turn. None is logged above trace level, and none is stored before its
-//! signature is verified.
+//! signature is verified. An [`Inquiry`] has none, and is answered at once or not at all.
 //!
 //! # Many groups
 //!
@@ -32,7 +32,7 @@ mod listeners;
 mod proxy;
 mod vouching;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -59,6 +59,7 @@ use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 use crate::lock::lock;
 use crate::peers::Heard;
+use crate::peers::wire::inquiry::Inquiry;
 use crate::peers::wire::list::{self, Part};
 use crate::peers::wire::{Key, Sealed, SecretId, vouch};
 
@@ -121,6 +122,8 @@ pub struct PeerSocket {
     questions: Arc<Mutex<VecDeque<Question>>>,
     /// The questions that were answered recently: who asked about which leader, and the sequence.
     answered: Arc<Mutex<VecDeque<(Route, u64)>>>,
+    /// The groups for which this process has ever sent a heartbeat.
+    led: Arc<Mutex<BTreeSet<GroupId>>>,
     counts: Arc<Counts>,
     vouching: Arc<Vouching>,
     reading: Arc<Mutex<Reading>>,
@@ -212,6 +215,7 @@ impl PeerSocket {
             repeats: Arc::default(),
             questions: Arc::default(),
             answered: Arc::default(),
+            led: Arc::default(),
             counts: Arc::default(),
             vouching: Arc::default(),
             reading: Arc::default(),
@@ -282,6 +286,7 @@ impl PeerSocket {
             audiences: Arc::clone(&slot.audiences),
             listens_to: None,
             is_leaving: false,
+            has_led: false,
             heartbeats: Arc::clone(&slot.heartbeats),
             socket: self.clone(),
             inside,
@@ -330,6 +335,12 @@ impl PeerSocket {
     }
 
     fn dispatch(&self, bytes: &[u8], from: SocketAddr) {
+        if let Some(inquiry) = Inquiry::parse(bytes) {
+            if lock(&self.led).contains(&inquiry.group) {
+                self.send(from, &inquiry.answer());
+            }
+            return;
+        }
         let mut slots = self.inboxes();
         if let Some(sealed) = vouch::Sealed::parse(bytes) {
             return match self.vouching.open(&sealed) {

@@ -1,5 +1,5 @@
 //! Pure: the format of the datagrams. All have the same length, except those of a [`list`] and those
-//! by which a host [vouches](vouch), and each is signed for one receiver.
+//! by which a host [vouches](vouch), and each is signed for one receiver. Only an [`inquiry`] (kinds 9 and 10) is not.
 //!
 //! ```text
 //!  0  magic "vipe"             54  sequence
@@ -15,6 +15,7 @@
 //! caller looks up the [`Key`] by the secret's id. The signature is verified last, and nothing is
 //! allocated before that.
 
+pub mod inquiry;
 pub mod list;
 mod uuid;
 pub mod vouch;

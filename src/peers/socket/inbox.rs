@@ -36,6 +36,8 @@ pub struct Inbox {
     pub(super) listens_to: Option<SessionId>,
     /// Whether the group has given notice.
     pub(super) is_leaving: bool,
+    /// Whether the socket knows that the group has sent a heartbeat.
+    pub(super) has_led: bool,
     pub(super) heartbeats: Arc<Mutex<BTreeMap<SessionId, LatestHeartbeat>>>,
     /// The time between two heartbeats, if several groups share them.
     pub(super) interval: Option<Duration>,
@@ -145,6 +147,9 @@ impl Inbox {
         let now = clock::now();
         if let Message::Heartbeat { .. } = datagram.message {
             self.listeners.hears(now, &datagram.from, contact);
+            if !std::mem::replace(&mut self.has_led, true) {
+                lock(&self.socket.led).insert(self.inside.group);
+            }
         }
         let Some(interval) = self.interval else {
             return self.socket.say(contact, datagram);
