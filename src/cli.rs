@@ -37,7 +37,7 @@ pub struct Cli {
     #[arg(index = 1, value_enum, value_name = "COMMAND", hide = true)]
     pub command: Option<Command>,
     /// What the command is about: the host of switchover, drain or resume, by its trigger value, or the
-    /// groups of status
+    /// groups of status or failover
     #[arg(index = 2, value_name = "NAME", hide = true)]
     pub names: Vec<String>,
     /// The flags, wherever they stood.
@@ -52,7 +52,7 @@ impl Cli {
     /// Returns the groups that were named behind the command.
     pub fn groups(&self) -> &[String] {
         match self.command {
-            Some(Command::Status) => &self.names,
+            Some(Command::Status | Command::Failover) => &self.names,
             Some(Command::Switchover) => self.names.get(1..).unwrap_or_default(),
             Some(
                 Command::Drain
@@ -301,7 +301,7 @@ pub struct Flags {
     #[arg(long, help_heading = "Operation")]
     pub list: bool,
 
-    /// For drain: do not ask if no other host can lead
+    /// For drain: do not ask if no other host can lead. For failover: the last leader is off
     #[arg(long, help_heading = "Operation")]
     pub force: bool,
 
@@ -459,8 +459,8 @@ fn misplaced(cli: &Cli) -> Option<String> {
     if flags.list && !is(Command::Status) {
         return Some("--list belongs to status".to_owned());
     }
-    if flags.force && !is(Command::Drain) {
-        return Some("--force belongs to drain".to_owned());
+    if flags.force && !is(Command::Drain) && !is(Command::Failover) {
+        return Some("--force belongs to drain and failover".to_owned());
     }
     if flags.unless_last && !is(Command::Drain) {
         return Some("--unless-last belongs to drain".to_owned());

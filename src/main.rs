@@ -81,6 +81,7 @@ fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         Some(
             Command::Status
             | Command::Switchover
+            | Command::Failover
             | Command::Drain
             | Command::Resume
             | Command::Rebalance,
@@ -221,6 +222,10 @@ fn order(cli: &Cli) -> OperatorCommand {
         Some(Command::Switchover) => OperatorCommand::Switchover {
             to: to.as_ref().or(host).cloned(),
             groups,
+        },
+        Some(Command::Failover) => OperatorCommand::Failover {
+            groups,
+            force: cli.flags.force,
         },
         Some(Command::Drain) => OperatorCommand::Drain(host.cloned()),
         Some(Command::Resume) => OperatorCommand::Resume(host.cloned()),

@@ -1,4 +1,4 @@
-//! Driver: the commands for operators: `status`, `switchover`, `drain`, `resume` and `rebalance`. They
+//! Driver: the commands for operators: `status`, `switchover`, `failover`, `drain`, `resume` and `rebalance`. They
 //! work on any host that reaches Consul.
 //!
 //! Each command is a process of its own that ends by itself. None of this code runs in a daemon,
@@ -13,6 +13,7 @@ mod daemons;
 mod data;
 mod drain;
 mod everywhere;
+mod failover;
 mod find;
 mod handover_timer;
 mod handovers;
@@ -58,7 +59,7 @@ pub use self::names::known_names;
 pub use self::page::open_page;
 pub(crate) use self::pick::listed;
 pub(crate) use self::reasons::without_numbers;
-pub(crate) use self::remarks::{LONG_WAIT_MS, bring_back, way_out};
+pub(crate) use self::remarks::{bring_back, lost_leader, way_out};
 pub use self::service::{how_to_check, why_none_runs};
 pub use self::settings::{Settings, SettingsError};
 pub use self::status::{StatusOptions, status_without_configuration};
@@ -99,6 +100,13 @@ pub enum OperatorCommand {
         to: Option<String>,
         /// The groups: their trigger keys, or the last parts of these. Empty for all groups.
         groups: Vec<String>,
+    },
+    /// End the long wait for a lost leader.
+    Failover {
+        /// The groups, as for a switchover.
+        groups: Vec<String>,
+        /// Whether the operator vouches that this leader is off. If not, nothing is changed.
+        force: bool,
     },
     /// Keep the host with this trigger value from leading. `None` is the host that the command runs
     /// on.
@@ -244,7 +252,7 @@ impl OperatorCommand {
     const fn is_for_all(&self) -> bool {
         match self {
             Self::Status(_) => false,
-            Self::Switchover { groups, .. } => groups.is_empty(),
+            Self::Switchover { groups, .. } | Self::Failover { groups, .. } => groups.is_empty(),
             Self::Drain(_) | Self::Resume(_) | Self::Rebalance => true,
         }
     }
@@ -252,7 +260,7 @@ impl OperatorCommand {
     const fn moves_leaders(&self) -> bool {
         match self {
             Self::Switchover { .. } | Self::Drain(_) | Self::Rebalance => true,
-            Self::Status(_) | Self::Resume(_) => false,
+            Self::Status(_) | Self::Resume(_) | Self::Failover { .. } => false,
         }
     }
 }
@@ -294,6 +302,10 @@ impl Operator<'_> {
                 }
                 done
             }
+            (OperatorCommand::Failover { groups, force }, _) => self
+                .fail_over(&self.picked(groups)?, *force)
+                .await
+                .map(|()| true),
             (OperatorCommand::Drain(_), []) => Err(Error::NoSuchGroup(
                 "nothing was drained: without a group, no host is known".to_owned(),
             )),

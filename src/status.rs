@@ -25,9 +25,12 @@ pub mod words;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+
+use crate::election::lease::MAX_LOCK_DELAY;
 
 /// How many transitions of a group are reported; older ones are forgotten.
 pub const TRANSITIONS: usize = 16;
@@ -82,6 +85,13 @@ pub struct GroupReport {
     /// the lock, in milliseconds.
     #[serde(default)]
     pub lock_delay_left_ms: Option<u64>,
+    /// What is left of the long wait of a host that is no voter of a lost leader, in milliseconds.
+    /// `vip-elector failover --force` ends it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unlisted_wait_left_ms: Option<u64>,
+    /// The address of another host that uses this host's trigger value.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub twin: Option<SocketAddr>,
     /// The hosts that vouch for this leader, so that it keeps leading while Consul is silent. `None`
     /// if this host does not lead, or if none does.
     #[serde(default)]
@@ -146,6 +156,26 @@ pub struct GroupReport {
     /// What [`Report::refused_reload`] says. Readers of the report add it here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refused_reload: Option<RefusedReload>,
+}
+
+impl GroupReport {
+    /// Returns what is left of a wait that an operator can end, in milliseconds.
+    pub(crate) fn long_wait_ms(&self) -> Option<u64> {
+        // An earlier version does not say which wait it is. No other one is that long.
+        let is_long =
+            |left: &u64| Duration::from_millis(*left).as_secs() > MAX_LOCK_DELAY.as_secs();
+        self.unlisted_wait_left_ms
+            .or(self.lock_delay_left_ms.filter(is_long))
+    }
+}
+
+/// Returns as a sentence that the host at `twin` uses this host's trigger value, and what to do about it.
+pub(crate) fn twin_words(value: &str, twin: SocketAddr) -> (String, &'static str) {
+    (
+        format!("two hosts use the name {value}: this one, and the one at {twin}"),
+        "stop vip-elector on one of them, and give that host a trigger-value, or --hostname, of its own; a clone also needs \
+         a new /etc/machine-id",
+    )
 }
 
 /// Another machine that uses an address of this host.

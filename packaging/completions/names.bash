@@ -16,12 +16,13 @@ _vip_elector() {
     fi
     for word in "${COMP_WORDS[@]:1:COMP_CWORD-1}"; do
         case "$word" in
-            status|switchover|drain|resume) command="$word" ;;
+            status|switchover|failover|drain|resume) command="$word" ;;
         esac
     done
     case "$command $prev" in
         *" --to"|"switchover switchover"|"drain drain"|"resume resume") names=hosts ;;
         *" --daemon"|*" --trigger-key"|"status status") names=groups ;;
+        "failover --force"|"failover "[!-]*) names=groups ;;
         "status --json"|"status --list"|"status --watch"|"status --wide"|"status "[!-]*|"switchover "[!-]*) names=groups ;;
     esac
     if [[ -z "$names" || "$cur" == -* ]]; then

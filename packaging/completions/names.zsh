@@ -13,9 +13,9 @@ _vip-elector_groups() {
 }
 
 _vip-elector_names() {
-    local -i place=${words[(i)(status|switchover|drain|resume)]}
+    local -i place=${words[(i)(status|switchover|failover|drain|resume)]}
     case ${words[place]} in
-        status) _vip-elector_groups ;;
+        status|failover) _vip-elector_groups ;;
         switchover) (( CURRENT == place + 1 )) && _vip-elector_hosts || _vip-elector_groups ;;
         drain|resume) _vip-elector_hosts ;;
     esac

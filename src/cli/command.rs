@@ -10,6 +10,8 @@ pub enum Command {
     Status,
     /// Move the address to HOST, or to the best candidate; of all groups, or GROUP
     Switchover,
+    /// With --force: end the long wait for a lost leader that you know to be off
+    Failover,
     /// Keep HOST, or this host, from leading, also after a restart
     Drain,
     /// Allow HOST, or this host, to lead again
@@ -36,6 +38,7 @@ impl Command {
         match self {
             Self::Status
             | Self::Switchover
+            | Self::Failover
             | Self::Drain
             | Self::Resume
             | Self::Rebalance
@@ -47,7 +50,7 @@ impl Command {
     /// How many hosts or groups may be named behind it.
     pub(super) const fn max_names(self) -> usize {
         match self {
-            Self::Status | Self::Switchover => usize::MAX,
+            Self::Status | Self::Switchover | Self::Failover => usize::MAX,
             Self::Drain | Self::Resume => 1,
             Self::Rebalance | Self::CheckConfig | Self::AclPolicy | Self::Doctor => 0,
         }

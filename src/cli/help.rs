@@ -53,15 +53,10 @@ pub(super) fn full(command: Command) -> Command {
 pub(super) fn brief(command: Command) -> Command {
     common(command)
         .mut_args(|flag| {
-            let hidden = !BRIEF.contains(&flag.get_id().as_str()) && !is_of_every_program(&flag);
+            let hidden = !BRIEF.contains(&flag.get_id().as_str());
             flag.hide(hidden).help_heading(None)
         })
         .after_help(BRIEF_END)
-}
-
-/// `-h` and `-V` are on both pages.
-fn is_of_every_program(flag: &Arg) -> bool {
-    ["help", "version"].contains(&flag.get_id().as_str())
 }
 
 fn common(command: Command) -> Command {

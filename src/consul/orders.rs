@@ -5,10 +5,12 @@ use std::time::Duration;
 use crate::consul::client::Client;
 use crate::consul::error;
 use crate::consul::kv::Entry;
+use crate::consul::lock::LOCK_FLAG;
 use crate::consul::request::Operation;
 use crate::consul::txn::{Keys, Op, Part, Write};
 use crate::election::call::Failure;
-use crate::store::entries::{HOST_DRAINS, drain_key, host_drain_key, request_key};
+use crate::election::lock::FORCED;
+use crate::store::entries::{HOST_DRAINS, drain_key, host_drain_key, request_key, voters_key};
 use crate::store::sharing::OPERATIONS;
 
 const UNSHOWN: &str = "consul's answer does not show the request";
@@ -177,6 +179,41 @@ impl Client {
             .into_iter()
             .map(|keys| keys.and_then(index))
             .collect()
+    }
+
+    /// Takes the guard and the list of voters from free locks, so that hosts wait only for the lock-delay. Each of `locks`
+    /// is a trigger key and the index at which it was seen, or `None` if it was missing. Returns a result for each:
+    /// `Changed` if the key is no longer as it was seen.
+    pub(crate) async fn force_failovers(
+        &self,
+        locks: &[(&str, Option<u64>)],
+        timeout: Duration,
+    ) -> Vec<Result<(), Failure>> {
+        const EACH: usize = 3;
+        let lists: Vec<String> = locks.iter().map(|(key, _)| voters_key(key)).collect();
+        let parts = locks.iter().zip(&lists).map(|(&(key, index), list)| {
+            let operations: [_; EACH] = [
+                index.map_or(Op::CheckNotExists(key), |index| Op::CheckIndex(key, index)),
+                Op::Delete(list),
+                Op::Set(Write {
+                    key,
+                    value: FORCED.as_bytes(),
+                    flags: LOCK_FLAG,
+                }),
+            ];
+            Part {
+                operation: Operation::TransactGroup,
+                key,
+                doing: "end the wait for the last leader",
+                operations: operations.into(),
+            }
+        });
+        let parts: Vec<Part<'_>> = parts.collect();
+        let mut results = Vec::new();
+        for parts in parts.chunks(OPERATIONS / EACH) {
+            results.extend(self.transact_together(parts, timeout).await);
+        }
+        results.into_iter().map(|done| done.map(drop)).collect()
     }
 
     async fn order_everywhere(

@@ -6,10 +6,10 @@ use crate::consul::kv::Entry;
 use crate::consul::lock::{self, LOCK_FLAG, is_lock};
 use crate::consul::rule::Rule;
 use crate::election::call::{Failure, FailureKind};
-use crate::election::lock::{LockState, VACANT};
+use crate::election::lock::LockState;
 use crate::election::status::Unbacked;
-use crate::operate::{LONG_WAIT_MS, bring_back, seconds, way_out};
-use crate::status::{GroupReport, Role};
+use crate::operate::{bring_back, lost_leader, seconds, way_out};
+use crate::status::{GroupReport, Role, twin_words};
 
 /// What Consul contains about the group.
 #[derive(Clone, Debug)]
@@ -28,13 +28,15 @@ pub struct Facts {
     pub lock: Result<Option<(Entry, Option<String>)>, Failure>,
     /// All candidates, each with the node of its session.
     pub candidates: Result<Vec<Candidate>, Failure>,
+    /// The hosts whose daemon runs, but that are no candidates. They vouch, too.
+    pub members: Vec<Candidate>,
     /// Whether this host takes part in vouching.
     pub vouching: Vouching,
     /// The report of this host's daemon, if one runs.
     pub daemon: Option<GroupReport>,
 }
 
-/// A host that is ready to lead.
+/// A host that has an entry below the trigger key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
     /// Its trigger value.
@@ -71,14 +73,7 @@ impl Facts {
 
     /// Returns the last leader, if its session has ended and nobody has said that its address is off.
     pub fn lost_leader(&self) -> Option<String> {
-        match self.lock_state()? {
-            LockState::Abandoned { value, .. } if value != VACANT => Some(value),
-            LockState::Abandoned { .. }
-            | LockState::Missing
-            | LockState::Held { .. }
-            | LockState::Released { .. }
-            | LockState::NotALock { .. } => None,
-        }
+        lost_leader(&self.lock_state()?).map(str::to_owned)
     }
 
     /// Returns the leader that goes on although its session has ended. Its own daemon knows that, and
@@ -95,7 +90,8 @@ impl Facts {
         let candidates = self.candidates.as_ref().ok()?;
         let leader = self.leader()?;
         let is_ready = candidates.iter().any(|it| it.value == leader);
-        let can_vouch = candidates.len() > 1 && candidates.iter().all(|it| it.vouches);
+        let mut hosts = candidates.iter().chain(&self.members);
+        let can_vouch = hosts.clone().any(|it| it.value != leader) && hosts.all(|it| it.vouches);
         if self.vouching != Vouching::On || !is_ready || !can_vouch {
             return None;
         }
@@ -132,6 +128,15 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
     if let Some(unanswered) = daemon.and_then(|it| it.unanswered.as_ref()) {
         let (what, remedy) = unanswered.words();
         findings.problem("address", what, remedy);
+    }
+    if let Some(GroupReport {
+        value,
+        twin: Some(twin),
+        ..
+    }) = daemon
+    {
+        let (what, remedy) = twin_words(value, *twin);
+        findings.problem("name", what, remedy);
     }
     match &facts.candidates {
         Ok(candidates) => {
@@ -195,9 +200,9 @@ fn judge_lock(facts: &Facts, findings: &mut Findings) {
 fn judge_free(facts: &Facts, state: &LockState, findings: &mut Findings) {
     let key = &facts.key;
     let daemon = facts.daemon.as_ref();
-    let wait = daemon.and_then(|daemon| daemon.lock_delay_left_ms);
+    let wait = daemon.and_then(GroupReport::long_wait_ms);
     let lost = facts.lost_leader();
-    if let Some(left) = wait.filter(|left| *left > LONG_WAIT_MS) {
+    if let Some(left) = wait {
         let may_lead = match (&lost, state.list()) {
             (Some(leader), Some(_)) => {
                 format!("; {leader} may lead on meanwhile, if other hosts vouch for it")
@@ -211,7 +216,7 @@ fn judge_free(facts: &Facts, state: &LockState, findings: &mut Findings) {
                  left{may_lead}",
                 seconds(left)
             ),
-            way_out(key, state),
+            way_out(state),
         );
     }
     match (lost, state.list()) {
@@ -223,7 +228,7 @@ fn judge_free(facts: &Facts, state: &LockState, findings: &mut Findings) {
             findings.warning(
                 "lock",
                 format!(
-                    "the session of {leader} has ended, and it {may} for up to 2.5 minutes, as long as other hosts vouch for it"
+                    "the session of {leader} has ended, and it {may} as long as other hosts vouch for it"
                 ),
                 bring_back(&leader),
             );
@@ -236,7 +241,7 @@ fn judge_candidates(facts: &Facts, candidates: &[Candidate], findings: &mut Find
     let twins = candidates.iter().filter(|candidate| {
         candidate.value == facts.value && is_elsewhere(facts, candidate.node.as_ref())
     });
-    let mut alone = true;
+    let mut alone = facts.daemon.as_ref().is_none_or(|it| it.twin.is_none());
     for candidate in twins {
         alone = false;
         report_duplicate_name(facts, candidate.node.as_ref(), findings);
@@ -280,7 +285,8 @@ fn judge_vouching(facts: &Facts, candidates: &[Candidate], findings: &mut Findin
         }
         Vouching::On => {}
     }
-    let mut others = candidates.iter().filter(|it| it.value != facts.value);
+    let hosts = candidates.iter().chain(&facts.members);
+    let mut others = hosts.filter(|it| it.value != facts.value);
     if let Some(other) = others.clone().find(|it| !it.vouches) {
         findings.warning(
             "vouching",

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use super::remarks::why_not_here;
 use super::text::{moment, sentence};
 use super::view::{GroupView, HostRole, HostView, Lock};
-use crate::election::lock::LockState;
 use crate::status::{GroupReport, Role as Own};
 
 /// Returns the state of a group without Consul, which does not show it for the reason `why`.
@@ -26,6 +25,7 @@ pub(super) fn view(group: &str, why: &str, daemon: Option<GroupReport>) -> Group
             .unwrap_or_default(),
         lock_delay_ms: leads.and_then(|daemon| daemon.lock_delay_ms),
         hosts: daemon.iter().map(host).collect(),
+        members: Vec::new(),
         remarks: Vec::new(),
         faults: Vec::new(),
         unseen: vec![why.to_owned()],
@@ -34,7 +34,7 @@ pub(super) fn view(group: &str, why: &str, daemon: Option<GroupReport>) -> Group
         host_drains: Arc::default(),
     };
     let own = view.daemon.as_ref().map(|daemon| daemon.value.clone());
-    let remark = own.and_then(|own| why_not_here(&view, &LockState::Missing, &own));
+    let remark = own.and_then(|own| why_not_here(&view, &own));
     view.remarks.extend(remark);
     view
 }

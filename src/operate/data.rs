@@ -104,6 +104,9 @@ pub(super) fn parts(group: &str, seen: &GroupData) -> BTreeMap<String, HostData>
         part.is_witness = true;
         part.take_part(witness, seen);
     }
+    for member in &seen.below.members {
+        parts.entry(member.value.clone()).or_default();
+    }
     let mut services: Vec<_> = seen
         .known_services()
         .filter_map(|service| Some((service.host_of(group)?, service)))

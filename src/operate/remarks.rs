@@ -6,13 +6,8 @@ use super::data::HostData;
 use super::text::{one_line, seconds, sentence, since_when};
 use super::view::{GroupView, HostRole, Lock};
 use crate::election::candidate::GroupRead;
-use crate::election::lock::{LockState, VACANT};
-
-/// A wait that is longer than after most crashes. An operator may know that it is not needed.
-pub(crate) const LONG_WAIT_MS: u64 = 10_000;
-
-/// A wait of [`UNLISTED_WAIT`](crate::election::voters::UNLISTED_WAIT) that began less than 10 s ago.
-const JUST_BEGUN_MS: u64 = 590_000;
+use crate::election::lock::{FORCED, LockState, VACANT};
+use crate::status::{GroupReport, twin_words};
 
 /// Returns what is wrong in a group. `written` is the trigger value that the key contains.
 pub(super) fn faults(
@@ -48,6 +43,15 @@ pub(super) fn faults(
     if let Some(unanswered) = daemon.and_then(|it| it.unanswered.as_ref()) {
         let (what, remedy) = unanswered.words();
         let what = since_when(&what, &unanswered.since);
+        faults.push(sentence(&format!("{what}; {remedy}")));
+    }
+    if let Some(GroupReport {
+        value,
+        twin: Some(twin),
+        ..
+    }) = daemon
+    {
+        let (what, remedy) = twin_words(value, *twin);
         faults.push(sentence(&format!("{what}; {remedy}")));
     }
     faults.extend(other_addresses(below));
@@ -90,44 +94,48 @@ fn other_addresses(below: &GroupRead) -> Option<String> {
 /// Returns what to do about a leader whose session has ended, while others vouch for it.
 pub(crate) fn bring_back(leader: &str) -> String {
     format!(
-        "bring the consul agent on the host of {leader} back within two minutes, else another host takes over; to move \
-         the address now, stop vip-elector there"
+        "bring the consul agent on the host of {leader} back, else a healthy host takes over: within 20 s if that agent \
+         is gone and --check-id is set, otherwise after 2.5 minutes; to move the address now, stop vip-elector there"
     )
 }
 
-/// Returns how to end a long wait for the last leader of a group.
-pub(crate) fn way_out(key: &str, state: &LockState) -> String {
-    let name = match state {
-        LockState::Abandoned { value, .. } if value != VACANT => format!(" ({})", one_line(value)),
-        LockState::Abandoned { .. }
-        | LockState::Missing
-        | LockState::Held { .. }
-        | LockState::Released { .. }
-        | LockState::NotALock { .. } => String::new(),
+/// Returns the last leader, if the lock names it, and nobody has said that its address is off.
+pub(crate) fn lost_leader(state: &LockState) -> Option<&str> {
+    let LockState::Abandoned { value, .. } = state else {
+        return None;
     };
+    Some(value.as_str()).filter(|value| !["", VACANT, FORCED].contains(value))
+}
+
+/// Returns how to end a long wait for the last leader of a group.
+pub(crate) fn way_out(state: &LockState) -> String {
+    let name = lost_leader(state).map(|name| format!(" ({})", one_line(name)));
     format!(
-        "if you are sure that the last leader{name} is off, end the wait with `consul kv delete {key}/voters`, then \
-         `consul kv delete {key}`"
+        "if you are sure that the last leader{} is off, end the wait with `vip-elector failover --force`",
+        name.unwrap_or_default()
     )
 }
 
 fn nobody(view: &GroupView, state: &LockState) -> String {
+    let daemon = view.daemon.as_ref();
+    let wait = daemon.and_then(GroupReport::long_wait_ms);
+    if let Some(left) = wait.filter(|_| state.holder().is_none()) {
+        return format!(
+            "nobody has the lock: unless a voter of the last leader frees it, this host waits until that leader cannot have \
+             the address any more, about {} left; {}",
+            seconds(left),
+            way_out(state)
+        );
+    }
     let why = match state {
         LockState::NotALock { found, .. } => return found.message.clone(),
         LockState::Released { .. } => "the last leader has given the lock up",
+        LockState::Abandoned { list: Some(_), .. } => return guarded(state, daemon),
+        LockState::Abandoned { value, .. } if value == FORCED => {
+            "an operator has forced a failover, and the lock-delay runs, or has just run"
+        }
         LockState::Abandoned { value, .. } if value == VACANT => {
             "nobody has led yet, or the trigger key was deleted, and the lock-delay runs, or has just run"
-        }
-        LockState::Abandoned {
-            value,
-            list: Some(_),
-            ..
-        } => {
-            return format!(
-                "nobody has the lock: the session of {} has ended. It may go on and take the lock again, as long as \
-                 other hosts vouch for it",
-                one_line(value)
-            );
         }
         LockState::Abandoned { list: None, .. } => {
             "the last leader was lost, and its lock-delay runs, or has just run"
@@ -142,21 +150,34 @@ fn nobody(view: &GroupView, state: &LockState) -> String {
     text
 }
 
+/// Returns what follows from a free lock that a list of voters guards.
+fn guarded(state: &LockState, daemon: Option<&GroupReport>) -> String {
+    let text = match lost_leader(state) {
+Some(leader) => format!(
+            "nobody has the lock: the session of {} has ended. It may go on and take the lock again, as long as other \
+             hosts vouch for it", one_line(leader)),
+None => "nobody has the lock: the trigger key was deleted or overwritten, and the last leader may go on".to_owned(),
+};
+    match daemon.and_then(|daemon| daemon.lock_delay_left_ms) {
+        Some(_) => text,
+        None => format!(
+            "{text}. If all its voters are lost, hosts wait for 10 minutes; {}",
+            way_out(state)
+        ),
+    }
+}
+
 /// Returns why this host does not lead. The best source for this is its own daemon.
-pub(super) fn why_not_here(view: &GroupView, state: &LockState, own: &str) -> Option<String> {
+pub(super) fn why_not_here(view: &GroupView, own: &str) -> Option<String> {
     let here = view.here()?;
     let why = match &view.daemon {
         Some(daemon) => {
             let why = sentence(daemon.why.as_ref()?);
             match daemon.lock_delay_left_ms {
-                // Hosts that vouched for the last leader wait for a few seconds only.
-                Some(left) if left > JUST_BEGUN_MS => {
-                    format!("{why}; another host may take over within seconds")
-                }
-                Some(left) if left > LONG_WAIT_MS => format!(
-                    "{why}, about {} left; {}",
-                    seconds(left),
-                    way_out(&view.group, state)
+                // Where nobody leads, another remark says how to end this wait.
+                Some(left) if daemon.long_wait_ms().is_some() => format!(
+                    "it is no voter of the last leader, and waits, about {} left",
+                    seconds(left)
                 ),
                 Some(left) => format!("{why}, about {} left", seconds(left)),
                 None => since_when(&why, daemon.why_since.as_deref().unwrap_or_default()),

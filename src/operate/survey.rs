@@ -9,6 +9,7 @@ use super::text::{moment, named, one_line, sentence, since_when, with};
 use super::view::{GroupView, HostRole, HostView, Lock, Note};
 use crate::consul::agent::CheckState;
 use crate::consul::rule::Rule;
+use crate::election::candidate::{Candidate, GroupRead};
 use crate::election::lock::{LockState, VACANT};
 use crate::election::session::SessionId;
 use crate::election::voters::{ListNumber, Voters};
@@ -68,6 +69,7 @@ pub fn survey(group: &str, own: &str, check_id: Option<&str>, seen: GroupData) -
             (host.fit, host.health) = (false, without_session(&voters));
         }
     }
+    let members = seen.below.members.iter().filter(|it| it.machine.is_some());
     let mut view = GroupView {
         group: group.to_owned(),
         addresses: Vec::new(),
@@ -81,6 +83,7 @@ pub fn survey(group: &str, own: &str, check_id: Option<&str>, seen: GroupData) -
         lock_delay_ms: lock_delay.and_then(|delay| delay.as_millis().try_into().ok()),
         leader,
         hosts,
+        members: members.map(|member| member.value.clone()).collect(),
         remarks: Vec::new(),
         faults: Vec::new(),
         unseen: unseen(&seen),
@@ -89,7 +92,7 @@ pub fn survey(group: &str, own: &str, check_id: Option<&str>, seen: GroupData) -
         host_drains: Arc::clone(&seen.host_drains),
     };
     view.faults = faults(&view, &state, written.as_deref(), &parts, &seen.below);
-    let here = why_not_here(&view, &state, own);
+    let here = why_not_here(&view, own);
     view.remarks = view.faults.iter().cloned().chain(here).collect();
     view
 }
@@ -128,18 +131,39 @@ fn goes_on(
 ) -> bool {
     let listed = seen.below.voters.as_ref().map(|read| &read.voters);
     let listed = listed.filter(|voters| voters.number == list);
-    let is_listed = |value: &str| {
-        let mut hosts = listed.iter().flat_map(|voters| &voters.hosts);
-        hosts.any(|host| host.value == value)
+    let is_listed = |daemon| listed.is_some_and(|list| lists_daemon(list, daemon, &seen.below));
+    let is_namesake = |entry: &Candidate| {
+        entry.value == leader && listed.is_some_and(|list| !lists_entry(list, entry))
     };
     match &seen.daemon {
         _ if leader == VACANT => false,
         Some(daemon) if daemon.leader.as_deref() == Some(leader) => true,
-        Some(daemon) if daemon.value == leader || is_listed(&daemon.value) => false,
+        Some(daemon) if daemon.value == leader || is_listed(daemon) => false,
+        // The service may be that of the host which has replaced the leader.
+        _ if seen.below.candidates.iter().any(is_namesake) => false,
         Some(_) | None => parts
             .get(leader)
             .is_some_and(|part| part.alive == Some(true) && part.leads_since.is_some()),
     }
+}
+
+/// Returns whether this host's daemon is a voter. Its entry says on which machine and at which address it runs.
+fn lists_daemon(list: &Voters, daemon: &GroupReport, below: &GroupRead) -> bool {
+    let mut entries = below.candidates.iter().chain(&below.witnesses);
+    match entries.find(|entry| daemon.session.as_deref() == Some(entry.session.as_str())) {
+        Some(entry) => lists_entry(list, entry),
+        None => below.members.iter().any(|member| {
+            let address = Some(member.contact.address);
+            member.value == daemon.value
+                && address != daemon.twin
+                && list.lists(&member.value, member.machine, address)
+        }),
+    }
+}
+
+fn lists_entry(list: &Voters, entry: &Candidate) -> bool {
+    let address = entry.contact.map(|contact| contact.address);
+    list.lists(&entry.value, entry.machine, address)
 }
 
 /// Returns whether the daemon of a host that has the lock does not lead: it says so itself, or does not
@@ -244,7 +268,7 @@ fn without_session(voters: &[String]) -> String {
         [] => "others vouch".to_owned(),
         voters => vouching(voters),
     };
-    format!("its session has ended; {who} for it, for up to 2.5 minutes")
+    format!("its session has ended; {who} for it")
 }
 
 /// Returns the hosts with the verb: `web2, web3 vouch`.

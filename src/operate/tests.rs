@@ -140,6 +140,8 @@ pub(super) fn daemon(value: &str, role: Own, why: Option<&str>) -> GroupReport {
         why: why.map(str::to_owned),
         why_since: None,
         lock_delay_left_ms: None,
+        unlisted_wait_left_ms: None,
+        twin: None,
         voters: None,
         no_voters: None,
         on_voters_since: None,
@@ -288,6 +290,9 @@ fn a_leader_that_goes_on_without_a_session_leads() {
         hosts: vec![host("web1"), host("web2")],
     };
     let mut group = usual();
+    for candidate in &mut group.below.candidates {
+        candidate.machine = Some(MachineId(1));
+    }
     group.below.voters = Some(VotersRead {
         index: 41,
         voters,
@@ -321,7 +326,29 @@ fn a_leader_that_goes_on_without_a_session_leads() {
         lock_delay_left_ms: Some(2_000),
         ..daemon("web2", Own::Standby, Some(why))
     });
+    assert_eq!(seen("web2", group.clone()).leader, None);
+
+    // A clone of web2 is no voter, so it means nothing that it was not asked.
+    let list = &mut group.below.voters.as_mut().unwrap().voters;
+    list.hosts[1].address = "192.0.2.2:8547".parse().ok();
+    assert_eq!(seen("web2", group.clone()).leader.as_deref(), Some("web1"));
+
+    // The web1 that lives is another machine.
+    group.below.candidates[0].machine = Some(MachineId(2));
     assert_eq!(seen("web2", group).leader, None);
+}
+
+#[test]
+fn a_twin_is_named_by_a_leader_and_by_a_standby() {
+    for role in [Own::Leader, Own::Standby] {
+        let daemon = Some(GroupReport {
+            twin: "192.0.2.9:8547".parse().ok(),
+            ..daemon("web1", role, None)
+        });
+        let shown = shown("web1", GroupData { daemon, ..usual() });
+        let expected = "two hosts use the name web1: this one, and the one at 192.0.2.9:8547; stop";
+        assert!(shown.contains(expected), "{shown}");
+    }
 }
 
 #[test]

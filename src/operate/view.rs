@@ -53,6 +53,9 @@ pub struct GroupView {
     pub lock_delay_ms: Option<u64>,
     /// The hosts of the group, sorted by trigger value.
     pub hosts: Vec<HostView>,
+    /// The hosts that are no candidates, and can vouch all the same.
+    #[serde(skip)]
+    pub members: Vec<String>,
     /// Sentences about why nobody leads, why this host does not lead, and what is unusual.
     pub remarks: Vec<String>,
     /// Those of the remarks that tell of something wrong.

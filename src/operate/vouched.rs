@@ -42,12 +42,12 @@ impl Operator<'_> {
     }
 }
 
-/// Returns whether nobody vouches for a leader yet, although a host could. A drained one is not
-/// waited for. The next leader may not know that it leads yet, so none is no reason to stop.
+/// Returns whether nobody vouches for a leader yet, although a host could.
+/// The next leader may not know that it leads yet, so none is no reason to stop.
 fn lacks_voters(view: &GroupView) -> bool {
     let vouches = |role| matches!(role, HostRole::Candidate | HostRole::Witness);
     let has_others = view.hosts.iter().any(|host| vouches(host.role));
-    view.voters.is_empty() && has_others
+    view.voters.is_empty() && (has_others || !view.members.is_empty())
 }
 
 #[cfg(test)]
@@ -79,7 +79,10 @@ mod tests {
         assert!(lacks(HostRole::Candidate, &[]));
         assert!(lacks(HostRole::Witness, &[]));
         assert!(!lacks(HostRole::Candidate, &["web2"]));
-        assert!(!lacks(HostRole::Standby, &[]), "it is drained");
+        assert!(!lacks(HostRole::Standby, &[]), "it is no member");
+        let mut view = alone::view("vip/web", "", None);
+        view.members = vec!["web2".to_owned()];
+        assert!(lacks_voters(&view), "a drained host vouches, too");
         let next = lacks_with(None, HostRole::Candidate, &[]);
         assert!(next, "it is about to lead");
     }

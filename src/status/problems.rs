@@ -9,6 +9,7 @@ use crate::election::status::Feature;
 use crate::election::time::Timestamp;
 use crate::status::hosts::{Host, Part};
 use crate::status::snapshot::Snapshot;
+use crate::status::twin_words;
 use crate::status::words::HostWords;
 
 /// Something that is wrong.
@@ -101,10 +102,20 @@ pub(super) fn why_out(group: &Snapshot, host: &str, now: Now<'_>) -> Option<Stri
 
 /// Returns what is wrong, the worst first. Hosts that are in `said` are left out.
 pub(super) fn problems(group: &Snapshot, now: Now<'_>, said: &BTreeSet<&str>) -> Vec<Problem> {
+    let mut problems = unsorted(group, now, said);
+    problems.sort_by_key(|problem| problem.level);
+    problems
+}
+
+fn unsorted(group: &Snapshot, now: Now<'_>, said: &BTreeSet<&str>) -> Vec<Problem> {
     let mut problems = Vec::new();
     let mut add = |level, what| problems.push(Problem { level, what });
     let own = &group.about.value;
     let hosts = all_hosts(group, now);
+    if let Some(twin) = group.status.twin {
+        let (what, remedy) = twin_words(own, twin);
+        add(Level::Warning, format!("{what}; {remedy}"));
+    }
     let Some(leader) = group.leader() else {
         let why = group.why().unwrap_or_default();
         if group.may_be_old() {
@@ -121,7 +132,9 @@ pub(super) fn problems(group: &Snapshot, now: Now<'_>, said: &BTreeSet<&str>) ->
             true => Level::Down,
             false => Level::Warning,
         };
-        add(level, format!("{own}: {why}"));
+        let left = group.unlisted_wait_left(now.clock);
+        let left = left.map(|left| format!(" ({} s left)", left.as_secs()));
+        add(level, format!("{own}: {why}{}", left.unwrap_or_default()));
         return problems;
     };
     let leads = group.lease().is_some();
@@ -173,6 +186,5 @@ pub(super) fn problems(group: &Snapshot, now: Now<'_>, said: &BTreeSet<&str>) ->
     {
         add(Level::Warning, "no other host could take over".to_owned());
     }
-    problems.sort_by_key(|problem| problem.level);
     problems
 }

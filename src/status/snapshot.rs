@@ -430,6 +430,14 @@ impl Snapshot {
         }
     }
 
+    /// Returns what is left of the long wait of a host that is no voter of a lost leader.
+    pub(super) fn unlisted_wait_left(&self, now: Timestamp) -> Option<Duration> {
+        match self.status.lock_delay? {
+            LockDelay::Unlisted(until) => Some(until.since(now)),
+            LockDelay::Until(_) | LockDelay::Refused => None,
+        }
+    }
+
     /// Returns what the other hosts should know about why this host would not lead.
     pub fn public_reason(&self) -> Option<NotLeadingReason> {
         Some(NotLeadingReason {

@@ -88,6 +88,8 @@ mod tests {
             why: why.map(str::to_owned),
             why_since: None,
             lock_delay_left_ms: None,
+            unlisted_wait_left_ms: None,
+            twin: None,
             voters: None,
             no_voters: None,
             on_voters_since: None,

@@ -154,7 +154,7 @@ impl ConflictQuestions {
 ///
 /// For IPv4, that is nobody: an ARP probe. The same question for IPv6 would be answered to all nodes, which
 /// would then look for the address there. So it comes from another address of the interface.
-fn source(tables: &Tables, link: &Link, address: IpAddr) -> Option<IpAddr> {
+pub(crate) fn source(tables: &Tables, link: &Link, address: IpAddr) -> Option<IpAddr> {
     if address.is_ipv4() {
         return Some(Ipv4Addr::UNSPECIFIED.into());
     }
@@ -164,7 +164,7 @@ fn source(tables: &Tables, link: &Link, address: IpAddr) -> Option<IpAddr> {
 
 /// Returns the addresses of this host itself on an interface. The virtual IPs that vip-elector adds provide
 /// no network.
-fn own_addresses(tables: &Tables, interface: u32) -> impl Iterator<Item = &Address> {
+pub(crate) fn own_addresses(tables: &Tables, interface: u32) -> impl Iterator<Item = &Address> {
     let networks = tables.networks(interface);
     networks.filter(|own| !own.tentative && !own.dad_failed)
 }

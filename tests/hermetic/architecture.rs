@@ -220,6 +220,7 @@ fn every_library_has_one_home() {
             "src/daemon",
             "src/doctor/gather",
             "src/logging.rs",
+            "src/operate/failover/addresses.rs",
         ],
     );
     only("reqwest", &["src/consul", "src/health/url.rs"]);

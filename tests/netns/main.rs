@@ -15,6 +15,7 @@ mod cut_off;
 mod daemon;
 mod doctor;
 mod endings;
+mod failover;
 mod groups;
 mod hooks;
 mod managed;
@@ -53,6 +54,7 @@ fn main() -> ExitCode {
         .chain(clients::trials())
         .chain(postgres::trials())
         .chain(operate::trials())
+        .chain(failover::trials())
         .chain(endings::trials())
         .chain(daemon::trials())
         .chain(network::trials())

@@ -123,10 +123,22 @@ pub(super) async fn group(
     });
     let prefix = entries::candidate_key(key, "");
     let below = client
-        .watch_prefix(&prefix, 0, Duration::ZERO, Consistency::Default, patience)
+        .watch_prefix(
+            &entries::prefix(key),
+            0,
+            Duration::ZERO,
+            Consistency::Default,
+            patience,
+        )
         .await;
+    let mut members = Vec::new();
     let candidates = below.map(|read| {
         let (described, _) = read.clone().group(key);
+        members.extend(described.members.iter().map(|member| Candidate {
+            value: member.value.clone(),
+            node: None,
+            vouches: member.machine.is_some(),
+        }));
         let can_vouch = |value: &str| {
             let mut candidates = described.candidates.iter();
             candidates.any(|it| it.value == value && it.machine.is_some() && it.contact.is_some())
@@ -150,6 +162,7 @@ pub(super) async fn group(
         lacks_daemons_token,
         lock,
         candidates,
+        members,
         vouching,
         daemon: ask_daemon(&RuntimeDirectory::all(variable.as_deref()), group.name()),
     }

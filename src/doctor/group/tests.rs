@@ -31,6 +31,7 @@ fn facts(lock: Option<(u64, &str, Option<&str>)>, candidates: &[(&str, Option<&s
         lacks_daemons_token: false,
         lock: Ok(lock),
         candidates: Ok(candidates.collect()),
+        members: Vec::new(),
         vouching: Vouching::On,
         daemon: None,
     }
@@ -268,4 +269,33 @@ fn what_cannot_be_read_is_said() {
     };
     let found = bad(&without_token);
     assert!(found.iter().all(|(level, _, _)| *level == Level::Unknown));
+}
+
+#[test]
+fn a_twin_is_a_problem() {
+    let daemon = Some(GroupReport {
+        twin: "192.0.2.9:8547".parse().ok(),
+        ..standby()
+    });
+    let (level, said) = only(&Facts {
+        daemon,
+        ..facts(None, &[])
+    });
+    assert_eq!(level, Level::Problem);
+    assert!(said.contains("the one at 192.0.2.9:8547 -> stop"), "{said}");
+}
+
+#[test]
+fn a_member_that_is_no_candidate_is_expected_to_vouch() {
+    let mut led = facts(
+        Some((LOCK_FLAG, "web1", Some("n1"))),
+        &[("web1", Some("n1"))],
+    );
+    assert_eq!(led.unheard_leader(), None);
+    led.members.push(Candidate {
+        value: "web2".to_owned(),
+        node: None,
+        vouches: true,
+    });
+    assert_eq!(led.unheard_leader().as_deref(), Some("web1"));
 }

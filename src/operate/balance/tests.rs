@@ -30,6 +30,7 @@ fn a_group_goes_to_ready_hosts_whose_priority_is_not_lower() {
         lock: Lock::Held,
         switchover: None,
         voters: Vec::new(),
+        members: Vec::new(),
         lock_delay_ms: None,
         hosts: vec![
             host("web1", HostRole::Leader, 5),

@@ -31,6 +31,7 @@ fn group(number: usize) -> GroupView {
         lock: Lock::Held,
         switchover: None,
         voters: Vec::new(),
+        members: Vec::new(),
         lock_delay_ms: None,
         hosts: vec![
             host(leader, HostRole::Leader, "healthy"),

@@ -46,6 +46,8 @@ impl Snapshot {
                 .filter(NotLeading::is_an_obstacle)
                 .map(|_| rfc3339(self.why_since)),
             lock_delay_left_ms: self.lock_delay_left(now).map(millis),
+            unlisted_wait_left_ms: self.unlisted_wait_left(now).map(millis),
+            twin: self.status.twin,
             voters: self.voters().map(<[String]>::to_vec),
             no_voters: match &self.status.backing {
                 Some(Backing::Nobody(why)) => Some(why.to_string()),

@@ -209,3 +209,17 @@ fn a_lock_delay_is_said_with_what_is_left_of_it() {
     });
     assert_eq!(group.report(NOW).lock_delay_left_ms, None);
 }
+
+#[test]
+fn the_long_wait_is_counted_down_and_names_its_end() {
+    let mut group = super::group("k", true);
+    then(&mut group, |status| {
+        status.phase = Phase::Standby;
+        status.health = Health::Good;
+        status.lock_delay = Some(LockDelay::Unlisted(NOW + Duration::from_secs(600)));
+    });
+    let report = group.report(NOW + Duration::from_secs(20));
+    assert_eq!(report.unlisted_wait_left_ms, Some(580_000));
+    assert_eq!(report.lock_delay_left_ms, Some(580_000));
+    assert!(report.why.unwrap().contains("vip-elector failover --force"));
+}

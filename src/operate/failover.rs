@@ -1,0 +1,209 @@
+//! Driver: ends the long wait for a lost leader, on the operator's word that this leader is off.
+//!
+//! Silence proves nothing, or the hosts would not have to wait. The questions here only catch an operator who is wrong
+//! in a way that can be seen from this host.
+
+mod addresses;
+mod datagrams;
+mod plan;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use tokio::time::{Instant, sleep};
+
+use self::plan::{Refusal, Wait};
+use super::inspect::PATIENCE;
+use super::reasons::Reasons;
+use super::text::one_line;
+use super::{Error, Operator, PACE, local};
+use crate::config::Group;
+use crate::election::call::FailureKind;
+use crate::election::lock::LockState;
+use crate::peers::own::has_address;
+
+/// How often each question is asked, because it may be lost.
+const TRIES: usize = 3;
+
+/// How long an answer may take.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// How many groups are asked about at once. Each needs a socket.
+const AT_ONCE: usize = 256;
+
+/// How long to wait for the next leader.
+const LIMIT: Duration = Duration::from_secs(15);
+
+/// A trigger key, and a sentence about its group.
+type Line<'a> = (&'a str, String);
+
+impl Operator<'_> {
+    /// Ends the wait of those groups that have one, or only explains that without `force`.
+    pub(super) async fn fail_over(&self, groups: &[Arc<Group>], force: bool) -> Result<(), Error> {
+        let (waits, mut failed) = self.waits(groups).await?;
+        if waits.is_empty() && failed.is_empty() {
+            self.say("nothing was changed: no host waits for longer than the lock-delay; see `vip-elector status`");
+        }
+        self.say_each(
+            waits
+                .iter()
+                .map(|(key, wait)| (*key, wait.promise()))
+                .collect(),
+        );
+        if force {
+            let mut forced = Vec::new();
+            for waits in waits.chunks(AT_ONCE) {
+                forced.extend(self.force(waits, &mut failed).await);
+            }
+            let ended = "the wait is ended; a host that is ready takes over after the lock-delay";
+            self.say_each(forced.iter().map(|key| (*key, ended.to_owned())).collect());
+            self.say_each(self.next_leaders(forced).await);
+        } else {
+            let how = "nothing was changed: if you are sure, end the wait with `vip-elector failover --force`";
+            failed.extend(waits.iter().map(|(key, _)| (*key, how.to_owned())));
+        }
+        match failed.as_slice() {
+            [] => Ok(()),
+            [_] => Err(Error::Refused(show(failed))),
+            _ => Err(Error::Refused(format!(
+                "no failover in these groups:\n{}",
+                show(failed)
+            ))),
+        }
+    }
+
+    /// Returns the groups that wait, and those for which the command is refused.
+    async fn waits<'a>(
+        &self,
+        groups: &'a [Arc<Group>],
+    ) -> Result<(Vec<(&'a str, Wait)>, Vec<Line<'a>>), Error> {
+        let keys: Vec<&str> = groups.iter().map(|group| group.name()).collect();
+        let read = self.inspector.keys(&keys).await?;
+        let daemons = local::reports(&self.inspector.directories, &keys);
+        let (mut waits, mut failed, mut held) = (Vec::new(), Vec::new(), Vec::new());
+        for (group, read) in groups.iter().zip(read) {
+            let key = group.name();
+            let lock = read.key.lock(key).state;
+            let voters = read.below.group(key).0.voters.map(|read| read.voters);
+            match plan::wait(
+                &lock,
+                voters.as_ref(),
+                daemons.get(key),
+                &group.unmanaged,
+                has_address,
+            ) {
+                Ok(wait) => waits.extend(wait.map(|wait| (key, wait))),
+                Err(why @ Refusal::Held(_)) => held.push(refused(key, &why)),
+                Err(why) => failed.push(refused(key, &why)),
+            }
+        }
+        // Beside groups without a leader, those that have one are not meant.
+        Ok((
+            waits,
+            if held.len() == groups.len() {
+                held
+            } else {
+                failed
+            },
+        ))
+    }
+
+    /// Frees the locks of those groups in which nothing answers. Returns their keys, and adds the others to `failed`.
+    async fn force<'a>(
+        &self,
+        waits: &[(&'a str, Wait)],
+        failed: &mut Vec<Line<'a>>,
+    ) -> Vec<&'a str> {
+        let vips: Vec<_> = waits.iter().flat_map(|(_, wait)| &wait.vips).collect();
+        let (processes, addresses) = tokio::join!(ask_processes(waits), addresses::refusals(&vips));
+        let mut silent = Vec::new();
+        for (key, wait) in waits {
+            let address = wait.vips.iter().find_map(|vip| addresses.get(&vip.address));
+            match processes.get(key).or(address) {
+                Some(why) => failed.push(refused(key, why)),
+                None => silent.push((*key, wait.index)),
+            }
+        }
+        let written = self
+            .inspector
+            .client
+            .force_failovers(&silent, PATIENCE)
+            .await;
+        let mut forced = Vec::new();
+        for ((key, _), written) in silent.into_iter().zip(written) {
+            match written {
+                Ok(()) => forced.push(key),
+                Err(failure) if failure.kind == FailureKind::Changed => {
+                    failed.push(refused(key, &Refusal::Changed))
+                }
+                Err(failure) => failed.push((key, failure.message)),
+            }
+        }
+        forced
+    }
+
+    /// Waits until these groups have leaders, and says who they are.
+    async fn next_leaders<'a>(&self, mut open: Vec<&'a str>) -> Vec<Line<'a>> {
+        let until = Instant::now() + LIMIT;
+        let mut lines = Vec::new();
+        while !open.is_empty() && Instant::now() < until {
+            sleep(PACE).await;
+            let Ok(read) = self.inspector.keys(&open).await else {
+                continue;
+            };
+            for (key, read) in std::mem::take(&mut open).into_iter().zip(read) {
+                if let LockState::Held { value, .. } = read.key.lock(key).state {
+                    lines.push((key, format!("{} leads now", one_line(&value))));
+                } else {
+                    open.push(key);
+                }
+            }
+        }
+        let not_yet = "no leader was seen yet; `vip-elector status` says why";
+        lines.extend(open.into_iter().map(|key| (key, not_yet.to_owned())));
+        lines
+    }
+
+    fn say_each(&self, lines: Vec<Line<'_>>) {
+        if !lines.is_empty() {
+            self.say(&show(lines));
+        }
+    }
+}
+
+/// Returns the groups whose last leader's process answers, or cannot be asked from here.
+async fn ask_processes<'a>(waits: &[(&'a str, Wait)]) -> BTreeMap<&'a str, Refusal> {
+    let processes = waits
+        .iter()
+        .flat_map(|(key, wait)| wait.processes.iter().map(|one| (*key, one)));
+    let answers = processes.map(|(key, (host, address))| async move {
+        match datagrams::has_led(*address, key).await {
+            Ok(false) => None,
+            Ok(true) => Some((key, Refusal::ProcessAnswers(host.clone(), *address))),
+            Err(error) => Some((key, Refusal::CannotAsk(address.ip(), error.to_string()))),
+        }
+    });
+    let answers: Vec<_> = stream::iter(answers).buffered(AT_ONCE).collect().await;
+    answers.into_iter().flatten().collect()
+}
+
+fn refused<'a>(key: &'a str, why: &Refusal) -> Line<'a> {
+    (key, format!("nothing was changed: {why}"))
+}
+
+/// Returns each sentence once, with the groups that it is about.
+fn show(lines: Vec<Line<'_>>) -> String {
+    if let [(key, sentence)] = lines.as_slice() {
+        return format!("{key}: {sentence}");
+    }
+    let mut reasons = Reasons::default();
+    for (key, sentence) in lines {
+        reasons.add(key, sentence);
+    }
+    reasons.show().trim_end().to_owned()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,157 @@
+//! Pure: whether a group waits for a lost leader, and what has to be silent before an operator may end that.
+
+use std::net::{IpAddr, SocketAddr};
+
+use thiserror::Error;
+
+use crate::election::lock::LockState;
+use crate::election::voters::{Host, Voters};
+use crate::operate::remarks::lost_leader;
+use crate::operate::text::one_line;
+use crate::status::GroupReport;
+
+/// A long wait for a lost leader.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Wait {
+    /// The index at which the lock was seen free; `None` if there was no key.
+    pub(super) index: Option<u64>,
+    /// The lost leader, if the lock names it.
+    pub(super) leader: Option<String>,
+    /// The hosts on which its process may run, and where to ask them.
+    pub(super) processes: Vec<(String, SocketAddr)>,
+    pub(super) vips: Vec<VirtualIp>,
+}
+
+/// An address of the group, with its interface on this host if that is known.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct VirtualIp {
+    pub(super) address: IpAddr,
+    pub(super) interface: Option<String>,
+}
+
+/// Why a wait is not ended.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub(super) enum Refusal {
+    #[error(
+        "{0} holds the lock; `vip-elector switchover` moves the address, and the session of a dead host ends by itself"
+    )]
+    Held(String),
+    #[error("the trigger key is not a lock; `vip-elector status` says what to do")]
+    NotALock,
+    #[error("{0} still leads, without a session; to move the address, stop vip-elector there")]
+    GoesOn(String),
+    #[error(
+        "the vip-elector that led on {0} still answers at {1}; stop it, or let it reach consul again"
+    )]
+    ProcessAnswers(String, SocketAddr),
+    #[error("{0} still answers, {1}; take the address off there, or switch that machine off")]
+    AddressAnswers(IpAddr, String),
+    #[error(
+        "cannot ask whether {0} answers: {1}; run this as root on a host that is ready to lead"
+    )]
+    CannotAsk(IpAddr, String),
+    #[error(
+        "cannot ask whether the virtual IP answers, because it is not known here; run this as root on a host that is ready to lead"
+    )]
+    NoAddress,
+    #[error(
+        "the trigger key has changed meanwhile; see `vip-elector status`, and try again if the hosts still wait"
+    )]
+    Changed,
+}
+
+/// Returns the long wait of a group, if it has one. `configured` are the addresses in its file, and `is_own` says whether
+/// this host has an address.
+pub(super) fn wait(
+    lock: &LockState,
+    voters: Option<&Voters>,
+    daemon: Option<&GroupReport>,
+    configured: &[IpAddr],
+    is_own: impl Fn(IpAddr) -> bool,
+) -> Result<Option<Wait>, Refusal> {
+    let is_guarded = match lock {
+        LockState::Held { value, .. } => return Err(Refusal::Held(one_line(value))),
+        LockState::NotALock { .. } => return Err(Refusal::NotALock),
+        LockState::Released { .. } => false,
+        // The daemons restore a lost guard from the list.
+        LockState::Abandoned { .. } | LockState::Missing => {
+            lock.list().is_some() || voters.is_some()
+        }
+    };
+    let leader = lost_leader(lock);
+    let followed = daemon.and_then(|daemon| daemon.leader.as_deref());
+    if let Some(leader) = leader.filter(|_| leader == followed) {
+        return Err(Refusal::GoesOn(one_line(leader)));
+    }
+    // After Consul was restored, only a daemon knows that it waits.
+    let waiting = daemon.filter(|daemon| daemon.long_wait_ms().is_some());
+    let leads_soon = daemon.is_some_and(|daemon| daemon.lock_delay_left_ms.is_some());
+    if waiting.is_none() && (leads_soon || !is_guarded) {
+        return Ok(None);
+    }
+    let vips = vips(daemon, configured);
+    if vips.is_empty() {
+        return Err(Refusal::NoAddress);
+    }
+    let mut processes = processes(voters.map_or(&[], |voters| &voters.hosts), leader);
+    // A restored lock may name the very daemon that waits here for a later leader.
+    processes
+        .retain(|(host, at)| !waiting.is_some_and(|own| own.value == *host && is_own(at.ip())));
+    Ok(Some(Wait {
+        index: lock.index(),
+        leader: leader.map(one_line),
+        processes,
+        vips,
+    }))
+}
+
+impl Wait {
+    /// Returns what the operator vouches for.
+    pub(super) fn promise(&self) -> String {
+        let name = self.leader.as_ref().map(|name| format!(" ({name})"));
+        let unasked = match self.processes.is_empty() {
+            true => {
+                "; its process cannot be asked, because no list of voters has its address (earlier versions write \
+                     none), so only the virtual IP is"
+            }
+            false => "",
+        };
+        format!(
+            "with --force you vouch that the last leader{} is off: if it is only cut off, two hosts have the address for up \
+             to 10 minutes{unasked}",
+            name.unwrap_or_default()
+        )
+    }
+}
+
+/// Returns the leader's address, or those of all listed hosts if it is not known which of them led.
+fn processes(hosts: &[Host], leader: Option<&str>) -> Vec<(String, SocketAddr)> {
+    let named = hosts
+        .iter()
+        .find(|host| Some(host.value.as_str()) == leader);
+    let asked = named.map_or(hosts, std::slice::from_ref).iter();
+    asked
+        .filter_map(|host| Some((one_line(&host.value), host.address?)))
+        .filter(|(_, address)| !address.ip().is_unspecified())
+        .collect()
+}
+
+fn vips(daemon: Option<&GroupReport>, configured: &[IpAddr]) -> Vec<VirtualIp> {
+    let mut vips = Vec::new();
+    if let Some(daemon) = daemon {
+        vips.extend(daemon.addresses.iter().map(|one| VirtualIp {
+            address: one.address,
+            // On a witness, an interface of that name may be in any network.
+            interface: daemon.candidate.then(|| one.interface.clone()),
+        }));
+    }
+    for &address in configured {
+        if !vips.iter().any(|vip| vip.address == address) {
+            vips.push(VirtualIp {
+                address,
+                interface: None,
+            });
+        }
+    }
+    vips
+}

@@ -1,0 +1,309 @@
+//! Tests of the long wait after a leader and all its voters were lost, and of the command that ends it.
+
+use std::error::Error;
+use std::io::{BufRead, BufReader};
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use libtest_mimic::Trial;
+use vip_lab::cluster::{Cluster, Program, Setup, Trouble};
+use vip_lab::time::until;
+
+use crate::DAEMON;
+
+type Outcome<T = ()> = Result<T, Box<dyn Error>>;
+type Test = fn(&mut Cluster, &str, &str) -> Outcome;
+
+const LIMIT: Duration = Duration::from_secs(40);
+const FORCE: [&str; 2] = ["failover", "--force"];
+const COMMAND: &str = "vip-elector failover --force";
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let two = || {
+        Setup::new()
+            .hosts(2)
+            .servers(1)
+            .consul_apart()
+            .daemon(Program::manager(DAEMON).proxied())
+    };
+    let tests: [(&str, Setup, Test); 9] = [
+        (
+            "a_forced_failover_changes_only_the_key_that_it_saw",
+            two(),
+            overtaken,
+        ),
+        (
+            "replaced_hosts_name_the_forced_failover_that_ends_their_wait",
+            two(),
+            replaced,
+        ),
+        (
+            "hosts_that_boot_as_themselves_need_no_forced_failover",
+            two(),
+            rebooted,
+        ),
+        (
+            "a_forced_failover_is_refused_while_the_old_process_answers",
+            two(),
+            process_answers,
+        ),
+        (
+            "a_forced_failover_is_refused_while_the_address_answers",
+            two(),
+            address_answers,
+        ),
+        (
+            "a_forced_failover_is_refused_while_an_ipv6_address_answers",
+            two().ipv6(),
+            address_answers,
+        ),
+        (
+            "a_forced_failover_is_refused_while_a_routed_address_answers",
+            two(),
+            routed,
+        ),
+        (
+            "a_forced_failover_ignores_a_gateway_that_answers_for_all",
+            two(),
+            gateway,
+        ),
+        (
+            "a_forced_failover_changes_only_the_groups_that_wait",
+            two().groups(3),
+            several,
+        ),
+    ];
+    tests
+        .map(|(name, setup, test)| {
+            Trial::test(name, move || {
+                Ok(setup.run(|cluster, leader| start(cluster, leader, test))?)
+            })
+        })
+        .into()
+}
+
+fn start(cluster: &mut Cluster, leader: &str, test: Test) -> Outcome {
+    for group in cluster.groups() {
+        until("both hosts to be listed", LIMIT, || {
+            let list = cluster.hosts()[0]
+                .agent()
+                .key(&format!("{}/voters", group.key()));
+            let list = format!("{list:?}");
+            (list.contains("web1") && list.contains("web2"))
+                .then_some(())
+                .ok_or(list)
+        })?;
+    }
+    test(
+        cluster,
+        leader,
+        if leader == "web1" { "web2" } else { "web1" },
+    )
+}
+
+fn replaced(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
+    refused(cluster, other, &FORCE, "vip-elector switchover")?;
+    replace(cluster, &[leader, other])?;
+    for host in [leader, other] {
+        cluster.host(host)?.log().wait_for(COMMAND, 0, LIMIT)?;
+    }
+    refused(cluster, other, &["failover"], COMMAND)?;
+    let began = Instant::now();
+    let said = forced(cluster, other)?;
+    assert!(
+        said.contains(&format!("you vouch that the last leader ({leader}) is off")),
+        "{said}"
+    );
+    let answer = cluster.wait_for_successor(began, "nobody", LIMIT)?;
+    assert!(
+        answer.at - began > Duration::from_secs(3),
+        "the lock-delay still holds"
+    );
+    Ok(())
+}
+
+fn rebooted(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
+    lose(cluster, &[leader, other])?;
+    cluster.reboot(leader)?;
+    cluster.reboot(other)?;
+    Ok(cluster.wait_for_answers(Instant::now(), LIMIT)?)
+}
+
+fn process_answers(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
+    cluster.trouble(leader, Trouble::Silence)?;
+    replace(cluster, &[other])?;
+    cluster.wait_for_removal(leader, LIMIT)?;
+    refused(
+        cluster,
+        other,
+        &FORCE,
+        &format!("that led on {leader} still answers"),
+    )?;
+    lose(cluster, &[leader])?;
+    forced(cluster, other).map(drop)
+}
+
+fn address_answers(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
+    replace(cluster, &[leader, other])?;
+    set_address(cluster, leader, "add")?;
+    refused(
+        cluster,
+        other,
+        &FORCE,
+        "still answers, on the machine with the MAC",
+    )?;
+    refused(cluster, leader, &FORCE, "still answers, on this host")?;
+    set_address(cluster, leader, "del")?;
+    cluster.take_carrier(leader)?;
+    refused(cluster, leader, &FORCE, "cannot ask whether")?;
+    forced(cluster, other).map(drop)
+}
+
+fn routed(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
+    let file = cluster
+        .host(other)?
+        .directory()
+        .join(cluster.group().file());
+    std::fs::write(&file, std::fs::read_to_string(&file)?.replace("eth0", "lo"))?;
+    replace(cluster, &[leader, other])?;
+    set_address(cluster, leader, "add")?;
+    refused(cluster, other, &FORCE, "still answers, on another machine")?;
+    set_address(cluster, leader, "del")?;
+    forced(cluster, other).map(drop)
+}
+
+fn gateway(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
+    replace(cluster, &[leader, other])?;
+    cluster
+        .client()
+        .ip(&["route", "add", "local", "10.77.0.0/24", "dev", "lo"])?;
+    set_address(cluster, leader, "add")?;
+    refused(
+        cluster,
+        other,
+        &FORCE,
+        "still answers, on the machine with the MAC",
+    )?;
+    set_address(cluster, leader, "del")?;
+    let (is_done, said) = run(cluster, other, &FORCE)?;
+    assert!(is_done && said.contains("leads now"), "{said}");
+    Ok(())
+}
+
+fn overtaken(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
+    replace(cluster, &[leader, other])?;
+    let (host, key) = (cluster.host(other)?, cluster.key());
+    let flags = host.agent().key(key)?.ok_or("no key")?.flags;
+    let mut command = host.command(DAEMON);
+    let mut running = command
+        .args(FORCE)
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()?;
+    // The first line comes between reading the key and asking the network.
+    BufReader::new(running.stdout.as_mut().ok_or("no output")?).read_line(&mut String::new())?;
+    host.agent()
+        .put(&format!("/v1/kv/{key}?flags={flags}"), other)?;
+    let said = String::from_utf8(running.wait_with_output()?.stderr)?;
+    assert!(
+        said.contains("the trigger key has changed meanwhile"),
+        "{said}"
+    );
+    assert!(host.agent().key(&format!("{key}/voters"))?.is_some());
+    Ok(())
+}
+
+fn several(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
+    replace(cluster, &[leader, other])?;
+    let (is_done, said) = run(cluster, other, &["failover", "--force", cluster.key()])?;
+    assert!(is_done, "{said}");
+    let said = forced(cluster, other)?;
+    for group in cluster.groups() {
+        assert_eq!(
+            said.contains(group.key()),
+            group.key() != cluster.key(),
+            "{said}"
+        );
+    }
+    Ok(())
+}
+
+/// Ends the daemons so that none of them sees another one go, and waits until Consul has noticed.
+fn lose(cluster: &mut Cluster, hosts: &[&str]) -> Outcome {
+    hosts
+        .iter()
+        .try_for_each(|host| cluster.freeze_daemon(host))?;
+    hosts
+        .iter()
+        .try_for_each(|host| cluster.kill_daemon(host))?;
+    for group in cluster.groups() {
+        until("the lock to be free", LIMIT, || {
+            match cluster.hosts()[0].agent().key(group.key()) {
+                Ok(Some(key)) if key.session.is_none() => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
+        })?;
+    }
+    Ok(())
+}
+
+/// Boots the hosts with another machine id, and waits until `status` counts down on each.
+fn replace(cluster: &mut Cluster, hosts: &[&str]) -> Outcome {
+    lose(cluster, hosts)?;
+    for host in hosts {
+        let id = cluster.host(host)?.directory().join("machine-id");
+        std::fs::write(id, "0123456789abcdef0123456789abcdef\n")?;
+        let script = r#"mount --bind {directory}/machine-id /etc/machine-id && exec "$0" "$@""#;
+        let program = Program::new("unshare")
+            .args(["--mount", "sh", "-c", script, DAEMON])
+            .args(["--vip-manager-config={config}", "--manage-vip"]);
+        cluster.install_daemon(host, program)?;
+        cluster.reboot(host)?;
+    }
+    for host in hosts {
+        until("status to explain the wait", LIMIT, || {
+            let (is_led, said) = run(cluster, host, &["status"]).map_err(|it| it.to_string())?;
+            let is_ready = said.contains("(this host)  candidate");
+            let explains = said.contains(COMMAND) && said.contains(" s left");
+            (is_ready && explains && !is_led).then_some(()).ok_or(said)
+        })?;
+    }
+    Ok(())
+}
+
+fn set_address(cluster: &Cluster, host: &str, verb: &str) -> Outcome {
+    let vip = cluster.vip();
+    let address = format!("{vip}/{}", if vip.is_ipv6() { 128 } else { 32 });
+    let mut words = vec!["address", verb, &address, "dev", "eth0"];
+    words.extend(vip.is_ipv6().then_some("nodad"));
+    cluster.host(host)?.namespace().ip(&words)?;
+    Ok(())
+}
+
+fn forced(cluster: &Cluster, host: &str) -> Outcome<String> {
+    let (is_done, said) = run(cluster, host, &FORCE)?;
+    assert!(is_done && said.contains("leads now"), "{said}");
+    cluster.wait_for_answers(Instant::now(), LIMIT)?;
+    Ok(said)
+}
+
+fn refused(cluster: &Cluster, host: &str, words: &[&str], why: &str) -> Outcome {
+    let agent = cluster.host(host)?.agent();
+    let value = || {
+        agent
+            .key(cluster.key())
+            .map(|key| key.and_then(|key| key.value))
+    };
+    let before = value()?;
+    let (is_done, said) = run(cluster, host, words)?;
+    assert!(!is_done && said.contains(why), "{said}");
+    assert_eq!(value()?, before);
+    Ok(())
+}
+
+/// Runs a command with the settings of the host's daemon. Returns whether it has succeeded, and all that it has printed.
+fn run(cluster: &Cluster, host: &str, words: &[&str]) -> Outcome<(bool, String)> {
+    let output = cluster.host(host)?.command(DAEMON).args(words).output()?;
+    let said = String::from_utf8([output.stdout, output.stderr].concat())?;
+    Ok((output.status.success(), said))
+}
