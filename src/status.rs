@@ -159,6 +159,11 @@ pub struct GroupReport {
 }
 
 impl GroupReport {
+    /// Returns whether a leader with this host's trigger value would be another host.
+    pub(crate) fn is_idle_twin(&self) -> bool {
+        self.twin.is_some() && self.role != Role::Leader
+    }
+
     /// Returns what is left of a wait that an operator can end, in milliseconds.
     pub(crate) fn long_wait_ms(&self) -> Option<u64> {
         // An earlier version does not say which wait it is. No other one is that long.

@@ -18,6 +18,7 @@ use crate::consul::Client;
 use crate::doctor::group::Vouching;
 use crate::doctor::{self, DaemonProcess, group};
 use crate::peers::own;
+use crate::status::GroupReport;
 
 /// How long to wait before looking again at a leader for which nobody vouches. One that has just begun
 /// to lead has no voters yet, and a host that was lost is still listed.
@@ -66,7 +67,8 @@ pub(super) async fn look(config: &Config, client: &Client, host_name: &str) -> F
         drop(turn);
         let leader = facts.leader().or(facts.leader_without_session());
         let leader = leader.map(|leader| {
-            let here = leader == group.trigger_value;
+            let is_twin = facts.daemon.as_ref().is_some_and(GroupReport::is_idle_twin);
+            let here = leader == group.trigger_value && !is_twin;
             (leader, here)
         });
         let lost_leader = facts.lost_leader();

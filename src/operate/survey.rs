@@ -49,7 +49,15 @@ pub fn survey(group: &str, own: &str, check_id: Option<&str>, seen: GroupData) -
     let own = seen.daemon.as_ref().map_or(own, |daemon| &daemon.value);
     let views = parts.iter().map(|(value, part)| {
         let leads = leader.as_ref() == Some(value);
-        view(value, part, leads, value == own, check_id, &seen)
+        let is_twin = leads && seen.daemon.as_ref().is_some_and(GroupReport::is_idle_twin);
+        view(
+            value,
+            part,
+            leads,
+            value == own && !is_twin,
+            check_id,
+            &seen,
+        )
     });
     let mut hosts: Vec<HostView> = views.collect();
     if let Some(leader) = &leader

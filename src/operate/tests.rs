@@ -342,10 +342,12 @@ fn a_leader_that_goes_on_without_a_session_leads() {
 fn a_twin_is_named_by_a_leader_and_by_a_standby() {
     for role in [Own::Leader, Own::Standby] {
         let daemon = Some(GroupReport {
+            session: None,
             twin: "192.0.2.9:8547".parse().ok(),
             ..daemon("web1", role, None)
         });
         let shown = shown("web1", GroupData { daemon, ..usual() });
+        assert_eq!(shown.contains("web1 (this host)"), role == Own::Leader);
         let expected = "two hosts use the name web1: this one, and the one at 192.0.2.9:8547; stop";
         assert!(shown.contains(expected), "{shown}");
     }
