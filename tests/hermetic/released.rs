@@ -1,7 +1,8 @@
 //! Tests that this version understands what the released version (commit 1321d8c) wrote, and that
 //! the released version can read what this one writes. `tests/released` has the samples, and
-//! describes how they were made.
+//! describes how they were made. Later releases have a module each, which uses the checks in this file.
 
+mod c22e87ab;
 mod consul;
 
 use std::collections::BTreeSet;
@@ -162,11 +163,7 @@ async fn what_is_written_into_consul_is_what_was_written() {
 #[test]
 fn datagrams_are_read_and_written_to_the_byte() {
     let samples: Value = serde_json::from_str(DATAGRAMS).unwrap();
-    let bytes = |name: &str| -> Vec<u8> {
-        let digits = samples[name].as_str().unwrap().as_bytes().chunks(2);
-        let byte = |two| u8::from_str_radix(std::str::from_utf8(two).unwrap(), 16).unwrap();
-        digits.map(byte).collect()
-    };
+    let bytes = |name: &str| unhex(&samples[name]);
     let key = Key::new(&Secret(bytes("secret").try_into().unwrap()));
     // The sample of the question was recorded at another time, so the host that asks and the leader
     // have other sessions.
@@ -222,21 +219,26 @@ fn datagrams_are_read_and_written_to_the_byte() {
 
 #[test]
 fn the_session_of_the_process_before_is_adopted_or_given_up() {
-    let directory = tempfile::tempdir().unwrap();
-    let runtime = RuntimeDirectory::of(directory.path().to_str());
     let samples = [
         include_str!("../released/live.session"),
         include_str!("../released/spent.session"),
     ];
+    assert_sessions_are_read(samples, "web2", SESSIONS[1]);
+}
+
+/// Checks the records of a live and of a spent session of a host.
+fn assert_sessions_are_read(samples: [&str; 2], host: &str, session: &str) {
+    let directory = tempfile::tempdir().unwrap();
+    let runtime = RuntimeDirectory::of(directory.path().to_str());
     let samples = samples.map(|text| serde_json::from_str::<Value>(text).unwrap());
     let terms = samples[0]["terms"].as_str().unwrap().to_owned();
-    let file = SessionFile::of(&runtime, KEY, "web2", terms).unwrap();
+    let file = SessionFile::of(&runtime, KEY, host, terms).unwrap();
     let name = file.path().file_name().unwrap();
     assert_eq!(name, "service_2fdb_2fleader.session");
 
     let note = Note::Live {
         name: samples[0]["name"].as_str().unwrap().to_owned(),
-        session: SessionId::new(SESSIONS[1]),
+        session: SessionId::new(session),
     };
     assert_eq!(file.remember(&note), (true, None));
     let written: Value = serde_json::from_slice(&fs::read(file.path()).unwrap()).unwrap();
@@ -248,7 +250,7 @@ fn the_session_of_the_process_before_is_adopted_or_given_up() {
         fs::write(file.path(), sample.to_string()).unwrap();
         let (name, session) = (
             sample["name"].as_str().unwrap().to_owned(),
-            SessionId::new(SESSIONS[1]),
+            SessionId::new(session),
         );
         let expected = if sample["spent"] == true {
             let session = Some(session);
@@ -261,23 +263,25 @@ fn the_session_of_the_process_before_is_adopted_or_given_up() {
     }
 }
 
-#[test]
-fn what_a_daemon_says_of_itself_is_read_and_still_said() {
+/// Reads a sample of `/status`, and checks that each of its fields is still written.
+fn read_status(sample: &str) -> status::GroupReport {
     let now = ask(&view(vec![leader(KEY)]), NOW, "/status").body;
     let now: Value = serde_json::from_str(&now).unwrap();
-    let read = |sample: &str| {
-        let then = serde_json::from_str(sample).unwrap();
-        assert_shaped(&now, &then, "");
-        let head = format!(
-            "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n",
-            sample.len()
-        );
-        report_in(format!("{head}{sample}").as_bytes(), KEY).unwrap()
-    };
-    let web3 = read(include_str!("../released/status-leader.json"));
+    let then = serde_json::from_str(sample).unwrap();
+    assert_shaped(&now, &then, "");
+    let head = format!(
+        "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n",
+        sample.len()
+    );
+    report_in(format!("{head}{sample}").as_bytes(), KEY).unwrap()
+}
+
+#[test]
+fn what_a_daemon_says_of_itself_is_read_and_still_said() {
+    let web3 = read_status(include_str!("../released/status-leader.json"));
     assert_eq!((web3.role, web3.why), (status::Role::Leader, None));
     assert!(web3.healthy == Some(true) && web3.addresses[0].held && web3.term == Some(28));
-    let web2 = read(include_str!("../released/status-drained.json"));
+    let web2 = read_status(include_str!("../released/status-drained.json"));
     assert_eq!(web2.role, status::Role::Standby);
     assert!(web2.drained && web2.healthy == Some(false) && !web2.candidate);
     assert_eq!(web2.leader.as_deref(), Some("web3"));
@@ -286,9 +290,13 @@ fn what_a_daemon_says_of_itself_is_read_and_still_said() {
 #[test]
 fn every_series_of_the_metrics_is_still_there() {
     let page = ask(&view(vec![leader(KEY)]), NOW, "/metrics").body;
+    assert_has_series(&page, include_str!("../released/metrics.txt"));
+}
+
+fn assert_has_series(page: &str, then: &str) {
     let now: BTreeSet<String> = page.lines().filter_map(series).collect();
-    let then = include_str!("../released/metrics.txt").lines();
     let gone: Vec<String> = then
+        .lines()
         .filter_map(series)
         .filter(|series| !now.contains(series))
         .collect();
@@ -338,41 +346,50 @@ async fn hooks_are_told_the_same_in_the_same_variables() {
             include_str!("../released/hook-fault.txt"),
         ),
     ] {
-        let directory = tempfile::tempdir().unwrap();
-        let file = directory.path().join("told");
-        let command = format!("env | grep ^VIP_ELECTOR_ | sort >{}", file.display());
-        let (_hooks, hooks) = watch::channel(Hooks {
-            on_leader: Some(command.clone()),
-            on_standby: Some(command.clone()),
-            on_fault: Some(command),
-            timeout: LIMIT,
-        });
-        let about = About {
-            group: KEY.to_owned(),
-            addresses: vec!["10.77.0.100".parse().unwrap()],
-            runs: Arc::default(),
-        };
-        let standing = HookState {
-            role,
-            reason: reason.to_owned(),
-            term,
-            leader: Some(leader.to_owned()),
-        };
-        // Drop the sender, as a driver that has ended does: this is the last state.
-        let (_, standing) = watch::channel(Some(standing));
-        hooks::run(about, hooks, standing, None).await;
-        let now = fs::read_to_string(file).unwrap();
-        let missing: Vec<&str> = told
-            .lines()
-            .filter(|line| !now.lines().any(|now| now == *line))
-            .collect();
-        assert_eq!(missing, [""; 0], "{now}");
+        assert_hook_is_told(role, leader, reason, term, told).await;
     }
+}
+
+async fn assert_hook_is_told(
+    role: HookRole,
+    leader: &str,
+    reason: &str,
+    term: Option<u64>,
+    told: &str,
+) {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("told");
+    let command = format!("env | grep ^VIP_ELECTOR_ | sort >{}", file.display());
+    let (_hooks, hooks) = watch::channel(Hooks {
+        on_leader: Some(command.clone()),
+        on_standby: Some(command.clone()),
+        on_fault: Some(command),
+        timeout: LIMIT,
+    });
+    let about = About {
+        group: KEY.to_owned(),
+        addresses: vec!["10.77.0.100".parse().unwrap()],
+        runs: Arc::default(),
+    };
+    let standing = HookState {
+        role,
+        reason: reason.to_owned(),
+        term,
+        leader: Some(leader.to_owned()),
+    };
+    // Drop the sender, as a driver that has ended does: this is the last state.
+    let (_, standing) = watch::channel(Some(standing));
+    hooks::run(about, hooks, standing, None).await;
+    let now = fs::read_to_string(file).unwrap();
+    let missing: Vec<&str> = told
+        .lines()
+        .filter(|line| !now.lines().any(|now| now == *line))
+        .collect();
+    assert_eq!(missing, [""; 0], "{now}");
 }
 
 #[test]
 fn files_are_taken_as_they_were() {
-    let directory = Path::new("/etc/vip-elector");
     for (text, means) in [
         (
             include_str!("../released/every-option.yml"),
@@ -383,29 +400,43 @@ fn files_are_taken_as_they_were() {
             include_str!("../released/older-names.txt"),
         ),
     ] {
-        let mut host = Host::with_file(text);
-        for (name, text) in [
-            ("ca.pem", include_str!("../pki/ca.pem")),
-            ("client.pem", include_str!("../pki/client.pem")),
-            ("key.pem", include_str!("../pki/key.pem")),
-            ("auth", "user:secret\n"),
-        ] {
-            host = host.file(&directory.join(name).to_string_lossy(), text);
-        }
-        let now = host.good().describe();
-        // Remove where each value comes from.
-        let now: Vec<&str> = now
-            .lines()
-            .map(|line| line.split("  #").next().unwrap_or_default().trim_end())
-            .collect();
         // These lines differ on purpose. Beside vip-manager, a lock-delay of 1 s is too short:
         // vip-manager may need that long to notice a change, and two hosts would have the address.
         // More heartbeats show a dead host earlier, and hosts of both versions understand them.
         let mended = ["  lock-delay: 1s", "peer-interval: 100ms"];
         let means = means.lines().filter(|line| !mended.contains(line));
-        let missing: Vec<&str> = means.filter(|line| !now.contains(line)).collect();
-        assert_eq!(missing, [""; 0], "{now:#?}");
+        assert_file_means(text, means);
     }
+}
+
+/// Checks that `check-config` says each of these lines of a file.
+fn assert_file_means<'a>(text: &str, means: impl Iterator<Item = &'a str>) {
+    let directory = Path::new("/etc/vip-elector");
+    let mut host = Host::with_file(text);
+    for (name, text) in [
+        ("ca.pem", include_str!("../pki/ca.pem")),
+        ("client.pem", include_str!("../pki/client.pem")),
+        ("key.pem", include_str!("../pki/key.pem")),
+        ("cas/ca.pem", include_str!("../pki/ca.pem")),
+        ("token", "secret\n"),
+        ("auth", "user:secret\n"),
+    ] {
+        host = host.file(&directory.join(name).to_string_lossy(), text);
+    }
+    let now = host.good().describe();
+    // Remove where each value comes from.
+    let now: Vec<&str> = now
+        .lines()
+        .map(|line| line.split("  #").next().unwrap_or_default().trim_end())
+        .collect();
+    let missing: Vec<&str> = means.filter(|line| !now.contains(line)).collect();
+    assert_eq!(missing, [""; 0], "{now:#?}");
+}
+
+fn unhex(text: &Value) -> Vec<u8> {
+    let digits = text.as_str().unwrap().as_bytes().chunks(2);
+    let byte = |two| u8::from_str_radix(std::str::from_utf8(two).unwrap(), 16).unwrap();
+    digits.map(byte).collect()
 }
 
 /// Checks that `now` has everything that is in `then`, with the same values. It may have more.

@@ -23,8 +23,8 @@ impl Consul {
     /// Starts a server with the data in `sample`, where values are plain text instead of base64.
     pub(super) fn start(sample: &str) -> Self {
         let mut sample: Value = serde_json::from_str(sample).unwrap();
-        for list in ["key", "below"] {
-            for entry in sample[list].as_array_mut().unwrap() {
+        for list in ["key", "below", "host_drains"] {
+            for entry in sample[list].as_array_mut().into_iter().flatten() {
                 let text = BASE64_STANDARD.encode(entry["Value"].as_str().unwrap());
                 entry["Value"] = text.into();
             }
@@ -47,20 +47,37 @@ impl Consul {
         }
     }
 
-    /// Returns the value that a transaction last wrote to a key.
-    pub(super) fn written(&self, key: &str) -> String {
+    /// Returns the last operation of a transaction on a key.
+    pub(super) fn operation(&self, key: &str) -> Value {
         let told = self.told.lock().unwrap();
         let operations = told.iter().filter_map(Value::as_array).flatten();
         let mut of_key = operations.filter(|operation| operation["KV"]["Key"] == key);
-        let value = of_key.next_back().unwrap()["KV"]["Value"].as_str();
+        of_key.next_back().unwrap()["KV"].clone()
+    }
+
+    /// Returns the value that a transaction last wrote to a key.
+    pub(super) fn written(&self, key: &str) -> String {
+        let operation = self.operation(key);
+        let value = operation["Value"].as_str();
         String::from_utf8(BASE64_STANDARD.decode(value.unwrap_or_default()).unwrap()).unwrap()
     }
 
     /// Returns the service that was registered last.
     pub(super) fn service(&self) -> Value {
+        self.last_with("Check")
+    }
+
+    /// Returns the session that was asked for last.
+    pub(super) fn session(&self) -> Value {
+        self.last_with("Behavior")
+    }
+
+    fn last_with(&self, field: &str) -> Value {
         let told = self.told.lock().unwrap();
-        let mut services = told.iter().filter(|body| body.is_object());
-        services.next_back().unwrap().clone()
+        told.iter()
+            .rfind(|body| body.get(field).is_some())
+            .unwrap()
+            .clone()
     }
 }
 
@@ -80,6 +97,7 @@ fn serve(stream: &TcpStream, sample: &Value, told: &Mutex<Vec<Value>>) -> std::i
         let answer = match path.split('?').next().unwrap_or_default() {
             path if path == format!("/v1/kv/{KEY}") => &sample["key"],
             path if path == format!("/v1/kv/{KEY}/") => &sample["below"],
+            "/v1/kv/vip-elector/drain/" => &sample["host_drains"],
             "/v1/session/list" => &sample["sessions"],
             "/v1/health/service/vip-elector" => &sample["services"],
             _ => &nothing,
