@@ -98,6 +98,9 @@ pub(super) struct Arguments {
     /// Run this program instead of building the daemon in release mode
     #[arg(long, value_name = "PATH")]
     daemon: Option<PathBuf>,
+    /// Also measure this vip-elector of another version, as the stack `other`
+    #[arg(long, value_name = "PROGRAM", conflicts_with = "groups")]
+    with: Option<PathBuf>,
 }
 
 /// The text below the list of options.
@@ -112,6 +115,8 @@ wake-up take in the same cluster, by the quicker of two ways to watch a key.
 
 To try it (2 minutes):
   cargo lab bench --runs 2 --faults stop,crash --stacks ours
+Beside another version (5 minutes):
+  cargo lab bench --with /usr/bin/vip-elector --stacks ours --faults stop,crash,silent-consul --slow-runs 3
 How fast a thousand connections follow a planned move (5 minutes):
   cargo lab bench --clients 1000 --faults stop,switchover --stacks ours
 Memory, processor time and requests:
@@ -212,11 +217,16 @@ fn show(screen: Screen, report: &Report, out: &Path) {
 }
 
 fn stacks(arguments: &Arguments) -> Vec<Stack> {
-    match (&*arguments.stacks, arguments.peers) {
+    let mut stacks = match (&*arguments.stacks, arguments.peers) {
         ([], true) => Stack::value_variants().to_vec(),
         ([], false) => Stack::OURS.to_vec(),
         (named, _) => named.to_vec(),
+    };
+    if !arguments.stacks.contains(&Stack::Other) {
+        stacks.retain(|stack| *stack != Stack::Other);
+        stacks.extend(arguments.with.is_some().then_some(Stack::Other));
     }
+    stacks
 }
 
 fn plan(arguments: &Arguments) -> Plan {
@@ -243,8 +253,13 @@ fn programs(arguments: &Arguments) -> anyhow::Result<Programs> {
     let help = help.with_context(|| format!("cannot run {}", daemon.display()))?;
     let wanted = |stack| stacks(arguments).contains(&stack);
     let unwanted = || Err("not asked for".to_owned());
+    let other = arguments.with.as_ref().map(|path| {
+        path.canonicalize()
+            .with_context(|| format!("cannot find the other version, {}", path.display()))
+    });
     Ok(Programs {
         daemon,
+        other: other.transpose()?,
         help: String::from_utf8_lossy(&help.stdout).into_owned(),
         keepalived: if wanted(Stack::Keepalived) || wanted(Stack::KeepalivedFast) {
             parts::keepalived().map_err(|error| chain(&error))

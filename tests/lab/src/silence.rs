@@ -150,13 +150,9 @@ fn play(
     let start = Instant::now();
     match scene {
         Scene::Silent => {
-            let all = |signal| {
-                let mut hosts = cluster.hosts().iter();
-                hosts.try_for_each(|host| host.consul().signal(signal))
-            };
-            all(Signal::SIGSTOP)?;
+            cluster.signal_every_consul(Signal::SIGSTOP)?;
             sleep(Duration::from_secs(seconds));
-            all(Signal::SIGCONT)?;
+            cluster.signal_every_consul(Signal::SIGCONT)?;
         }
         Scene::InTurn => {
             let hosts = cluster.hosts().iter();

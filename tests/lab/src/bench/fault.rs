@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 
-/// A fault of the host that has the virtual IP.
+/// A fault of the host that has the virtual IP, or of Consul.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 pub(super) enum Fault {
     /// The program is asked to stop (SIGTERM)
@@ -26,6 +26,8 @@ pub(super) enum Fault {
     Partition,
     /// The host loses power, and is also Consul's Raft leader
     CrashRaftLeader,
+    /// All Consul servers are suspended for 10 s; no host should take over, and the outage counts
+    SilentConsul,
 }
 
 /// Where Consul's Raft leader must be.
@@ -48,7 +50,8 @@ impl Fault {
             | Self::LocalHealth
             | Self::Check
             | Self::Kill
-            | Self::Freeze => RaftLeader::Anywhere,
+            | Self::Freeze
+            | Self::SilentConsul => RaftLeader::Anywhere,
             Self::Crash | Self::Partition => RaftLeader::Elsewhere,
             Self::CrashRaftLeader => RaftLeader::Here,
         }
@@ -58,14 +61,25 @@ impl Fault {
     pub(super) fn is_slow(self) -> bool {
         match self {
             Self::Stop | Self::Switchover | Self::LocalHealth | Self::Check => false,
-            Self::Kill | Self::Freeze | Self::Crash | Self::Partition | Self::CrashRaftLeader => {
-                true
-            }
+            Self::Kill
+            | Self::Freeze
+            | Self::Crash
+            | Self::Partition
+            | Self::CrashRaftLeader
+            | Self::SilentConsul => true,
         }
+    }
+
+    /// Returns whether another host should take over.
+    pub(super) fn moves_address(self) -> bool {
+        self != Self::SilentConsul
     }
 
     /// Returns how long to wait for another host to answer, before the fault is healed anyway.
     pub(super) fn limit(self) -> Duration {
+        if !self.moves_address() {
+            return self.hold();
+        }
         Duration::from_secs(if self.is_slow() { 60 } else { 20 })
     }
 
@@ -99,6 +113,7 @@ impl fmt::Display for Fault {
             Self::Crash => "host crash",
             Self::Partition => "partition",
             Self::CrashRaftLeader => "crash of raft leader",
+            Self::SilentConsul => "silent consul",
         })
     }
 }

@@ -4,6 +4,7 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use nix::sys::signal::Signal;
 use vip_lab::cluster::{Cluster, Error, SETTLE_LIMIT};
 use vip_lab::observer::{Answer, measure};
 
@@ -120,6 +121,7 @@ fn inject(cluster: &mut Cluster, fault: Fault, host: &str) -> Result<(), Error> 
         Fault::Freeze => cluster.freeze_daemon(host),
         Fault::Crash | Fault::CrashRaftLeader => cluster.crash(host),
         Fault::Partition => cluster.partition(host),
+        Fault::SilentConsul => cluster.signal_every_consul(Signal::SIGSTOP),
     }
 }
 
@@ -132,6 +134,7 @@ fn heal(cluster: &mut Cluster, fault: Fault, host: &str) -> Result<(), Error> {
         Fault::Freeze => cluster.thaw_daemon(host),
         Fault::Crash | Fault::CrashRaftLeader => cluster.reboot(host),
         Fault::Partition => cluster.reconnect(host),
+        Fault::SilentConsul => cluster.signal_every_consul(Signal::SIGCONT),
     }
 }
 

@@ -131,7 +131,10 @@ impl Stage {
                 }
             }
             let hopeless = |runs: &[Run]| runs.iter().all(|run| run.takeover.is_none());
-            if seen.len() >= HOPELESS && hopeless(&seen[seen.len() - HOPELESS..]) {
+            if fault.moves_address()
+                && seen.len() >= HOPELESS
+                && hopeless(&seen[seen.len() - HOPELESS..])
+            {
                 break;
             }
         }

@@ -30,6 +30,8 @@ pub(super) enum Stack {
     Ours,
     /// The same, as fast as its safety guarantee allows
     OursTuned,
+    /// The vip-elector of --with, with every default
+    Other,
     /// keepalived with every default
     Keepalived,
     /// keepalived with an advertisement every 100 ms
@@ -43,6 +45,8 @@ pub(super) enum Stack {
 pub(super) struct Programs {
     /// The daemon.
     pub(super) daemon: PathBuf,
+    /// The daemon of another version, if one was named.
+    pub(super) other: Option<PathBuf>,
     /// The output of the daemon's `--help`, which shows the flags that it knows.
     pub(super) help: String,
     /// The path of keepalived, or why there is none.
@@ -78,13 +82,13 @@ impl Stack {
     /// Returns whether it guarantees that two hosts never answer for the address at the same
     /// time.
     pub(super) fn promises(self) -> bool {
-        Self::OURS.contains(&self)
+        Self::OURS.contains(&self) || self == Self::Other
     }
 
     /// Returns the reason if `fault` cannot be measured with this stack.
     pub(super) fn cannot(self, fault: Fault, programs: &Programs) -> Option<String> {
         let peer = match self {
-            Self::Ours | Self::OursTuned => None,
+            Self::Ours | Self::OursTuned | Self::Other => None,
             Self::Keepalived | Self::KeepalivedFast => Some("keepalived"),
             Self::VipManager => Some("vip-manager"),
         };
@@ -103,7 +107,8 @@ impl Stack {
             | Fault::Freeze
             | Fault::Crash
             | Fault::Partition
-            | Fault::CrashRaftLeader => None,
+            | Fault::CrashRaftLeader
+            | Fault::SilentConsul => None,
         }
     }
 
@@ -133,6 +138,13 @@ impl Stack {
             Self::OursTuned => {
                 programs.know_all(&TUNED)?;
                 Ok(setup.daemon(ours(manager().args(TUNED))))
+            }
+            Self::Other => {
+                let other = programs
+                    .other
+                    .as_ref()
+                    .ok_or("name its program with --with")?;
+                Ok(setup.daemon(ours(Program::manager(other))))
             }
             Self::Keepalived => with_keepalived(setup, programs, Adverts::Default),
             Self::KeepalivedFast => with_keepalived(setup, programs, Adverts::Fast),
@@ -189,6 +201,7 @@ mod tests {
     fn programs(help: &str) -> Programs {
         Programs {
             daemon: "/bin/vip-elector".into(),
+            other: None,
             help: help.to_owned(),
             keepalived: Err("there is none".to_owned()),
             curl: Ok("/bin/curl".into()),

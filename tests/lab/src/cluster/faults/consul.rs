@@ -38,11 +38,16 @@ impl Cluster {
         self.host(host)?.consul().start()
     }
 
+    /// Sends a signal to every Consul agent.
+    pub fn signal_every_consul(&mut self, signal: Signal) -> Result<(), Error> {
+        self.hosts()
+            .iter()
+            .try_for_each(|host| host.consul().signal(signal))
+    }
+
     /// Kills every Consul agent at once.
     pub fn kill_every_consul(&mut self) -> Result<(), Error> {
-        for host in self.hosts() {
-            host.consul().signal(Signal::SIGKILL)?;
-        }
+        self.signal_every_consul(Signal::SIGKILL)?;
         for host in self.hosts() {
             host.consul().wait(STOP_LIMIT)?;
         }
