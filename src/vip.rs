@@ -8,6 +8,7 @@ pub mod announcement_queue;
 pub mod answer;
 pub mod answer_monitor;
 mod answers;
+mod bypass;
 pub mod carrier;
 pub mod conflict;
 pub mod conflict_monitor;

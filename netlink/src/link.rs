@@ -38,6 +38,8 @@ pub struct Link {
     /// The interface's routing table, if it is not the main one: that of the VRF whose port the
     /// interface is.
     pub table: Option<u32>,
+    /// Whether the interface is a port of a bridge or a bond, which gets all that the port receives.
+    pub is_port: bool,
     /// How often the kernel has asked, since this connection was opened, for the addresses to be
     /// announced again (`NETDEV_NOTIFY_PEERS`): because another port of a bond has taken over, or
     /// because the machine was moved.

@@ -7,8 +7,8 @@ use netlink_packet_route::address::{
     AddressAttribute, AddressFlags, AddressMessage, AddressProtocol, CacheInfo,
 };
 use netlink_packet_route::link::{
-    InfoPortData, InfoVrfPort, LinkAttribute, LinkEvent, LinkExtentMask, LinkFlags, LinkInfo,
-    LinkLayerType, LinkMessage, Prop,
+    InfoPortData, InfoPortKind, InfoVrfPort, LinkAttribute, LinkEvent, LinkExtentMask, LinkFlags,
+    LinkInfo, LinkLayerType, LinkMessage, Prop,
 };
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
 
@@ -226,6 +226,7 @@ pub fn link(message: &LinkMessage) -> Option<Link> {
     let mut other_names = Vec::new();
     let mut mac = None;
     let mut table = None;
+    let mut is_port = false;
     for attribute in &message.attributes {
         if let LinkAttribute::IfName(text) = attribute {
             name = Some(text.clone());
@@ -235,6 +236,7 @@ pub fn link(message: &LinkMessage) -> Option<Link> {
             mac = <[u8; 6]>::try_from(bytes.as_slice()).ok().map(Mac);
         } else if let LinkAttribute::LinkInfo(infos) = attribute {
             table = infos.iter().find_map(table_of_vrf);
+            is_port = infos.iter().any(is_of_port);
         }
     }
     let ethernet = message.header.link_layer_type == LinkLayerType::Ether;
@@ -248,8 +250,16 @@ pub fn link(message: &LinkMessage) -> Option<Link> {
         carrier: flags.contains(LinkFlags::LowerUp),
         arp: !flags.contains(LinkFlags::Noarp),
         table,
+        is_port,
         notify_peers_count: 0,
     })
+}
+
+fn is_of_port(info: &LinkInfo) -> bool {
+    matches!(
+        info,
+        LinkInfo::PortKind(InfoPortKind::Bridge | InfoPortKind::Bond)
+    )
 }
 
 fn table_of_vrf(info: &LinkInfo) -> Option<u32> {

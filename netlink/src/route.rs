@@ -80,6 +80,7 @@ mod tests {
             carrier: true,
             arp: true,
             table,
+            is_port: false,
             notify_peers_count: 0,
         };
         let vip = Vip::new(address.parse().unwrap(), prefix).unwrap();

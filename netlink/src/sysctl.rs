@@ -15,8 +15,19 @@ pub fn ipv6_disabled(interface: &str) -> Option<bool> {
     flag("ipv6", interface, "disable_ipv6")
 }
 
+/// Returns whether `arp_ignore` lets the interface answer for the global IPv4 addresses of other
+/// interfaces. The higher value of the interface and of `all` counts (the kernel's `ip-sysctl.rst`).
+pub fn answers_arp_for_others(interface: &str) -> Option<bool> {
+    let [own, all] = [interface, "all"].map(|of| number("ipv4", of, "arp_ignore"));
+    Some(!matches!(own?.max(all?), 1 | 2 | 8))
+}
+
 fn flag(family: &str, interface: &str, name: &str) -> Option<bool> {
+    number(family, interface, name).map(|value| value != 0)
+}
+
+fn number(family: &str, interface: &str, name: &str) -> Option<i32> {
     let path = format!("/proc/sys/net/{family}/conf/{interface}/{name}");
     let text = fs::read_to_string(path).ok()?;
-    text.trim().parse().ok().map(|value: i32| value != 0)
+    text.trim().parse().ok()
 }

@@ -197,7 +197,7 @@ impl LeaseTerms {
     }
 
     /// Returns whether a leader may announce [`QUICK_LOCK_DELAY`].
-    pub(super) fn may_be_quick(&self) -> bool {
+    pub(crate) fn may_be_quick(&self) -> bool {
         self.may_be_quick && self.has_fence && self.kernel_lease
     }
 

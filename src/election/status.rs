@@ -101,6 +101,8 @@ pub enum Backing {
 /// Why a leader is not quick although it has voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Caution {
+    /// Another interface of its host answers for the address, and the fence does not mute it there.
+    Bypassed,
     /// The group has more than so many hosts, which are all that the number of groups allows.
     TooManyHosts(usize),
     /// A short lease has run out lately.

@@ -136,6 +136,11 @@ pub(super) fn of(
 
 fn explain(caution: Caution) -> String {
     match caution {
+        Caution::Bypassed => {
+            "another interface of the leader answers for the address, and nothing mutes it there; its log names the \
+             interface, which needs arp_ignore=1 and arp_announce=2"
+                .to_owned()
+        }
         Caution::TooManyHosts(most) => {
             format!("with as many groups as this process had when the group began, that needs {most} hosts or fewer")
         }

@@ -380,6 +380,7 @@ impl Reconciler {
                 }
                 (_, _) => false,
             },
+            is_bypassed: seen.bypass.is_some(),
             blocker: self.blocker(now, seen),
         }
     }

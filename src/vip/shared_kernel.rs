@@ -12,6 +12,7 @@ use crate::clock::BootClock;
 use crate::config::{AddressOptions, KernelLease};
 use crate::vip::add_turns::AddTurns;
 use crate::vip::announcement_queue::AnnouncementQueue;
+use crate::vip::bypass::Bypasses;
 use crate::vip::conflict_monitor::ConflictMonitor;
 use crate::vip::fence::AddressFence;
 
@@ -36,6 +37,8 @@ pub struct SharedKernel {
     pub fence: Option<Arc<AddressFence>>,
     /// Why the kernel cannot do that at present, although it is asked to.
     pub no_fence: watch::Receiver<Option<String>>,
+    /// Finds the interfaces on which a muted address still answers.
+    pub(super) bypasses: Bypasses,
     /// The options that apply to all addresses.
     pub options: AddressOptions,
 }
@@ -72,6 +75,7 @@ impl SharedKernel {
             clients,
             fence,
             no_fence,
+            bypasses: Bypasses::default(),
             options,
         })
     }

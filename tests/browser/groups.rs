@@ -97,6 +97,7 @@ impl Told {
             version: 1,
             held: own,
             is_fenced: false,
+            is_bypassed: false,
             blocker: None,
         };
         let _ = self

@@ -113,6 +113,7 @@ impl Host {
             version,
             held,
             is_fenced: false,
+            is_bypassed: false,
             blocker: None,
         }));
     }

@@ -116,6 +116,7 @@ pub(crate) fn leader(key: &str) -> Snapshot {
         version: 1,
         held: true,
         is_fenced: false,
+        is_bypassed: false,
         blocker: None,
     };
     let _ = group.record_loop_run(NOW, Some(&Event::Vip(report)));

@@ -9,6 +9,7 @@ mod adoption;
 mod alone;
 mod answers;
 mod balancer;
+mod bypass;
 mod clients;
 mod companion;
 mod cut_off;
@@ -48,6 +49,7 @@ fn main() -> ExitCode {
         .chain(adoption::trials())
         .chain(takeover::trials())
         .chain(cut_off::trials())
+        .chain(bypass::trials())
         .chain(answers::trials())
         .chain(unanswered::trials())
         .chain(balancer::trials())

@@ -236,6 +236,7 @@ fn conflict(cluster: &Cluster, host: &Host) -> Tried<()> {
         carrier: true,
         arp: true,
         table: None,
+        is_port: false,
         notify_peers_count: 0,
     };
     let announcer = cable.neighbour.enter(Announcer::open)??;

@@ -15,6 +15,7 @@ fn link(index: u32, name: &str, other: &[&str]) -> TableChange {
             carrier: true,
             arp: true,
             table: None,
+            is_port: false,
             notify_peers_count: 0,
         },
         asks_to_announce: false,

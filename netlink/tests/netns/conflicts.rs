@@ -36,6 +36,7 @@ fn peer_link(world: &World) -> Result<Link, Anything> {
         carrier: true,
         arp: true,
         table: None,
+        is_port: false,
         notify_peers_count: 0,
     })
 }

@@ -188,6 +188,7 @@ fn the_lock_is_released_only_on_the_kernels_word_for_the_newest_order() {
         version: stale,
         held: false,
         is_fenced: false,
+        is_bypassed: false,
         blocker: None,
     };
     bench.step(Event::Vip(report));

@@ -105,6 +105,7 @@ fn eth0() -> Link {
         carrier: true,
         arp: true,
         table: None,
+        is_port: false,
         notify_peers_count: 0,
     }
 }

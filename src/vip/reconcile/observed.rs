@@ -1,6 +1,8 @@
 //! Pure: what a look at the kernel shows.
 #![deny(clippy::disallowed_types, clippy::disallowed_methods)]
 
+use std::sync::Arc;
+
 use super::Step;
 use crate::election::target::Blocker;
 
@@ -23,6 +25,8 @@ pub struct Observed {
     pub duplicates: u32,
     /// Whether somebody has removed the fence, so that nothing mutes the address.
     pub lacks_fence: bool,
+    /// Another interface that would answer for the address while it is muted on its own.
+    pub bypass: Option<Arc<str>>,
 }
 
 impl Observed {

@@ -41,6 +41,7 @@ fn the_address_comes_up_is_announced_and_goes() {
             version: 2,
             held: false,
             is_fenced: false,
+            is_bypassed: false,
             blocker: None
         }
     );

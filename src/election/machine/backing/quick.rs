@@ -67,7 +67,10 @@ impl Core {
     /// Returns why this leader is not to be quick even if the voters and the store allow it.
     fn caution(&self, now: Timestamp, own: &SessionId) -> Option<Caution> {
         let (backing, options) = (&self.backing, &self.params.options);
-        if self.group.other_voters(own).count() + self.group.members.len()
+        let report = self.vip.as_ref().and_then(|vip| vip.report.as_ref());
+        if report.is_some_and(|report| report.is_bypassed) {
+            Some(Caution::Bypassed)
+        } else if self.group.other_voters(own).count() + self.group.members.len()
             >= options.most_quick_hosts
         {
             Some(Caution::TooManyHosts(options.most_quick_hosts))

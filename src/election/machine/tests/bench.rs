@@ -244,6 +244,7 @@ impl Bench {
                 version: order.version,
                 held,
                 is_fenced: false,
+                is_bypassed: false,
                 blocker,
             }));
         }

@@ -202,6 +202,7 @@ impl Watcher {
                     version,
                     held,
                     is_fenced: false,
+                    is_bypassed: false,
                     blocker,
                 }));
             }

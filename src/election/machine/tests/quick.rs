@@ -30,6 +30,7 @@ pub(super) fn fenced(bench: &mut Bench) {
         version,
         held: true,
         is_fenced: true,
+        is_bypassed: false,
         blocker: None,
     }));
 }

@@ -113,6 +113,7 @@ impl World {
             lacks_ipv6: self.lacks_ipv6,
             duplicates: self.duplicates,
             lacks_fence: self.lacks_fence,
+            bypass: None,
         }
     }
 

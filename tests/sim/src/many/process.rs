@@ -378,6 +378,7 @@ impl World<'_> {
                     version,
                     held,
                     is_fenced: false,
+                    is_bypassed: false,
                     blocker: None,
                 }));
             }
