@@ -21,6 +21,7 @@ mod groups;
 mod hooks;
 mod managed;
 mod many;
+mod members;
 mod network;
 mod operate;
 mod postgres;
@@ -50,6 +51,7 @@ fn main() -> ExitCode {
         .chain(takeover::trials())
         .chain(cut_off::trials())
         .chain(bypass::trials())
+        .chain(members::trials())
         .chain(answers::trials())
         .chain(unanswered::trials())
         .chain(balancer::trials())

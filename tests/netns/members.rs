@@ -1,0 +1,207 @@
+//! Tests of who counts in a group: hosts that are ill, renamed, or copies of another.
+
+use std::error::Error;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use libtest_mimic::{Failed, Trial};
+use nix::sys::signal::Signal;
+use serde_json::Value;
+use vip_lab::cluster::{Cluster, Program, Setup};
+use vip_lab::time::until;
+
+use crate::DAEMON;
+use crate::takeover::until_all_stand;
+
+type Tried<T = ()> = Result<T, Box<dyn Error>>;
+type Test = fn(&mut Cluster) -> Tried;
+
+/// Far less than a host waits that is not on the list of voters.
+const LIMIT: Duration = Duration::from_secs(30);
+
+/// Longer than any lease, and than a voter waits for a lock that was lost.
+const WHILE: Duration = Duration::from_secs(6);
+
+/// The host of the only Consul server. It is no voter while there are others.
+const SERVER: &str = "web1";
+const LEADER: &str = "web2";
+const VOTER: &str = "web3";
+const CLONE: &str = "web4";
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let tests: [(&str, u8, Program, Test); 6] = [
+        (
+            "a_clone_of_the_leader_does_not_answer_beside_it",
+            4,
+            unchecked(),
+            |cluster| cloned(cluster, LEADER),
+        ),
+        (
+            "a_clone_of_a_voter_does_not_answer_beside_the_leader",
+            4,
+            unchecked(),
+            |cluster| cloned(cluster, VOTER),
+        ),
+        (
+            "a_dead_leader_is_replaced_although_its_only_voter_is_ill",
+            3,
+            Program::manager(DAEMON),
+            only_voter_is_ill,
+        ),
+        (
+            "a_renamed_voter_replaces_a_dead_leader",
+            3,
+            unchecked(),
+            renamed,
+        ),
+        (
+            "replicas_that_were_never_healthy_vouch_for_the_primary",
+            3,
+            database(),
+            replicas_vouch,
+        ),
+        (
+            "clients_follow_a_replica_that_is_promoted_after_a_crash",
+            3,
+            database(),
+            promoted,
+        ),
+    ];
+    let trials = tests.map(|(name, hosts, program, test)| {
+        let setup = Setup::new().hosts(hosts).servers(1).daemon(program);
+        Trial::test(name, move || {
+            let run = setup.run(|cluster, first| {
+                make_lead(cluster, first)?;
+                test(cluster)
+            });
+            run.map_err(Failed::from)
+        })
+    });
+    trials.into()
+}
+
+/// All hosts of the lab have one machine id, so the same name makes a clone.
+fn cloned(cluster: &mut Cluster, twin: &str) -> Tried {
+    cluster.stop_daemon(SERVER)?;
+    cluster.stop_daemon(CLONE)?;
+    until_listed(cluster, &[LEADER, VOTER])?;
+    let start = Instant::now();
+    // With its old secret, this host would still get the leader's heartbeats.
+    let clone = named(twin).env("RUNTIME_DIRECTORY", "{directory}/clone");
+    cluster.install_daemon(CLONE, clone)?;
+    cluster.start_daemon(CLONE)?;
+    until_session(cluster, CLONE, true)?;
+    // The leader loses the lock, and goes on by the word of its voter.
+    cluster.make_consul_leave(LEADER)?;
+    until_session(cluster, LEADER, false)?;
+    sleep(WHILE);
+    cluster.wait_for_answers(Instant::now(), LIMIT)?;
+    assert_eq!(cluster.breach(start..Instant::now())?, Duration::ZERO);
+    Ok(())
+}
+
+fn only_voter_is_ill(cluster: &mut Cluster) -> Tried {
+    until_listed(cluster, &[LEADER, VOTER])?;
+    cluster.fail_check(VOTER)?;
+    until_session(cluster, VOTER, false)?;
+    // The voter notices that, and the leader may write another list.
+    sleep(WHILE);
+    is_replaced_by(cluster, SERVER)
+}
+
+fn renamed(cluster: &mut Cluster) -> Tried {
+    cluster.stop_daemon(SERVER)?;
+    until_listed(cluster, &[LEADER, VOTER])?;
+    // The runtime directory stays, and with it the secret that the voter signs with.
+    cluster.stop_daemon(VOTER)?;
+    cluster.install_daemon(VOTER, named("renamed"))?;
+    cluster.start_daemon(VOTER)?;
+    until_listed(cluster, &["renamed", LEADER])?;
+    is_replaced_by(cluster, VOTER)
+}
+
+fn replicas_vouch(cluster: &mut Cluster) -> Tried {
+    until_listed(cluster, &[LEADER, VOTER])?;
+    // The leader relies on a list only after a proof has shown it.
+    sleep(Cluster::LISTED);
+    let (start, consul) = (Instant::now(), cluster.host(SERVER)?.consul());
+    consul.signal(Signal::SIGSTOP)?;
+    sleep(WHILE);
+    consul.signal(Signal::SIGCONT)?;
+    assert_eq!(cluster.settle(LIMIT)?, LEADER);
+    assert_eq!(cluster.removals(start..Instant::now())?, 0);
+    Ok(())
+}
+
+fn promoted(cluster: &mut Cluster) -> Tried {
+    let clients = cluster.connect_clients(30, LEADER)?;
+    sleep(Cluster::LISTED);
+    let start = Instant::now();
+    cluster.crash(LEADER)?;
+    until_session(cluster, LEADER, false)?;
+    std::fs::write(cluster.host(VOTER)?.directory().join("promoted"), "")?;
+    cluster.wait_for_successor(start, LEADER, LIMIT)?;
+    // Those that are idle or wait for an answer come only if they are told.
+    clients.wait_for(VOTER, WHILE)?;
+    Ok(())
+}
+
+/// Returns a daemon whose host is always healthy.
+fn unchecked() -> Program {
+    Program::new(DAEMON).args(["--vip-manager-config={config}", "--manage-vip"])
+}
+
+/// Returns such a daemon with another name than its host's.
+fn named(name: &str) -> Program {
+    unchecked().env("VIP_TRIGGER_VALUE", name)
+}
+
+/// Returns a daemon beside a database, of which only the primary is healthy.
+fn database() -> Program {
+    let is_primary = format!("test {{host}} = {LEADER} || test -e {{directory}}/promoted");
+    unchecked().args([format!("--health-command={is_primary}")])
+}
+
+/// Moves the address from the host that led first to [`LEADER`].
+fn make_lead(cluster: &mut Cluster, first: &str) -> Tried {
+    if first != LEADER {
+        until_all_stand(cluster, first)?;
+        let start = Instant::now();
+        cluster.switch_over(LEADER)?;
+        cluster.wait_for_successor(start, first, LIMIT)?;
+    }
+    assert_eq!(cluster.settle(LIMIT)?, LEADER);
+    Ok(())
+}
+
+/// Crashes the leader's host, and checks who answers next.
+fn is_replaced_by(cluster: &mut Cluster, next: &str) -> Tried {
+    let start = Instant::now();
+    cluster.crash(LEADER)?;
+    assert_eq!(&*cluster.wait_for_successor(start, LEADER, LIMIT)?.by, next);
+    assert_eq!(cluster.breach(start..Instant::now())?, Duration::ZERO);
+    Ok(())
+}
+
+/// Waits until the list of voters has exactly these names, which are sorted.
+fn until_listed(cluster: &Cluster, names: &[&str]) -> Tried {
+    let agent = cluster.host(SERVER)?.agent();
+    let path = format!("/v1/kv/{}/voters?raw", cluster.key());
+    Ok(until(&format!("a list of {names:?}"), LIMIT, || {
+        let list: Value = agent.get(&path).map_err(|error| error.to_string())?;
+        match list["hosts"].as_object() {
+            Some(hosts) if hosts.keys().eq(names) => Ok(()),
+            Some(_) | None => Err(list.to_string()),
+        }
+    })?)
+}
+
+/// Waits until a host has a session, or has none.
+fn until_session(cluster: &Cluster, host: &str, exists: bool) -> Tried {
+    let agent = cluster.host(SERVER)?.agent();
+    let what = format!("{host} to have {} session", if exists { "a" } else { "no" });
+    Ok(until(&what, LIMIT, || match agent.sessions() {
+        Ok(all) if all.iter().any(|session| session.node == host) == exists => Ok(()),
+        other => Err(format!("{other:?}")),
+    })?)
+}
