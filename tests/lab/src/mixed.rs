@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use vip_lab::chaos::{self, Fault, Kind, Outcome, Target};
 use vip_lab::cluster::{Cluster, LOCAL_URL, Program, SETTLE_LIMIT, Setup};
+use vip_lab::time::until;
 
 use crate::logs;
 use crate::screen::Screen;
@@ -20,6 +21,11 @@ const RESTART: Duration = Duration::from_millis(50);
 
 /// How often a host is asked to lead before that counts as a failure.
 const ATTEMPTS: usize = 3;
+
+/// For how long all hosts must have been candidates before one is asked to lead. Commit 1321d8c first
+/// passes its liveness check a second after it has got a session. After a partition the check may run
+/// out in that second, and the host is no candidate again for a lock-delay.
+const STEADY: Duration = Duration::from_secs(2);
 
 /// Faults of a leader of one version, while all other hosts have the other version.
 const FAULTS: [(Kind, Target); 8] = [
@@ -187,9 +193,27 @@ impl Fleet {
             let Some(place) = others.map(|other| other.name()).position(|it| it == host) else {
                 return Ok(());
             };
+            self.wait_until_steady()?;
             self.round(Kind::SwitchoverByCommand, Target::Other(place), &leader)?;
         }
         anyhow::bail!("{host} was asked to lead {ATTEMPTS} times, and does not")
+    }
+
+    fn wait_until_steady(&self) -> anyhow::Result<()> {
+        let mut since = Instant::now();
+        Ok(until(
+            "every host to stay a candidate",
+            SETTLE_LIMIT,
+            || {
+                self.cluster
+                    .ready()
+                    .inspect_err(|_| since = Instant::now())?;
+                match since.elapsed() >= STEADY {
+                    true => Ok(()),
+                    false => Err("one has only just become one".to_owned()),
+                }
+            },
+        )?)
     }
 
     /// Upgrades or downgrades a host as a package does: the program is replaced, and the process is
