@@ -166,6 +166,7 @@ async fn supervise(
     let variable = std::env::var("RUNTIME_DIRECTORY").ok();
     let client = Client::on(network.clone(), &config.access)?;
     let (health_tx, health) = watch::channel(Health::Unknown);
+    let checks = health::GroupChecks::default();
     let (hooks_tx, hooks) = watch::channel(config.hooks.clone());
     let (snapshots_tx, snapshots) = watch::channel(GroupSnapshots::default());
     let (metrics, metrics_detail) = watch::channel(config.metrics);
@@ -205,6 +206,7 @@ async fn supervise(
         clock: BootClock::open().map_err(setup("a timer"))?,
         peer_network,
         health,
+        checks: checks.clone(),
         hooks,
         reservations: AddressReservations::new(),
         presence,
@@ -219,7 +221,9 @@ async fn supervise(
     };
     let (health, sources) = watch::channel(health::Sources::of(&config));
     let asked = client.clone();
-    beside.spawn(async move { health::run(&name, sources, asked, health_tx).await });
+    beside.spawn(
+        async move { health::run_for_groups(&name, sources, &checks, asked, health_tx).await },
+    );
     let mut groups = Groups::new(Arc::new(common), failing, snapshots_tx);
     groups.take(&config.groups).await?;
     if network.is_some() {

@@ -1,24 +1,27 @@
 //! Applier: determines whether this host is healthy enough to lead, and publishes that on a `watch`
 //! channel.
 //!
-//! There are three sources, and all must be good: the local probe ([`Probe`]), what Consul knows
-//! about this host's node (its maintenance, and a check as [`CheckMode`] says), and whether an
-//! operator has drained the host for all of its groups. The health is unknown until all have answered
-//! once.
+//! There are four sources, and all must be good: the local probe ([`Probe`]), the maintenance of this
+//! host's node in Consul, whether an operator has drained the host for all of its groups, and a check
+//! as the host's agent has it. The health is unknown until all have answered once, but does not wait
+//! for a check that is bound to the session. Only the check can differ between groups.
 //!
 //! A failure of the probe is noticed within `interval * fall`, plus the time that the last try
 //! takes. If the timeout is longer than the interval, a try that runs into it counts with the
 //! timeout instead.
 
+mod agent;
 mod checks;
 mod command;
 mod drain;
 mod judge;
+mod poll;
+mod polled;
 mod probe;
 mod rise;
 mod url;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future;
 
 use tokio::sync::watch;
@@ -26,12 +29,14 @@ use tracing::{debug, info, warn};
 
 use self::command::CommandProbe;
 use self::judge::Wanted;
+pub(crate) use self::poll::GroupChecks;
 pub use self::probe::ProbeResult;
 use self::probe::{Ask, report_change};
 use self::url::UrlProbe;
 use crate::config::{CheckMode, Config, Probe, ProbeTarget};
 use crate::consul::Client;
 use crate::election::call::Failure;
+use crate::election::check::GRACE;
 use crate::election::health::Health;
 use crate::logging::TRANSITION;
 
@@ -62,6 +67,13 @@ impl Sources {
                 .collect(),
         }
     }
+
+    fn wanted(&self) -> Wanted {
+        Wanted {
+            check_id: self.check_id.clone(),
+            mode: self.check_mode,
+        }
+    }
 }
 
 /// Publishes this host's health until all receivers are gone. If it is aborted, it leaves no
@@ -75,14 +87,32 @@ pub async fn run(
     client: Client,
     sender: watch::Sender<Health>,
 ) {
+    run_for_groups(group, sources, &GroupChecks::default(), client, sender).await;
+}
+
+/// Does the same as [`run`], and also publishes the health of the groups that have subscribed to a
+/// check.
+pub(crate) async fn run_for_groups(
+    group: &str,
+    sources: watch::Receiver<Sources>,
+    groups: &GroupChecks,
+    client: Client,
+    sender: watch::Sender<Health>,
+) {
     let (probed, probe) = watch::channel(Health::Unknown);
-    let (told, checks) = watch::channel(Health::Unknown);
+    let catalog = checks::Report::default();
     let (drained, drains) = watch::channel(Health::Unknown);
+    let (polled, checks) = watch::channel(BTreeMap::new());
+    let parts = [probe, catalog.maintenance.subscribe(), drains];
+    let wanted = || sources.borrow().wanted();
     tokio::select! {
+        // Each part runs before those that read it, so that no sum is published of half a change.
+        biased;
         () = follow_probes(sources.clone(), &probed) => {}
-        () = follow_checks(group, sources.clone(), &client, &told) => {}
-        () = follow_drains(group, sources, &client, &drained) => {}
-        () = publish_sum(group, [probe, checks, drains], &sender) => {}
+        () = follow_checks(group, sources.clone(), &client, &catalog) => {}
+        () = follow_drains(group, sources.clone(), &client, &drained) => {}
+        () = poll::follow(wanted, groups, catalog.check.subscribe(), &client, &polled) => {}
+        () = publish_sums(group, sources.clone(), parts, checks, groups, &sender) => {}
         () = sender.closed() => {}
     }
 }
@@ -129,17 +159,13 @@ async fn follow_checks(
     group: &str,
     mut sources: watch::Receiver<Sources>,
     client: &Client,
-    report: &watch::Sender<Health>,
+    report: &checks::Report,
 ) {
-    let wanted = |sources: &Sources| Wanted {
-        check_id: sources.check_id.clone(),
-        mode: sources.check_mode,
-    };
     loop {
-        let now = wanted(&sources.borrow_and_update());
+        let now = sources.borrow_and_update().wanted();
         tokio::select! {
             () = checks::follow(group, &now, client, report) => {}
-            () = until(&mut sources, |sources| wanted(sources) != now) => {}
+            () = until(&mut sources, |sources| sources.wanted() != now) => {}
         }
     }
 }
@@ -183,27 +209,56 @@ async fn follow_probe(probe: Option<&Probe>, report: &watch::Sender<Health>) {
     }
 }
 
-async fn publish_sum(
+async fn publish_sums(
     group: &str,
+    mut sources: watch::Receiver<Sources>,
     mut parts: [watch::Receiver<Health>; 3],
+    mut checks: watch::Receiver<BTreeMap<String, Health>>,
+    groups: &GroupChecks,
     sender: &watch::Sender<Health>,
 ) {
+    let mut subscriptions = groups.0.subscribe();
     loop {
-        let known = parts
-            .each_mut()
-            .map(|part| part.borrow_and_update().clone());
-        publish(group, judge::sum(known), sender);
-        let [probe, checks, drains] = &mut parts;
-        // No sender is dropped before this future.
+        let of_host = judge::sum(
+            parts
+                .each_mut()
+                .map(|part| part.borrow_and_update().clone()),
+        );
+        let polled = checks.borrow_and_update().clone();
+        let with = |check: Option<&Health>| {
+            judge::sum([of_host.clone(), check.cloned().unwrap_or_default()])
+        };
+        let Wanted { check_id, mode } = sources.borrow_and_update().wanted();
+        let common = check_id.filter(|id| mode == CheckMode::Watch || polled.contains_key(id));
+        let health = common
+            .as_ref()
+            .map_or_else(|| of_host.clone(), |id| with(polled.get(id)));
+        let was_good = *sender.borrow() == Health::Good;
+        publish(group, None, health, sender);
+        for (id, sender) in subscriptions.borrow_and_update().iter() {
+            let health = with(polled.get(id));
+            // What holds for all groups has just been logged.
+            if common.is_none() && of_host == Health::Good && (was_good || health != of_host) {
+                publish(group, Some(id), health, sender);
+            } else {
+                report_change(sender, health);
+            }
+        }
+        let [probe, maintenance, drains] = &mut parts;
+        // Only the sender of the sources may be dropped before this future.
         tokio::select! {
             _ = probe.changed() => {}
-            _ = checks.changed() => {}
+            _ = maintenance.changed() => {}
             _ = drains.changed() => {}
+            _ = checks.changed() => {}
+            _ = subscriptions.changed() => {}
+            Ok(()) = sources.changed() => {}
         }
     }
 }
 
-fn publish(group: &str, health: Health, sender: &watch::Sender<Health>) {
+/// Publishes and logs the health for all groups, or for those with this check.
+fn publish(group: &str, check_id: Option<&str>, health: Health, sender: &watch::Sender<Health>) {
     let before = sender.borrow().clone();
     report_change(sender, health.clone());
     match (before, health) {
@@ -212,16 +267,23 @@ fn publish(group: &str, health: Health, sender: &watch::Sender<Health>) {
         | (Health::Stale, Health::Stale)
         | (Health::Drained, Health::Drained) => {}
         (_, Health::Good) => {
-            info!(group, "this host is healthy");
+            info!(group, check_id, "this host is healthy");
         }
         (_, Health::Drained) => {
             info!(target: TRANSITION, group, "an operator has drained this host for all of its groups");
         }
         (Health::Unknown | Health::Good | Health::Stale | Health::Drained, Health::Bad(reason)) => {
-            warn!(target: TRANSITION, group, reason, "this host is not healthy, and does not lead until it is");
+            warn!(target: TRANSITION, group, check_id, reason, "this host is not healthy, and does not lead until it is");
         }
         (Health::Bad(_), Health::Bad(reason)) => debug!(group, reason, "still not healthy"),
-        (_, Health::Unknown | Health::Stale) => {
+        (_, Health::Stale) => warn!(
+            target: TRANSITION,
+            group,
+            check_id,
+            "this host's check was not seen passing for {GRACE:?}, so it gives way to any healthy host; see that its \
+             consul agent runs, and has the check"
+        ),
+        (_, Health::Unknown) => {
             debug!(group, "how healthy this host is has to be found out");
         }
     }

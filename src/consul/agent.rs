@@ -1,6 +1,7 @@
 //! Asks an agent about itself and about the checks of its node.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -10,6 +11,10 @@ use crate::consul::deadline::Deadline;
 use crate::consul::request::{Operation, Request};
 use crate::election::call::Failure;
 use crate::store::text as name;
+
+/// How much longer than other answers the list of an agent's checks may be, in bytes. Each check has up
+/// to 4 KiB of output.
+const ROOM_FOR_CHECKS: usize = 3 * 1024 * 1024;
 
 /// What a Consul agent says about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +52,14 @@ pub struct NodeChecks {
     pub index: u64,
     /// The checks that the token may read; empty if there is no such node.
     pub checks: Vec<Check>,
+}
+
+/// The checks that an agent runs itself.
+pub(crate) struct AgentChecks {
+    /// Those that the token may read.
+    pub(crate) checks: Vec<Check>,
+    /// Differs between two answers if the token is another, or if Consul hides checks in only one.
+    pub(crate) rights: u64,
 }
 
 /// The state of a check.
@@ -98,6 +111,23 @@ impl Client {
         first
             .map(|check| name::node(check.node).map_err(|why| reply.invalid_answer(&why)))
             .transpose()
+    }
+
+    /// Returns the checks that the agent runs. It answers without the servers, if slowly at times.
+    pub(crate) async fn agent_checks(&self, timeout: Duration) -> Result<AgentChecks, Failure> {
+        let doing = "ask the agent for its checks".to_owned();
+        let mut request = Request::get(Operation::ReadChecks, "agent/checks", doing);
+        request.extra_bytes = ROOM_FOR_CHECKS;
+        // A slow answer must not turn other requests away from this agent.
+        request.waits = true;
+        let token = self.token();
+        let reply = self.send(&request, Deadline::within(timeout)).await?;
+        let checks: BTreeMap<String, WireCheck> = reply.json()?;
+        let hides = reply.unless_hidden(&request).is_err();
+        Ok(AgentChecks {
+            checks: checks.into_values().map(Check::from).collect(),
+            rights: BuildHasherDefault::<DefaultHasher>::default().hash_one((token, hides)),
+        })
     }
 
     /// Waits until a check of `node` has changed since `index`, but no longer than `wait` and only

@@ -1,6 +1,7 @@
 //! Driver: sends requests to one endpoint after the other, within their timeout.
 
 use crate::consul::deadline::Deadline;
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -10,6 +11,7 @@ use std::time::Duration;
 use reqwest::header::HeaderValue;
 use secrecy::SecretString;
 use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::Instant;
 
 use crate::config::consul::Access;
 use crate::consul::endpoint::{BuildError, Endpoint};
@@ -45,6 +47,8 @@ struct Shared {
     token_reloads: ReloadRequests,
     /// The address that gave the newest answer to a consistent read.
     answered_from: Mutex<Option<SocketAddr>>,
+    /// When a connection was last refused or broke, by the label of its endpoint.
+    interruptions: Mutex<BTreeMap<String, Instant>>,
     /// The thread that sends all requests, if it is not the one that makes them.
     thread: Option<RuntimeThread>,
 }
@@ -68,6 +72,7 @@ impl Client {
                 transport: RwLock::new(Arc::new(Transport::prepare(access)?)),
                 token_reloads: ReloadRequests::default(),
                 answered_from: Mutex::default(),
+                interruptions: Mutex::default(),
                 thread,
             }),
             only: None,
@@ -139,6 +144,16 @@ impl Client {
     pub fn answered_from(&self) -> Option<SocketAddr> {
         let from = &self.shared.answered_from;
         *lock(from)
+    }
+
+    /// Returns when a connection to an endpoint that this client may ask was last refused or broke, for
+    /// any request of any clone. The agent may have restarted then.
+    pub(crate) fn interrupted_at(&self) -> Option<Instant> {
+        let interruptions = lock(&self.shared.interruptions);
+        match &self.only {
+            Some(only) => interruptions.get(only).copied(),
+            None => interruptions.values().max().copied(),
+        }
     }
 
     /// Returns whether there is still an endpoint that this client may ask.
@@ -242,7 +257,11 @@ impl Client {
                 true => deadline.left(),
                 false => deadline.left() / 2,
             };
-            match unless_slow(answer, half, turn_away).await {
+            let answer = unless_slow(answer, half, turn_away).await;
+            if answer.as_ref().is_err_and(AttemptError::is_interruption) {
+                lock(&self.shared.interruptions).insert(endpoints[at].to_string(), Instant::now());
+            }
+            match answer {
                 Ok(reply) => {
                     way.prefer(first, at);
                     if request.is_consistent() {
@@ -254,7 +273,7 @@ impl Client {
                 Err(AttemptError::NotConnected(why) | AttemptError::ConnectTimeout(why)) => {
                     unreached.push(format!("{}: {why}", endpoints[at]));
                 }
-                Err(AttemptError::Failed(failure)) => {
+                Err(AttemptError::Failed(failure) | AttemptError::Broken(failure)) => {
                     let next = match failure.kind {
                         FailureKind::Unavailable => at + 1,
                         FailureKind::SessionGone

@@ -73,6 +73,23 @@ pub(super) enum AttemptError {
     ConnectTimeout(String),
     /// The request may have been sent.
     Failed(Failure),
+    /// The connection broke, and the request may have been sent.
+    Broken(Failure),
+}
+
+impl AttemptError {
+    /// Returns whether an agent that restarts causes this. One that is only silent does not.
+    pub(super) fn is_interruption(&self) -> bool {
+        matches!(self, Self::NotConnected(_) | Self::Broken(_))
+    }
+
+    fn of_connection(error: &reqwest::Error, request: &Request, why: &str) -> Self {
+        let failure = error::unavailable(&request.doing, why);
+        match error.is_timeout() {
+            true => Self::Failed(failure),
+            false => Self::Broken(failure),
+        }
+    }
 }
 
 /// Sends a request to one endpoint within its share of the time. Tries all addresses that belong to
@@ -111,7 +128,7 @@ pub(super) async fn send_to_endpoint(
                 tried.push(*first);
             }
             answer => {
-                let silent = matches!(&answer, Err(AttemptError::Failed(failure)) if failure.kind == FailureKind::Unavailable);
+                let silent = matches!(&answer, Err(AttemptError::Failed(failure) | AttemptError::Broken(failure)) if failure.kind == FailureKind::Unavailable);
                 host.record_request(*first, !silent);
                 return answer;
             }
@@ -164,10 +181,7 @@ async fn exchange(
                 Some(NotOpened::TooSlow(_)) => AttemptError::ConnectTimeout(why),
                 Some(NotOpened::Moved) => AttemptError::NotConnected(why),
                 None if error.is_connect() => AttemptError::NotConnected(why),
-                None => AttemptError::Failed(error::unavailable(
-                    &request.doing,
-                    &format!("{endpoint}: {why}"),
-                )),
+                None => AttemptError::of_connection(&error, request, &format!("{endpoint}: {why}")),
             }
         })?;
 
@@ -178,7 +192,7 @@ async fn exchange(
                 "{endpoint} broke off its answer: {}",
                 error::explain(&error, endpoint.shown)
             );
-            AttemptError::Failed(error::unavailable(&request.doing, &why))
+            AttemptError::of_connection(&error, request, &why)
         })?;
         let Some(chunk) = chunk else { break };
         let room = MAX_BODY + request.extra_bytes;
@@ -193,7 +207,11 @@ async fn exchange(
     }
 
     let status = response.status();
-    error::classify(request, status, &body, endpoint).map_err(AttemptError::Failed)?;
+    error::classify(request, status, &body, endpoint).map_err(|failure| match status {
+        // A proxy says so when its own connection to the agent was refused or broke.
+        StatusCode::BAD_GATEWAY => AttemptError::Broken(failure),
+        _ => AttemptError::Failed(failure),
+    })?;
     let from = response.remote_addr();
     let headers = std::mem::take(response.headers_mut());
     Ok(Reply {

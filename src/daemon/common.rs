@@ -25,6 +25,7 @@ use crate::election::lease::LeaseTerms;
 use crate::election::machine::Options;
 use crate::election::note::PreviousSession;
 use crate::election::voters::MachineId;
+use crate::health::GroupChecks;
 use crate::lock::lock;
 use crate::runtime::disk::Disk;
 use crate::runtime::secret::SecretFile;
@@ -67,6 +68,7 @@ pub(super) struct Common {
     pub(super) clock: BootClock,
     pub(super) peer_network: PeerNetwork,
     pub(super) health: watch::Receiver<Health>,
+    pub(super) checks: GroupChecks,
     pub(super) hooks: watch::Receiver<Hooks>,
     pub(super) reservations: AddressReservations,
     /// `None` if this process cannot lock anything against other processes of this host.
@@ -105,6 +107,17 @@ impl Common {
     fn machine(&self) -> Option<MachineId> {
         let vouches = self.groups.load(Ordering::Relaxed) <= MOST_VOUCHING_GROUPS;
         self.machine.filter(|_| vouches)
+    }
+
+    /// Returns this host's health for a group. A leader that nobody vouches for ends with its session, so
+    /// a check that is bound to the session need not be polled for it. A watched check is the same for
+    /// all groups, and part of the host's health.
+    fn health_of(&self, group: &Group) -> watch::Receiver<Health> {
+        let polls = self.machine().is_some() && self.config.check_mode == CheckMode::Session;
+        match &group.session.check_id {
+            Some(id) if polls => self.checks.subscribe(id),
+            Some(_) | None => self.health.clone(),
+        }
     }
 
     /// Creates the runtime of a group, without starting it. It publishes its state through `snapshot_tx`. There is
@@ -181,7 +194,7 @@ impl Common {
             terms,
             options,
             peers,
-            health: self.health.clone(),
+            health: self.health_of(group),
             store: self.hub.enter(binding, &before),
             memory,
             previous_session: before,

@@ -1,4 +1,4 @@
-//! Applier: follows the checks that Consul has for this host's node.
+//! Applier: follows the checks that Consul's catalog has for this host's node.
 //!
 //! While Consul cannot be reached, its last answer stays valid: an outage of Consul concerns the
 //! session and the lease, not this host's health.
@@ -9,10 +9,11 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, warn};
 
-use super::judge::{self, Wanted};
+use super::judge::{self, Listed, Wanted};
 use super::probe::report_change;
 use crate::config::CheckMode;
 use crate::consul::Client;
+use crate::consul::agent::Check;
 use crate::election::call::{Failure, FailureKind};
 use crate::election::health::Health;
 
@@ -35,13 +36,31 @@ const TRIES: u32 = 3;
 /// token.
 const LONG_PAUSE: Duration = Duration::from_secs(5);
 
+/// What the catalog says.
+#[derive(Default)]
+pub(super) struct Report {
+    /// This host's health by the maintenance of its node and of the check's service.
+    pub(super) maintenance: watch::Sender<Health>,
+    pub(super) check: watch::Sender<Listed>,
+}
+
+impl Report {
+    fn shown(&self, checks: &[Check], wanted: &Wanted) {
+        report_change(
+            &self.maintenance,
+            judge::checks(checks, &wanted.maintenance()),
+        );
+        report_change(&self.check, Listed::of(checks, wanted));
+    }
+
+    fn hidden(&self, wanted: &Wanted) {
+        report_change(&self.maintenance, Health::Good);
+        report_change(&self.check, Listed::hidden(wanted));
+    }
+}
+
 /// Follows the checks for ever. If it is aborted, nothing is lost.
-pub(super) async fn follow(
-    group: &str,
-    wanted: &Wanted,
-    client: &Client,
-    report: &watch::Sender<Health>,
-) {
+pub(super) async fn follow(group: &str, wanted: &Wanted, client: &Client, report: &Report) {
     let mut known = Known::default();
     let mut tries = 0;
     loop {
@@ -53,7 +72,7 @@ pub(super) async fn follow(
                     warn_hidden(group, &message);
                 }
                 known.warned = true;
-                report_change(report, judge::hidden(wanted));
+                report.hidden(wanted);
                 sleep(LONG_PAUSE).await;
             }
             FailureKind::SessionGone
@@ -70,10 +89,10 @@ pub(super) async fn follow(
                     "cannot look at the checks of this host"
                 );
                 tries += 1;
-                let unknown = *report.borrow() == Health::Unknown;
+                let unknown = *report.maintenance.borrow() == Health::Unknown;
                 if unknown && tries >= TRIES && wanted.mode == CheckMode::Session {
                     warn_hidden(group, &message);
-                    report_change(report, judge::hidden(wanted));
+                    report.hidden(wanted);
                 }
                 sleep(PAUSE).await;
             }
@@ -83,8 +102,7 @@ pub(super) async fn follow(
 
 /// Reads the checks once.
 pub(super) async fn look(wanted: &Wanted, client: &Client) -> Result<Health, Failure> {
-    let (report, _) = watch::channel(Health::Unknown);
-    let node = own_node(wanted, client, &report).await?;
+    let node = own_node(wanted, client, &Report::default()).await?;
     let read = client.node_checks(&node, 0, WATCH_WAIT, CALL_TIMEOUT);
     Ok(judge::checks(&read.await?.checks, wanted))
 }
@@ -113,7 +131,7 @@ async fn read_on(
     group: &str,
     wanted: &Wanted,
     client: &Client,
-    report: &watch::Sender<Health>,
+    report: &Report,
     known: &mut Known,
 ) -> Failure {
     let asked_before = known.node.is_some();
@@ -140,7 +158,7 @@ async fn read_on(
             };
         }
         known.warned = false;
-        report_change(report, judge::checks(&seen.checks, wanted));
+        report.shown(&seen.checks, wanted);
         let unseen = judge::unseen(&seen.checks, wanted);
         if known.unseen.look_again(group, unseen) {
             sleep(PAUSE).await;
@@ -154,11 +172,7 @@ async fn read_on(
 /// Returns the name of this host's node. Few tokens may ask the agent for it, but the agent's
 /// checks contain it too. If there is no check yet, there may soon be one, such as the daemon's own
 /// liveness check.
-async fn own_node(
-    wanted: &Wanted,
-    client: &Client,
-    report: &watch::Sender<Health>,
-) -> Result<String, Failure> {
+async fn own_node(wanted: &Wanted, client: &Client, report: &Report) -> Result<String, Failure> {
     if let Some(node) = client.node_of_checks(CALL_TIMEOUT).await? {
         return Ok(node);
     }
@@ -167,7 +181,7 @@ async fn own_node(
         Err(failure) => failure,
     };
     if failure.kind == FailureKind::Denied {
-        report_change(report, judge::hidden(wanted));
+        report.hidden(wanted);
         sleep(PAUSE).await;
         if let Some(node) = client.node_of_checks(CALL_TIMEOUT).await? {
             return Ok(node);

@@ -3,10 +3,9 @@
 use crate::config::CheckMode;
 use crate::consul::agent::{Check, CheckState};
 use crate::consul::rule::Rule;
+use crate::election::check::Seen;
 use crate::election::health::Health;
 
-// The IDs that Consul gives to the check of its gossip and to those of `consul maint`,
-// <https://developer.hashicorp.com/consul/api-docs/agent>.
 /// Which checks matter.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Wanted {
@@ -14,6 +13,49 @@ pub(super) struct Wanted {
     pub(super) mode: CheckMode,
 }
 
+impl Wanted {
+    /// Returns the same without the state of the check, which leaves maintenance.
+    pub(super) fn maintenance(&self) -> Self {
+        Self {
+            check_id: self.check_id.clone(),
+            mode: CheckMode::Session,
+        }
+    }
+}
+
+/// What the catalog of the servers says about the wanted check.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Listed {
+    pub(super) id: Option<String>,
+    /// This host's health if the catalog alone decided.
+    pub(super) health: Health,
+    /// `None` if the catalog does not show the node, as after its agent has left.
+    pub(super) seen: Option<Seen>,
+}
+
+impl Listed {
+    /// Returns what the checks of the node say.
+    pub(super) fn of(of_node: &[Check], wanted: &Wanted) -> Self {
+        let shown = wanted.check_id.as_ref().filter(|_| !of_node.is_empty());
+        Self {
+            id: wanted.check_id.clone(),
+            health: checks(of_node, wanted),
+            seen: shown.map(|id| seen(of_node, id)),
+        }
+    }
+
+    /// Returns what is known if Consul refuses to show the checks.
+    pub(super) fn hidden(wanted: &Wanted) -> Self {
+        Self {
+            id: wanted.check_id.clone(),
+            health: hidden(wanted),
+            seen: None,
+        }
+    }
+}
+
+// The IDs that Consul gives to the check of its gossip and to those of `consul maint`,
+// <https://developer.hashicorp.com/consul/api-docs/agent>.
 const SERF_HEALTH: &str = "serfHealth";
 const NODE_MAINTENANCE: &str = "_node_maintenance";
 const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
@@ -59,15 +101,38 @@ pub(super) fn checks(checks: &[Check], wanted: &Wanted) -> Health {
         | (CheckMode::Watch, Some(CheckState::Passing | CheckState::Warning)) => Health::Good,
         (CheckMode::Watch, Some(CheckState::Critical)) => {
             let output = check.map_or("", |check| &check.output);
-            bad(&format!("check '{id}' is critical"), output)
+            critical(id, output)
         }
-        (CheckMode::Watch, None) => Health::Bad(format!(
-            "check '{id}' is not to be seen: register it with this host's agent, or, if it is, the token needs \
-             {} and {}",
-            Rule::read("node_prefix", ""),
-            Rule::read("service_prefix", "")
-        )),
+        (CheckMode::Watch, None) => missing(id),
     }
+}
+
+/// Returns the state of one of these checks.
+pub(super) fn seen(checks: &[Check], id: &str) -> Seen {
+    let Some(check) = checks.iter().find(|check| check.id == id) else {
+        return Seen::Missing;
+    };
+    match check.state {
+        CheckState::Passing | CheckState::Warning => Seen::Passing,
+        CheckState::Critical => Seen::Critical {
+            output: check.output.clone(),
+        },
+    }
+}
+
+/// Returns the health of a host whose check fails.
+pub(super) fn critical(id: &str, output: &str) -> Health {
+    bad(&format!("check '{id}' is critical"), output)
+}
+
+/// Returns the health of a host that lacks its check.
+pub(super) fn missing(id: &str) -> Health {
+    Health::Bad(format!(
+        "check '{id}' is not to be seen: register it with this host's agent, or, if it is, the token needs \
+         {} and {}",
+        Rule::read("node_prefix", ""),
+        Rule::read("service_prefix", "")
+    ))
 }
 
 /// Returns which important check is not visible, and why that may be. Consul before 1.11 silently
@@ -97,7 +162,7 @@ pub(super) fn unseen(checks: &[Check], wanted: &Wanted) -> Option<String> {
 ///
 /// A check that is bound to the session still has its effect there, so only maintenance is missed.
 /// Otherwise this host must not lead, because it cannot see the check.
-pub(super) fn hidden(wanted: &Wanted) -> Health {
+fn hidden(wanted: &Wanted) -> Health {
     match (wanted.mode, &wanted.check_id) {
         (CheckMode::Session, _) | (CheckMode::Watch, None) => Health::Good,
         (CheckMode::Watch, Some(id)) => {

@@ -67,11 +67,11 @@ pub(super) async fn follow(probe: &Probe, mut asking: impl Ask, report: &watch::
     }
 }
 
-/// Publishes the health, and wakes receivers only if it has changed.
-pub(super) fn report_change(report: &watch::Sender<Health>, health: Health) {
+/// Publishes a value, and wakes receivers only if it has changed.
+pub(super) fn report_change<T: PartialEq>(report: &watch::Sender<T>, value: T) {
     report.send_if_modified(|current| {
-        let changed = *current != health;
-        *current = health;
+        let changed = *current != value;
+        *current = value;
         changed
     });
 }

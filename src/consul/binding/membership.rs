@@ -10,6 +10,7 @@ use crate::consul::deadline::Deadline;
 use crate::consul::error;
 use crate::consul::session::{BoundCheck, KeysAtEnd, NewSession, SERF_HEALTH};
 use crate::election::call::{Failure, FailureKind};
+use crate::election::check::GRACE;
 use crate::election::session::SessionId;
 use crate::lock::lock;
 use crate::store::session_name::process_of;
@@ -36,7 +37,7 @@ impl Binding {
             home = liveness.node(deadline.left()).await;
         }
         let mut checks: Vec<BoundCheck<'_>> = Vec::new();
-        let mut fails = false;
+        let (mut is_visible, mut fails) = (false, false);
         if let Some(id) = &self.settings.check_id {
             let found = self
                 .client
@@ -44,6 +45,7 @@ impl Binding {
                 .await;
             checks.push(match found {
                 Ok(Some(check)) => {
+                    is_visible = true;
                     // A check that has not run since the agent started is critical, too.
                     fails = check.state == CheckState::Critical && !check.output.is_empty();
                     let bound = if check.service.is_some() {
@@ -110,10 +112,23 @@ impl Binding {
         if let Err(failure) = &mut created
             && failure.kind == FailureKind::CheckCritical
             && !fails
+            && (is_visible || !self.is_refused_for_illness(failure))
         {
             failure.kind = FailureKind::CheckPending;
         }
         created
+    }
+
+    /// Returns whether the critical check that a session was refused for is that of `--check-id`, and no
+    /// restart of the agent explains it. A token that may not see the check learns of a failure only so.
+    fn is_refused_for_illness(&self, refusal: &Failure) -> bool {
+        let id = self.settings.check_id.as_ref();
+        let interrupted_at = self.client.interrupted_at();
+        id.is_some_and(|id| {
+            refusal
+                .message
+                .contains(&format!("'{id}' is in critical state"))
+        }) && interrupted_at.is_none_or(|at| at.elapsed() >= GRACE)
     }
 
     /// Forgets the node, so that the next session belongs to the node of whichever agent answers.

@@ -1,0 +1,127 @@
+//! Driver: asks this host's own agent for its checks, whichever endpoints lead to it.
+//!
+//! The own agent is the one behind the first endpoint, in the configured order, that has ever
+//! answered. Later endpoints are asked only while that one fails, and count only if they name the
+//! same node: other nodes have checks with the same IDs.
+
+use std::collections::BTreeMap;
+use std::future;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use tracing::debug;
+
+use crate::consul::Client;
+use crate::consul::agent::AgentChecks;
+use crate::election::call::{Failure, FailureKind};
+
+/// While the servers are silent, an agent with ACLs waits 7 s for them (`rpc_hold_timeout`) before it
+/// goes by what it remembers of the token.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// An answer of the own agent.
+pub(super) struct Answer {
+    /// `None` if the agent refuses to show its checks.
+    pub(super) shown: Option<AgentChecks>,
+    /// Whether the agent may have restarted since its previous answer.
+    pub(super) was_interrupted: bool,
+}
+
+/// The requests to the own agent: at most one at a time through each endpoint.
+pub(super) struct OwnAgent {
+    client: Client,
+    requests: JoinSet<(Client, Result<AgentChecks, Failure>)>,
+    /// By the label of the endpoint.
+    endpoints: BTreeMap<String, Endpoint>,
+    node: Option<String>,
+    /// When the request was sent that got the last answer.
+    last_asked: Instant,
+}
+
+#[derive(Default)]
+struct Endpoint {
+    /// When the request that is under way was sent.
+    asked: Option<Instant>,
+    has_answered: bool,
+    /// Whether the last request brought no answer of the own agent.
+    fails: bool,
+}
+
+impl OwnAgent {
+    pub(super) fn new(client: Client) -> Self {
+        Self {
+            client,
+            requests: JoinSet::new(),
+            endpoints: BTreeMap::new(),
+            node: None,
+            last_asked: Instant::now(),
+        }
+    }
+
+    /// Asks the agent, unless it still owes an answer.
+    pub(super) fn ask(&mut self) {
+        for client in self.client.clients_per_endpoint() {
+            let endpoint = entry(&mut self.endpoints, &client);
+            if endpoint.asked.is_none() {
+                endpoint.asked = Some(Instant::now());
+                self.requests.spawn(async move {
+                    let result = client.agent_checks(TIMEOUT).await;
+                    (client, result)
+                });
+            }
+            if !endpoint.fails {
+                break;
+            }
+        }
+    }
+
+    /// Waits for the next answer. Cancel safe.
+    pub(super) async fn answer(&mut self) -> Answer {
+        while let Some(Ok((client, result))) = self.requests.join_next().await {
+            let asked = entry(&mut self.endpoints, &client).asked.take();
+            let answer = self.accept(&client, result);
+            entry(&mut self.endpoints, &client).fails = answer.is_none();
+            if let (Some(answer), Some(asked)) = (answer, asked) {
+                self.last_asked = asked;
+                return answer;
+            }
+        }
+        future::pending().await
+    }
+
+    /// Returns the answer, if there is one and it is the own agent's.
+    fn accept(&mut self, client: &Client, result: Result<AgentChecks, Failure>) -> Option<Answer> {
+        let shown = match result {
+            Ok(shown) => Some(shown),
+            Err(Failure { kind, message }) => {
+                debug!(error = message, "cannot ask the agent for its checks");
+                if kind == FailureKind::Unavailable {
+                    return None;
+                }
+                None
+            }
+        };
+        entry(&mut self.endpoints, client).has_answered = true;
+        let mut clients = self.client.clients_per_endpoint().into_iter();
+        let own = clients.find(|client| entry(&mut self.endpoints, client).has_answered)?;
+        let any_check = shown.as_ref().and_then(|shown| shown.checks.first());
+        let node = any_check.map(|check| check.node.clone());
+        if own.label() == client.label() {
+            self.node = node.or(self.node.take());
+        } else if node != self.node {
+            return None;
+        }
+        // The last answer may have been written at any time after its request was sent.
+        let interrupted_at = client.interrupted_at();
+        Some(Answer {
+            shown,
+            was_interrupted: interrupted_at.is_some_and(|at| at >= self.last_asked),
+        })
+    }
+}
+
+fn entry<'a>(endpoints: &'a mut BTreeMap<String, Endpoint>, client: &Client) -> &'a mut Endpoint {
+    let label = client.label().unwrap_or_default();
+    endpoints.entry(label.to_owned()).or_default()
+}

@@ -1,0 +1,160 @@
+//! Pure: turns the agent's answers about one check into a health.
+
+use std::time::Duration;
+
+use super::judge::{self, Listed};
+use crate::config::CheckMode;
+use crate::consul::agent::AgentChecks;
+use crate::election::check::{CheckJudge, Seen, Verdict};
+use crate::election::health::Health;
+use crate::election::time::Timestamp;
+
+/// How long a check that passed may be missing, or critical without output, before that counts. An
+/// agent that reloads removes its checks and adds them again, and answers meanwhile.
+const BLIP: Duration = Duration::from_millis(900);
+
+/// A check that the agent is asked about.
+pub(super) struct PolledCheck {
+    id: String,
+    judge: CheckJudge,
+    blip_since: Option<Timestamp>,
+    /// The [`AgentChecks::rights`] with which the check was last visible.
+    rights: Option<u64>,
+}
+
+impl PolledCheck {
+    pub(super) fn new(id: &str, now: Timestamp) -> Self {
+        Self {
+            id: id.to_owned(),
+            judge: CheckJudge::new(now),
+            blip_since: None,
+            rights: None,
+        }
+    }
+
+    /// Notes that the agent may have restarted.
+    pub(super) fn interrupted(&mut self, now: Timestamp) {
+        self.judge.interrupted(now);
+    }
+
+    /// Takes an answer of the agent; `None` if it has refused to show its checks.
+    pub(super) fn take(&mut self, now: Timestamp, shown: Option<&AgentChecks>, listed: &Listed) {
+        let Some(shown) = shown else {
+            if !self.judge.was_seen() {
+                self.judge.saw(now, Seen::Missing);
+            }
+            return;
+        };
+        let seen = judge::seen(&shown.checks, &self.id);
+        if seen != Seen::Missing {
+            self.rights = Some(shown.rights);
+        } else if self.rights.take_if(|old| *old != shown.rights).is_some() {
+            // The check is more likely hidden than gone.
+            self.judge = CheckJudge::new(now);
+        }
+        if self.may_be_blip(now, &seen, listed) && now - *self.blip_since.get_or_insert(now) < BLIP
+        {
+            return;
+        }
+        self.blip_since = None;
+        self.judge.saw(now, seen);
+    }
+
+    /// Returns this host's health as far as it depends on the check.
+    pub(super) fn health(&self, now: Timestamp, mode: CheckMode, listed: &Listed) -> Health {
+        let id = &self.id;
+        let by_agent = match self.judge.verdict(now) {
+            Verdict::NeverSeen | Verdict::Passing => Health::Good,
+            Verdict::NotRunYet => Health::Unknown,
+            Verdict::Stale => Health::Stale,
+            Verdict::Critical { output } => judge::critical(id, &output),
+            Verdict::Dropped => judge::missing(id),
+        };
+        if mode == CheckMode::Session || self.judge.was_seen() {
+            return by_agent;
+        }
+        // No session guards this check. It may be one that only the catalog has, like `serfHealth`.
+        let by_catalog = self.own(listed).map(|listed| listed.health.clone());
+        judge::sum([by_catalog.unwrap_or_default(), by_agent])
+    }
+
+    fn may_be_blip(&self, now: Timestamp, seen: &Seen, listed: &Listed) -> bool {
+        let has_no_result = match seen {
+            Seen::Passing => false,
+            Seen::Critical { output } => output.is_empty(),
+            Seen::Missing => true,
+        };
+        // An agent tells the catalog nothing while it reloads.
+        let in_catalog = self.own(listed).and_then(|listed| listed.seen.as_ref());
+        has_no_result && in_catalog != Some(seen) && self.judge.verdict(now) == Verdict::Passing
+    }
+
+    fn own<'a>(&self, listed: &'a Listed) -> Option<&'a Listed> {
+        (listed.id.as_ref() == Some(&self.id)).then_some(listed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::consul::agent::{Check, CheckState};
+    use crate::election::check::POLL_INTERVAL;
+
+    /// Plays one answer for each poll, and returns the health after each. Answers: `p`assing,
+    /// `s`ilently critical, `m`issing, missing after a `r`estart, missing with another `t`oken.
+    fn healths(mode: CheckMode, in_catalog: Option<Seen>, answers: &str) -> String {
+        let listed = Listed {
+            id: Some("db".to_owned()),
+            health: judge::missing("db"),
+            seen: in_catalog,
+        };
+        let check = |state| Check {
+            id: "db".to_owned(),
+            node: "n".to_owned(),
+            service: None,
+            state,
+            output: String::new(),
+            notes: String::new(),
+        };
+        let mut now = Timestamp::ZERO;
+        let mut polled = PolledCheck::new("db", now);
+        let play = |answer| {
+            now = now + POLL_INTERVAL;
+            if answer == 'r' {
+                polled.interrupted(now);
+            }
+            let checks = match answer {
+                'p' => vec![check(CheckState::Passing)],
+                's' => vec![check(CheckState::Critical)],
+                _ => Vec::new(),
+            };
+            let rights = u64::from(answer == 't');
+            polled.take(now, Some(&AgentChecks { checks, rights }), &listed);
+            match polled.health(now, mode, &listed) {
+                Health::Good => '+',
+                Health::Unknown | Health::Stale => '?',
+                Health::Bad(_) | Health::Drained => '-',
+            }
+        };
+        answers.chars().map(play).collect()
+    }
+
+    #[test]
+    fn a_blip_is_no_illness_unless_the_catalog_has_it_too() {
+        assert_eq!(healths(CheckMode::Session, None, "pmspsssp"), "++++++-+");
+        assert_eq!(healths(CheckMode::Watch, Some(Seen::Missing), "pm"), "+-");
+    }
+
+    #[test]
+    fn the_catalog_decides_only_about_a_watched_check_that_the_agent_never_had() {
+        assert_eq!(
+            healths(CheckMode::Watch, Some(Seen::Missing), "mprsp"),
+            "-+??+"
+        );
+    }
+
+    #[test]
+    fn a_hidden_check_is_left_to_the_session() {
+        assert_eq!(healths(CheckMode::Session, None, "mmmptttt"), "++++++++");
+    }
+}
