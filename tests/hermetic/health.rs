@@ -1,6 +1,7 @@
 //! Tests of how a host finds out whether it is fit to lead, with a real web server, real commands,
 //! and a Consul whose answers the test sets.
 
+mod agent;
 mod orphans;
 mod server;
 
@@ -12,6 +13,7 @@ use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use vip_elector::config::{CheckMode, Probe, ProbeTarget};
+use vip_elector::consul::Client;
 use vip_elector::election::health::Health;
 use vip_elector::health::{self, Sources};
 
@@ -29,19 +31,14 @@ struct Host {
 
 impl Host {
     fn start(probe: Option<Probe>, watched: Option<&str>, consul: &Server) -> Self {
-        Self::of(
-            Sources {
-                probe,
-                check_id: watched.map(str::to_owned),
-                check_mode: CheckMode::Watch,
-                trigger_values: BTreeSet::new(),
-            },
-            consul,
-        )
+        Self::of(watching(probe, watched), consul)
     }
 
     fn of(sources: Sources, consul: &Server) -> Self {
-        let client = consul.client();
+        Self::through(sources, consul.client())
+    }
+
+    fn through(sources: Sources, client: Client) -> Self {
         let (sender, health) = watch::channel(Health::Unknown);
         let (sources, followed) = watch::channel(sources);
         let running = tokio::spawn(async move { health::run("g", followed, client, sender).await });
@@ -68,6 +65,15 @@ impl Host {
 
     async fn is_bad(&mut self, reason: &str) {
         self.becomes(&Health::Bad(reason.to_owned())).await;
+    }
+}
+
+fn watching(probe: Option<Probe>, check_id: Option<&str>) -> Sources {
+    Sources {
+        probe,
+        check_id: check_id.map(str::to_owned),
+        check_mode: CheckMode::Watch,
+        trigger_values: BTreeSet::new(),
     }
 }
 

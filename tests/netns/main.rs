@@ -10,6 +10,7 @@ mod alone;
 mod answers;
 mod balancer;
 mod bypass;
+mod checks;
 mod clients;
 mod companion;
 mod cut_off;
@@ -52,6 +53,7 @@ fn main() -> ExitCode {
         .chain(cut_off::trials())
         .chain(bypass::trials())
         .chain(members::trials())
+        .chain(checks::trials())
         .chain(answers::trials())
         .chain(unanswered::trials())
         .chain(balancer::trials())

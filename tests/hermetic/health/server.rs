@@ -4,6 +4,7 @@ use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -13,6 +14,9 @@ use vip_elector::consul::Client;
 
 /// The first byte that a client sends when it uses TLS.
 const TLS_HANDSHAKE: u8 = 0x16;
+
+/// The status that makes [`Server::agent`] close the connection instead of answering.
+pub(super) const BREAK: u16 = 0;
 
 /// The current answer. `index` is the one for blocking queries.
 #[derive(Clone)]
@@ -63,6 +67,27 @@ impl Server {
         .await;
         server.show(200, "[]");
         server
+    }
+
+    /// Starts an agent that shows the page as its own checks, after `delay`. In its catalog, check `web`
+    /// passes for ever.
+    pub(super) async fn agent(delay: Duration) -> Self {
+        Self::start(move |path, page| async move {
+            if path.starts_with("/v1/agent/checks") {
+                tokio::time::sleep(delay).await;
+                return Some(page.borrow().clone()).filter(|page| page.status != BREAK);
+            }
+            if path.contains("index=1") {
+                return std::future::pending().await;
+            }
+            let checks = ["serfHealth", "web"].map(|id| check(id, "", "passing", ""));
+            Some(Page {
+                status: 200,
+                body: format!("[{}]", checks.join(",")),
+                index: 1,
+            })
+        })
+        .await
     }
 
     async fn start<F, R>(respond: F) -> Self

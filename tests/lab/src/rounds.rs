@@ -308,6 +308,9 @@ fn report(screen: Screen, outcome: &Outcome) {
     if outcome.moved {
         screen.bad("an address left its host, which had nothing to give it up for");
     }
+    if outcome.stayed {
+        screen.bad("an address stayed on a host whose service was dead");
+    }
     for damage in &outcome.damage {
         screen.bad(damage);
     }

@@ -33,6 +33,14 @@ pub enum FaultAction {
     FailCheck,
     /// Make the health endpoint of Consul's check answer 200.
     HealCheck,
+    /// Set whether the Consul agent discards what its checks print.
+    DiscardCheckOutput(bool),
+    /// Deregister Consul's check from the agent.
+    DeregisterCheck,
+    /// Make the Consul agent reload its configuration, which has the check.
+    ReloadConsul,
+    /// Fail the round if the host, whose service is dead, has a virtual IP.
+    ExpectNoAddress,
     /// Cut the host's power.
     Crash,
     /// Boot the host.

@@ -64,6 +64,9 @@ impl Kind {
             | Self::TooManyRequests
             | Self::DiskFull
             | Self::CheckFlaps
+            | Self::CheckFails
+            | Self::CheckFailsSilently
+            | Self::CheckVanishes
             | Self::LocalHealth
             | Self::Drain
             | Self::Maintenance

@@ -76,6 +76,12 @@ pub enum Kind {
     ClockSteps,
     /// The health check fails and recovers, twice.
     CheckFlaps,
+    /// The health check fails for longer than a leader may take to let go.
+    CheckFails,
+    /// The same without any output, so that it looks like a check that has not run yet.
+    CheckFailsSilently,
+    /// The health check is deregistered for as long, as by a service that stops.
+    CheckVanishes,
     /// Somebody deletes the trigger key.
     KeyDeleted,
     /// Somebody overwrites the trigger key.
@@ -142,7 +148,7 @@ pub(super) enum Part {
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 50] = [
+    pub const ALL: [Self; 53] = [
         Self::KillSupervised,
         Self::Kill,
         Self::SecondDaemon,
@@ -176,6 +182,9 @@ impl Kind {
         Self::TaskLimit,
         Self::ClockSteps,
         Self::CheckFlaps,
+        Self::CheckFails,
+        Self::CheckFailsSilently,
+        Self::CheckVanishes,
         Self::KeyDeleted,
         Self::KeyOverwritten,
         Self::SessionDestroyed,
@@ -249,6 +258,9 @@ impl Kind {
             | Self::DiskFull
             | Self::ClockSteps
             | Self::CheckFlaps
+            | Self::CheckFails
+            | Self::CheckFailsSilently
+            | Self::CheckVanishes
             | Self::LocalHealth
             | Self::Drain
             | Self::Maintenance
@@ -299,6 +311,10 @@ impl Kind {
             | Self::TooManyRequests => &[Part::Way],
             Self::ClockSteps => &[Part::Clock],
             Self::CheckFlaps => &[Part::Check],
+            // Only a daemon that runs and reaches its agent can know that it has to let go.
+            Self::CheckFails | Self::CheckFailsSilently | Self::CheckVanishes => {
+                &[Part::Check, Part::Daemon, Part::Agent, Part::Way]
+            }
             Self::LocalHealth => &[Part::Health],
             Self::HeartbeatsOneWay | Self::HeartbeatsBothWays | Self::HeartbeatsOfLeader => {
                 &[Part::Heartbeats]
@@ -356,6 +372,9 @@ impl fmt::Display for Kind {
             Self::TaskLimit => "no further threads",
             Self::ClockSteps => "clock steps",
             Self::CheckFlaps => "check flaps",
+            Self::CheckFails => "check fails",
+            Self::CheckFailsSilently => "check fails silently",
+            Self::CheckVanishes => "check vanishes",
             Self::KeyDeleted => "key deleted",
             Self::KeyOverwritten => "key overwritten",
             Self::SessionDestroyed => "session destroyed",

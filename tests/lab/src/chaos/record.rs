@@ -154,6 +154,7 @@ mod tests {
             overlap: Duration::ZERO,
             address_overlap: Duration::from_micros(3),
             moved: false,
+            stayed: false,
             damage: Vec::new(),
             deaths: 0,
             settled: Ok("web1".to_owned()),

@@ -53,6 +53,8 @@ pub struct Outcome {
     /// Whether an address left its host although all faults were such that a leader must tolerate
     /// them.
     pub moved: bool,
+    /// Whether an address stayed on a host whose service was dead.
+    pub stayed: bool,
     /// What was wrong with the hosts' own addresses, which no daemon may change.
     pub damage: Vec<String>,
     /// How many daemons died without being killed by the lab.
@@ -69,6 +71,7 @@ impl Outcome {
     /// - two hosts never answered for the address at the same time,
     /// - a host answered in time, and always while the leader was healthy,
     /// - the address stayed on its host if no fault could keep that host from leading,
+    /// - no address stayed on a dead service,
     /// - no daemon died by itself,
     /// - hosts kept their own addresses,
     /// - the cluster was healthy at the end, and
@@ -79,6 +82,7 @@ impl Outcome {
             && self.unavailable.is_zero()
             && self.outage <= self.limit
             && !self.moved
+            && !self.stayed
             && self.deaths == 0
             && self.damage.is_empty()
             && self.settled.is_ok()
@@ -135,6 +139,7 @@ pub fn run(
         unavailable: blamed,
         consul_silent: all.saturating_sub(blamed),
         moved,
+        stayed: done.stayed,
         damage,
         deaths: self::restarts(cluster).saturating_sub(restarts + done.strikes),
         outage,
@@ -171,6 +176,8 @@ struct Done {
     hurt: Vec<Span>,
     /// How many daemons were killed so that their supervisor starts them again.
     strikes: usize,
+    /// Whether an address stayed on a host whose service was dead.
+    stayed: bool,
 }
 
 fn carry_out(
@@ -196,12 +203,19 @@ fn carry_out(
             }
             result => result?,
         }
+        done.stayed |= *deed == FaultAction::ExpectNoAddress && has_a_vip(cluster, host);
         done.strikes += usize::from(*deed == FaultAction::Strike);
         // The fault has affected its host until now, whatever its next actions are.
         done.hurt
             .extend(kind.hurt(host, &hosts, (from, Instant::now())));
     }
     Ok(done)
+}
+
+fn has_a_vip(cluster: &Cluster, host: &str) -> bool {
+    let groups = cluster.groups().iter();
+    let mut holders = groups.flat_map(|group| cluster.addresses().holders(group.address()));
+    holders.any(|holder| *holder == *host)
 }
 
 /// Returns how often supervisors have restarted a daemon.
@@ -224,6 +238,9 @@ fn act(cluster: &mut Cluster, deed: FaultAction, host: &str, leader: &str) -> Re
         FaultAction::AllowTasks => cluster.allow_tasks(host),
         FaultAction::FailCheck => cluster.fail_check(host),
         FaultAction::HealCheck => cluster.heal_check(host),
+        FaultAction::DiscardCheckOutput(discards) => cluster.discard_check_output(host, discards),
+        FaultAction::DeregisterCheck => cluster.deregister_check(host),
+        FaultAction::ReloadConsul => cluster.reload_consul(host),
         FaultAction::Crash => cluster.crash(host),
         FaultAction::Reboot => cluster.reboot(host),
         FaultAction::Partition => cluster.partition(host),
@@ -272,7 +289,7 @@ fn act(cluster: &mut Cluster, deed: FaultAction, host: &str, leader: &str) -> Re
         FaultAction::Silence => cluster.cut_heartbeats(host, leader),
         FaultAction::Gag => cluster.cut_all_heartbeats(host),
         FaultAction::HealHeartbeats => cluster.heal_heartbeats(),
-        FaultAction::Wait => Ok(()),
+        FaultAction::Wait | FaultAction::ExpectNoAddress => Ok(()),
     }
 }
 

@@ -141,6 +141,24 @@ impl Kind {
                 (2_600, FaultAction::FailCheck),
                 (3_900, FaultAction::HealCheck),
             ],
+            // Even at the fastest pace, the check has 1 s to run and the leader 5 s to let go.
+            Self::CheckFails => vec![
+                (0, FaultAction::FailCheck),
+                (7_500, FaultAction::ExpectNoAddress),
+                (7_500, FaultAction::HealCheck),
+            ],
+            Self::CheckFailsSilently => vec![
+                (0, FaultAction::DiscardCheckOutput(true)),
+                (1_000, FaultAction::FailCheck),
+                (8_500, FaultAction::ExpectNoAddress),
+                (8_500, FaultAction::HealCheck),
+                (8_500, FaultAction::DiscardCheckOutput(false)),
+            ],
+            Self::CheckVanishes => vec![
+                (0, FaultAction::DeregisterCheck),
+                (7_500, FaultAction::ExpectNoAddress),
+                (7_500, FaultAction::ReloadConsul),
+            ],
             Self::KeyDeleted => meddling(LockChange::Delete),
             Self::KeyOverwritten => meddling(LockChange::Overwrite),
             Self::SessionDestroyed => meddling(LockChange::Destroy),
@@ -210,6 +228,9 @@ impl Kind {
             // Where the restart takes too long, another host takes over.
             Self::KillSupervised
             | Self::CheckFlaps
+            | Self::CheckFails
+            | Self::CheckFailsSilently
+            | Self::CheckVanishes
             | Self::KeyDeleted
             | Self::SessionDestroyed
             | Self::SessionDestroyedUnheard

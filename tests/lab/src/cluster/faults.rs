@@ -1,5 +1,6 @@
 //! Applier: the faults that a host can have, and how they are repaired.
 
+mod check;
 mod consul;
 mod heartbeats;
 mod host;

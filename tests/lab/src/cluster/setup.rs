@@ -429,7 +429,7 @@ impl Default for Setup {
 }
 
 /// Merges two JSON values: objects are merged, everything else is replaced.
-fn merge(into: &mut Value, from: Value) {
+pub(super) fn merge(into: &mut Value, from: Value) {
     match (into, from) {
         (Value::Object(into), Value::Object(from)) => {
             for (key, value) in from {

@@ -1,0 +1,70 @@
+//! Tests of a check as the agent has it, beside a catalog that always has it passing.
+
+use vip_elector::config::consul::{Access, Endpoint};
+
+use super::*;
+
+const CRITICAL: &str = "check 'web' is critical";
+
+fn show(agent: &Server, node: &str, status: &str) {
+    let check = check("web", "", status, "").replace(r#""n""#, &format!(r#""{node}""#));
+    agent.show(200, &format!(r#"{{"web":{check}}}"#));
+}
+
+async fn passing(node: &str, delay: Duration) -> Server {
+    let agent = Server::agent(delay).await;
+    show(&agent, node, "passing");
+    agent
+}
+
+async fn polled(agent: &Server) {
+    tokio::time::timeout(GENEROUS, agent.asked_again(3))
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
+async fn a_broken_connection_excuses_a_check_without_output_and_an_error_does_not() {
+    for (trouble, expected) in [
+        (server::BREAK, Health::Unknown),
+        (500, Health::Bad(CRITICAL.to_owned())),
+    ] {
+        let agent = passing("n", Duration::ZERO).await;
+        let mut host = Host::start(None, Some("web"), &agent);
+        host.is_good().await;
+        agent.show(trouble, "");
+        polled(&agent).await;
+        show(&agent, "n", "critical");
+        let next = host.health.wait_for(|health| *health != Health::Good);
+        assert_eq!(
+            *tokio::time::timeout(GENEROUS, next).await.unwrap().unwrap(),
+            expected
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_slow_agent_is_heard() {
+    let agent = passing("n", Duration::from_secs(3)).await;
+    show(&agent, "n", "critical");
+    Host::start(None, Some("web"), &agent)
+        .is_bad(CRITICAL)
+        .await;
+}
+
+#[tokio::test]
+async fn another_endpoint_counts_only_if_it_leads_to_the_same_node() {
+    let own = passing("n", Duration::ZERO).await;
+    let other = passing("m", Duration::ZERO).await;
+    show(&own, "n", "critical");
+    let endpoint =
+        |server: &Server| Endpoint::Http(format!("http://{}", server.address).parse().unwrap());
+    let client = Client::new(&Access::plain(vec![endpoint(&own), endpoint(&other)]));
+    let mut host = Host::through(watching(None, Some("web")), client.unwrap());
+    host.is_bad(CRITICAL).await;
+    own.show(server::BREAK, "");
+    polled(&other).await;
+    assert_eq!(*host.health.borrow(), Health::Bad(CRITICAL.to_owned()));
+    show(&other, "n", "passing");
+    host.is_good().await;
+}

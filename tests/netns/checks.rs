@@ -1,0 +1,177 @@
+//! Tests of a leader whose service dies while other hosts vouch for it. The address must leave a dead
+//! service, and stay when only the Consul agent restarts or reloads.
+
+use std::error::Error;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use libtest_mimic::{Failed, Trial};
+use serde_json::{Value, json};
+use vip_lab::cluster::{Cluster, LOCAL_URL, Program, Setup};
+use vip_lab::time::until;
+
+use crate::DAEMON;
+use crate::takeover::until_all_stand;
+
+type Outcome = Result<(), Box<dyn Error>>;
+type Test = fn(&mut Cluster) -> Outcome;
+
+/// A host whose agent is no server, so that Consul works without it.
+const LEADER: &str = "web2";
+
+/// Shorter than the 16 s after which a leader gives way that merely knows nothing about its check.
+const KNOWN_ILL: Duration = Duration::from_secs(12);
+
+/// Far shorter than the time for which voters vouch.
+const LIMIT: Duration = Duration::from_secs(30);
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let tests: [(&str, Setup, Test); 7] = [
+        (
+            "a_check_that_fails_silently_moves_the_address",
+            setup("session").consul(check_with("/bin/true")),
+            fails_silently,
+        ),
+        (
+            "a_check_that_fails_with_discarded_output_moves_the_address",
+            setup("session").consul(json!({ "discard_check_output": true })),
+            fails,
+        ),
+        (
+            "a_check_that_is_deregistered_moves_the_address",
+            setup("session"),
+            deregistered,
+        ),
+        (
+            "a_leader_without_its_agent_lets_go_when_its_probe_fails",
+            setup("session"),
+            probe_fails,
+        ),
+        (
+            "a_leader_without_its_agent_gives_way_to_a_healthy_host",
+            setup("session"),
+            agent_gone,
+        ),
+        (
+            "a_check_that_has_not_run_yet_costs_nothing",
+            setup("session"),
+            agent_back,
+        ),
+        (
+            "a_check_that_is_watched_and_has_not_run_yet_costs_nothing",
+            setup("watch"),
+            agent_back,
+        ),
+    ];
+    tests
+        .map(|(name, setup, test)| Trial::test(name, move || run(&setup, test)))
+        .into()
+}
+
+fn setup(mode: &str) -> Setup {
+    let program = Program::manager(DAEMON).args([
+        format!("--check-mode={mode}"),
+        format!("--health-url={LOCAL_URL}"),
+        "--health-interval=300ms".to_owned(),
+    ]);
+    Setup::new().servers(1).daemon(program)
+}
+
+/// Returns the configuration of a check that runs a command without output.
+fn check_with(command: &str) -> Value {
+    json!({
+        "enable_local_script_checks": true,
+        "service": { "check": { "http": "", "args": [command] } }
+    })
+}
+
+fn run(setup: &Setup, test: Test) -> Result<(), Failed> {
+    let result = setup.run(|cluster, first| {
+        if first != LEADER {
+            until_all_stand(cluster, first)?;
+            let since = Instant::now();
+            cluster.switch_over(LEADER)?;
+            cluster.wait_for_successor(since, first, LIMIT)?;
+        }
+        until_all_stand(cluster, LEADER)?;
+        until_vouched_for(cluster)?;
+        let since = Instant::now();
+        test(cluster)?;
+        assert_eq!(cluster.breach(since..Instant::now())?, Duration::ZERO);
+        Ok(())
+    });
+    result.map_err(Failed::from)
+}
+
+/// Waits until the leader has chosen the short lock-delay, which it does when its voters answer.
+fn until_vouched_for(cluster: &Cluster) -> Outcome {
+    let agent = cluster.host(LEADER)?.agent();
+    let lock = agent.key(cluster.key())?.ok_or("there is no lock")?;
+    let voters = format!("{}/voters", cluster.key());
+    Ok(until("the leader to rely on its voter", LIMIT, || {
+        let list = agent.key(&voters).ok().flatten();
+        let own = list.filter(|list| list.modify_index >= lock.modify_index);
+        let list = own.and_then(|list| list.value).unwrap_or_default();
+        let is_quick = list.contains(r#""lock_delay_ms":500"#);
+        is_quick.then_some(()).ok_or(list)
+    })?)
+}
+
+fn moves_within(cluster: &Cluster, limit: Duration) -> Outcome {
+    cluster.wait_for_successor(Instant::now(), LEADER, limit)?;
+    Ok(cluster.wait_for_removal(LEADER, limit)?)
+}
+
+fn fails_silently(cluster: &mut Cluster) -> Outcome {
+    cluster.configure_consul(LEADER, check_with("/bin/false"))?;
+    cluster.reload_consul(LEADER)?;
+    moves_within(cluster, KNOWN_ILL)
+}
+
+fn fails(cluster: &mut Cluster) -> Outcome {
+    cluster.fail_check(LEADER)?;
+    moves_within(cluster, KNOWN_ILL)
+}
+
+fn deregistered(cluster: &mut Cluster) -> Outcome {
+    cluster.deregister_check(LEADER)?;
+    moves_within(cluster, KNOWN_ILL)
+}
+
+fn probe_fails(cluster: &mut Cluster) -> Outcome {
+    cluster.make_consul_leave(LEADER)?;
+    // By then the leader has learnt that its session is gone.
+    sleep(Duration::from_secs(2));
+    cluster.fail_local_health(LEADER)?;
+    moves_within(cluster, KNOWN_ILL)
+}
+
+fn agent_gone(cluster: &mut Cluster) -> Outcome {
+    cluster.make_consul_leave(LEADER)?;
+    cluster.fail_check(LEADER)?;
+    moves_within(cluster, LIMIT)
+}
+
+/// Tests an agent that leaves, comes back, and runs the check only some seconds later.
+fn agent_back(cluster: &mut Cluster) -> Outcome {
+    let every = |interval| json!({ "service": { "check": { "interval": interval } } });
+    let since = Instant::now();
+    cluster.make_consul_leave(LEADER)?;
+    // The first run is at a random time within the interval.
+    cluster.configure_consul(LEADER, every("1000h"))?;
+    cluster.start_consul(LEADER)?;
+    let agent = cluster.host(LEADER)?.agent();
+    until("the agent to be back", LIMIT, || {
+        agent.key(cluster.key()).map_err(|error| error.to_string())
+    })?;
+    sleep(Duration::from_secs(4));
+    cluster.configure_consul(LEADER, every("1s"))?;
+    cluster.reload_consul(LEADER)?;
+    assert_eq!(cluster.settle(LIMIT)?, LEADER);
+    for _ in 0..20 {
+        agent.put("/v1/agent/reload", "")?;
+        sleep(Duration::from_millis(50));
+    }
+    assert_eq!(cluster.removals(since..Instant::now())?, 0);
+    Ok(())
+}
