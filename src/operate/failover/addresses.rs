@@ -20,6 +20,10 @@ use crate::vip::conflict_questions::{Place, own_addresses, source};
 const GAP: Duration = Duration::from_millis(1);
 
 /// How to ask for an address.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "nearly all addresses have neighbours"
+)]
 enum Way {
     /// By ARP or NDP. A machine that also answers `control`, the question for this host's own address, answers for
     /// every address.

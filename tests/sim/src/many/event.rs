@@ -14,6 +14,7 @@ use super::process::Outcome;
 
 /// What can happen at a certain time.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "most events happen to a process")]
 pub(super) enum Event {
     /// A request reaches Consul.
     Arrive(Rc<Request>),
