@@ -29,7 +29,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Setup, Test); 7] = [
         (
             "a_check_that_fails_silently_moves_the_address",
-            setup("session").consul(check_with("/bin/true")),
+            setup("session").consul(silent_check(0)),
             fails_silently,
         ),
         (
@@ -77,11 +77,11 @@ fn setup(mode: &str) -> Setup {
     Setup::new().servers(1).daemon(program)
 }
 
-/// Returns the configuration of a check that runs a command without output.
-fn check_with(command: &str) -> Value {
+/// Returns the configuration of a check that prints nothing, and exits with `status`.
+fn silent_check(status: u8) -> Value {
     json!({
         "enable_local_script_checks": true,
-        "service": { "check": { "http": "", "args": [command] } }
+        "service": { "check": { "http": "", "args": ["/bin/sh", "-c", format!("exit {status}")] } }
     })
 }
 
@@ -123,7 +123,8 @@ fn moves_within(cluster: &Cluster, limit: Duration) -> Outcome {
 }
 
 fn fails_silently(cluster: &mut Cluster) -> Outcome {
-    cluster.configure_consul(LEADER, check_with("/bin/false"))?;
+    // To Consul, status 1 is only a warning.
+    cluster.configure_consul(LEADER, silent_check(2))?;
     cluster.reload_consul(LEADER)?;
     moves_within(cluster, KNOWN_ILL)
 }
