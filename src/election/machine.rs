@@ -217,7 +217,10 @@ impl Machine {
     /// Returns whether the leader's heartbeats would change nothing until the next step, except that this host
     /// vouches. The caller may then do that instead, and calls [`has_vouched`](Self::has_vouched) before that step.
     pub fn only_vouches(&self) -> bool {
-        self.is_voter() && self.sees_leader() && self.core.hears_leader()
+        self.is_voter()
+            && self.sees_leader()
+            && self.core.hears_leader()
+            && self.core.vouching.suspended.is_none()
     }
 
     /// Returns whether the leader's short lease rests on the answers of this host.
@@ -495,6 +498,10 @@ impl Machine {
         let group = core.params.group;
         if said.message == (Message::GivingWay { group }) {
             core.review_leader(now, standby, &said.leader, RECOVERY);
+            let session = self.state.live_session();
+            if session.is_some_and(|session| session.reaches_store_for(core, now, RECOVERY)) {
+                core.suspend_holder(now, standby, &said.leader);
+            }
         } else if let Message::Heartbeat {
             question: question @ 1..,
             ..

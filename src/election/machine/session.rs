@@ -20,6 +20,8 @@ pub(super) struct Session {
     pub(super) candidacy: Candidacy,
     /// When the last answered renewal was sent, or the request that created the session.
     proven_at: Option<Timestamp>,
+    /// Since when renewals have been answered without a break.
+    renewed_since: Timestamp,
     renewal: Series,
     backoff: Backoff,
 }
@@ -39,6 +41,7 @@ impl Session {
             is_adopted: false,
             candidacy: Candidacy::new(now),
             proven_at: made_at,
+            renewed_since: now,
             renewal: Series::due(made_at.map_or(now, |at| at + core.renewal_interval())),
             backoff: Backoff::default(),
         }
@@ -83,6 +86,9 @@ impl Session {
         let next = match failed {
             None => {
                 self.backoff.reset();
+                if self.is_proof_old(core, now) {
+                    self.renewed_since = now;
+                }
                 core.record_sign_of_life();
                 self.proven_at = self.proven_at.max(Some(sent.issued_at));
                 let interval = renewal_interval(core, leads);
@@ -106,6 +112,11 @@ impl Session {
     pub(super) fn is_proof_old(&self, core: &Core, now: Timestamp) -> bool {
         self.proven_at
             .is_none_or(|at| now >= at + core.renewal_interval() * 2)
+    }
+
+    /// Returns whether the store answers this host, and has done so for that long.
+    pub(super) fn reaches_store_for(&self, core: &Core, now: Timestamp, time: Duration) -> bool {
+        !self.is_proof_old(core, now) && self.proven_at >= Some(self.renewed_since + time)
     }
 
     /// Renews the session if that is due. A renewal may take as long as a leader's confirm, so that

@@ -33,6 +33,8 @@ pub(super) struct Vouching {
     over: VecDeque<SessionId>,
     /// A session that asks although another one was seen to hold the lock, and since when.
     stranger: Option<(SessionId, Timestamp)>,
+    /// A session that holds the lock although its leader gives way, and until when it is not vouched for.
+    pub(super) suspended: Option<(SessionId, Timestamp)>,
 }
 
 impl Vouching {
@@ -44,7 +46,11 @@ impl Vouching {
     /// Returns whether this host vouches for a session. It does for one that it has never seen, because the store
     /// may be silent to this host only, or since before this process began.
     pub(super) fn is_for(&self, leader: &SessionId) -> bool {
-        !self.is_vacant && !self.over.contains(leader)
+        let is_suspended = self
+            .suspended
+            .as_ref()
+            .is_some_and(|(session, _)| session == leader);
+        !self.is_vacant && !self.over.contains(leader) && !is_suspended
     }
 
     /// Records that another tenure has begun, so that the last one is over.
@@ -84,6 +90,7 @@ impl Core {
         leader: &SessionId,
         loyalty: Duration,
     ) {
+        self.vouching.suspended.take_if(|(_, until)| now >= *until);
         if !self.vouching.is_for(leader) {
             return;
         }
@@ -102,6 +109,17 @@ impl Core {
         match standby.is_proven_since(proof_since) {
             true => remember(&mut self.vouching.over, leader.clone()),
             false => standby.invalidate(now),
+        }
+    }
+
+    /// Does not vouch for a leader while it gives way and still holds the lock, if another host could lead. Its
+    /// renewals may reach the store although no answer comes back: then it neither hands over nor loses its session.
+    pub(super) fn suspend_holder(&mut self, now: Timestamp, standby: &Standby, leader: &SessionId) {
+        if let Some(holder) = standby.holder()
+            && holder.session == *leader
+            && self.knows_fit_host_except(&holder.value)
+        {
+            self.vouching.suspended = Some((holder.session, now + RECOVERY));
         }
     }
 
