@@ -315,7 +315,12 @@ impl World<'_> {
             let tried =
                 admitted.and_then(|()| self.store.clone().apply(self.now, &alone).map(drop));
             match tried {
-                Ok(()) => all.extend(operations),
+                Ok(()) => {
+                    if *change == Change::RegisterMember {
+                        self.tally.saw("members registered");
+                    }
+                    all.extend(operations);
+                }
                 Err(kind) => {
                     // It is the successor's session that has gone; the group's own session is not
                     // checked.

@@ -88,6 +88,7 @@ impl World<'_> {
             (Call::Change(Change::Free { .. }), true) => {
                 self.tally.saw("locks freed by a voter");
             }
+            (Call::Change(Change::RegisterMember), true) => self.tally.saw("members registered"),
             (Call::Change(Change::Release { .. }), true) => self.tally.saw("releases"),
             (Call::Change(Change::RegisterCandidate(_)), true) => {
                 self.tally.saw("candidates registered")

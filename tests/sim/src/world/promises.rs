@@ -89,9 +89,11 @@ impl World<'_> {
                 && self.network.talks(leader, *host)
                 && self.network.talks(*host, leader)
         });
+        // A voter cannot tell the entry of a twin from that of the leader, or from its own.
+        let is_known_well = |host| self.is_fit(host) && !self.has_twin(host);
         if it.plan.has_check_id
             && !self.agent_answers(leader)
-            && in_touch.clone().any(|host| self.is_fit(host))
+            && in_touch.clone().any(is_known_well)
         {
             open.push((Promise::StaleGivesWay, leader));
         }
@@ -104,7 +106,7 @@ impl World<'_> {
                 open.push((Promise::EveryDaemonVotes, host));
             }
         }
-        if list.is_some_and(|list| !list.hosts.iter().all(|voter| self.exists(voter))) {
+        if list.is_some_and(|list| !list.hosts.iter().all(|voter| self.exists(voter, list))) {
             open.push((Promise::EveryVoterExists, leader));
         }
         open
@@ -170,10 +172,16 @@ impl World<'_> {
         (0..self.hosts.len()).any(|other| other != host && self.identity(other).name == name)
     }
 
-    fn exists(&self, voter: &Host) -> bool {
-        let running = (0..self.hosts.len()).filter(|host| self.runs(*host));
-        running
-            .map(|host| self.identity(host))
-            .any(|it| it.machine == voter.machine && it.value() == voter.value)
+    /// Returns whether a daemon runs for a voter. One that was renamed may have its old name until it can
+    /// tell the store, and may have that beside its new one.
+    fn exists(&self, voter: &Host, list: &Voters) -> bool {
+        let host = voter
+            .address
+            .and_then(|address| group::host_at(address.ip()));
+        host.is_some_and(|host| {
+            self.runs(host)
+                && self.identity(host).machine == voter.machine
+                && (self.is_listed(host, list) || !self.reaches_store(host))
+        })
     }
 }
