@@ -272,7 +272,12 @@ impl Core {
         let names_us = || {
             let machine = self.params.options.machine;
             self.group.by_session(session).is_some_and(|entry| {
-                machine.is_some() && entry.machine == machine && entry.value == self.params.value
+                // Clones would end each other's sessions for ever.
+                let [theirs, ours] = [entry.contact, self.contact].map(|it| Some(it?.address.ip()));
+                machine.is_some()
+                    && entry.machine == machine
+                    && entry.value == self.params.value
+                    && theirs == ours
             })
         };
         self.has_had(session)
