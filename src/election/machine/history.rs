@@ -308,7 +308,7 @@ impl Core {
         let Some(shown) = Version::of(read).filter(older) else {
             self.record_lock_state(now, read);
             if self.is_over(&read.state) {
-                self.history.restored = None;
+                self.end_wait_for_forgotten_leader(now, &read.state);
             }
             return false;
         };
@@ -368,6 +368,20 @@ impl Core {
             since: now,
             is_unlisted: is_unlisted || self.forgotten_unlisted_until() > Some(now),
         });
+    }
+
+    /// Ends that wait. A voter that has never seen the forgotten leader may have freed the lock, so a released
+    /// lock cuts the wait only down to a lock-delay.
+    fn end_wait_for_forgotten_leader(&mut self, now: Timestamp, state: &LockState) {
+        let wait = self.longest_wait();
+        let is_released = matches!(state, LockState::Released { .. });
+        match &mut self.history.restored {
+            Some(restored) if is_released && now < restored.since + wait => {
+                restored.until = restored.since + wait;
+                restored.is_unlisted = false;
+            }
+            restored => *restored = None,
+        }
     }
 
     /// Checks an acquire of this host that was carried out, and that was only to be carried out if the
