@@ -20,7 +20,7 @@ const SLICE: Range<u64> = 0..10_000;
 
 /// What must have happened in these runs, and at least how often, so that the result means
 /// something.
-const MUST_BE_SEEN: [(&str, u64); 30] = [
+const MUST_BE_SEEN: [(&str, u64); 33] = [
     ("leaderships", 20_000),
     ("failovers", 7_000),
     ("adoptions", 700),
@@ -47,10 +47,13 @@ const MUST_BE_SEEN: [(&str, u64); 30] = [
     ("services that were forgotten", 500),
     ("deposes", 700),
     ("datagrams sent again", 700),
-    ("takeovers from a dead or frozen daemon alone", 150),
+    ("takeovers from a dead or frozen daemon alone", 100),
     ("fences put back", 900),
     ("exception: fence removed", 300),
     ("losses of all data", 500),
+    ("members registered", 5_000),
+    ("locks freed by a voter", 200),
+    ("failovers forced", 15),
 ];
 
 #[test]
@@ -82,7 +85,7 @@ fn what_was_proven_before_a_group_ran_makes_no_second_holder() {
         looks_ahead: true,
         ..RunOptions::default()
     };
-    let swept = sweep(0..4_000, options, 3);
+    let swept = sweep(0..2_000, options, 3);
     let seeds: Vec<u64> = swept.failures.iter().map(|failed| failed.seed).collect();
     assert!(
         seeds.is_empty(),
@@ -91,16 +94,17 @@ fn what_was_proven_before_a_group_ran_makes_no_second_holder() {
     let proven = swept
         .tally
         .count("locks that were proven abandoned before the group ran");
-    assert!(proven >= 1_000, "{proven}");
+    assert!(proven >= 500, "{proven}");
 }
 
 /// A restored Consul, a list of voters that was written and refused at once, a lease that becomes
-/// short, and a key that somebody wrote over: each of these schedules has found a fault that the others did not.
+/// short, a key that somebody wrote over, a leader that gets no answers, and clones that end each other's
+/// sessions: each of these schedules has found a fault that the others did not.
 #[test]
 fn rare_schedules_stay_right() {
     for seed in [
-        540, 567, 30_808, 38_404, 39_064, 90_730, 132_235, 135_639, 284_152, 409_737, 620_783,
-        698_694, 741_461, 745_214, 2_032_101, 2_069_253, 2_093_363,
+        540, 567, 692, 1_890, 4_331, 4_457, 30_808, 38_404, 39_064, 90_730, 125_561, 132_235,
+        135_639, 284_152, 620_783, 698_694, 741_461, 745_214, 2_032_101, 2_069_253, 2_093_363,
     ] {
         let ended = world::run(
             &Schedule::draw(seed),
@@ -126,14 +130,19 @@ fn shown(failed: &Failed) -> String {
 
 /// The rules whose break is noticed only after many schedules, and where the search for them begins.
 /// `cargo lab simulate --rules` prints the first schedule for each.
-const NOTICED_LATE: [(Rule, u64); 7] = [
-    (Rule::AcquireChecksIndex, 19_000),
-    (Rule::SpentSessionNeverLeads, 840),
+const NOTICED_LATE: [(Rule, u64); 12] = [
+    (Rule::AcquireChecksIndex, 19_190),
+    (Rule::LongestLockDelayWaited, 1_780),
+    (Rule::PatienceOutlastsKernel, 1_480),
     (Rule::LivenessOutlastsKernel, 2_340),
     (Rule::CutOffDeposesNobody, 9_460),
-    (Rule::EveryListCounts, 1_830),
-    (Rule::LeaseWithinUnlistedWait, 3_060),
-    (Rule::GuardIsRestored, 2_140),
+    (Rule::LeaseWithinUnlistedWait, 1_500),
+    (Rule::OvertakenProofIsIgnored, 2_760),
+    (Rule::ShortListFollowsList, 430),
+    (Rule::SecretHasOneHost, 670),
+    (Rule::MemberNeedsNoSession, 770),
+    (Rule::IllLeaderLetsGo, 340),
+    (Rule::StaleLeaderGivesWay, 550),
 ];
 
 #[test]

@@ -10,7 +10,7 @@ use vip_sim::sweep::sweep;
 use vip_sim::world::{CountedViolations, RunOptions};
 
 /// The seeds that are searched for each rule.
-const SEEDS: Range<u64> = 0..10_000;
+const SEEDS: Range<u64> = 0..20_000;
 
 /// Prints the table, for one group in a process or for several. Returns whether every broken rule was
 /// noticed.

@@ -53,7 +53,7 @@ pub(crate) struct Arguments {
     /// Break a safety rule, by name, to check that the simulation detects it
     #[arg(long = "break", value_name = "RULE", value_parser = rule)]
     broken: Option<Rule>,
-    /// Break each rule in turn, and print how soon that is noticed (3 minutes)
+    /// Break each rule in turn, and print how soon that is noticed (some minutes)
     #[arg(long, conflicts_with_all = ["seed", "broken"])]
     rules: bool,
 }

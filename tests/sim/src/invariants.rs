@@ -6,7 +6,7 @@
 //!   request that last proved its lock, or of the last question that another host has answered by
 //!   vouching for it.
 //! - No lease lasts until another host may lead by a list of voters that is in force or can still be
-//!   carried out.
+//!   carried out. No host takes the lock as unguarded beside a list that it is not on.
 //! - With the shipped settings, each [`Promise`] is kept in time.
 //! - A process has at most one live session. A second one that nobody renews is allowed if Consul
 //!   created it after the daemon had given up the request, or by carrying out a duplicated request
@@ -93,6 +93,8 @@ pub enum Violation {
     Spins(usize),
     /// The lease of the first host ends this long after a list of voters may let the second one lead.
     BeyondList(usize, usize, Duration),
+    /// This host has taken the lock as if there were no list of voters, beside one that it is not on.
+    ListIgnored(usize),
     /// A promise about this host was not kept in time.
     Broken(Promise, usize),
 }
@@ -110,6 +112,7 @@ impl Violation {
             Self::DrainedLeads(..) => "a drained host with the address",
             Self::Spins(_) => "a machine that spins",
             Self::BeyondList(..) => "lease beyond a list",
+            Self::ListIgnored(_) => "lock taken past a list",
             Self::Broken(promise, _) => promise.breach(),
         }
     }
@@ -146,6 +149,10 @@ impl fmt::Display for Violation {
                 over.as_secs_f64()
             ),
             Self::Spins(host) => write!(f, "the machine of host{host} spins"),
+            Self::ListIgnored(host) => write!(
+                f,
+                "host{host} has taken the lock past a list that it is not on"
+            ),
             Self::BeyondList(host, other, by) => write!(
                 f,
                 "the lease of host{host} ends {:.4} s after a list may let host{other} lead",

@@ -78,6 +78,7 @@ impl World<'_> {
                     self.tally.saw("locks taken again by their leader");
                 }
                 self.acquired(request);
+                self.look_at_acquire(request);
             }
             (Call::Change(Change::SetVoters { voters, .. }), true) => {
                 self.tally.saw(match voters {

@@ -82,6 +82,17 @@ impl World<'_> {
         }
     }
 
+    /// Checks an acquire that was just carried out. A host that has waited for a list deletes it, and the
+    /// leader that wrote it keeps the guard.
+    pub(super) fn look_at_acquire(&mut self, request: &Request) {
+        let store = self.cluster.newest();
+        let is_guarded = store.read(KEY).lock(KEY).state.list().is_some();
+        let list = group::stored_voters(KEY, store).filter(|_| !is_guarded && !request.plan.old);
+        if list.is_some_and(|list| !self.is_listed(request.host, &list)) {
+            self.violation = Some(Violation::ListIgnored(request.host));
+        }
+    }
+
     /// Returns whether a host finds itself on a list.
     pub(super) fn is_listed(&self, host: usize, voters: &Voters) -> bool {
         let identity = self.identity(host);
