@@ -423,16 +423,7 @@ impl Machine {
             return;
         }
         if self.core.carried.is_none() && self.member.leading().is_none() {
-            // The other groups of its last session still send heartbeats, which the voters take for this one's.
-            if self.core.params.options.one_of_many
-                && self
-                    .core
-                    .ending
-                    .as_ref()
-                    .is_some_and(|it| !it.is_intended())
-            {
-                self.core.say_giving_way(now);
-            }
+            self.core.decline_vouching(now);
         } else {
             self.core.prolong_by_voters(now, self.member.tenure());
         }

@@ -26,6 +26,7 @@ use std::time::Duration;
 
 use super::heartbeat_monitor::{HeartbeatMonitor, Verdict};
 use super::standby::KnownLeader;
+use super::vouching::RECOVERY;
 use super::{Action, Core, DeadlineReason};
 use crate::election::call::{Answer, Call, Failure, FailureKind, OpId, Pending};
 use crate::election::candidate::Contact;
@@ -203,9 +204,17 @@ impl Core {
         }
     }
 
+    /// Handles that voters vouch for this host although it does not lead. They take the heartbeats of the other groups
+    /// of its last session for this one's. It first has time to lead again, as after a lease that has run out.
+    pub(super) fn decline_vouching(&mut self, now: Timestamp) {
+        if self.params.options.one_of_many && now >= self.peers.beat_at + RECOVERY {
+            self.say_giving_way(now);
+        }
+    }
+
     /// Tells the voters not to vouch for this host if another one can lead. The groups of a crowd do not share
     /// this datagram, so they send it more rarely.
-    pub(super) fn say_giving_way(&mut self, now: Timestamp) {
+    fn say_giving_way(&mut self, now: Timestamp) {
         let Some(own) = self
             .peers
             .led_as

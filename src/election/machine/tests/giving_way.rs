@@ -164,7 +164,9 @@ fn a_group_that_has_let_go_says_so_to_those_who_hear_the_other_groups_of_its_ses
     end_session(&mut bench, list);
     bench.blocked();
     bench.sent.clear();
-    silence(&mut bench, ms(100), &[2]);
+    silence(&mut bench, ms(2_900), &[2]);
+    assert_eq!(bench.sent, [], "it may lead again");
+    silence(&mut bench, ms(300), &[2]);
     assert!(matches!(bench.sent[0].message, Message::GivingWay { .. }));
     assert_eq!(bench.sent[0].leader.as_str(), "ours");
 }

@@ -145,8 +145,17 @@ fn a_session_of_ours_that_comes_back_with_our_candidate_entry_is_ended() {
 /// The entry says that it is this host's, although this process has never used that session.
 #[test]
 fn so_is_one_of_an_earlier_process() {
-    for (machine, is_ended) in [(1, true), (9, false)] {
+    let elsewhere = ours().contact.map(|own| Contact {
+        address: ([10, 0, 0, 9], 8547).into(),
+        ..own
+    });
+    for (machine, first_contact, is_ended) in [
+        (1, ours().contact, true),
+        (9, ours().contact, false),
+        (1, elsewhere, false),
+    ] {
         let options = Options {
+            first_contact,
             machine: Some(MachineId(1)),
             ..options()
         };
@@ -255,4 +264,21 @@ fn a_snapshot_of_the_consul_before_that_is_waited_out() {
         bench.pass(ms(1));
         assert!(bench.asks("Acquire"));
     }
+}
+
+/// The voter that frees the lock may have missed both the forgotten leader and the restore.
+#[test]
+fn a_lock_that_is_freed_after_a_restore_is_still_waited_out() {
+    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    bench.answer_read(held(20, "theirs"));
+    bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(D))));
+    for read in [held(8, "earlier"), released(30)] {
+        bench.pass(ms(200));
+        bench.answer("Watch {", Ok(Answer::Lock(read.clone())));
+        bench.answer_read(read);
+    }
+    bench.pass(D - ms(300));
+    assert!(!bench.asks("Acquire"));
+    bench.pass(ms(400));
+    assert!(bench.asks("Acquire"));
 }
