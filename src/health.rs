@@ -273,7 +273,8 @@ fn publish(group: &str, check_id: Option<&str>, health: Health, sender: &watch::
             info!(target: TRANSITION, group, "an operator has drained this host for all of its groups");
         }
         (Health::Unknown | Health::Good | Health::Stale | Health::Drained, Health::Bad(reason)) => {
-            warn!(target: TRANSITION, group, check_id, reason, "this host is not healthy, and does not lead until it is");
+            let what = check_id.map_or("", |_| " the groups with this check");
+            warn!(target: TRANSITION, group, check_id, reason, "this host is not healthy, and does not lead{what} until it is");
         }
         (Health::Bad(_), Health::Bad(reason)) => debug!(group, reason, "still not healthy"),
         (_, Health::Stale) => warn!(
@@ -281,7 +282,8 @@ fn publish(group: &str, check_id: Option<&str>, health: Health, sender: &watch::
             group,
             check_id,
             "this host's check was not seen passing for {GRACE:?}, so it gives way to any healthy host; see that its \
-             consul agent runs, and has the check"
+             consul agent runs, and runs the check soon after a start: give the check a short interval, or the initial \
+             status `passing`"
         ),
         (_, Health::Unknown) => {
             debug!(group, "how healthy this host is has to be found out");

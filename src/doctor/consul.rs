@@ -366,7 +366,10 @@ fn judge_check(
         }
         CheckState::Critical => findings.problem(
             "check",
-            format!("check '{id}' is critical: {}", check.output.trim()),
+            match check.output.trim() {
+                "" => format!("check '{id}' is critical, and prints nothing"),
+                output => format!("check '{id}' is critical: {output}"),
+            },
             "this host cannot lead until it passes",
         ),
     }
