@@ -35,7 +35,7 @@
 //!   first of them does. A server that has lagged and becomes raft leader may begin two at the same
 //!   time although the sessions ended far apart.)
 //! - Consul was restored from a snapshot in which the lock is free or belongs to another host.
-//!   Because of that, a host got the lock that had not seen the last leader, or whose request was
+//!   Because of that, a host got the lock, or passed it on, that had not seen the last leader, or whose request was
 //!   sent before the restore. The last leader may go on until its lease ends. If Consul has lost
 //!   everything, that is so only for a leader for whom others vouch: a missing key is waited out.
 //! - Somebody has removed the fence, and the daemon is killed or frozen before it has put it back.

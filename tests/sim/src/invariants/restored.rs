@@ -53,6 +53,13 @@ impl Restored {
         self.believed |= self.shows == Shows::LockOf(host) && !knew;
     }
 
+    /// Records that a host has passed the lock on. Whoever takes it goes by the word of that host, which could
+    /// as well have led itself.
+    pub(crate) fn passed_on(&mut self, host: usize, sent: Duration, knew: bool) {
+        self.acquired(sent, knew);
+        self.proven(host, knew);
+    }
+
     /// Returns whether a leader may have the address beside another one. `proof` is when the
     /// request was sent that last proved its lock. The leader is excused if the restored Consul has
     /// forgotten this proof, and another host believed Consul.

@@ -65,6 +65,16 @@ impl World<'_> {
     /// Counts a request that has come through the log. `ended` says whether it has ended a live
     /// session.
     pub(super) fn count(&mut self, request: &Request, done: bool, ended: bool) {
+        if done
+            && matches!(
+                request.call,
+                Call::Change(
+                    Change::Free { .. } | Change::Release { .. } | Change::HandOver { .. }
+                )
+            )
+        {
+            self.passed_on(request);
+        }
         match (&request.call, done) {
             (Call::Change(Change::HandOver { requested, .. }), true) => {
                 self.tally.saw("handovers");

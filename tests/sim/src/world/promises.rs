@@ -91,7 +91,10 @@ impl World<'_> {
         });
         // A voter cannot tell the entry of a twin from that of the leader, or from its own.
         let is_known_well = |host| self.is_fit(host) && !self.has_twin(host);
+        // Without a voter that frees the lock for it, a well host would have to wait for minutes.
+        let can_free = |host| list.is_none_or(|list| self.is_listed(host, list));
         if it.plan.has_check_id
+            && in_touch.clone().any(can_free)
             && !self.agent_answers(leader)
             && in_touch.clone().any(is_known_well)
         {

@@ -69,4 +69,13 @@ impl World<'_> {
             restored.acquired(request.sent, process.is_some_and(|process| process.knew));
         }
     }
+
+    /// Records that a host has said that no address is up, by releasing, freeing or handing over the lock.
+    pub(super) fn passed_on(&mut self, request: &Request) {
+        let process = self.hosts[request.host].process.as_ref();
+        let knew = process.is_some_and(|process| process.number == request.process && process.knew);
+        if let Some(restored) = &mut self.invariants.restored {
+            restored.passed_on(request.host, request.sent, knew);
+        }
+    }
 }
