@@ -15,6 +15,7 @@ use crate::fault::Fault;
 use crate::group;
 use crate::invariants::{Promise, Violation};
 use crate::process::Stop;
+use crate::raft::SERVERS;
 use crate::request::KEY;
 use crate::store::{Command, Op, Write};
 
@@ -100,7 +101,10 @@ impl World<'_> {
         {
             open.push((Promise::StaleGivesWay, leader));
         }
-        if !self.is_fit(leader) {
+        // A client agent may pass one watch after the other to a frozen server, and show its daemon no news.
+        let may_be_blind =
+            leader >= SERVERS && self.nodes[..SERVERS].iter().any(|node| node.frozen > 0);
+        if !self.is_fit(leader) || may_be_blind {
             return open;
         }
         for host in in_touch {
