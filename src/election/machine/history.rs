@@ -357,7 +357,9 @@ impl Core {
             wait = wait.max(MAX_LOCK_DELAY + WAIT_EXTRA);
         }
         let list = self.history.guarded_by;
-        let is_unlisted = list.is_some_and(|list| !self.was_voter_on(list));
+        // That list may itself come from an earlier restore, which this host has not noticed.
+        let is_unlisted =
+            list.is_some_and(|list| !self.was_voter_on(list)) || self.was_led_without_us();
         if is_unlisted {
             wait = wait.max(self.params.terms.unlisted_wait());
         }
