@@ -22,3 +22,4 @@ pub mod reconcile;
 pub mod route;
 pub mod shared_kernel;
 pub mod task;
+pub(crate) mod unmarked;

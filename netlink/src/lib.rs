@@ -17,7 +17,7 @@
 //! - [`netlink`], `orders`, `request`, `mirror`, `neighbours` and [`changes`] talk to the kernel
 //!   over netlink, [`announce`] and [`listen`] use packet sockets, [`resets`] uses a raw socket,
 //!   [`connections`] uses netlink again, [`fence`] uses nftables and a packet socket, and [`sysctl`]
-//!   reads `/proc`. [`heap`] sets up the allocator.
+//!   reads `/proc`. `stamp` reads a clock, and [`heap`] sets up the allocator.
 
 pub mod address;
 pub mod announce;
@@ -38,6 +38,7 @@ pub mod prefix;
 mod request;
 pub mod resets;
 mod route;
+mod stamp;
 pub mod sysctl;
 pub mod tables;
 pub mod wire;

@@ -138,6 +138,34 @@ pub(crate) fn table_change(message: &RouteNetlinkMessage) -> Option<TableChange>
     }
 }
 
+/// Returns an address whose whole lifetime is no longer than [`Lifetime::MAX`], and how long before the stamp `now`
+/// it got that lifetime. The rest of a lifetime says less: that of DHCP is as short in the end.
+pub(crate) fn lease_age(message: &RouteNetlinkMessage, now: u32) -> Option<(AddressKey, Duration)> {
+    let RouteNetlinkMessage::NewAddress(message) = message else {
+        return None;
+    };
+    let times = times_of(message)?;
+    // The two stamps are rounded differently, so a new one may seem to be ahead.
+    let age = now
+        .wrapping_add(1)
+        .wrapping_sub(times.tstamp)
+        .saturating_sub(1);
+    let whole = times.ifa_valid.saturating_add(age / 100);
+    // The kernel removes an address a second late, and another second may have begun since the listing.
+    let is_lease = whole <= Lifetime::MAX.as_secs()? + 1;
+    is_lease.then_some((place(message)?, Duration::from_millis(u64::from(age) * 10)))
+}
+
+fn times_of(message: &AddressMessage) -> Option<&CacheInfo> {
+    message.attributes.iter().find_map(|attribute| {
+        if let AddressAttribute::CacheInfo(times) = attribute {
+            Some(times)
+        } else {
+            None
+        }
+    })
+}
+
 /// Returns whether a message is about an interface itself. A bridge uses the same messages to
 /// report on its ports, for example that one has left it; these have the family `PF_BRIDGE`.
 fn is_of_links(message: &LinkMessage) -> bool {
@@ -289,13 +317,18 @@ mod tests {
     use crate::address::Ipv6Options;
 
     fn times(message: &AddressMessage) -> Option<(u32, u32)> {
-        message.attributes.iter().find_map(|attribute| {
-            if let AddressAttribute::CacheInfo(times) = attribute {
-                Some((times.ifa_preferred, times.ifa_valid))
-            } else {
-                None
-            }
-        })
+        times_of(message).map(|times| (times.ifa_preferred, times.ifa_valid))
+    }
+
+    #[test]
+    fn the_end_of_a_long_lifetime_is_no_lease() {
+        let vip = Vip::host("192.0.2.9".parse().unwrap());
+        // It has the stamp 0, and 5 s left.
+        let message = add_message(3, vip, Lifetime::seconds(5).unwrap());
+        let message = RouteNetlinkMessage::NewAddress(message);
+        let ages = [u32::MAX, 0, 1000, 1200, 8_640_000]
+            .map(|now| lease_age(&message, now).map(|(_, age)| age.as_secs()));
+        assert_eq!(ages, [Some(0), Some(0), Some(10), None, None]);
     }
 
     #[test]

@@ -21,6 +21,7 @@ use std::io::{self, IoSliceMut};
 use std::mem;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
 
 use netlink_packet_core::{NetlinkMessage, NetlinkPayload};
 use netlink_packet_route::RouteNetlinkMessage;
@@ -35,6 +36,7 @@ use crate::changes::{Changes, Readers};
 use crate::message;
 use crate::orders::route_socket;
 use crate::request::{Failure, Requests};
+use crate::stamp;
 use crate::tables::{AddressKey, TableChange, Tables};
 
 /// The size of the socket's buffer in bytes. It has room for some thousand unread notifications, as
@@ -140,6 +142,12 @@ impl Mirror {
             .chain(&addresses)
             .filter_map(message::table_change);
         state.replace(words);
+        let (stamp, now) = (stamp::now(), SystemTime::now());
+        let leases = addresses.iter().filter_map(|address| {
+            let (place, age) = message::lease_age(address, stamp?)?;
+            Some((place, now.checked_sub(age)?))
+        });
+        state.tables.set_leases(leases.collect());
         // Even if notifications are lost again here, the listing is a valid answer.
         state.catch_up(&self.socket)?;
         Ok(read(&state.tables))

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::SystemTime;
 
 use crate::address::{Address, PROTOCOL_MARK, Vip, address_bits};
 use crate::link::{Link, Mac};
@@ -23,6 +24,8 @@ pub struct Tables {
     /// Which addresses are ours, each with its time of creation. Anyone who changes an address
     /// removes its mark, so the mark alone is not enough.
     own: BTreeMap<AddressKey, Option<u32>>,
+    /// The values of [`Self::leased_at`].
+    leases: BTreeMap<AddressKey, SystemTime>,
     /// The value of [`Link::notify_peers_count`], for the interfaces where it is not zero.
     moves: BTreeMap<u32, u32>,
     /// How often each address was found to be another machine's, for the addresses where that
@@ -120,6 +123,17 @@ impl Tables {
         self.links.values().any(|link| link.mac == Some(mac))
     }
 
+    /// Returns when an address got its lifetime, if all of that is no longer than [`crate::Lifetime::MAX`], and the
+    /// address is unchanged since the tables were listed. Both are true of one that an earlier process has left.
+    pub fn leased_at(&self, index: u32, address: &Address) -> Option<SystemTime> {
+        let place = AddressKey::exact(index, Vip::new(address.address, address.prefix)?);
+        self.leases.get(&place).copied()
+    }
+
+    pub(crate) fn set_leases(&mut self, leases: BTreeMap<AddressKey, SystemTime>) {
+        self.leases = leases;
+    }
+
     pub(crate) fn has(&self, place: &AddressKey) -> bool {
         self.addresses.contains_key(place)
     }
@@ -182,6 +196,7 @@ impl Tables {
                 Some(Touched::Interface(names))
             }
             TableChange::Address(place, mut address) => {
+                self.leases.remove(&place);
                 if address.is_ours() || self.was_ours(&place, &address) {
                     address.protocol = Some(PROTOCOL_MARK);
                     self.own.insert(place, address.created);

@@ -6,6 +6,7 @@
 use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +25,9 @@ pub struct AddressRecord {
     boot_id: String,
     interface: String,
     address: IpAddr,
+    /// The kernel's stamp of the address, once it is added. Older versions write none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) created: Option<u32>,
 }
 
 impl AddressRecord {
@@ -37,6 +41,7 @@ impl AddressRecord {
             boot_id: super::boot_id()?,
             interface: interface.to_owned(),
             address,
+            created: None,
         })
     }
 }
@@ -58,6 +63,16 @@ impl AddressFile {
     /// Reads the record. Returns `None` if it is missing, unreadable or invalid.
     pub fn read(&self) -> Option<AddressRecord> {
         super::read(&self.path)
+    }
+
+    /// Returns when the record was written.
+    pub(crate) fn written_at(&self) -> Option<SystemTime> {
+        self.path.metadata().ok()?.modified().ok()
+    }
+
+    /// Removes the record, if that is possible.
+    pub(crate) fn remove(&self) {
+        let _ = std::fs::remove_file(&self.path);
     }
 
     /// Replaces the record.

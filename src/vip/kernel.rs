@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 use tracing::warn;
 use vip_netlink::{
     Address, Changes, Error, Ipv6Options, Label, Lifetime, Link, Tables, Vip, ipv6_disabled,
@@ -16,7 +15,7 @@ use crate::config;
 use crate::election::lease::KernelLifetime;
 use crate::election::time::Timestamp;
 use crate::error_chain::Chain;
-use crate::runtime::address::{AddressFile, AddressRecord};
+use crate::runtime::address::AddressFile;
 use crate::vip::announcement_queue::Urgency;
 use crate::vip::carrier::Carrier;
 use crate::vip::conflict_monitor::MonitoredGroup;
@@ -24,6 +23,7 @@ use crate::vip::reconcile::{Observed, ObservedLink, ObservedVip, Step, VipState}
 use crate::vip::route::needs_route;
 use crate::vip::shared_kernel::SharedKernel;
 use crate::vip::task::Kernel;
+use crate::vip::unmarked::UnmarkedAddress;
 
 /// The shortest lifetime of an address, in seconds.
 const SHORTEST: u64 = 1;
@@ -39,12 +39,8 @@ pub struct LinkKernel {
     changes: Changes,
     /// Why the kernel cannot mute the address at present.
     no_fence: watch::Receiver<Option<String>>,
-    /// The file by which the next process recognises the address as ours. `None` where the kernel
-    /// marks addresses.
-    record: Option<AddressFile>,
-    /// Where the kernel does not mark addresses: whether this process, or an earlier one of this
-    /// boot, has added the address here.
-    added: bool,
+    /// `None` where the kernel marks addresses.
+    unmarked: Option<Box<UnmarkedAddress>>,
     link: Option<Link>,
     /// The number of the interface on which the address was put. The interface may have been
     /// renamed since, and another one may have its name.
@@ -78,19 +74,16 @@ impl LinkKernel {
         group: MonitoredGroup,
     ) -> Self {
         let marks = marks_addresses();
-        let added = !marks
-            && AddressRecord::now(&vip.interface, vip.address)
-                .is_ok_and(|own| record.read().is_some_and(|record| record == own));
+        let unmarked = (!marks).then(|| Box::new(UnmarkedAddress::new(record, &vip)));
         let changes = hands.netlink.changes(&vip.interface, vip.address);
         let carrier = Carrier::new(hands.options.carrier_delay);
         let no_fence = hands.no_fence.clone();
-        let kernel = Self {
+        Self {
             vip,
             shared: hands,
             changes,
             no_fence,
-            record: (!marks).then_some(record),
-            added,
+            unmarked,
             link: None,
             placed: None,
             looked: !marks,
@@ -103,38 +96,12 @@ impl LinkKernel {
             has_route: true,
             group,
             monitored_on: None,
-        };
-        kernel.remember();
-        kernel
+        }
     }
 
-    /// Whether we have added this address. One without our mark counts only where the kernel marks
-    /// none, and then needs both our record and a limited lifetime, which an administrator's
-    /// address does not have.
+    /// Whether this process or an earlier one has added this address.
     fn is_ours(&self, address: &Address) -> bool {
-        address.is_ours() || (self.record.is_some() && self.added && address.valid.is_some())
-    }
-
-    /// Writes the record for the next process. This is done before the address is added, and on
-    /// another thread, because a disk may be slow and a lease does not wait.
-    fn remember(&self) {
-        let Some(file) = self.record.clone() else {
-            return;
-        };
-        let (interface, address) = (self.vip.interface.clone(), self.vip.address);
-        spawn_blocking(move || {
-            let written =
-                AddressRecord::now(&interface, address).and_then(|record| file.write(&record));
-            if let Err(error) = written {
-                warn!(
-                    path = %file.path().display(),
-                    %error,
-                    "recording the address failed, and this kernel (before 5.18) does not mark it: after \
-                     a crash, the next process will take it for somebody else's until it expires; make the \
-                     directory writable, and see that it is not full"
-                );
-            }
-        });
+        address.is_ours() || self.unmarked.as_ref().is_some_and(|it| it.is_ours(address))
     }
 
     fn state(&self, tables: &Tables, index: u32, vip: &Address) -> VipState {
@@ -239,14 +206,20 @@ struct KernelView {
 
 impl Kernel for LinkKernel {
     async fn observe(&mut self) -> Result<Observed, String> {
-        let sight = self.shared.netlink.look(|tables| self.read(tables)).await;
+        let netlink = Arc::clone(&self.shared.netlink);
+        let sight = netlink.look(|tables| {
+            if let Some(unmarked) = &mut self.unmarked {
+                unmarked.look(tables, &self.vip, self.placed);
+            }
+            self.read(tables)
+        });
         let KernelView {
             placed,
             link,
             has_carrier,
             needs_route,
             mut observed,
-        } = sight.map_err(describe)?;
+        } = sight.await.map_err(describe)?;
         // A lost carrier is tolerated only while the address is here: otherwise, nothing is lost if
         // another host has the address.
         let bears = self.carrier.seen(clock::now(), has_carrier) && observed.is_held();
@@ -282,7 +255,6 @@ impl Kernel for LinkKernel {
         if matches!(step, Step::Add { .. }) {
             // Set before the kernel answers, because its answer may be lost.
             self.placed = self.link.as_ref().map(|link| link.index);
-            self.added = true;
             self.urgency = Urgency::News;
         }
         if let Step::Add { lifetime, .. } | Step::Refresh { lifetime, .. } = step {
@@ -431,9 +403,13 @@ impl LinkKernel {
         let netlink = &self.shared.netlink;
         match step {
             Step::Add { prefix, lifetime } => {
-                netlink
-                    .add(link, vip(prefix)?, lease(lifetime)?)
-                    .map_err(describe)?;
+                let added = netlink.add(link, vip(prefix)?, lease(lifetime)?);
+                if let (Ok(()) | Err(Error::NoAnswer { .. }), Some(unmarked)) =
+                    (&added, &mut self.unmarked)
+                {
+                    unmarked.added();
+                }
+                added.map_err(describe)?;
                 self.kept = keeps;
                 Ok(())
             }

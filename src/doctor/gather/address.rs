@@ -18,10 +18,11 @@ use crate::doctor::address::{Facts, OwnAddress, VipCopy};
 use crate::election::target::Blocker;
 use crate::error_chain::Chain;
 use crate::runtime::RuntimeDirectory;
-use crate::runtime::address::{AddressFile, AddressRecord};
+use crate::runtime::address::AddressFile;
 use crate::vip::kernel::marks_addresses;
 use crate::vip::reconcile::{Observed, ObservedLink, ObservedVip, VipState};
 use crate::vip::route::{goes_by_gateway, needs_route};
+use crate::vip::unmarked::Evidence;
 
 /// How long a machine on the network may take to answer. The kernel sends three ARP requests, one
 /// second apart.
@@ -69,9 +70,9 @@ pub(super) async fn look(
     knows_leader: bool,
 ) -> Result<Facts, String> {
     let netlink = netlink.as_ref()?;
-    let recorded = !marks_addresses() && is_recorded(group, vip);
+    let recorded = records(group, vip);
     let seen = netlink
-        .look(|tables| KernelView::of(tables, vip, recorded))
+        .look(|tables| KernelView::of(tables, vip, &recorded))
         .await;
     let KernelView {
         interface,
@@ -133,12 +134,12 @@ struct KernelView {
 }
 
 impl KernelView {
-    /// Evaluates the kernel's tables. `recorded` means that a vip-elector has recorded that it
-    /// added the address; that record is needed only on kernels that cannot mark addresses.
-    fn of(tables: &Tables, vip: &Vip, recorded: bool) -> Self {
+    /// Evaluates the kernel's tables. `recorded` is needed only on kernels that cannot mark addresses.
+    fn of(tables: &Tables, vip: &Vip, recorded: &[Evidence]) -> Self {
         let address = vip.address;
         let link = tables.link(&vip.interface);
-        let is_ours = |own: &Address| own.is_ours() || (recorded && own.valid.is_some());
+        let added = recorded.iter().find_map(|it| it.find(tables, vip));
+        let is_ours = |own: &Address| own.is_ours() || added == Some(own);
         let carried = tables.links().filter_map(|link| {
             let here: Vec<_> = tables.at(link.index, address).collect();
             // A copy beside ours would stay when another host leads.
@@ -220,15 +221,19 @@ fn has_older(tables: &Tables, place: &Link, own: &Address) -> bool {
     })
 }
 
-/// Returns whether a vip-elector has recorded that it added the address.
-fn is_recorded(group: &Group, vip: &Vip) -> bool {
+/// Returns what daemons have recorded of the address, where the kernel marks none.
+fn records(group: &Group, vip: &Vip) -> Vec<Evidence> {
+    if marks_addresses() {
+        return Vec::new();
+    }
     let variable = std::env::var("RUNTIME_DIRECTORY").ok();
     let directories = RuntimeDirectory::all(variable.as_deref());
-    let mut records = directories
+    directories
         .iter()
-        .filter_map(|directory| AddressFile::of(directory, group.name(), vip.address).read());
-    AddressRecord::now(&vip.interface, vip.address)
-        .is_ok_and(|own| records.any(|record| record == own))
+        .filter_map(|directory| {
+            Evidence::read(&AddressFile::of(directory, group.name(), vip.address), vip)
+        })
+        .collect()
 }
 
 /// Sends a datagram to the address and returns whether a machine has it, as far as ARP, NDP or a
