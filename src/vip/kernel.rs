@@ -486,6 +486,11 @@ impl Drop for LinkKernel {
 /// Returns whether the kernel stores `IFA_PROTO` with an address (Linux 5.18). If it does, records
 /// in files are ignored.
 pub fn marks_addresses() -> bool {
+    is_at_least((5, 18))
+}
+
+/// Returns whether the kernel has this major and minor version, or a later one.
+pub(crate) fn is_at_least(version: (u32, u32)) -> bool {
     let Ok(kernel) = nix::sys::utsname::uname() else {
         return false;
     };
@@ -494,7 +499,7 @@ pub fn marks_addresses() -> bool {
         .split(|c: char| !c.is_ascii_digit())
         .map(str::parse::<u32>);
     match (numbers.next(), numbers.next()) {
-        (Some(Ok(major)), Some(Ok(minor))) => (major, minor) >= (5, 18),
+        (Some(Ok(major)), Some(Ok(minor))) => (major, minor) >= version,
         (_, _) => false,
     }
 }

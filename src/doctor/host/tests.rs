@@ -333,3 +333,24 @@ fn what_this_user_may_not_see_is_no_problem() {
     };
     assert_eq!(bad(&runs), [], "the daemon would not run without");
 }
+
+#[test]
+fn modprobe_is_advised_only_for_a_module() {
+    for (missing, helps) in [
+        ("nf_tables (CONFIG_NF_TABLES)", true),
+        (
+            "nf_tables for network devices (CONFIG_NF_TABLES_NETDEV)",
+            false,
+        ),
+        ("egress hook (Linux 5.16, CONFIG_NETFILTER_EGRESS)", false),
+    ] {
+        let facts = Facts {
+            takeover: Some(Takeover::KernelLacks(missing)),
+            ..good()
+        };
+        let mut findings = Findings::default();
+        judge_takeover(&facts, &mut findings);
+        let remedy = findings.done().remove(0).remedy.unwrap();
+        assert_eq!(remedy.contains("modprobe"), helps, "{missing}");
+    }
+}
