@@ -26,6 +26,10 @@ use crate::vip::conflict_questions::{ConflictQuestions, Place};
 /// The pause after a failed read.
 const PAUSE: Duration = Duration::from_secs(1);
 
+/// The time between two questions for contested addresses. With the announcements that follow, these are at most
+/// six frames a second.
+const FOLLOW_UP: Duration = Duration::from_millis(600);
+
 /// Watches for other machines that claim the addresses that are up.
 pub struct ConflictMonitor {
     shared: Arc<Shared>,
@@ -51,6 +55,8 @@ struct Shared {
     v6: Notify,
     /// Rings when an address has come up.
     asking: Notify,
+    /// Rings when another machine was heard.
+    contested: Notify,
 }
 
 impl ConflictMonitor {
@@ -65,6 +71,7 @@ impl ConflictMonitor {
             v4: Notify::new(),
             v6: Notify::new(),
             asking: Notify::new(),
+            contested: Notify::new(),
         });
         let mut tasks = JoinSet::new();
         for interest in [Interest::Arp, Interest::Advertisements] {
@@ -73,6 +80,8 @@ impl ConflictMonitor {
         }
         let asking = Arc::clone(&shared);
         tasks.spawn(async move { asking.ask().await });
+        let following = Arc::clone(&shared);
+        tasks.spawn(async move { following.follow_up().await });
         Self {
             shared,
             _tasks: tasks,
@@ -139,6 +148,32 @@ impl Shared {
         }
     }
 
+    /// Asks for the contested addresses in turn, and announces each when its guard says so.
+    async fn follow_up(&self) {
+        loop {
+            let places: Vec<Place> = self
+                .monitored()
+                .iter()
+                .filter_map(|(place, (_, guard))| guard.is_contested().then_some(*place))
+                .collect();
+            if places.is_empty() {
+                self.contested.notified().await;
+            }
+            for place in places {
+                let asked_at = clock::now();
+                self.questions.ask_for(place).await;
+                tokio::time::sleep(FOLLOW_UP).await;
+                let is_due = self
+                    .monitored()
+                    .get_mut(&place)
+                    .is_some_and(|(_, guard)| guard.follow_up(clock::now(), asked_at));
+                if is_due {
+                    self.defend(place).await;
+                }
+            }
+        }
+    }
+
     async fn hear(&self, interface: u32, claim: Claim) {
         let Claim {
             address,
@@ -190,13 +225,18 @@ impl Shared {
             }
             None => Verdict::Ignore,
         };
+        self.contested.notify_one();
         if verdict == Verdict::Defend {
-            let told = self
-                .announcements
-                .announce(interface, address, Urgency::News);
-            if let Err(error) = told.await {
-                debug!(%address, error = %Chain(&error), "announcing the address failed");
-            }
+            self.defend(key).await;
+        }
+    }
+
+    async fn defend(&self, (interface, address): Place) {
+        let told = self
+            .announcements
+            .announce(interface, address, Urgency::News);
+        if let Err(error) = told.await {
+            debug!(%address, error = %Chain(&error), "announcing the address failed");
         }
     }
 

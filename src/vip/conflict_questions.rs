@@ -126,7 +126,7 @@ impl ConflictQuestions {
     }
 
     /// Asks for an address, if the interface has it and other machines can have it, too.
-    async fn ask_for(&self, (interface, address): Place) {
+    pub(super) async fn ask_for(&self, (interface, address): Place) {
         let there = |tables: &Tables| {
             // An answer would make the kernel give up an address that it is still checking.
             let usable = tables.at(interface, address).any(|one| !one.tentative);
