@@ -5,6 +5,8 @@
 //! cable is plugged in, and that the switch port is in the right network. The virtual IPs are not
 //! asked, because they may be on any host. An answer from the leader's host does not count: it
 //! shows that the leader's host is alive, and perhaps only the heartbeats do not get through.
+//!
+//! Some switches drop probes, which come from no address. So this host asks in its own name where it can.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -13,8 +15,9 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use tokio::time::sleep;
 use tracing::debug;
-use vip_netlink::{Link, Netlink};
+use vip_netlink::{Link, Mac, Netlink, Tables, is_covered};
 
 use crate::clock;
 use crate::election::peer::Neighbours;
@@ -24,9 +27,6 @@ use crate::vip::announcement_queue::AnnouncementQueue;
 
 /// How many machines are asked: the gateways, and the machines that were seen last.
 const ASKED: usize = 8;
-
-/// How often each machine is asked, because a frame may be lost.
-const TRIES: u32 = 2;
 
 /// For how long an answer is shared between groups, because many of them ask at once.
 const SHARED: Duration = Duration::from_millis(50);
@@ -43,6 +43,23 @@ type Question = (Box<str>, Option<IpAddr>);
 
 /// The last answer, and when it was found. A group that asks meanwhile waits for the lock.
 type Answer = tokio::sync::Mutex<Option<(Timestamp, Option<Neighbours>)>>;
+
+/// The reply of one machine.
+#[derive(Clone, Copy, Debug)]
+struct Reply {
+    address: IpAddr,
+    mac: Mac,
+    to_probe: bool,
+    at: Timestamp,
+}
+
+impl Reply {
+    /// Returns whether this comes from the machine that `other` comes from. A gateway with proxy ARP answers
+    /// ordinary requests for a dead host, but no probes.
+    fn is_by_proxy(&self, other: &Self) -> bool {
+        !self.to_probe && self.mac == other.mac && self.address.is_ipv4() == other.address.is_ipv4()
+    }
+}
 
 impl Reach {
     /// Creates it on top of these connections.
@@ -99,32 +116,43 @@ impl Reach {
         others.truncate(ASKED);
         // If only the leader's host was asked, its silence says nothing about this host.
         let nobody = (!others.is_empty()).then_some(Neighbours::Nobody);
-        let others = self.any_answers(&link, others, within);
-        let leader = self.any_answers(&link, leader.into_iter().collect(), within);
+        let others = self.any_answers(&link, others, vips, within);
+        let leader = async {
+            let leader = leader?;
+            let own = self.source(&link, leader, vips).await.map(|(own, _)| own);
+            self.answer(&link, leader, &[None, None, own, own], within)
+                .await
+        };
         // The leader's host gets the whole time, because only then is it known not to answer.
         let (others, leader) = tokio::join!(others, leader);
+        let leader =
+            leader.filter(|leader| !others.is_some_and(|other| leader.is_by_proxy(&other)));
         debug!(interface, ?others, ?leader, "asked who is on the network");
         match (leader, others) {
             (Some(_), _) => Some(Neighbours::LeaderHost),
-            (None, Some((_, at))) => Some(Neighbours::Others(at)),
+            (None, Some(other)) => Some(Neighbours::Others(other.at)),
             (None, None) => nobody,
         }
     }
 
-    /// Returns the first machine that answers, and when it did.
+    /// Returns the first reply of any of these machines.
     async fn any_answers(
         &self,
         link: &Link,
         asked: Vec<IpAddr>,
+        vips: &BTreeSet<IpAddr>,
         within: Duration,
-    ) -> Option<(IpAddr, Timestamp)> {
-        let answers = asked.into_iter().map(|address| async move {
-            for _ in 0..TRIES {
-                if let Ok(Some(_)) = self.announcements.ask(link, address, within / TRIES).await {
-                    return Some((address, clock::now()));
-                }
-            }
-            None
+    ) -> Option<Reply> {
+        let answers = (0..).zip(asked).map(|(number, address)| async move {
+            // Mostly the first one answers, and the switch is spared the other frames.
+            let delay = within / 4 * number / ASKED as u32;
+            sleep(delay).await;
+            // Twice, because a frame may be lost. A machine may ignore an address of another network.
+            let sources = match self.source(link, address, vips).await {
+                Some((own, is_near)) => [Some(own), is_near.then_some(own)],
+                None => [None, None],
+            };
+            self.answer(link, address, &sources, within - delay).await
         });
         let mut answers: FuturesUnordered<_> = answers.collect();
         while let Some(answer) = answers.next().await {
@@ -133,5 +161,63 @@ impl Reach {
             }
         }
         None
+    }
+
+    /// Asks for an address in the name of each source in turn, and with a probe for `None`, until it answers.
+    async fn answer(
+        &self,
+        link: &Link,
+        address: IpAddr,
+        sources: &[Option<IpAddr>],
+        within: Duration,
+    ) -> Option<Reply> {
+        let within = within / sources.len() as u32;
+        for source in sources {
+            let answer = match *source {
+                Some(own) => {
+                    self.announcements
+                        .ask_from(link, own, address, within)
+                        .await
+                }
+                None => self.announcements.ask(link, address, within).await,
+            };
+            if let Ok(Some(mac)) = answer {
+                return Some(Reply {
+                    address,
+                    mac,
+                    to_probe: source.is_none(),
+                    at: clock::now(),
+                });
+            }
+        }
+        None
+    }
+
+    /// Returns the best address of this host in whose name to ask for `address`, and whether both are in one network.
+    /// To ask in the name of a virtual IP would claim it.
+    async fn source(
+        &self,
+        link: &Link,
+        address: IpAddr,
+        vips: &BTreeSet<IpAddr>,
+    ) -> Option<(IpAddr, bool)> {
+        let best = |tables: &Tables| {
+            // An interface without an address borrows one, as the kernel does for ARP.
+            let lenders = tables
+                .links()
+                .filter(|other| address.is_ipv4() && other.index != link.index);
+            let all = [link]
+                .into_iter()
+                .chain(lenders)
+                .flat_map(|link| tables.addresses(link.index));
+            all.filter(|own| {
+                own.address.is_ipv4() == address.is_ipv4() && !own.address.is_loopback()
+            })
+            .filter(|own| !own.tentative && !own.dad_failed)
+            .filter(|own| !own.is_ours() && !vips.contains(&own.address))
+            .map(|own| (own.address, is_covered(address, [own].into_iter())))
+            .min_by_key(|(_, is_near)| !is_near)
+        };
+        self.netlink.look(best).await.ok()?
     }
 }
