@@ -32,6 +32,11 @@ pub fn now() -> Timestamp {
     Timestamp::from_boot(since_boot)
 }
 
+/// Returns the time of day, by which hosts take turns where a mistake does no harm.
+pub(crate) fn since_epoch() -> Duration {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
+}
+
 /// Returns how much processor time this thread has used.
 pub fn worked() -> Duration {
     let clock = nix::time::ClockId::CLOCK_THREAD_CPUTIME_ID;

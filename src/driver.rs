@@ -314,6 +314,8 @@ impl<S: Store, C: Clock, M: Memory, O: Peers> Driver<S, C, M, O> {
         self.published_at = now;
         let status = self.machine.status();
         let leader = status.holder.as_ref().filter(|_| !status.cut_off);
+        let (rank, standbys) = self.machine.rank_among_standbys(leader);
+        self.runner.peers.set_rank(rank, standbys);
         let leader = leader.map(|leader| &leader.session);
         self.runner.peers.follow_address(leader);
         {

@@ -92,6 +92,9 @@ pub trait Peers: Send {
     /// Asks from now on whether the address of this leader answers, or of none.
     fn follow_address(&mut self, _leader: Option<&SessionId>) {}
 
+    /// Sets how many standbys ask that in turn, and how many of them come before this host.
+    fn set_rank(&mut self, _rank: u32, _standbys: u32) {}
+
     /// Asks which machines answer on the network of the group's address, and whether the host at
     /// `leader` does. Returns `None` if there is nobody to ask. Takes no longer than `within`.
     fn ask_neighbours(
@@ -150,6 +153,12 @@ impl<P: Peers> Peers for Option<P> {
     fn has_listened_since(&self, then: Timestamp) -> bool {
         self.as_ref()
             .is_some_and(|peers| peers.has_listened_since(then))
+    }
+
+    fn set_rank(&mut self, rank: u32, standbys: u32) {
+        if let Some(peers) = self {
+            peers.set_rank(rank, standbys);
+        }
     }
 
     fn follow_address(&mut self, leader: Option<&SessionId>) {

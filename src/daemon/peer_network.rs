@@ -388,6 +388,12 @@ impl Peers for GroupPeers {
         }
     }
 
+    fn set_rank(&mut self, rank: u32, standbys: u32) {
+        if let Some(answers) = &self.answers {
+            answers.set_rank(rank, standbys);
+        }
+    }
+
     fn follow_address(&mut self, leader: Option<&SessionId>) {
         if let Some(answers) = &self.answers {
             answers.follow(leader);

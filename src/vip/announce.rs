@@ -1,6 +1,9 @@
 //! Pure: when an address is announced.
 #![deny(clippy::disallowed_types, clippy::disallowed_methods)]
 
+use std::net::IpAddr;
+use std::time::Duration;
+
 use crate::config::Announcing;
 use crate::election::time::Timestamp;
 
@@ -38,10 +41,16 @@ impl Schedule {
     }
 }
 
+/// Returns whether an announcement that comes `pause` after the last one is a refresh by ARP that may wait for
+/// those of other addresses. Who has asked for more refreshes than the default gets them on time.
+pub(super) fn is_routine(address: IpAddr, pause: Duration) -> bool {
+    // The schedule reads the clock at another moment.
+    let pause = pause + Duration::from_millis(500);
+    address.is_ipv4() && Some(pause) >= Announcing::of(address).refresh
+}
+
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     fn sent_at(address: &str, count: usize) -> Vec<u64> {
@@ -88,5 +97,15 @@ mod tests {
         assert_eq!(sent(announcing, 4), [0, 200]);
         announcing.count = 1;
         assert_eq!(sent(announcing, 4), [0]);
+    }
+
+    #[test]
+    fn only_the_usual_refresh_by_arp_may_wait() {
+        let waits = |address: &str| {
+            [1, 30, 60]
+                .map(|pause| is_routine(address.parse().unwrap(), Duration::from_secs(pause)))
+        };
+        assert_eq!(waits("192.0.2.1"), [false, false, true]);
+        assert_eq!(waits("2001:db8::1"), [false; 3]);
     }
 }

@@ -4,7 +4,7 @@
 //! address that has been removed meanwhile, or that may not be used yet, is not announced, and the
 //! frame has the Ethernet address that the interface has at that moment.
 //!
-//! The task is spawned with the queue and ends with it. Aborting it loses only announcements that
+//! The tasks are spawned with the queue and end with it. Aborting them loses only announcements that
 //! are repeated anyway.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -29,11 +29,15 @@ use crate::vip::pace::Pace;
 /// drops frames that arrive in a burst.
 const PACE: Pace = Pace::new(32, Duration::from_millis(1));
 
+/// The time between two routine announcements by ARP, and between two routine probes: no second has two. A switch
+/// with ARP inspection shuts a port at 15 frames a second.
+pub(super) const ARP_GAP: Duration = Duration::from_millis(1100);
+
 /// Announces addresses, and queues announcements that would exceed the rate limit.
 pub struct AnnouncementQueue {
     shared: Arc<Shared>,
     answers: Answers,
-    // Dropping this ends the task.
+    // Dropping this ends the tasks.
     _task: JoinSet<()>,
 }
 
@@ -52,6 +56,9 @@ struct Shared {
     clients: Option<Clients>,
     queue: Mutex<Queue>,
     filled: Notify,
+    /// The addresses that wait for a routine announcement.
+    routine: Mutex<BTreeSet<Wanted>>,
+    routine_filled: Notify,
 }
 
 struct Queue {
@@ -78,10 +85,14 @@ impl AnnouncementQueue {
             clients,
             queue: Mutex::new(Queue::new()),
             filled: Notify::new(),
+            routine: Mutex::default(),
+            routine_filled: Notify::new(),
         });
         let mut task = JoinSet::new();
         let running = Arc::clone(&shared);
         task.spawn(async move { running.run().await });
+        let running = Arc::clone(&shared);
+        task.spawn(async move { running.run_routine().await });
         Ok(Self {
             shared,
             answers: Answers::default(),
@@ -108,6 +119,12 @@ impl AnnouncementQueue {
         }
         self.shared.filled.notify_one();
         Ok(())
+    }
+
+    /// Queues an announcement that nobody waits for. These are sent [`ARP_GAP`] apart.
+    pub(super) fn announce_routinely(&self, interface: u32, address: IpAddr) {
+        lock(&self.shared.routine).insert((interface, address));
+        self.shared.routine_filled.notify_one();
     }
 
     /// Asks on an interface whether another machine has an address. Waits for an answer for
@@ -236,9 +253,31 @@ impl Shared {
         }
     }
 
+    async fn run_routine(&self) {
+        loop {
+            self.routine_filled.notified().await;
+            let waiting = lock(&self.routine).clone();
+            for wanted @ (interface, address) in waiting {
+                lock(&self.routine).remove(&wanted);
+                let is_here = self
+                    .netlink
+                    .look(|tables| tables.at(interface, address).next().is_some());
+                if is_here.await.unwrap_or(true) {
+                    self.tell_or_warn(wanted).await;
+                    tokio::time::sleep(ARP_GAP).await;
+                }
+            }
+        }
+    }
+
     async fn tell_next(&self) {
         let next = self.queue().pop(clock::now());
-        let Some(wanted) = next else { return };
+        if let Some(wanted) = next {
+            self.tell_or_warn(wanted).await;
+        }
+    }
+
+    async fn tell_or_warn(&self, wanted: Wanted) {
         if let Err(error) = self.tell(wanted).await {
             warn!(
                 address = %wanted.1,

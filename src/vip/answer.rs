@@ -1,6 +1,8 @@
 //! Pure: whether the address of another leader answers this host, from single questions to it.
 #![deny(clippy::disallowed_types, clippy::disallowed_methods)]
 
+use std::time::Duration;
+
 use crate::election::peer::Reachability;
 use crate::election::time::Timestamp;
 
@@ -8,7 +10,11 @@ use crate::election::time::Timestamp;
 /// of the leader's daemon or a busy machine costs fewer.
 const MISSES: u32 = 5;
 
-/// After how many answers in a row it counts as answering. One may be an announcement that only looks like
+/// How many of those may be seconds in which nobody has asked. So a silence is noticed as soon with a question
+/// every three seconds as with one each second.
+const UNASKED: u32 = 2;
+
+/// After how many answers in a row a silence is over. One may be an announcement that only looks like
 /// an answer.
 const ANSWERS: u32 = 2;
 
@@ -30,6 +36,8 @@ pub struct AnswerCount {
     misses: u32,
     /// When the first of these misses was asked.
     missed_since: Option<Timestamp>,
+    /// When the last answered question was asked, unless a miss has followed.
+    answered_at: Option<Timestamp>,
     verdict: Option<Reachability>,
 }
 
@@ -40,13 +48,22 @@ impl AnswerCount {
             Outcome::Answered => {
                 (self.misses, self.missed_since) = (0, None);
                 self.answers = self.answers.saturating_add(1);
-                if self.answers >= ANSWERS {
+                self.answered_at = Some(asked_at);
+                if self.answers >= ANSWERS || self.verdict.is_none() {
                     self.verdict = Some(Reachability::Answers);
                 }
             }
             Outcome::Missed => {
                 self.answers = 0;
-                self.misses = self.misses.saturating_add(1);
+                let pause = self
+                    .answered_at
+                    .take()
+                    .map_or(Duration::ZERO, |at| asked_at.since(at));
+                // A question that is a little late has skipped no second.
+                let unasked = pause.saturating_sub(Duration::from_millis(250)).as_secs();
+                self.misses = self
+                    .misses
+                    .saturating_add(1 + unasked.min(UNASKED.into()) as u32);
                 let since = *self.missed_since.get_or_insert(asked_at);
                 if self.misses >= MISSES {
                     self.verdict = Some(Reachability::SilentSince(since));
@@ -62,6 +79,27 @@ impl AnswerCount {
         self.misses + 1 >= MISSES
     }
 
+    /// Returns whether the last question contradicts the verdict, so that the next one should follow soon.
+    pub(super) const fn is_changing(&self) -> bool {
+        match self.verdict {
+            Some(Reachability::SilentSince(_)) => self.answers > 0,
+            Some(Reachability::Answers) | None => self.misses > 0,
+        }
+    }
+
+    /// Returns the verdict on a group with these addresses: it is silent if one of them is.
+    pub(super) fn verdict_of(all: &[Self]) -> Option<Reachability> {
+        let silences = all.iter().filter_map(|one| match one.verdict? {
+            Reachability::SilentSince(since) => Some(since),
+            Reachability::Answers => None,
+        });
+        let is_known = all.iter().all(|one| one.verdict.is_some());
+        silences
+            .min()
+            .map(Reachability::SilentSince)
+            .or(is_known.then_some(Reachability::Answers))
+    }
+
     /// Returns whether the address answers, if that is known.
     pub const fn verdict(&self) -> Option<Reachability> {
         self.verdict
@@ -70,8 +108,6 @@ impl AnswerCount {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     /// Asks once a second: `a`nswered, `m`issed, or `u`nknown. Returns the verdict after each question, as a
@@ -120,5 +156,19 @@ mod tests {
             [None, None, None, None, None, Some(5)]
         );
         assert_eq!(verdicts("aau")[1..], [Some(-1), None]);
+    }
+
+    #[test]
+    fn a_round_of_up_to_three_seconds_delays_no_verdict() {
+        let at = |millis| Timestamp::from_boot(Duration::from_millis(millis));
+        for (round, expected) in [(1000, 5000), (1560, 4560), (3000, 5000), (52_000, 54_000)] {
+            let mut count = AnswerCount::default();
+            count.count(at(0), Outcome::Answered);
+            let silent = (round..60_000).step_by(1000).find(|now| {
+                count.count(at(*now), Outcome::Missed);
+                !count.is_changing()
+            });
+            assert_eq!(silent, Some(expected));
+        }
     }
 }

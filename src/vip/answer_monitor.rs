@@ -1,43 +1,33 @@
 //! Applier: asks whether the addresses of other leaders answer this host, for all groups of a process.
 //!
-//! One task asks for one group after the other, each once a second, or more rarely if there are many. It is
-//! spawned with the monitor and ends with it. Aborting it loses nothing.
+//! For each address family, one task asks by the timetable that all standbys share. After a surprise it asks again
+//! each second, until it is sure. The tasks are spawned with the monitor and end with it. Aborting them loses nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::ErrorKind;
-use std::net::{IpAddr, SocketAddr, SocketAddrV6};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use futures_util::StreamExt;
-use futures_util::future::join_all;
-use futures_util::stream::FuturesUnordered;
-use tokio::net::TcpStream;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until};
 use tracing::debug;
-use vip_netlink::{Link, Netlink, Tables};
+use vip_netlink::Netlink;
 
 use crate::clock;
 use crate::config::{Group, Vip};
 use crate::election::peer::{Neighbours, Reachability};
 use crate::election::session::SessionId;
+use crate::election::time::Timestamp;
 use crate::lock::lock;
-use crate::peers::contact::{OwnAddress, same_network};
 use crate::vip::announcement_queue::AnnouncementQueue;
 use crate::vip::answer::{AnswerCount, Outcome};
+use crate::vip::answer_question::{WITHIN, connect, find};
 use crate::vip::reach::Reach;
+use crate::vip::timetable::{self, ARP_SLOT, NDP_SLOT, ROUND, Seat};
 
-/// How often each group is asked for.
-const ROUND: Duration = Duration::from_secs(1);
-
-/// The shortest time between two groups. Every machine of the network receives the questions.
-const GAP: Duration = Duration::from_millis(20);
-
-/// How long to wait for each answer: to ARP or NDP, and of the service.
-const WITHIN: Duration = Duration::from_millis(300);
+/// The shortest time between two ARP requests outside the timetable: all addresses may fall silent at once.
+const REPEAT_GAP: Duration = Duration::from_millis(200);
 
 /// How many addresses of a group are asked.
 const MOST_ADDRESSES: usize = 8;
@@ -45,8 +35,8 @@ const MOST_ADDRESSES: usize = 8;
 /// Asks whether the addresses of other leaders answer.
 pub struct AnswerMonitor {
     shared: Arc<Shared>,
-    // Dropping this ends the task.
-    _task: JoinSet<()>,
+    // Dropping this ends the tasks.
+    _tasks: JoinSet<()>,
 }
 
 /// Whether the address of a leader answers this host, if that is known.
@@ -61,15 +51,18 @@ pub struct Finding {
 /// The addresses of one group, and which leader should have them.
 pub struct WatchedGroup {
     state: Arc<GroupState>,
-    bell: Arc<Notify>,
+    bell: watch::Sender<()>,
     findings: watch::Receiver<Option<Finding>>,
 }
 
 struct GroupState {
     name: String,
     vips: Vec<Vip>,
-    /// The last leader whose address was asked, and how it has answered.
-    asked: Mutex<Option<(SessionId, AnswerCount)>>,
+    seat: Mutex<Seat>,
+    /// Whether a series of questions is under way, for each address.
+    is_busy: [AtomicBool; MOST_ADDRESSES],
+    /// The last leader whose addresses were asked, and how each has answered.
+    asked: Mutex<Option<(SessionId, Vec<AnswerCount>)>>,
     /// Whether that leader still leads, as far as this host knows.
     is_followed: AtomicBool,
     findings: watch::Sender<Option<Finding>>,
@@ -79,14 +72,20 @@ struct Shared {
     netlink: Arc<Netlink>,
     announcements: Arc<AnnouncementQueue>,
     reach: Arc<Reach>,
-    groups: Mutex<Vec<Weak<GroupState>>>,
+    /// By name, so that all hosts have them in the same order.
+    groups: Mutex<BTreeMap<String, Weak<GroupState>>>,
     /// The port of the service behind the address, by the group's name.
     ports: Mutex<BTreeMap<String, u16>>,
-    bell: Arc<Notify>,
+    /// Rings when a group comes, or begins to follow a leader.
+    bell: watch::Sender<()>,
+    /// Who repeats an ARP request holds this for [`REPEAT_GAP`] first.
+    repeating: tokio::sync::Mutex<()>,
+    /// When the other machines on each interface were last asked, and whether one has answered.
+    connected: tokio::sync::Mutex<BTreeMap<String, (Instant, bool)>>,
 }
 
 impl AnswerMonitor {
-    /// Spawns the task on the current tokio runtime.
+    /// Spawns the tasks on the current tokio runtime.
     pub fn start(
         netlink: Arc<Netlink>,
         announcements: Arc<AnnouncementQueue>,
@@ -98,14 +97,17 @@ impl AnswerMonitor {
             reach,
             groups: Mutex::default(),
             ports: Mutex::default(),
-            bell: Arc::default(),
+            bell: watch::Sender::new(()),
+            repeating: tokio::sync::Mutex::default(),
+            connected: tokio::sync::Mutex::default(),
         });
-        let mut task = JoinSet::new();
-        let running = Arc::clone(&shared);
-        task.spawn(async move { running.run().await });
+        let mut tasks = JoinSet::new();
+        for is_v4 in [true, false] {
+            tasks.spawn(Arc::clone(&shared).run(is_v4));
+        }
         Self {
             shared,
-            _task: task,
+            _tasks: tasks,
         }
     }
 
@@ -123,18 +125,17 @@ impl AnswerMonitor {
         let state = Arc::new(GroupState {
             name: group.name().to_owned(),
             vips: group.vips.clone(),
+            seat: Mutex::default(),
+            is_busy: Default::default(),
             asked: Mutex::default(),
             is_followed: AtomicBool::new(false),
             findings: sender,
         });
-        let mut groups = lock(&self.shared.groups);
-        if groups.len() == groups.capacity() {
-            groups.retain(|group| group.strong_count() > 0);
-        }
-        groups.push(Arc::downgrade(&state));
+        lock(&self.shared.groups).insert(state.name.clone(), Arc::downgrade(&state));
+        self.shared.bell.send_replace(());
         WatchedGroup {
             state,
-            bell: Arc::clone(&self.shared.bell),
+            bell: self.shared.bell.clone(),
             findings,
         }
     }
@@ -148,13 +149,19 @@ impl WatchedGroup {
         if let Some(leader) = leader {
             let mut asked = lock(&state.asked);
             if asked.as_ref().is_none_or(|(last, _)| last != leader) {
-                *asked = Some((leader.clone(), AnswerCount::default()));
+                let counts = state.asked_vips().map(|_| AnswerCount::default());
+                *asked = Some((leader.clone(), counts.collect()));
             }
         }
         let is_followed = leader.is_some();
         if state.is_followed.swap(is_followed, Ordering::Relaxed) != is_followed {
-            self.bell.notify_one();
+            self.bell.send_replace(());
         }
+    }
+
+    /// Sets how many standbys the group has, and how many of them ask before this host.
+    pub(crate) fn set_rank(&self, rank: u32, standbys: u32) {
+        *lock(&self.state.seat) = Seat { rank, standbys };
     }
 
     /// Waits until something else is found than before. Cancel safe.
@@ -175,102 +182,146 @@ impl GroupState {
         self.is_followed.load(Ordering::Relaxed)
     }
 
+    fn asked_vips(&self) -> impl Iterator<Item = (usize, &Vip)> {
+        self.vips.iter().take(MOST_ADDRESSES).enumerate()
+    }
+
     /// Returns the leader whose address is asked, and whether one more missing answer would matter.
-    fn leader(&self) -> Option<(SessionId, bool)> {
-        if !self.is_followed() {
-            return None;
-        }
+    fn leader(&self, number: usize) -> Option<(SessionId, bool)> {
         let asked = lock(&self.asked);
-        let (leader, count) = asked.as_ref()?;
-        Some((leader.clone(), count.is_in_doubt()))
+        let (leader, counts) = asked.as_ref().filter(|_| self.is_followed())?;
+        Some((leader.clone(), counts[number].is_in_doubt()))
+    }
+
+    /// Counts a question for one address, and returns whether to ask again soon.
+    fn record(
+        &self,
+        leader: SessionId,
+        number: usize,
+        asked_at: Timestamp,
+        outcome: Outcome,
+    ) -> bool {
+        let mut asked = lock(&self.asked);
+        // Another host may lead meanwhile, or none.
+        let still = asked.as_mut().filter(|(now, _)| *now == leader);
+        let Some((_, counts)) = still.filter(|_| self.is_followed()) else {
+            return false;
+        };
+        counts[number].count(asked_at, outcome);
+        let finding = Some(Finding {
+            found: AnswerCount::verdict_of(counts),
+            leader,
+        });
+        self.findings
+            .send_if_modified(|last| std::mem::replace(last, finding.clone()) != finding);
+        counts[number].is_changing()
     }
 }
 
 impl Shared {
-    async fn run(&self) {
-        let mut questions = FuturesUnordered::new();
+    async fn run(self: Arc<Self>, is_v4: bool) {
+        let slot = if is_v4 { ARP_SLOT } else { NDP_SLOT };
+        let mut bell = self.bell.subscribe();
+        let mut questions = JoinSet::new();
+        let mut from = Duration::ZERO;
         loop {
-            let groups = self.asked_groups();
-            let number = u32::try_from(groups.len()).unwrap_or(u32::MAX);
-            if number == 0 {
-                tokio::select! {
-                    () = self.bell.notified() => {}
-                    Some(()) = questions.next() => {}
-                }
-                continue;
+            while questions.try_join_next().is_some() {}
+            let now = clock::since_epoch();
+            // Each plan begins where the last one has ended, unless this task has paused or the clock was set.
+            if now.abs_diff(from) > ARP_SLOT {
+                from = now;
             }
-            for group in groups {
-                questions.push(self.ask_for(group));
-                let pause = sleep((ROUND / number).max(GAP));
-                tokio::pin!(pause);
-                loop {
-                    tokio::select! {
-                        () = &mut pause => break,
-                        Some(()) = questions.next() => {}
-                    }
+            let begin = Instant::now() + from.saturating_sub(now) - now.saturating_sub(from);
+            let plan = self.plan(is_v4, slot, from);
+            let is_idle = plan.is_none();
+            for (wait, group, number) in plan.into_iter().flatten() {
+                sleep_until(begin + wait).await;
+                // To catch up after a pause would be a burst.
+                if begin.elapsed() < wait + ARP_SLOT
+                    && !group.is_busy[number].swap(true, Ordering::Relaxed)
+                {
+                    questions.spawn(Arc::clone(&self).ask_until_sure(group, number));
                 }
             }
+            from += ROUND;
+            sleep_until(begin + ROUND).await;
+            if is_idle {
+                let _ = bell.changed().await;
+            }
         }
     }
 
-    fn asked_groups(&self) -> Vec<Arc<GroupState>> {
-        let groups = lock(&self.groups);
-        let groups = groups.iter().filter_map(Weak::upgrade);
-        groups.filter(|group| group.is_followed()).collect()
+    /// Returns when to ask for which address of which group; `None` if this host follows no address of the family.
+    fn plan(
+        &self,
+        is_v4: bool,
+        slot: Duration,
+        from: Duration,
+    ) -> Option<Vec<(Duration, Arc<GroupState>, usize)>> {
+        let groups = self.groups();
+        // The groups that this host leads have their slots, too: it answers in them.
+        let mut addresses = Vec::new();
+        for group in &groups {
+            let vips = group
+                .asked_vips()
+                .filter(|(_, vip)| vip.address.is_ipv4() == is_v4);
+            addresses.extend(vips.map(|(number, _)| (group, number)));
+        }
+        addresses.iter().find(|(group, _)| group.is_followed())?;
+        let seats: Vec<_> = addresses
+            .iter()
+            .map(|(group, _)| *lock(&group.seat))
+            .collect();
+        let due = timetable::due(&seats, slot, from)
+            .into_iter()
+            .map(|(wait, index)| {
+                let (group, number) = addresses[index];
+                (wait, Arc::clone(group), number)
+            });
+        Some(due.collect())
     }
 
-    /// Asks for the addresses of a group, and records what follows.
-    async fn ask_for(&self, group: Arc<GroupState>) {
-        let Some((leader, is_in_doubt)) = group.leader() else {
-            return;
-        };
-        let asked_at = clock::now();
-        let port = lock(&self.ports).get(&group.name).copied();
-        let vips = group.vips.iter().take(MOST_ADDRESSES);
-        let answers = join_all(vips.map(|vip| self.ask(vip, port))).await;
-        let mut outcome = match () {
-            () if answers.contains(&Outcome::Missed) => Outcome::Missed,
-            () if answers.contains(&Outcome::Unknown) => Outcome::Unknown,
-            () => Outcome::Answered,
-        };
-        if outcome == Outcome::Missed && is_in_doubt && !self.is_connected(&group).await {
-            outcome = Outcome::Unknown;
-        }
-        let mut asked = lock(&group.asked);
-        // Another host may lead meanwhile, or none.
-        let still = asked.as_mut().filter(|(now, _)| *now == leader);
-        let Some((_, count)) = still.filter(|_| group.is_followed()) else {
-            return;
-        };
-        count.count(asked_at, outcome);
-        let finding = Some(Finding {
-            found: count.verdict(),
-            leader,
-        });
-        group
-            .findings
-            .send_if_modified(|last| std::mem::replace(last, finding.clone()) != finding);
+    fn groups(&self) -> Vec<Arc<GroupState>> {
+        let mut groups = lock(&self.groups);
+        groups.retain(|_, group| group.strong_count() > 0);
+        groups.values().filter_map(Weak::upgrade).collect()
     }
 
-    async fn ask(&self, vip: &Vip, port: Option<u16>) -> Outcome {
-        let place = self.netlink.look(|tables| {
-            let link = tables.link(&vip.interface)?;
-            Some((link.clone(), own_address(tables, link, vip.address)?))
-        });
-        let Ok(Some((link, own))) = place.await else {
-            return Outcome::Unknown;
-        };
-        let asked = self.announcements.ask_from(&link, own, vip.address, WITHIN);
-        let outcome = match (asked.await, port) {
-            (Err(_), _) => Outcome::Unknown,
-            (Ok(None), _) => Outcome::Missed,
-            (Ok(Some(_)), None) => Outcome::Answered,
-            (Ok(Some(_)), Some(port)) => connect(link.index, vip.address, port).await,
-        };
-        if outcome == Outcome::Missed {
-            debug!(address = %vip.address, port, "the leader's address does not answer");
+    /// Asks for one address of a group, and records what follows.
+    async fn ask_until_sure(self: Arc<Self>, group: Arc<GroupState>, number: usize) {
+        let vip = &group.vips[number];
+        // While only the service is in question, the leader is spared the frames.
+        let mut found_on = None;
+        while let Some((leader, is_in_doubt)) = group.leader(number) {
+            let (asked_at, again) = (clock::now(), Instant::now() + ROUND);
+            let port = lock(&self.ports).get(&group.name).copied();
+            let found = match found_on {
+                Some(interface) => Ok(interface),
+                None => find(&self.netlink, &self.announcements, vip).await,
+            };
+            found_on = port.and(found.ok());
+            let mut outcome = match (found, port) {
+                (Err(outcome), _) => outcome,
+                (Ok(_), None) => Outcome::Answered,
+                (Ok(interface), Some(port)) => connect(interface, vip.address, port).await,
+            };
+            if outcome == Outcome::Missed {
+                debug!(address = %vip.address, port, "the leader's address does not answer");
+                if is_in_doubt && !self.is_connected(&group).await {
+                    outcome = Outcome::Unknown;
+                }
+            }
+            if !group.record(leader, number, asked_at, outcome) {
+                break;
+            }
+            if vip.address.is_ipv4() && found_on.is_none() {
+                sleep_until(again - REPEAT_GAP).await;
+                let _turn = self.repeating.lock().await;
+                sleep(REPEAT_GAP).await;
+            }
+            sleep_until(again).await;
         }
-        outcome
+        group.is_busy[number].store(false, Ordering::Relaxed);
     }
 
     /// Returns whether any other machine answers on the network of the group's address. Without one, this
@@ -279,74 +330,19 @@ impl Shared {
         let Some(vip) = group.vips.first() else {
             return false;
         };
-        let groups: Vec<_> = lock(&self.groups)
-            .iter()
-            .filter_map(Weak::upgrade)
-            .collect();
+        let mut connected = self.connected.lock().await;
+        if let Some((_, is_connected)) = connected
+            .get(&vip.interface)
+            .filter(|(at, _)| at.elapsed() < ROUND)
+        {
+            return *is_connected;
+        }
+        let groups = self.groups();
         let vips = groups.iter().flat_map(|group| &group.vips);
         let vips: BTreeSet<_> = vips.map(|vip| vip.address).collect();
         let found = self.reach.ask(&vip.interface, None, &vips, WITHIN).await;
-        matches!(found, Some(Neighbours::Others(_)))
-    }
-}
-
-/// Returns an address of this host itself that `vip` can answer to, the best one first: an address of the
-/// same network.
-fn own_address(tables: &Tables, link: &Link, vip: IpAddr) -> Option<IpAddr> {
-    let own = tables.addresses(link.index).filter(|own| {
-        let is_settled = !own.tentative && !own.dad_failed;
-        is_settled && !own.is_ours() && own.address.is_ipv4() == vip.is_ipv4()
-    });
-    let own = own.map(|own| OwnAddress {
-        address: own.address,
-        prefix: own.prefix,
-        lasts: !own.is_transient,
-    });
-    let best = own.min_by_key(|own| !same_network(own, vip));
-    best.map(|own| own.address)
-}
-
-/// Connects to the service behind an address, and closes the connection again.
-async fn connect(interface: u32, address: IpAddr, port: u16) -> Outcome {
-    let to: SocketAddr = match address {
-        IpAddr::V4(_) => (address, port).into(),
-        // The kernel uses the interface only for link-local addresses.
-        IpAddr::V6(v6) => SocketAddrV6::new(v6, port, 0, interface).into(),
-    };
-    let error = match timeout(WITHIN, TcpStream::connect(to)).await {
-        Ok(Ok(_)) => return Outcome::Answered,
-        Err(_) => return Outcome::Missed,
-        Ok(Err(error)) => error.kind(),
-    };
-    let is_about_the_leader = matches!(
-        error,
-        ErrorKind::ConnectionRefused
-            | ErrorKind::ConnectionReset
-            | ErrorKind::HostUnreachable
-            | ErrorKind::TimedOut
-    );
-    match is_about_the_leader {
-        true => Outcome::Missed,
-        // This host cannot connect to anything, for example because it has too many open files.
-        false => Outcome::Unknown,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::net::Ipv4Addr;
-
-    use tokio::net::TcpListener;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn a_service_answers_while_somebody_listens() {
-        let here = IpAddr::V4(Ipv4Addr::LOCALHOST);
-        let service = TcpListener::bind((here, 0)).await.unwrap();
-        let port = service.local_addr().unwrap().port();
-        assert_eq!(connect(0, here, port).await, Outcome::Answered);
-        drop(service);
-        assert_eq!(connect(0, here, port).await, Outcome::Missed);
+        let is_connected = matches!(found, Some(Neighbours::Others(_)));
+        connected.insert(vip.interface.clone(), (Instant::now(), is_connected));
+        is_connected
     }
 }

@@ -15,7 +15,7 @@ use vip_netlink::{Address, Error, Link, Mac, Netlink, Tables};
 
 use crate::error_chain::Chain;
 use crate::lock::lock;
-use crate::vip::announcement_queue::AnnouncementQueue;
+use crate::vip::announcement_queue::{ARP_GAP, AnnouncementQueue};
 
 /// In which time every address is asked for once. With many addresses, it takes longer.
 const ROUND: Duration = Duration::from_secs(60);
@@ -62,7 +62,7 @@ impl ConflictQuestions {
         let gap = gap(places.len());
         for place in places {
             self.ask_for(*place).await;
-            sleep(gap).await;
+            sleep(gap.max(least_gap(place.1))).await;
         }
     }
 
@@ -120,7 +120,11 @@ impl ConflictQuestions {
             };
             *controls = own.iter().map(|place| (*place, kept(place))).collect();
         }
-        for place in own {
+        for (number, place) in own.into_iter().enumerate() {
+            // Many interfaces may be on one port of the switch.
+            if number > 0 {
+                sleep(least_gap(place.1)).await;
+            }
             self.ask_for(place).await;
         }
     }
@@ -169,6 +173,10 @@ pub(crate) fn own_addresses(tables: &Tables, interface: u32) -> impl Iterator<It
     networks.filter(|own| !own.tentative && !own.dad_failed)
 }
 
+const fn least_gap(address: IpAddr) -> Duration {
+    if address.is_ipv4() { ARP_GAP } else { GAP }
+}
+
 /// Returns the time between two questions of a round.
 fn gap(number: usize) -> Duration {
     let number = u32::try_from(number).unwrap_or(u32::MAX).max(1);
@@ -180,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_round_takes_a_minute_and_longer_only_with_thousands_of_addresses() {
+    fn a_round_takes_a_minute_and_longer_with_thousands_of_ipv6_addresses() {
         for (number, expected) in [
             (0, 60_000),
             (1, 60_000),

@@ -16,6 +16,7 @@ use crate::election::lease::KernelLifetime;
 use crate::election::time::Timestamp;
 use crate::error_chain::Chain;
 use crate::runtime::address::AddressFile;
+use crate::vip::announce::is_routine;
 use crate::vip::announcement_queue::Urgency;
 use crate::vip::carrier::Carrier;
 use crate::vip::conflict_monitor::MonitoredGroup;
@@ -49,6 +50,7 @@ pub struct LinkKernel {
     looked: bool,
     /// The priority of the next announcement: high while neighbours look for the address elsewhere.
     urgency: Urgency,
+    announced_at: Timestamp,
     carrier: Carrier,
     /// Whether the address was on this host when that was last known.
     is_here: bool,
@@ -88,6 +90,7 @@ impl LinkKernel {
             placed: None,
             looked: !marks,
             urgency: Urgency::News,
+            announced_at: Timestamp::ZERO,
             carrier,
             is_here: false,
             is_lent: true,
@@ -426,10 +429,13 @@ impl LinkKernel {
                 .map_err(describe),
             Step::Announce => {
                 let urgency = std::mem::replace(&mut self.urgency, Urgency::Again);
-                let told =
-                    self.shared
-                        .announcements
-                        .announce(link.index, self.vip.address, urgency);
+                let pause = now.since(std::mem::replace(&mut self.announced_at, now));
+                let announcements = &self.shared.announcements;
+                if urgency == Urgency::Again && is_routine(self.vip.address, pause) {
+                    announcements.announce_routinely(link.index, self.vip.address);
+                    return Ok(());
+                }
+                let told = announcements.announce(link.index, self.vip.address, urgency);
                 told.await.map_err(describe)
             }
             Step::Ask => self.ask(link, options.probe.unwrap_or_default()).await,

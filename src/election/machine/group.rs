@@ -119,6 +119,12 @@ impl Group {
         listed.len() >= GroupRead::MAX_CANDIDATES
     }
 
+    /// Returns the trigger values of the candidates and the other members.
+    pub(super) fn host_values(&self) -> impl Iterator<Item = &str> {
+        let candidates = self.candidates.iter().map(|one| one.value.as_str());
+        candidates.chain(self.members.iter().map(|one| one.value.as_str()))
+    }
+
     /// Returns the entries that a session holds: those of the candidates and the witnesses.
     pub(super) fn held_entries(&self) -> impl Iterator<Item = &Candidate> {
         self.candidates.iter().chain(&self.witnesses)

@@ -13,7 +13,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{Core, DeadlineReason};
+use super::{Core, DeadlineReason, Machine};
 use crate::election::candidate::Contact;
 use crate::election::note::PreviousSession;
 use crate::election::peer::{Datagram, Message, Reachability};
@@ -33,7 +33,8 @@ const PATIENCE: Duration = Duration::from_secs(8);
 /// For how long it must have answered all standbys before it may move again for this reason.
 const SETTLED: Duration = Duration::from_secs(10 * 60);
 
-/// How long a leader listens before it decides. By then, every standby that asks has had its say.
+/// How long a leader listens before it decides. By then, every standby that asks has had its say: they
+/// ask for an address one right after the other.
 const HEARING: Duration = Duration::from_secs(6);
 
 /// From how many standbys answers are kept.
@@ -83,6 +84,20 @@ impl AddressReachability {
     fn silent_since(&self) -> Option<Timestamp> {
         let silences = self.told.values().map(|told| told.silent_since);
         silences.collect::<Option<Vec<_>>>()?.into_iter().max()
+    }
+}
+
+impl Machine {
+    /// Returns how many standbys ask for the address before this host, and how many the group has.
+    pub(crate) fn rank_among_standbys(&self, leader: Option<&Holder>) -> (u32, u32) {
+        let own = self.core.params.value.as_str();
+        let (mut rank, mut standbys) = (0, 0);
+        for other in self.core.group.host_values().filter(|host| *host != own) {
+            // The leader is counted in this host's place.
+            standbys += 1;
+            rank += u32::from(other < own && leader.is_some_and(|leader| leader.value != other));
+        }
+        (rank, standbys)
     }
 }
 
