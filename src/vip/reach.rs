@@ -171,8 +171,11 @@ impl Reach {
         sources: &[Option<IpAddr>],
         within: Duration,
     ) -> Option<Reply> {
-        let within = within / sources.len() as u32;
+        let (mut end, each) = (clock::now(), within / sources.len() as u32);
         for source in sources {
+            // Late timers must not add up: a failover waits for this.
+            end = end + each;
+            let within = end.since(clock::now()).max(each / 2);
             let answer = match *source {
                 Some(own) => {
                     self.announcements
