@@ -203,7 +203,7 @@ fn state(cluster: &Cluster, host: &Host) -> Result<String, Box<dyn Error>> {
 
 type Found = (Option<i32>, Vec<Value>);
 
-fn doctor(host: &Host) -> Result<Found, Box<dyn Error>> {
+pub(crate) fn doctor(host: &Host) -> Result<Found, Box<dyn Error>> {
     doctor_with(host, &[], &[])
 }
 

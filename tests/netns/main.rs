@@ -11,6 +11,7 @@ mod answers;
 mod balancer;
 mod bypass;
 mod checks;
+mod claims;
 mod clients;
 mod companion;
 mod cut_off;
@@ -29,9 +30,11 @@ mod postgres;
 mod privileges;
 mod reload;
 mod remembered;
+mod switch;
 mod takeover;
 mod tokens;
 mod unanswered;
+mod unmarked;
 
 use std::process::ExitCode;
 
@@ -56,6 +59,9 @@ fn main() -> ExitCode {
         .chain(checks::trials())
         .chain(answers::trials())
         .chain(unanswered::trials())
+        .chain(switch::trials())
+        .chain(unmarked::trials())
+        .chain(claims::trials())
         .chain(balancer::trials())
         .chain(clients::trials())
         .chain(postgres::trials())

@@ -100,7 +100,7 @@ impl<'a> Cable<'a> {
         start(self.host, &lines.join("\n"), arguments)
     }
 
-    fn has(&self, vip: &str) -> Tried<bool> {
+    pub(crate) fn has(&self, vip: &str) -> Tried<bool> {
         let shown = self.host.namespace().ip(&["-o", "address", "show"])?;
         Ok(shown.contains(&format!(" {vip}/")))
     }
@@ -128,6 +128,22 @@ impl<'a> Cable<'a> {
                 other => Err(format!("{vip}: {other:?}")),
             }
         })?)
+    }
+
+    /// Returns `eth8`.
+    pub(crate) fn far_end(&self) -> Tried<Link> {
+        Ok(Link {
+            index: self.index()?,
+            name: "eth8".to_owned(),
+            other_names: Vec::new(),
+            mac: Some(Mac(NEIGHBOUR)),
+            up: true,
+            carrier: true,
+            arp: true,
+            table: None,
+            is_port: false,
+            notify_peers_count: 0,
+        })
     }
 
     /// Returns the interface index of `eth8`.
@@ -227,18 +243,7 @@ fn conflict(cluster: &Cluster, host: &Host) -> Tried<()> {
     let cable = Cable::lay(cluster, host)?;
     let daemon = cable.start(V4, "eth9", &["--listen=127.0.0.1:8548"])?;
     cable.until_has(V4)?;
-    let eth8 = Link {
-        index: cable.index()?,
-        name: "eth8".to_owned(),
-        other_names: Vec::new(),
-        mac: Some(Mac(NEIGHBOUR)),
-        up: true,
-        carrier: true,
-        arp: true,
-        table: None,
-        is_port: false,
-        notify_peers_count: 0,
-    };
+    let eth8 = cable.far_end()?;
     let announcer = cable.neighbour.enter(Announcer::open)??;
     let address = V4.parse()?;
     // Announce repeatedly: the daemon ignores the first second, because what it hears then may date

@@ -1,0 +1,54 @@
+//! Tests that clients come back from another machine that has had the address.
+
+use std::error::Error;
+
+use libtest_mimic::Trial;
+use vip_lab::cluster::{Cluster, Host};
+use vip_lab::time::until;
+use vip_netlink::{Announcer, NodeKind};
+
+use crate::alone::{LIMIT, run};
+use crate::network::{Cable, V4, V6, start};
+
+const ELSEWHERE: &str = "02:00:00:00:00:77";
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let name = "clients_come_back_when_another_machine_has_gone_in_silence";
+    vec![Trial::test(name, || run(come_back))]
+}
+
+/// The neighbour is the other machine first, and then a client that has gone to one.
+fn come_back(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
+    let cable = Cable::lay(cluster, host)?;
+    let text = format!(
+        "ip: {V4}\ninterface: eth9\ntrigger-key: claims/leader\ndcs-type: consul\nvip-elector:\n  \
+         announce-count: 1\n  addresses: ['{V6}']\n"
+    );
+    let daemon = start(host, &text, &[])?;
+    let ip = |words: String| cable.neighbour.ip(&words.split(' ').collect::<Vec<_>>());
+    for vip in [V4, V6] {
+        cable.until_has(vip)?;
+        ip(format!("address add {vip} dev eth8 nodad"))?;
+    }
+    daemon.log.wait_for("another machine says", 0, LIMIT)?;
+    let announcer = cable.neighbour.enter(Announcer::open)??;
+    for vip in [V4, V6] {
+        announcer.announce(&cable.far_end()?, vip.parse()?, NodeKind::Host)?;
+    }
+    // The answer to that claim must not be what brings the client back.
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    for vip in [V4, V6] {
+        ip(format!("address flush dev eth8 to {vip}"))?;
+    }
+    for vip in [V4, V6] {
+        ip(format!(
+            "neighbour replace {vip} dev eth8 lladdr {ELSEWHERE} nud stale"
+        ))?;
+    }
+    Ok(until("the client to come back", LIMIT, || {
+        match cable.neighbour.ip(&["neighbour"]) {
+            Ok(shown) if !shown.contains(ELSEWHERE) => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })?)
+}

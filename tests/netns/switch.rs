@@ -1,0 +1,127 @@
+//! Tests with a switch that inspects ARP: it counts the frames of each port, and may drop probes.
+
+use std::error::Error;
+use std::os::fd::AsRawFd;
+use std::process::Command;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use libtest_mimic::{Failed, Trial};
+use nix::sys::socket::{
+    AddressFamily, LinkAddr, SockFlag, SockProtocol, SockType, recvfrom, socket,
+};
+use vip_lab::cluster::{Cluster, Program, Setup};
+
+use crate::DAEMON;
+use crate::alone::LIMIT;
+use crate::doctor::doctor;
+use crate::takeover::until_all_stand;
+
+type Tried<T> = Result<T, Box<dyn Error>>;
+
+const SILENT: &str = "the leader is silent";
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let setup = || Setup::new().daemon(Program::manager(DAEMON));
+    let rate = Trial::test(
+        "no_host_sends_more_than_ten_arp_frames_in_a_second",
+        move || {
+            setup()
+                .hosts(4)
+                .groups(16)
+                .without_roll_call()
+                .run(rate)
+                .map_err(Failed::from)
+        },
+    );
+    let probes = Trial::test(
+        "where_probes_are_dropped_only_a_dead_leader_is_replaced",
+        move || setup().consul_apart().run(no_probes).map_err(Failed::from),
+    );
+    let lacks_nft = Command::new("nft").arg("--version").output().is_err();
+    vec![
+        rate,
+        probes
+            .with_kind("needs nftables")
+            .with_ignored_flag(lacks_nft),
+    ]
+}
+
+fn rate(cluster: &mut Cluster, leader: &str) -> Tried<()> {
+    until_all_stand(cluster, leader)?;
+    // The announcements of the takeover, and the kernels' first questions, are over then.
+    sleep(Duration::from_secs(8));
+    let mut ports = Vec::new();
+    for host in cluster.hosts() {
+        let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
+        let open = || {
+            socket(
+                AddressFamily::Packet,
+                SockType::Raw,
+                flags,
+                SockProtocol::EthAll,
+            )
+        };
+        ports.push((host.namespace().enter(open)??, [0; 4]));
+    }
+    let start = Instant::now();
+    while let second @ 0..4 = start.elapsed().as_secs() as usize {
+        for (port, sent) in &mut ports {
+            let mut frame = [0; 14];
+            while let Ok((_, Some(from))) = recvfrom::<LinkAddr>(port.as_raw_fd(), &mut frame) {
+                // `PACKET_OUTGOING` on Ethernet: the frames of the fence stay on loopback.
+                let is_sent = from.pkttype() == 4 && from.hatype() == 1;
+                sent[second] += u32::from(is_sent && frame[12..] == [8, 6]);
+            }
+        }
+        sleep(Duration::from_millis(5));
+    }
+    let sent: Vec<_> = ports.iter().map(|(_, sent)| *sent).collect();
+    match sent.iter().flatten().max() {
+        Some(1..=10) => Ok(()),
+        _ => Err(format!("frames of each host in each second: {sent:?}").into()),
+    }
+}
+
+/// Only one standby is left, and Consul is on another network: nothing but ARP tells it who is there.
+fn no_probes(cluster: &mut Cluster, leader: &str) -> Tried<()> {
+    until_all_stand(cluster, leader)?;
+    let others: Vec<_> = cluster
+        .others(leader)
+        .map(|host| host.name().to_owned())
+        .collect();
+    cluster.stop_daemon(&others[1])?;
+    let hosts = cluster.hosts().iter().map(|host| host.namespace());
+    for namespace in hosts.chain([cluster.client()]) {
+        let rules = "table arp t { chain c { type filter hook input priority 0; arp saddr ip 0.0.0.0 drop; }; }";
+        assert!(namespace.command("nft").arg(rules).status()?.success());
+        // Or neighbours would answer for their link-local addresses.
+        namespace.sysctl("net/ipv6/conf/eth0/disable_ipv6", "1")?;
+    }
+    let since = Instant::now();
+    let standby = cluster.host(&others[0])?;
+    let (_, findings) = doctor(standby)?;
+    let mut about_it = findings.iter().filter(|one| one["about"] == "address");
+    assert!(about_it.all(|one| one["level"] == "ok"), "{findings:?}");
+    cluster.cut_all_heartbeats(leader)?;
+    sleep(Duration::from_secs(3));
+    cluster.heal_heartbeats()?;
+    sleep(Duration::from_secs(3));
+    let said = cluster.host(&others[0])?.log().tail(200);
+    if [
+        SILENT,
+        "nobody answers this host",
+        "address does not answer",
+    ]
+    .iter()
+    .any(|alarm| said.contains(alarm))
+    {
+        return Err(said.into());
+    }
+    let crashed = Instant::now();
+    cluster.crash(leader)?;
+    cluster.host(&others[0])?.log().wait_for(SILENT, 0, LIMIT)?;
+    cluster.wait_for_successor(crashed, leader, LIMIT)?;
+    assert_eq!(cluster.breach(since..Instant::now())?, Duration::ZERO);
+    Ok(())
+}
