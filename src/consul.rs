@@ -21,6 +21,7 @@ pub mod kv;
 pub mod lock;
 mod names;
 mod orders;
+pub(crate) mod owner;
 pub mod probe;
 mod reload;
 mod request;

@@ -43,6 +43,7 @@ use self::threads::CrowdThreads;
 pub use self::threads::set_up_heap;
 use crate::clock::BootClock;
 use crate::config::{Config, KernelLease};
+use crate::consul::owner::SharedLooks;
 use crate::consul::{BuildError, Client, ConsulBackend, token};
 use crate::election::health::Health;
 use crate::election::voters::MachineId;
@@ -200,6 +201,7 @@ async fn supervise(
         disk: Disk::start().map_err(Error::Threads)?,
         client: client.clone(),
         hub: Hub::new(ConsulBackend::new(client.clone())),
+        owner_looks: SharedLooks::new(client.clone()),
         process: group_runtime::random(),
         machine: machine(&config),
         kernel,

@@ -13,6 +13,7 @@ mod gather;
 pub mod group;
 pub mod health;
 pub mod host;
+mod owner;
 pub mod report;
 
 use std::collections::BTreeSet;
@@ -100,9 +101,12 @@ pub fn run(
     health::judge(&health, &mut shared);
     host::judge(&facts.host, &mut shared);
     let mut findings = shared.done();
-    for (group, addresses) in &facts.groups {
+    for ((group, addresses), whose) in facts.groups.iter().zip(&facts.owners) {
         let mut own = Findings::of(Some(&group.key));
-        group::judge(group, &mut own);
+        owner::judge(&group.key, whose, &mut own);
+        if !matches!(whose, owner::Facts::Foreign(_)) {
+            group::judge(group, &mut own);
+        }
         for address in addresses {
             match address {
                 Ok(address) => address::judge(address, &mut own),

@@ -44,8 +44,14 @@ pub struct ProvenLock {
 /// Looks at some locks, at most [`LOCKS`], and marks those that are missing as abandoned. If Consul refuses
 /// that or does not answer, nothing is proven: the groups find out themselves, and say so.
 pub async fn prove(client: &Client, locks: &[ProvenLock]) {
+    let keys: Vec<&str> = locks.iter().map(|lock| &*lock.key).collect();
+    let Ok(foreign) = client.patroni_keys(&keys, TIMEOUT).await else {
+        return;
+    };
+    let mut locks = locks.to_vec();
+    locks.retain(|lock| !foreign.contains(&&*lock.key));
     for _ in 0..LOOKS {
-        if look(client, locks).await {
+        if look(client, &locks).await {
             return;
         }
     }

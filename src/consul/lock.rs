@@ -75,15 +75,21 @@ pub fn state(key: &str, entry: Option<&Entry>) -> LockState {
     }
 }
 
+/// Returns the command that deletes a key.
+pub(crate) fn delete_command(key: &str) -> String {
+    format!("consul kv delete {key}")
+}
+
 /// The message contains the words of the Go tool, because monitoring looks for them.
 fn not_a_lock(key: &str, flags: u64) -> NotALock {
+    let delete = delete_command(key);
     NotALock {
         mark: format!("Flags={flags}"),
-        delete: format!("consul kv delete {key}"),
+        delete: delete.clone(),
         message: format!(
             "trigger-key pre-flight check failed: existing key at '{key}' is a regular KV entry \
              (Flags={flags}), not a lock key (expected Flags={LOCK_FLAG}). If another program elects by it, as Patroni does, \
-             write a trigger-key of its own; else delete it with `consul kv delete {key}`, then restart; never pre-create the \
+             write a trigger-key of its own; else delete it with `{delete}`, then restart; never pre-create the \
              key with `consul kv put`"
         ),
     }

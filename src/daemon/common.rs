@@ -18,6 +18,7 @@ use crate::config::{
     MOST_VOUCHING_GROUPS, Session, most_quick_hosts,
 };
 use crate::consul::head_start::ProvenLock;
+use crate::consul::owner::{Guarded, SharedLooks};
 use crate::consul::{Binding, BindingSettings, Client, ConsulBackend};
 use crate::election::candidate::AddressesId;
 use crate::election::health::Health;
@@ -60,6 +61,7 @@ pub(super) struct Common {
     pub(super) disk: Disk,
     pub(super) client: Client,
     pub(super) hub: Hub<ConsulBackend>,
+    pub(super) owner_looks: Arc<SharedLooks>,
     /// A random number of this process, which is part of its session names.
     pub(super) process: u64,
     /// The machine that this host runs on, if its groups vouch for leaders and rely on that.
@@ -195,7 +197,11 @@ impl Common {
             options,
             peers,
             health: self.health_of(group),
-            store: self.hub.enter(binding, &before),
+            store: Guarded::new(
+                self.hub.enter(binding, &before),
+                group.name(),
+                &self.owner_looks,
+            ),
             memory,
             previous_session: before,
             process: self.process,

@@ -16,6 +16,7 @@ use crate::clock::BootClock;
 use crate::config::Group;
 use crate::consul::ConsulBackend;
 use crate::consul::head_start::ProvenLock;
+use crate::consul::owner::Guarded;
 use crate::driver::{self, Environment};
 use crate::election::health::Health;
 use crate::election::lease::LeaseTerms;
@@ -46,7 +47,7 @@ pub(super) struct GroupRuntime {
     pub(super) options: Options,
     pub(super) peers: Option<GroupPeers>,
     pub(super) health: watch::Receiver<Health>,
-    pub(super) store: GroupClient<ConsulBackend>,
+    pub(super) store: Guarded<GroupClient<ConsulBackend>>,
     pub(super) memory: Option<SessionWriter>,
     /// What the previous process on this host left of the group's session.
     pub(super) previous_session: PreviousSession,

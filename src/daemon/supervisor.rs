@@ -167,12 +167,18 @@ impl GroupSupervisor {
             }
         };
         let (stop, stopping) = oneshot::channel();
+        let foreign = Box::pin(member.store.until_foreign());
         let mut running = Box::pin(member.run(stopping));
         tokio::select! {
             ended = &mut running => {
                 ended?;
                 // It ended without being asked to.
                 Err(Error::Crashed(self.name.clone()))
+            }
+            whose = foreign => {
+                let _ = stop.send(());
+                running.await?;
+                Err(Error::NotALock(whose))
             }
             () = Self::changed(&mut self.wanted, &self.snapshot_tx) => {
                 let _ = stop.send(());

@@ -42,6 +42,8 @@ pub(super) struct Facts {
     pub(super) host: doctor::host::Facts,
     /// The facts about each group, with those about its virtual IPs if this host manages them.
     pub(super) groups: Vec<(group::Facts, Vec<Address>)>,
+    /// Whose the trigger key of each group is.
+    pub(super) owners: Vec<doctor::owner::Facts>,
 }
 
 /// Collects all facts.
@@ -101,7 +103,12 @@ pub(super) async fn look(config: &Config, client: &Client, host_name: &str) -> F
             *facts = consul::group(group, host_name, client, lacks_token, vouching, patience).await;
         }
     }
+    let owners = groups
+        .iter()
+        .map(|(facts, _)| consul::owner(facts, client, patience));
+    let owners = stream::iter(owners).buffered(READS_AT_ONCE).collect().await;
     Facts {
+        owners,
         consul,
         agent: agent::look(),
         host,

@@ -43,6 +43,7 @@ impl Operator<'_> {
         self.agree_to_no_leader(host, &views)?;
         // Somebody may have taken minutes to agree.
         let view = self.inspector.look(group).await?;
+        refuse::foreign_key(&view).map_err(Error::Refused)?;
         refuse::drain(&view, host).map_err(Error::Refused)?;
         let name = group.name();
         let led = view.leader.as_deref() == Some(host);
@@ -102,6 +103,7 @@ impl Operator<'_> {
     /// Ends the drain of a host, and waits until the host is a candidate again, if it can be one.
     pub(super) async fn resume(&self, group: &Group, host: &str) -> Result<(), Error> {
         let view = self.inspector.look(group).await?;
+        refuse::foreign_key(&view).map_err(Error::Refused)?;
         let name = group.name();
         if let Some(note) = view.host_drains.get(host) {
             return Err(Error::Refused(format!(

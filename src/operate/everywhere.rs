@@ -42,7 +42,7 @@ impl Operator<'_> {
     /// Drains a host in all groups, waits until it neither leads nor is a candidate in any, and prints who
     /// leads then.
     pub(super) async fn drain_everywhere(&self, host: &str) -> Result<(), Error> {
-        let views = self.before_drain(host).await?;
+        let views = self.without_foreign(self.before_drain(host).await?);
         refuse::drain_everywhere(&views, host).map_err(Error::Refused)?;
         self.agree_to_no_leader(host, &views)?;
         let began = Instant::now();
@@ -79,6 +79,16 @@ impl Operator<'_> {
             .filter(|view| view.leader.as_deref() == Some(host));
         self.say_new_leaders(&led.map(|view| view.group.as_str()).collect::<Vec<_>>())
             .await
+    }
+
+    /// Leaves out the groups whose keys belong to other programs, and says so.
+    fn without_foreign(&self, mut views: Vec<GroupView>) -> Vec<GroupView> {
+        views.retain(|view| {
+            refuse::foreign_key(view)
+                .inspect_err(|why| self.say(why))
+                .is_ok()
+        });
+        views
     }
 
     /// Waits until the host has given up every group. If it does not follow the key for all groups, each
@@ -188,6 +198,7 @@ impl Operator<'_> {
     /// Ends all drains of a host, and waits until it is a candidate again, where it can be one.
     pub(super) async fn resume_everywhere(&self, host: &str) -> Result<(), Error> {
         let (views, host_drains) = self.inspector.look_at_all(self.groups).await?;
+        let views = self.without_foreign(views);
         let is_drained = |view: &&GroupView| view.host(host).is_some_and(|host| host.drained);
         let drained = views.iter().filter(is_drained);
         let drained: Vec<&str> = drained.map(|view| view.group.as_str()).collect();

@@ -85,7 +85,11 @@ impl Operator<'_> {
         let (mut waits, mut failed, mut held) = (Vec::new(), Vec::new(), Vec::new());
         for (group, read) in groups.iter().zip(read) {
             let key = group.name();
-            let lock = read.key.lock(key).state;
+            let mut lock = read.key.lock(key).state;
+            let client = &self.inspector.client;
+            client
+                .mark_foreign(vec![(key, &mut lock)], PATIENCE)
+                .await?;
             let voters = read.below.group(key).0.voters.map(|read| read.voters);
             match plan::wait(
                 &lock,

@@ -56,7 +56,10 @@ impl Inspector {
     /// # Errors
     /// When Consul does not show the trigger key or the keys below it.
     pub(super) async fn look(&self, group: &Group) -> Result<GroupView, Failure> {
-        Ok(view(group, self.see(group).await?))
+        let mut seen = self.see(group).await?;
+        let locks = vec![(group.name(), &mut seen.lock)];
+        self.client.mark_foreign(locks, PATIENCE).await?;
+        Ok(view(group, seen))
     }
 
     /// Returns the present state of several groups, and which hosts are drained in all their groups.
@@ -81,6 +84,10 @@ impl Inspector {
             (group, combine(group.name(), keys, &common, daemon))
         });
         let mut seen: Vec<(&Arc<Group>, GroupData)> = seen.collect();
+        let locks = seen
+            .iter_mut()
+            .map(|(group, seen)| (group.name(), &mut seen.lock));
+        self.client.mark_foreign(locks.collect(), PATIENCE).await?;
         self.add_checks(&mut seen).await;
         let views = seen.into_iter().map(|(group, seen)| view(group, seen));
         let mut views: Vec<GroupView> = views.collect();

@@ -62,6 +62,17 @@ pub(super) fn switchover(view: &GroupView, to: Option<&str>) -> Result<(), Strin
     }
 }
 
+/// Checks that the trigger key is ours to write below.
+///
+/// # Errors
+/// Whose it seems to be.
+pub(super) fn foreign_key(view: &GroupView) -> Result<(), String> {
+    match view.lock == Lock::NotALock {
+        true => Err(view.faults.join("; ")),
+        false => Ok(()),
+    }
+}
+
 /// Returns whether a host is drained, in this group or in all its groups.
 pub(super) fn is_drained(view: &GroupView, host: &str) -> bool {
     view.host_drains.contains_key(host) || view.host(host).is_some_and(|host| host.drained)

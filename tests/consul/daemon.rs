@@ -129,6 +129,11 @@ impl Daemon {
         self.process.signal(signal).unwrap();
     }
 
+    /// Waits until the daemon ends by itself.
+    pub(crate) fn exit_code(mut self) -> Option<i32> {
+        self.process.wait(GENEROUS).unwrap().code()
+    }
+
     /// Stops the daemon, and returns its whole log.
     pub(crate) fn stop(mut self) -> String {
         self.signal(Signal::SIGTERM);

@@ -20,13 +20,13 @@ pub(crate) fn trials() -> Vec<Trial> {
 }
 
 /// What one run found.
-struct Found {
+pub(crate) struct Found {
     code: Option<i32>,
     findings: Vec<Value>,
 }
 
 impl Found {
-    fn by(site: &Site) -> Self {
+    pub(crate) fn by(site: &Site) -> Self {
         let output = site.output(&["doctor", "--json"]);
         let report: Value = serde_json::from_slice(&output.stdout)
             .unwrap_or_else(|error| panic!("{error}: {}", String::from_utf8_lossy(&output.stderr)));
@@ -45,7 +45,7 @@ impl Found {
             .collect()
     }
 
-    fn has(&self, level: &str, about: &str, words: &str) {
+    pub(crate) fn has(&self, level: &str, about: &str, words: &str) {
         let found = self.of(level, about);
         assert!(
             found.iter().any(|what| what.contains(words)),

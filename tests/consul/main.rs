@@ -15,6 +15,7 @@ mod daemon;
 mod doctor;
 mod election;
 mod failover;
+mod foreign;
 mod go_tool;
 mod liveness;
 mod names;
@@ -51,6 +52,7 @@ fn main() -> ExitCode {
         checks::trials(),
         liveness::trials(),
         failover::trials(),
+        foreign::trials(),
         go_tool::trials(),
         access::trials(),
         names::trials(),

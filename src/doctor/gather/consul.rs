@@ -11,10 +11,13 @@ use crate::consul::Client;
 use crate::consul::agent::Check;
 use crate::consul::kv::Consistency;
 use crate::consul::kv::Entry;
+use crate::consul::lock;
+use crate::consul::owner::patroni_siblings;
 use crate::consul::probe::Verdict;
 use crate::doctor::consul::{Endpoint, Facts, Right};
 use crate::doctor::group::{self, Candidate, Vouching};
-use crate::election::call::Failure;
+use crate::doctor::owner;
+use crate::election::call::{Failure, FailureKind};
 use crate::health::look_for_maintenance;
 use crate::operate::ask_daemon;
 use crate::runtime::RuntimeDirectory;
@@ -166,6 +169,32 @@ pub(super) async fn group(
         vouching,
         daemon: ask_daemon(&RuntimeDirectory::all(variable.as_deref()), group.name()),
     }
+}
+
+/// Finds out whose a trigger key is.
+pub(super) async fn owner(
+    group: &group::Facts,
+    client: &Client,
+    patience: Duration,
+) -> owner::Facts {
+    // A key that cannot be read is a finding of its own.
+    let Ok(entry) = &group.lock else {
+        return owner::Facts::Ours;
+    };
+    let state = lock::state(&group.key, entry.as_ref().map(|(entry, _)| entry));
+    let owners = client.owners(&[(&group.key, &state)], patience).await;
+    match owners.map(|mut one| one.pop().flatten()) {
+        Ok(Some(owner)) => return owner::Facts::Foreign(owner),
+        Ok(None) => {}
+        Err(failure) => return owner::Facts::Unanswered(failure.message),
+    }
+    for sibling in patroni_siblings(&group.key).into_iter().flatten() {
+        let read = client.read(&sibling, Consistency::Default, patience).await;
+        if read.is_err_and(|failure| failure.kind == FailureKind::Denied) {
+            return owner::Facts::Hidden;
+        }
+    }
+    owner::Facts::Ours
 }
 
 async fn checks(

@@ -1,0 +1,236 @@
+//! Tests that the daemon and the commands write nothing at or below a key of another program.
+
+use libtest_mimic::Trial;
+use nix::sys::signal::Signal;
+use serde_json::{Value, json};
+
+use crate::acl::token_of;
+use crate::agent::{Agent, eventually};
+use crate::daemon::Site;
+use crate::doctor::Found;
+use crate::security::acl_agent;
+use crate::trial;
+
+const KEY: &str = "service/pg/leader";
+const PATRONIS: &str = "seems to be Patroni's leader key";
+const LEADS: &str = "LOCK ACQUIRED";
+
+pub(crate) fn trials() -> Vec<Trial> {
+    vec![
+        trial("patronis_key_is_left_alone_missing_or_held", left_alone),
+        trial("a_key_that_another_program_holds_is_left_alone", held),
+        trial(
+            "a_leader_whose_key_was_overwritten_is_no_other_program",
+            overwritten,
+        ),
+        trial(
+            "other_groups_go_on_while_patroni_comes_and_goes",
+            comes_and_goes,
+        ),
+        trial("a_crowd_does_not_mark_patronis_key", crowd),
+        trial("an_adopted_session_gives_patronis_key_back", adopted),
+        trial("a_leader_gives_the_key_back_when_patroni_appears", appears),
+        trial(
+            "keys_of_patroni_that_the_token_may_not_read_stop_nothing",
+            hidden,
+        ),
+    ]
+}
+
+fn at(agent: &Agent, site: Site) -> Site {
+    site.flag(&format!("--addr={}", agent.url()))
+        .flag("--lock-delay=0s")
+}
+
+fn patroni(agent: &Agent, token: &str) {
+    agent.ask_as(
+        token,
+        "PUT",
+        "kv/service/pg/initialize",
+        "7312345678901234567",
+    );
+    agent.ask_as(token, "PUT", "kv/service/pg/config", r#"{"ttl":30}"#);
+}
+
+/// Takes a key as Patroni does: without the lock flag.
+fn hold(agent: &Agent, key: &str) {
+    let made = agent.ask("PUT", "session/create", r#"{"Name":"pg-db1"}"#);
+    let made: Value = serde_json::from_str(&made).unwrap();
+    let path = format!("kv/{key}?acquire={}", made["ID"].as_str().unwrap());
+    assert_eq!(agent.ask("PUT", &path, "db1").trim(), "true");
+}
+
+/// Returns the key and all below it.
+fn tree(agent: &Agent, key: &str) -> String {
+    agent.ask("GET", &format!("kv/{key}?recurse"), "")
+}
+
+fn add_group(site: &Site, name: &str, key: &str) {
+    let text = format!("dcs-type: consul\ntrigger-key: {key}\ntrigger-value: a\n");
+    std::fs::write(site.run().join(format!("{name}.yml")), text).unwrap();
+}
+
+fn with_groups(agent: &Agent) -> Site {
+    let site = at(agent, Site::new("service/web/leader", "a"));
+    let directory = format!("--config-dir={}", site.run().display());
+    site.flag(&directory)
+}
+
+fn everything_is_refused(agent: &Agent, key: &str, words: &str) {
+    let (site, before) = (at(agent, Site::new(key, "a")), tree(agent, key));
+    // The look comes first also if Consul answers late.
+    agent.freeze();
+    let daemon = site.start();
+    daemon.says(key, 1);
+    agent.thaw();
+    daemon.says(words, 1);
+    assert_eq!(daemon.exit_code(), Some(1));
+    for command in [
+        "status",
+        "drain",
+        "resume",
+        "switchover",
+        "failover --force",
+    ] {
+        let output = site.output(&command.split(' ').collect::<Vec<_>>());
+        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        let explains = said.contains(words) || said.contains("`vip-elector status` says");
+        assert!(!output.status.success() && explains, "{command}: {said}");
+    }
+    Found::by(&site).has("problem", "lock", words);
+    assert_eq!(tree(agent, key), before);
+}
+
+async fn left_alone() {
+    let agent = Agent::server();
+    patroni(&agent, "");
+    everything_is_refused(&agent, KEY, PATRONIS);
+    hold(&agent, KEY);
+    everything_is_refused(&agent, KEY, PATRONIS);
+}
+
+async fn held() {
+    let agent = Agent::server();
+    hold(&agent, "db/master");
+    everything_is_refused(&agent, "db/master", "session 'pg-db1' holds it");
+}
+
+async fn overwritten() {
+    let agent = Agent::server();
+    let [a, b] = ["a", "b"].map(|name| {
+        at(&agent, Site::new(KEY, name))
+            .flag("--liveness-ttl=60s")
+            .flag("--ttl=300s")
+    });
+    let leader = a.start();
+    leader.says(LEADS, 1);
+    leader.signal(Signal::SIGSTOP);
+    agent.ask("PUT", &format!("kv/{KEY}"), "by hand");
+    let standby = b.start();
+    eventually("b is a candidate", || {
+        let stands = tree(&agent, KEY).contains("candidates/b");
+        stands.then_some(()).ok_or_else(|| standby.said())
+    });
+    standby.stop();
+}
+
+async fn comes_and_goes() {
+    let agent = Agent::server();
+    // One of the two keys shows nothing.
+    agent.ask("PUT", "kv/service/web/initialize", "1");
+    patroni(&agent, "");
+    let site = with_groups(&agent);
+    let daemon = site.start();
+    daemon.says(LEADS, 1);
+    add_group(&site, "pg", KEY);
+    daemon.signal(Signal::SIGHUP);
+    daemon.says(PATRONIS, 1);
+    for command in [&["drain", "--force"][..], &["resume"]] {
+        let output = site.output(command);
+        assert!(output.status.success(), "{output:?}");
+        assert_eq!(tree(&agent, KEY), "");
+    }
+    daemon.says(LEADS, 2);
+    agent.ask("DELETE", "kv/service/pg/?recurse", "");
+    daemon.says(LEADS, 3);
+    patroni(&agent, "");
+    let said = daemon.said().matches(PATRONIS).count();
+    agent.ask("DELETE", &format!("kv/{KEY}"), "");
+    daemon.says(PATRONIS, said + 1);
+    assert_eq!(tree(&agent, KEY), "");
+    assert!(agent.get("kv/service/web/leader")[0]["Session"].is_string());
+}
+
+async fn crowd() {
+    let agent = Agent::server();
+    patroni(&agent, "");
+    let site = with_groups(&agent);
+    add_group(&site, "a", KEY);
+    for number in 0..100 {
+        add_group(&site, &format!("g{number}"), &format!("vips/{number}"));
+    }
+    let daemon = site.start();
+    daemon.says(PATRONIS, 1);
+    eventually("the other groups lead", || {
+        let leads = agent.ask("GET", "kv/vips/99?raw", "") == "a";
+        leads.then_some(()).ok_or_else(|| daemon.said())
+    });
+    assert_eq!(tree(&agent, KEY), "");
+}
+
+/// Patroni takes a key that has neither a session nor a value.
+fn assert_given_back(agent: &Agent) {
+    let left: Vec<Value> = serde_json::from_str(&tree(agent, KEY)).unwrap();
+    let is_free = |key: &Value| key["Session"].is_null() && key["Value"].is_null();
+    assert!(matches!(&left[..], [key] if is_free(key)), "{left:?}");
+}
+
+async fn adopted() {
+    let agent = Agent::server();
+    let site = at(&agent, Site::new(KEY, "a"))
+        .flag("--liveness-ttl=60s")
+        .flag("--ttl=300s");
+    site.start().says(LEADS, 1);
+    patroni(&agent, "");
+    let daemon = site.start();
+    daemon.says(PATRONIS, 1);
+    assert!(!daemon.said().contains(LEADS), "{}", daemon.said());
+    assert_given_back(&agent);
+}
+
+async fn appears() {
+    let agent = Agent::server();
+    let [a, b] = ["a", "b"].map(|name| at(&agent, Site::new(KEY, name)));
+    let leader = a.start();
+    leader.says(LEADS, 1);
+    let standby = b.start();
+    eventually("b is a candidate", || {
+        let stands = tree(&agent, KEY).contains("candidates/b");
+        stands.then_some(()).ok_or_else(|| standby.said())
+    });
+    patroni(&agent, "");
+    leader.says(PATRONIS, 1);
+    standby.says(PATRONIS, 1);
+    assert_given_back(&agent);
+}
+
+async fn hidden() {
+    let (agent, root) = acl_agent();
+    patroni(&agent, &root);
+    agent
+        .cli(&root, &["acl", "set-agent-token", "default", &root])
+        .unwrap();
+    let site = at(&agent, Site::new(KEY, "a"));
+    let rules = String::from_utf8(site.output(&["acl-policy"]).stdout).unwrap();
+    let policy = json!({ "Name": "p", "Rules": rules });
+    agent.ask_as(&root, "PUT", "acl/policy", &policy.to_string());
+    let site = site.more(&format!(
+        "consul-token: \"{}\"\n",
+        token_of(&agent, &root, "p")
+    ));
+    Found::by(&site).has("unknown", "lock", "could not look");
+    let daemon = site.start();
+    daemon.says(LEADS, 1);
+    let said = daemon.stop();
+    assert!(!said.contains("without a token"), "{said}");
+}
