@@ -104,6 +104,7 @@ pub struct Config {
     pub log: Log,
     /// Settings that can be used, but are probably not what the operator meant.
     pub warnings: Vec<Warning>,
+    borrows_token: bool,
     lines: Lines,
 }
 
@@ -304,6 +305,8 @@ fn load_up_to(most: usize, cli: &Cli, sources: &Sources<'_>) -> Result<Config, P
             Some(metrics),
             Some(log),
         ) if problems.is_empty() => Ok(Config {
+            borrows_token: access.token_file.is_none()
+                && matches!(lines.origin("token"), Some(Origin::Key { .. })),
             groups,
             directory: files::directory(&cli.flags).map(Path::to_path_buf),
             access,
@@ -348,6 +351,11 @@ fn with_unknown_keys(mut problems: Vec<Problem>, warnings: Vec<Warning>) -> Vec<
 }
 
 impl Config {
+    /// Returns whether the token is `consul-token` of a file, which is meant for vip-manager.
+    pub(crate) const fn borrows_token(&self) -> bool {
+        self.borrows_token
+    }
+
     /// Returns whether there are several groups, or may be later.
     pub fn has_many_groups(&self) -> bool {
         self.groups.len() > 1 || self.directory.is_some()

@@ -25,6 +25,7 @@ pub(crate) mod owner;
 pub mod probe;
 mod reload;
 mod request;
+mod rights;
 pub(crate) mod rule;
 mod watches;
 #[cfg(test)]
@@ -42,6 +43,7 @@ pub use backend::ConsulBackend;
 pub use binding::{Binding, BindingSettings};
 pub use blocking::WATCH_TIMEOUT;
 pub use client::Client;
+pub(crate) use client::borrowed_token::GOES_WITHOUT_TOKEN;
 pub use endpoint::BuildError;
 pub(crate) use names::NamedHost;
 pub use transport::Transport;

@@ -165,7 +165,7 @@ async fn supervise(
     let is_judged = is_judged(&config);
     let systemd = Systemd::find(|name| std::env::var_os(name));
     let variable = std::env::var("RUNTIME_DIRECTORY").ok();
-    let client = Client::on(network.clone(), &config.access)?;
+    let client = Client::of(&config, network.clone())?;
     let (health_tx, health) = watch::channel(Health::Unknown);
     let checks = health::GroupChecks::default();
     let (hooks_tx, hooks) = watch::channel(config.hooks.clone());

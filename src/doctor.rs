@@ -27,7 +27,7 @@ use self::consul::Wanted;
 use self::report::{Findings, Report};
 use crate::config::consul::Endpoint;
 use crate::config::{Config, ProbeTarget, Problems};
-use crate::consul::{BuildError, Client};
+use crate::consul::{BuildError, Client, GOES_WITHOUT_TOKEN};
 use crate::daemon::{OpenFiles, terms};
 use crate::status::GroupReport;
 
@@ -73,7 +73,7 @@ pub fn run(
         .enable_all()
         .build()
         .map_err(Error::Runtime)?;
-    let client = Client::new(&config.access)?;
+    let client = Client::of(config, None)?;
     let facts = runtime.block_on(gather::look(config, &client, host_name));
     runtime.shutdown_background();
     let health = gather::health::look(config, &facts.host, user).map_err(Error::Runtime)?;
@@ -89,6 +89,10 @@ pub fn run(
     let mut groups = facts.groups.iter();
     let daemon = groups.find_map(|(group, _)| group.daemon.as_ref());
     judge_loading(config, daemon, &mut shared);
+    if client.goes_without_token() {
+        let (what, remedy) = GOES_WITHOUT_TOKEN;
+        shared.warning("token", what, remedy);
+    }
     consul::judge(&facts.consul, &wanted, &mut shared);
     if let Some(agent) = &facts.agent {
         let groups = config.groups.iter();

@@ -227,7 +227,7 @@ pub fn run(
     }
     let operator = Operator {
         inspector: Inspector {
-            client: Client::new(&config.access)?,
+            client: Client::of(config, None)?,
             directories,
         },
         groups: &groups,

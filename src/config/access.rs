@@ -1,5 +1,5 @@
-//! Pure: how to reach Consul: endpoints, token and TLS, looked up in the same order as by Consul's
-//! own tools and vip-manager.
+//! Pure: how to reach Consul: endpoints, token and TLS, looked up where Consul's own tools and
+//! vip-manager look.
 //!
 //! The variables are documented at
 //! <https://developer.hashicorp.com/consul/commands#environment-variables>.
@@ -128,6 +128,9 @@ fn written_token(layers: &ConfigLayers<'_>, findings: &mut Findings) -> Option<S
         return Some(Source::File(file));
     }
     if let Some(token) = layers.environment("CONSUL_HTTP_TOKEN") {
+        if token_file_differs(layers, &token.value) {
+            findings.warning_at("token", &token.origin, Caution::TokenFileDiffers);
+        }
         return Some(Source::Value(token));
     }
     if let Some(file) = layers.environment("CONSUL_HTTP_TOKEN_FILE") {
@@ -139,12 +142,23 @@ fn written_token(layers: &ConfigLayers<'_>, findings: &mut Findings) -> Option<S
     if let Some(file) = layers.option(None, "token-file", findings) {
         return Some(Source::File(file));
     }
+    if let Some(file) = layers.credential(credentials::TOKEN) {
+        return Some(Source::File(file));
+    }
+    // This one is vip-manager's, and often may only read.
     let key = "consul-token";
     let by_file = layers.common_entry(key, |file| file.setting(key), findings);
-    if let Some(token) = by_file.and_then(Entry::single_value) {
-        return Some(Source::Value(token));
-    }
-    layers.credential(credentials::TOKEN).map(Source::File)
+    by_file.and_then(Entry::single_value).map(Source::Value)
+}
+
+/// Returns whether Consul's own tools, which prefer `CONSUL_HTTP_TOKEN_FILE`, would not use this token.
+fn token_file_differs(layers: &ConfigLayers<'_>, token: &str) -> bool {
+    let Some(file) = layers.environment("CONSUL_HTTP_TOKEN_FILE") else {
+        return false;
+    };
+    let bytes = (layers.sources.read)(Path::new(&file.value)).ok();
+    let other = bytes.and_then(|bytes| token::parse(&bytes).ok());
+    other.is_some_and(|other| other.expose_secret() != token.trim())
 }
 
 /// Returns the credentials for HTTP basic authentication. No flag takes the password itself,

@@ -34,6 +34,7 @@ impl Config {
             groups: _,
             directory: _,
             access,
+            borrows_token: _,
             check_mode,
             manage_vip,
             kernel_lease,

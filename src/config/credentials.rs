@@ -1,6 +1,6 @@
 //! Pure: secrets that the service manager passes (`LoadCredential=` of systemd.exec(5)). They are
 //! files with fixed names in `$CREDENTIALS_DIRECTORY`, and are only used if no other setting
-//! applies.
+//! of ours applies.
 
 use std::io::ErrorKind;
 use std::path::Path;

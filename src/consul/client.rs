@@ -1,5 +1,7 @@
 //! Driver: sends requests to one endpoint after the other, within their timeout.
 
+pub(super) mod borrowed_token;
+
 use crate::consul::deadline::Deadline;
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -13,6 +15,7 @@ use secrecy::SecretString;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 
+use self::borrowed_token::{MayElect, Trials};
 use crate::config::consul::Access;
 use crate::consul::endpoint::{BuildError, Endpoint};
 use crate::consul::error;
@@ -45,6 +48,8 @@ pub struct Client {
 struct Shared {
     transport: RwLock<Arc<Transport>>,
     token_reloads: ReloadRequests,
+    token_trials: tokio::sync::Mutex<Trials>,
+    may_elect: Option<MayElect>,
     /// The address that gave the newest answer to a consistent read.
     answered_from: Mutex<Option<SocketAddr>>,
     /// When a connection was last refused or broke, by the label of its endpoint.
@@ -67,21 +72,33 @@ impl Client {
     /// # Errors
     /// As for [`new`](Self::new).
     pub fn on(thread: Option<RuntimeThread>, access: &Access) -> Result<Self, BuildError> {
-        Ok(Self {
+        Ok(Self::over(Transport::prepare(access)?, thread, None))
+    }
+
+    /// Returns a client for a transport that is prepared already.
+    pub(super) fn over(
+        way: Transport,
+        thread: Option<RuntimeThread>,
+        may_elect: Option<MayElect>,
+    ) -> Self {
+        Self {
             shared: Arc::new(Shared {
-                transport: RwLock::new(Arc::new(Transport::prepare(access)?)),
+                transport: RwLock::new(Arc::new(way)),
+                token_trials: tokio::sync::Mutex::default(),
+                may_elect,
                 token_reloads: ReloadRequests::default(),
                 answered_from: Mutex::default(),
                 interruptions: Mutex::default(),
                 thread,
             }),
             only: None,
-        })
+        }
     }
 
     /// Replaces the transport for later requests.
     pub fn replace_transport(&self, way: Transport) {
-        *self.writing() = Arc::new(way);
+        let mut now = self.writing();
+        *now = Arc::new(way.after(&now));
     }
 
     /// Replaces the token if it still comes from `file`. Returns whether the token has changed.
@@ -206,6 +223,9 @@ impl Client {
         request: &Request,
         deadline: Deadline,
     ) -> Result<Reply, Failure> {
+        if self.transport().awaits_choice() && request.needs_rights() {
+            self.choose_token(None, deadline.left() / 2).await;
+        }
         let way = self.transport();
         let answer = self.send_on(&way, request, deadline).await;
         let denied = match &answer {
@@ -214,6 +234,10 @@ impl Client {
         };
         if !denied {
             return answer;
+        }
+        if way.awaits_choice() || way.borrowed().is_some() && request.is_vital() {
+            self.choose_token(request.subject(), deadline.left() / 2)
+                .await;
         }
         match self.with_other_secrets(&way, deadline).await {
             Some(way) => self.send_on(&way, request, deadline).await,

@@ -149,11 +149,20 @@ impl Client {
         node: &str,
         timeout: Duration,
     ) -> (Verdict, Option<(String, String)>) {
+        self.try_session(Some(node), timeout).await
+    }
+
+    /// Does the same; `None` is the node of the agent.
+    pub(super) async fn try_session(
+        &self,
+        node: Option<&str>,
+        timeout: Duration,
+    ) -> (Verdict, Option<(String, String)>) {
         let new = NewSession {
             name: "vip-elector doctor",
             ttl: Duration::from_millis(1),
             lock_delay: Duration::ZERO,
-            node: Some(node),
+            node,
             checks: &[BoundCheck::Node("vip-elector-doctor-no-such-check")],
             keys: KeysAtEnd::Delete,
         };

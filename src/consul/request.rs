@@ -126,6 +126,28 @@ impl Request {
         self.operation.right(self.about.as_deref())
     }
 
+    /// Returns the trigger key or the node that it is about.
+    pub(super) fn subject(&self) -> Option<&str> {
+        self.about.as_deref()
+    }
+
+    /// Returns whether the answer depends on the token.
+    pub(super) fn needs_rights(&self) -> bool {
+        self.segments.first().is_none_or(|first| first != "status")
+    }
+
+    /// Returns whether it may need the right to our own session or to a trigger key.
+    pub(super) const fn is_vital(&self) -> bool {
+        matches!(
+            self.operation,
+            Operation::CreateSession
+                | Operation::RenewSession
+                | Operation::ReadKey
+                | Operation::Transact
+                | Operation::TransactGroup
+        )
+    }
+
     /// Appends text from outside to the path. A slash in it separates segments; everything else is
     /// encoded.
     pub(super) fn path(mut self, rest: &str) -> Self {

@@ -12,6 +12,7 @@ use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 use secrecy::zeroize::Zeroizing;
 use secrecy::{ExposeSecret, SecretString};
 
+use crate::config::Config;
 use crate::config::consul::Access;
 use crate::consul::endpoint::{BuildError, Endpoint};
 use crate::consul::tenancy::Tenancy;
@@ -22,8 +23,19 @@ pub struct Transport {
     endpoints: Arc<Endpoints>,
     token: Option<HeaderValue>,
     token_file: Option<PathBuf>,
+    borrowed: Option<BorrowedToken>,
     authorization: Option<HeaderValue>,
     tenancy: Arc<Tenancy>,
+}
+
+/// vip-manager's token, which is left out if only requests without it work.
+#[derive(Clone)]
+pub(super) struct BorrowedToken {
+    pub(super) token: HeaderValue,
+    /// The trigger keys of all groups.
+    pub(super) keys: Arc<[String]>,
+    /// Whether Consul has said which of the two works.
+    is_tried: bool,
 }
 
 struct Endpoints {
@@ -57,9 +69,65 @@ impl Transport {
             }),
             token: token_header(access.token.as_ref())?,
             token_file: access.token_file.clone(),
+            borrowed: None,
             authorization: access.http_auth.as_ref().map(basic).transpose()?,
             tenancy: Arc::new(tenancy),
         })
+    }
+
+    /// Does the same for a whole configuration, which also says whose the token is.
+    pub(crate) fn of(config: &Config) -> Result<Self, BuildError> {
+        let mut way = Self::prepare(&config.access)?;
+        let keys = config.groups.iter().map(|group| group.trigger_key.clone());
+        let token = way.token.clone().filter(|_| config.borrows_token());
+        way.borrowed = token.map(|token| BorrowedToken {
+            token,
+            keys: keys.collect(),
+            is_tried: false,
+        });
+        Ok(way)
+    }
+
+    /// Returns vip-manager's token if there is no other one, whether it is sent or not.
+    pub(super) const fn borrowed(&self) -> Option<&BorrowedToken> {
+        self.borrowed.as_ref()
+    }
+
+    /// Returns whether it is still open if vip-manager's token is sent.
+    pub(super) fn awaits_choice(&self) -> bool {
+        self.borrowed().is_some_and(|borrowed| !borrowed.is_tried)
+    }
+
+    /// Returns the same transport with this token, and no choice.
+    pub(super) fn only_with(&self, token: Option<HeaderValue>) -> Self {
+        Self {
+            token,
+            borrowed: None,
+            ..self.clone()
+        }
+    }
+
+    /// Returns the same transport after the choice between vip-manager's token and none.
+    pub(super) fn with_choice(&self, token: Option<HeaderValue>) -> Self {
+        let tried = |borrowed| BorrowedToken {
+            is_tried: true,
+            ..borrowed
+        };
+        Self {
+            token,
+            borrowed: self.borrowed.clone().map(tried),
+            ..self.clone()
+        }
+    }
+
+    /// Keeps the choice of the transport that this one replaces, if it was about the same token.
+    pub(super) fn after(self, last: &Self) -> Self {
+        match (self.borrowed(), last.borrowed()) {
+            (Some(new), Some(old)) if old.is_tried && new.token == old.token => {
+                self.with_choice(last.token.clone())
+            }
+            (_, _) => self,
+        }
     }
 
     /// Returns the same transport with another token. An empty token means none.

@@ -130,6 +130,6 @@ impl Refused {
 
 fn read(reread: &Reread) -> Result<(Config, Transport), Refused> {
     let config = reread().map_err(Refused::Problems)?;
-    let way = Transport::prepare(&config.access).map_err(Refused::Way)?;
+    let way = Transport::of(&config).map_err(Refused::Way)?;
     Ok((config, way))
 }

@@ -8,6 +8,7 @@
 mod access;
 mod acl;
 mod agent;
+mod borrowed_token;
 mod candidates;
 mod checks;
 mod conformance;
@@ -60,6 +61,7 @@ fn main() -> ExitCode {
         acl::trials(),
         doctor::trials(),
         secrets::trials(),
+        borrowed_token::trials(),
         tokens::trials(),
         unheard::trials(),
         operate::trials(),

@@ -62,6 +62,11 @@ pub enum Caution {
     )]
     InProcessList,
     #[error(
+        "differs from the token in CONSUL_HTTP_TOKEN_FILE: vip-elector uses CONSUL_HTTP_TOKEN, and Consul's own client \
+         uses the file; set only one of them"
+    )]
+    TokenFileDiffers,
+    #[error(
         "is no interface of this host, so that this group waits for it; `ip link` lists those that are there"
     )]
     NoInterfaceYet,

@@ -68,15 +68,14 @@ fn the_token() {
             let text = "consul-token: key\nvip-elector: {token-file: /own}\n";
             host.file(super::FILE, format!("{}{text}", super::MINIMAL))
         }),
+        ("credential", |host| {
+            host.variable("CREDENTIALS_DIRECTORY", "/run/c")
+        }),
         ("key", |host| {
             host.file(
                 super::FILE,
                 format!("{}consul-token: key\n", super::MINIMAL),
             )
-        }),
-        ("credential", |host| {
-            host.file(super::FILE, super::MINIMAL)
-                .variable("CREDENTIALS_DIRECTORY", "/run/c")
         }),
     ];
     for (number, (winner, _)) in layers.iter().enumerate() {
@@ -98,6 +97,19 @@ fn the_token() {
         "{shown}"
     );
     assert!(Host::minimal("").good().access.token.is_none());
+}
+
+#[test]
+fn two_variables_with_different_tokens_are_worth_a_warning() {
+    for (in_file, warns) in [("hunter2\n", false), ("hunter3\n", true)] {
+        let host = Host::minimal("")
+            .file("/token", in_file)
+            .variable("CONSUL_HTTP_TOKEN", "hunter2")
+            .variable("CONSUL_HTTP_TOKEN_FILE", "/token");
+        let shown = warnings(&host.good());
+        assert_eq!(shown.contains("CONSUL_HTTP_TOKEN_FILE"), warns, "{shown}");
+        assert!(!shown.contains("hunter"), "{shown}");
+    }
 }
 
 #[test]

@@ -1,0 +1,107 @@
+//! Tests of when the daemon uses vip-manager's `consul-token`, and when it goes without a token.
+
+use libtest_mimic::Trial;
+use nix::sys::signal::Signal;
+use serde_json::json;
+
+use crate::acl::token_of;
+use crate::agent::Agent;
+use crate::daemon::Site;
+use crate::doctor::Found;
+use crate::security::acl_agent;
+use crate::trial;
+
+const WITHOUT: &str = "goes on without a token";
+const LEADS: &str = "LOCK ACQUIRED";
+const READS: &str = r#"key "t/lock" { policy = "read" }"#;
+const WRITES: &str = r#"key "t/lock" { policy = "write" }"#;
+const SESSIONS: &str = r#"session "n1" { policy = "write" }"#;
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let mut trials = vec![
+        trial("vip_managers_token_stays_until_none_works_better", stays),
+        trial(
+            "vip_managers_token_stays_if_it_lacks_only_lesser_rights",
+            lesser,
+        ),
+    ];
+    for (lacks, rules) in [
+        ("a_session", WRITES.to_owned()),
+        ("the_key", format!("{READS}\n{SESSIONS}")),
+    ] {
+        let name = format!("vip_managers_token_is_left_out_if_it_is_refused_{lacks}");
+        trials.push(trial(&name, move || left_out(rules)));
+    }
+    trials
+}
+
+fn token(agent: &Agent, root: &str, name: &str, rules: &str) -> String {
+    let policy = json!({ "Name": name, "Rules": rules });
+    agent.ask_as(root, "PUT", "acl/policy", &policy.to_string());
+    token_of(agent, root, name)
+}
+
+fn set_default(agent: &Agent, root: &str, token: &str) {
+    agent
+        .cli(root, &["acl", "set-agent-token", "default", token])
+        .unwrap();
+}
+
+fn site(agent: &Agent, token: &str) -> Site {
+    Site::new("t/lock", "a")
+        .flag(&format!("--addr={}", agent.url()))
+        .flag("--lock-delay=0s")
+        .more(&format!("consul-token: \"{token}\"\n"))
+}
+
+async fn left_out(rules: String) {
+    let (agent, root) = acl_agent();
+    set_default(&agent, &root, &root);
+    let weak = token(&agent, &root, "weak", &rules);
+    let site = site(&agent, &weak)
+        .flag("--ttl=300s")
+        .flag("--liveness-ttl=60s");
+    site.start().says(LEADS, 1);
+    let daemon = site.start();
+    daemon.says("went on with the session", 1);
+    daemon.says(LEADS, 1);
+    daemon.signal(Signal::SIGHUP);
+    daemon.says("was reloaded", 1);
+    Found::by(&site).has("warning", "token", WITHOUT);
+    for command in [&["status"][..], &["drain", "--force"], &["resume"]] {
+        let output = site.output(command);
+        assert!(output.status.success(), "{output:?}");
+    }
+    let said = daemon.stop();
+    assert_eq!(said.matches(WITHOUT).count(), 1, "{said}");
+    assert!(!said.contains("denied") && !said.contains(&weak), "{said}");
+
+    // The same token is never left out where it is meant for us.
+    let site = site.variable("CONSUL_HTTP_TOKEN", &weak);
+    Found::by(&site).has("problem", "acl", "the token lacks");
+}
+
+async fn stays() {
+    let (agent, root) = acl_agent();
+    set_default(&agent, &root, &token(&agent, &root, "half", SESSIONS));
+    let site = site(&agent, &token(&agent, &root, "weak", READS));
+    let daemon = site.start();
+    daemon.says("cannot create session", 1);
+    assert!(!daemon.said().contains(WITHOUT), "{}", daemon.said());
+    set_default(&agent, &root, &root);
+    daemon.says(LEADS, 1);
+    daemon.says(WITHOUT, 1);
+}
+
+async fn lesser() {
+    let (agent, root) = acl_agent();
+    set_default(&agent, &root, &root);
+    let site = site(
+        &agent,
+        &token(&agent, &root, "least", &format!("{WRITES}\n{SESSIONS}")),
+    );
+    let daemon = site.start();
+    daemon.says(LEADS, 1);
+    let said = daemon.stop();
+    assert!(said.contains("denied") && !said.contains(WITHOUT), "{said}");
+}
