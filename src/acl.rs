@@ -21,6 +21,13 @@ pub fn policy(config: &Config) -> String {
         }
         text.push_str(&format!("{rule}\n"));
     }
+    if config
+        .groups
+        .iter()
+        .any(|group| group.liveness_ttl.is_some())
+    {
+        text.push_str(AGENT_TOKEN);
+    }
     text
 }
 
@@ -28,6 +35,13 @@ const HEADER: &str = "\
 # What the token of vip-elector needs for this configuration, on every host:
 #
 #   vip-elector acl-policy ... | consul acl policy create -name vip-elector -rules -
+";
+
+/// <https://github.com/hashicorp/consul/pull/16097>
+const AGENT_TOKEN: &str = "
+# From Consul 1.15 on, an agent deregisters a service with its own token (acl.tokens.agent), not with this one.
+# That token needs write on the agent's node, as -node-identity gives it. Otherwise the service vip-elector of a
+# daemon that has stopped stays in the catalog.
 ";
 
 /// A rule, its purpose, and what happens without it.

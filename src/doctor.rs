@@ -8,6 +8,7 @@ pub mod address;
 pub mod agent;
 mod arrange;
 pub mod consul;
+mod deregistration;
 mod finding;
 mod gather;
 pub mod group;
@@ -94,6 +95,13 @@ pub fn run(
         shared.warning("token", what, remedy);
     }
     consul::judge(&facts.consul, &wanted, &mut shared);
+    if config
+        .groups
+        .iter()
+        .any(|group| group.liveness_ttl.is_some())
+    {
+        deregistration::judge(&facts.consul, &mut shared);
+    }
     if let Some(agent) = &facts.agent {
         let groups = config.groups.iter();
         let vips: Vec<_> = groups

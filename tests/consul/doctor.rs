@@ -101,6 +101,8 @@ async fn rights() {
     found.has("ok", "token", "knows the token");
     // The token may not ask the agent.
     found.has("unknown", "agent", "Permission denied");
+    found.has("unknown", "agent", "from consul 1.15 on");
+    assert!(printed.contains("acl.tokens.agent"), "{printed}");
     found.has("ok", "ttl", "take 10s to 24h");
     for (number, missing) in rules.iter().enumerate() {
         let rest: Vec<_> = rules

@@ -250,8 +250,8 @@ impl Liveness {
         let deadline = Deadline::within(timeout);
         let agent = self.agent();
         let agent = agent.as_ref().unwrap_or(client);
-        // To remove the service from the servers, the agent also uses the token that the service
-        // was registered with. So that token must be the current one.
+        // To remove the service from the servers, an agent before 1.15 also uses the token that the
+        // service was registered with. So that token must be the current one.
         loop {
             let token = agent.token();
             if self
