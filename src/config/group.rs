@@ -322,14 +322,20 @@ impl Reader<'_> {
     }
 }
 
-/// Checks a trigger key. The allowed characters are those of Consul 1.21.5, the strictest release.
-/// All releases since then also reject `..`.
+/// Checks a trigger key. Consul takes any character, but since 1.21.5 no `..` and no space at either end.
+/// Characters that cannot be seen would make two keys look the same, and break lines of output.
 fn trigger_key(text: &str, example: &'static str) -> Result<String, Fault> {
     // Consul's Go client removes the slash when it reads a key, and Consul rejects it on writing.
     let key = text.trim_start_matches('/');
-    let taken = |c: char| c.is_ascii_alphanumeric() || ",_./-?&=".contains(c);
+    let taken = |c: char| {
+        c == ' ' || !(c.is_control() || c.is_whitespace() || c == char::REPLACEMENT_CHARACTER)
+    };
     if key.is_empty() {
         Err(Fault::NoKey { example })
+    } else if key.split('/').any(is_placeholder) || is_placeholder(key) {
+        Err(Fault::Template)
+    } else if key.trim_matches(' ') != key {
+        Err(Fault::KeyCharacter { found: ' ' })
     } else if let Some(found) = key.chars().find(|c| !taken(*c)) {
         Err(Fault::KeyCharacter { found })
     } else if key.contains("..") {

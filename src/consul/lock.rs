@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::consul::kv::{Entry, KeyRead};
 use crate::election::lock::{LockRead, LockState, NotALock};
 use crate::election::voters::ListNumber;
+use crate::store::text::shell_word;
 
 /// The flag that marks a key as a lock: `LockFlagValue` of Consul's `api/lock.go`.
 pub const LOCK_FLAG: u64 = 0x2ddc_cbc0_58a5_0c18;
@@ -77,7 +78,7 @@ pub fn state(key: &str, entry: Option<&Entry>) -> LockState {
 
 /// Returns the command that deletes a key.
 pub(crate) fn delete_command(key: &str) -> String {
-    format!("consul kv delete {key}")
+    format!("consul kv delete {}", shell_word(key))
 }
 
 /// The message contains the words of the Go tool, because monitoring looks for them.

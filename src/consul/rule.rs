@@ -47,7 +47,7 @@ impl fmt::Display for Rule {
             name,
             access,
         } = self;
-        // No name that is used here, such as a trigger key, may contain a quote.
+        let name = name.replace('\\', "\\\\").replace('"', "\\\"");
         write!(f, "{resource} \"{name}\" {{ policy = \"{access}\" }}")
     }
 }

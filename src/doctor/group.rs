@@ -180,9 +180,13 @@ fn judge_lock(facts: &Facts, findings: &mut Findings) {
                 entry.flags
             ),
             match &entry.session {
-                Some(_) => "another program elects by it, as Patroni does; write a trigger-key of its own".to_owned(),
+                Some(_) => {
+                    "another program elects by it, as Patroni does; write a trigger-key of its own"
+                        .to_owned()
+                }
                 None => format!(
-                    "consul kv delete {key}, unless another program has it, and never make it with consul kv put"
+                    "{}, unless another program has it, and never make it with consul kv put",
+                    lock::delete_command(key)
                 ),
             },
         );

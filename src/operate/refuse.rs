@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::view::{GroupView, HostRole, HostView, Lock};
-use crate::store::entries::host_drain_key;
+use crate::store::entries::{drain_key, host_drain_key};
+use crate::store::text::shell_word;
 
 /// Checks whether a switchover can work. `to` is the trigger value of the next leader, or `None`
 /// for the best candidate.
@@ -120,9 +121,9 @@ pub(super) fn drain(view: &GroupView, host: &str) -> Result<(), String> {
         Some(_) => Ok(()),
         None if view.host_drains.contains_key(host) => Ok(()),
         None => Err(format!(
-            "{}; to drain a host that is to come: consul kv put {}/drain/{host}",
+            "{}; to drain a host that is to come: consul kv put {}",
             unknown(view, host),
-            view.group
+            shell_word(&drain_key(&view.group, host))
         )),
     }
 }

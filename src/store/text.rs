@@ -57,6 +57,17 @@ pub(crate) fn shorten(text: &[u8]) -> String {
     cut(&words.join(" "), SHOWN)
 }
 
+/// Returns a text as one word of a command that an operator may paste into a shell.
+pub(crate) fn shell_word(text: &str) -> String {
+    match text
+        .chars()
+        .all(|c| c.is_alphanumeric() || "/_-.,:@=+%".contains(c))
+    {
+        true => text.to_owned(),
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    }
+}
+
 pub(crate) fn printable(text: &str) -> String {
     let shown = |c: char| if c.is_control() { ' ' } else { c };
     text.chars().map(shown).collect()
@@ -72,6 +83,12 @@ pub(crate) fn cut(line: &str, most: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_key_is_one_word_for_a_shell() {
+        assert_eq!(shell_word("vip/db:1@a"), "vip/db:1@a");
+        assert_eq!(shell_word("a b;'c"), r"'a b;'\''c'");
+    }
 
     #[test]
     fn names_fit_into_a_line() {

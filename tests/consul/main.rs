@@ -20,6 +20,7 @@ mod foreign;
 mod go_tool;
 mod liveness;
 mod names;
+mod odd_keys;
 mod operate;
 mod secrets;
 mod security;
@@ -56,6 +57,7 @@ fn main() -> ExitCode {
         foreign::trials(),
         go_tool::trials(),
         access::trials(),
+        odd_keys::trials(),
         names::trials(),
         security::trials(),
         acl::trials(),

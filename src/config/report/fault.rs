@@ -120,7 +120,9 @@ pub enum Fault {
     NoDcsType,
     #[error("names no key; write for example `{example}`")]
     NoKey { example: &'static str },
-    #[error("holds {found:?}, which Consul does not take; use letters, digits and , - . / = ? & _")]
+    #[error(
+        "holds {found:?}, which cannot be seen there; use printable characters, and no space at either end"
+    )]
     KeyCharacter { found: char },
     #[error("holds `..`, which Consul does not take; write the key without it")]
     KeyDots,

@@ -152,14 +152,18 @@ fn groups() -> Vec<(&'static str, Host)> {
             "trigger_value_two_lines",
             Host::minimal("trigger-value: |\n  a\n  b\n"),
         ),
-        ("trigger_key_space", key("service/my db/leader")),
+        (
+            "trigger_key_space",
+            Host::minimal("").variable("VIP_TRIGGER_KEY", "/ db"),
+        ),
+        ("trigger_key_placeholder", key("service/$CLUSTER/leader")),
         ("trigger_key_dots", key("service/../leader")),
         ("trigger_key_two_slashes", key("service//leader")),
         ("trigger_key_one_dot", key("service/./leader")),
         ("trigger_key_last_slash", key("service/leader/")),
         (
-            "trigger_key_umlaut",
-            Host::minimal("").variable("VIP_TRIGGER_KEY", "größe"),
+            "trigger_key_tab",
+            Host::minimal("").variable("VIP_TRIGGER_KEY", "a\tb"),
         ),
         (
             "two_groups_same_key",
@@ -445,7 +449,7 @@ fn many() -> Vec<(&'static str, Host)> {
             in_directory(
                 "--manage-vip",
                 &[
-                    ("a.yml", "trigger-key: a b\nip: x\n"),
+                    ("a.yml", "trigger-key: a..b\nip: x\n"),
                     (
                         "b.yml",
                         "trigger-key: b\nip: 192.168.0.2\ninterface: bond0\nvip-elector: {ttl: 1s, tls: 1}\n",
