@@ -36,12 +36,11 @@ pub fn build(release: &Release, work: &Work, out: &Path) -> anyhow::Result<PathB
         completions::script(Shell::Zsh)?.as_bytes(),
     )?;
     documents(release, &version, tree)?;
-    let mut control = include_str!("../debian/control").to_owned();
+    let mut control = release.with_homepage(include_str!("../debian/control"));
     for (mark, value) in [
         ("@version@", &version),
         ("@architecture@", &architecture.to_owned()),
         ("@maintainer@", &release.maintainer.to_owned()),
-        ("@homepage@", &release.homepage.to_owned()),
         ("@size@", &kibibytes(tree)?.to_string()),
         (
             "@depends@",
@@ -79,8 +78,8 @@ pub fn build(release: &Release, work: &Work, out: &Path) -> anyhow::Result<PathB
 
 fn documents(release: &Release, version: &str, tree: &Path) -> anyhow::Result<()> {
     let license = fs::read_to_string(root().join("LICENSE")).context("cannot read LICENSE")?;
-    let copyright = include_str!("../debian/copyright")
-        .replace("@homepage@", release.homepage)
+    let copyright = release
+        .with_homepage(include_str!("../debian/copyright"))
         .replace("@license@", &indented(&license));
     put(tree, &format!("{DOC}/copyright"), copyright.as_bytes())?;
     let changes =

@@ -16,7 +16,7 @@ pub struct Release {
     pub epoch: u64,
     /// The maintainer of the packages: a name, and an address in angle brackets. As in Cargo.toml.
     pub maintainer: &'static str,
-    /// The URL of the project, as in Cargo.toml.
+    /// The URL of the project, as in Cargo.toml; empty if it has none.
     pub homepage: &'static str,
 }
 
@@ -45,6 +45,16 @@ impl Release {
             maintainer: env!("CARGO_PKG_AUTHORS"),
             homepage: env!("CARGO_PKG_REPOSITORY"),
         })
+    }
+
+    /// Fills in `@homepage@`. Without a homepage, its lines are left out: rpmbuild refuses an empty field.
+    pub(crate) fn with_homepage(&self, template: &str) -> String {
+        const MARK: &str = "@homepage@";
+        template
+            .split_inclusive('\n')
+            .filter(|line| !(self.homepage.is_empty() && line.contains(MARK)))
+            .map(|line| line.replace(MARK, self.homepage))
+            .collect()
     }
 
     /// Returns the date in UTC, in a format of date(1).

@@ -25,13 +25,12 @@ pub fn build(release: &Release, work: &Work, out: &Path) -> anyhow::Result<PathB
         let text = fs::read(root().join(file)).with_context(|| format!("cannot read {file}"))?;
         put(tree, &format!("{DOC}/{file}"), &text)?;
     }
-    let mut spec = include_str!("../rpm/vip-elector.spec").to_owned();
+    let mut spec = release.with_homepage(include_str!("../rpm/vip-elector.spec"));
     // In a spec, `%` begins a macro.
     let script = |text: &str| text.replace('%', "%%");
     for (mark, value) in [
         ("@version@", release.version.as_str()),
         ("@maintainer@", release.maintainer),
-        ("@homepage@", release.homepage),
         ("@date@", &release.date("%a %b %d %Y")?),
         ("@compression@", &work.compression.to_string()),
         ("@tree@", &tree.display().to_string()),
