@@ -247,7 +247,7 @@ pub fn load(cli: &Cli, sources: &Sources<'_>) -> Result<Config, Problems> {
 fn load_up_to(most: usize, cli: &Cli, sources: &Sources<'_>) -> Result<Config, Problems> {
     let mut findings = Findings::default();
     let mut lines = Lines::default();
-    let files = files::read(&cli.flags, sources, &mut findings);
+    let files = files::read(&cli.flags, sources, &mut findings, &mut lines);
     if files.len() > most {
         let groups = files.len();
         let fault = Fault::TooManyGroups { groups, most };

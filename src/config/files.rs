@@ -3,9 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use super::Sources;
+use super::describe::Lines;
 use super::file::File;
 use super::origin::{Origin, Written};
-use super::report::{Fault, Findings};
+use super::report::{Caution, Fault, Findings};
 use crate::cli::Flags;
 
 /// Stand for the file of a group that is described by environment variables or by flags alone.
@@ -14,13 +15,18 @@ const FLAGS: &str = "the flags";
 
 /// Reads the files named by flags, in the order of the flags, then those in the directory, sorted
 /// by name.
-pub(super) fn read(flags: &Flags, sources: &Sources<'_>, findings: &mut Findings) -> Vec<File> {
+pub(super) fn read(
+    flags: &Flags,
+    sources: &Sources<'_>,
+    findings: &mut Findings,
+    lines: &mut Lines,
+) -> Vec<File> {
     let flag = Origin::Flag("--vip-manager-config");
     let mut paths: Vec<_> = named(flags)
         .map(|path| (path.clone(), flag.clone()))
         .collect();
     match directory(flags) {
-        Some(directory) => paths.extend(listed(directory, sources, findings)),
+        Some(directory) => paths.extend(listed(directory, sources, findings, lines)),
         None if paths.is_empty() && flags.ip.is_some() => {
             return vec![File::without_settings(Path::new(FLAGS))];
         }
@@ -63,6 +69,7 @@ fn listed(
     directory: &Path,
     sources: &Sources<'_>,
     findings: &mut Findings,
+    lines: &mut Lines,
 ) -> Vec<(PathBuf, Origin)> {
     let flag = Origin::Flag("--config-dir");
     let mut paths = match (sources.list)(directory) {
@@ -73,19 +80,32 @@ fn listed(
             return Vec::new();
         }
     };
-    paths.retain(|path| describes_a_group(path));
+    paths.retain(|path| !is_hidden(path));
     paths.sort();
-    paths.into_iter().map(|path| (path, flag.clone())).collect()
+    // What editors and package managers leave there describes no group.
+    let (groups, skipped): (Vec<_>, Vec<_>) = paths
+        .into_iter()
+        .partition(|path| ends_in(path, &["yml", "yaml"]));
+    for path in skipped {
+        let written = Written::new(path.display().to_string(), flag.clone());
+        // Other programs read such files from their directories, so it is probably meant to be read.
+        match ends_in(&path, &["conf", "cfg"]) {
+            true => findings.warning("file", &written, Caution::SkippedFile),
+            false => lines.add("skipped", Some(&written), Clone::clone),
+        }
+    }
+    groups
+        .into_iter()
+        .map(|path| (path, flag.clone()))
+        .collect()
 }
 
-/// Returns whether a file in the directory describes a group. Files that editors and package
-/// managers leave there do not.
-fn describes_a_group(path: &Path) -> bool {
-    let hidden = path
-        .file_name()
-        .is_none_or(|name| name.as_encoded_bytes().starts_with(b"."));
-    let yaml = path.extension().is_some_and(|extension| {
-        extension.eq_ignore_ascii_case("yml") || extension.eq_ignore_ascii_case("yaml")
-    });
-    yaml && !hidden
+fn is_hidden(path: &Path) -> bool {
+    path.file_name()
+        .is_none_or(|name| name.as_encoded_bytes().starts_with(b"."))
+}
+
+fn ends_in(path: &Path, extensions: &[&str]) -> bool {
+    path.extension()
+        .is_some_and(|own| extensions.iter().any(|one| own.eq_ignore_ascii_case(one)))
 }

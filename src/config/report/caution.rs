@@ -112,6 +112,10 @@ pub enum Caution {
          again; name 127.0.0.1, or an address that the host keeps"
     )]
     ProbesVirtualIp,
+    #[error(
+        "is skipped, because only *.yml and *.yaml are read; rename it if it describes a group"
+    )]
+    SkippedFile,
     #[error("means nothing without {without}; add that, or leave this out")]
     Idle { without: &'static str },
     #[error(
