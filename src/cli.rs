@@ -301,7 +301,7 @@ pub struct Flags {
     #[arg(long, help_heading = "Operation")]
     pub list: bool,
 
-    /// For drain: do not ask if no other host can lead. For failover: the last leader is off
+    /// For drain and switchover: do not ask. For failover: the last leader is off
     #[arg(long, help_heading = "Operation")]
     pub force: bool,
 
@@ -459,8 +459,8 @@ fn misplaced(cli: &Cli) -> Option<String> {
     if flags.list && !is(Command::Status) {
         return Some("--list belongs to status".to_owned());
     }
-    if flags.force && !is(Command::Drain) && !is(Command::Failover) {
-        return Some("--force belongs to drain and failover".to_owned());
+    if flags.force && !is(Command::Drain) && !is(Command::Switchover) && !is(Command::Failover) {
+        return Some("--force belongs to drain, switchover and failover".to_owned());
     }
     if flags.unless_last && !is(Command::Drain) {
         return Some("--unless-last belongs to drain".to_owned());

@@ -277,6 +277,9 @@ impl Operator<'_> {
         if !order.moves_leaders() {
             return self.obey(order).await;
         }
+        if matches!(order, OperatorCommand::Switchover { to: None, groups } if groups.is_empty()) {
+            self.agree_to_move_all()?;
+        }
         let vouched = self.vouched_groups().await;
         let done = self.obey(order).await?;
         self.until_vouched(vouched).await;

@@ -1,4 +1,4 @@
-//! Driver: sees to it that a drain leaves no group without a leader, unless the operator wants that.
+//! Driver: asks the operator before a drain leaves a group without a leader, or a switchover moves all groups.
 
 use std::collections::BTreeSet;
 use std::io::{self, BufRead};
@@ -10,7 +10,7 @@ use super::switchover::UNTIL_READY;
 use super::view::GroupView;
 use super::{Error, NAMED, Operator, PACE, refuse, text, write};
 
-/// Whether a command may leave a group without a leader.
+/// Whether a command may leave a group without a leader, or move all groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consent {
     /// The operator has said so when the command was typed.
@@ -85,12 +85,32 @@ impl Operator<'_> {
             }
             Consent::ToBeAsked => self.say(&loss),
         }
-        write(&format!("drain {host} all the same? [y/N] "))?;
-        let mut answer = String::new();
-        let _ = io::stdin().lock().read_line(&mut answer);
-        match answer.trim().to_lowercase().as_str() {
-            "y" | "yes" => Ok(()),
-            _ => Err(Error::Refused(format!("{host} was not drained"))),
+        match agrees(&format!("drain {host} all the same?"))? {
+            true => Ok(()),
+            false => Err(Error::Refused(format!("{host} was not drained"))),
         }
     }
+
+    /// Asks before a switchover that names neither a host nor a group moves several groups.
+    pub(super) fn agree_to_move_all(&self) -> Result<(), Error> {
+        if self.groups.len() < 2 || self.place.consent != Consent::ToBeAsked {
+            return Ok(());
+        }
+        let names: Vec<&str> = self.groups.iter().map(|group| group.name()).collect();
+        let (count, names) = (text::groups(names.len()), listed(&names, NAMED));
+        match agrees(&format!("move all {count} ({names})?"))? {
+            true => Ok(()),
+            false => Err(Error::Refused(
+                "nothing was moved; to move one group: vip-elector switchover HOST GROUP"
+                    .to_owned(),
+            )),
+        }
+    }
+}
+
+fn agrees(question: &str) -> Result<bool, Error> {
+    write(&format!("{question} [y/N] "))?;
+    let mut answer = String::new();
+    let _ = io::stdin().lock().read_line(&mut answer);
+    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
 }
