@@ -99,6 +99,9 @@ pub enum Error {
     /// Another process already manages an address.
     #[error(transparent)]
     AddressTaken(#[from] host::Taken),
+    /// Another process already runs the groups of `--config-dir`.
+    #[error(transparent)]
+    DirectoryTaken(#[from] host::DirectoryTaken),
     /// The kernel cannot mark addresses. Without a mark, no process could recognize an address
     /// without a lifetime as ours.
     #[error(
@@ -165,6 +168,12 @@ async fn supervise(
     let is_judged = is_judged(&config);
     let systemd = Systemd::find(|name| std::env::var_os(name));
     let variable = std::env::var("RUNTIME_DIRECTORY").ok();
+    let directory = RuntimeDirectory::of(variable.as_deref());
+    let presence = presence();
+    let _directory_lock = match &presence {
+        Some(presence) => presence.lock_directory(&config, &directory).await?,
+        None => None,
+    };
     let client = Client::of(&config, network.clone())?;
     let (health_tx, health) = watch::channel(Health::Unknown);
     let checks = health::GroupChecks::default();
@@ -191,13 +200,12 @@ async fn supervise(
     if let Some(following) = peer_network.follow() {
         beside.spawn(following);
     }
-    let presence = presence();
     if let Some(presence) = presence.clone() {
         beside.spawn(presence.answer());
     }
     let common = Common {
         config: config.clone(),
-        directory: RuntimeDirectory::of(variable.as_deref()),
+        directory,
         disk: Disk::start().map_err(Error::Threads)?,
         client: client.clone(),
         hub: Hub::new(ConsulBackend::new(client.clone())),

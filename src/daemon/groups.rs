@@ -41,6 +41,8 @@ pub(super) struct Groups {
     gone: Arc<Totals>,
     /// Permits to look at locks: [`LOOKS`].
     looks: Arc<Semaphore>,
+    /// Whether the groups of the first configuration are still to be prepared.
+    is_starting: bool,
     /// Whether all groups were asked to stop.
     is_stopping: bool,
 }
@@ -70,6 +72,7 @@ impl Groups {
             snapshots,
             gone: Arc::default(),
             looks: Arc::new(Semaphore::new(LOOKS)),
+            is_starting: true,
             is_stopping: false,
         }
     }
@@ -124,17 +127,25 @@ impl Groups {
         Ok(())
     }
 
-    /// Prepares new groups, in their order.
+    /// Prepares new groups, in their order. A process that starts, and finds that others run all its groups, is a
+    /// second one, and ends.
     async fn prepare(&mut self, new: &mut [GroupSupervisor]) -> Result<(), Error> {
+        let is_starting = std::mem::take(&mut self.is_starting);
+        let mut taken = Vec::new();
         for some in new.chunks_mut(head_start::LOCKS) {
             let mut locks = Vec::new();
             for supervisor in some {
-                supervisor.prepare().await?;
+                taken.extend(supervisor.prepare().await?);
                 locks.extend(supervisor.lock());
             }
             self.look_at(locks);
         }
-        Ok(())
+        let is_second = is_starting && taken.len() == new.len();
+        taken
+            .into_iter()
+            .next()
+            .filter(|_| is_second)
+            .map_or(Ok(()), Err)
     }
 
     /// Starts the first group of a crowd, and gives it some time to get a session. The others then find it,

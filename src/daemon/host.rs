@@ -18,6 +18,8 @@ use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -30,8 +32,8 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use crate::config::consul::Access;
-use crate::config::{Group, MANY_GROUPS, Vip};
-use crate::runtime::{checksum, lock};
+use crate::config::{Config, Group, MANY_GROUPS, Vip};
+use crate::runtime::{RuntimeDirectory, checksum, lock};
 
 /// How long to wait for the kernel to tell who owns a socket. It answers for a frozen process too.
 const PATIENCE: Duration = Duration::from_millis(200);
@@ -46,9 +48,9 @@ const SERVICES: [RangeInclusive<u32>; 2] = [0..=999, 61_184..=65_519];
 /// for the number of vip-elector processes on a host.
 const RANGE_SIZE: i64 = 1 << 16;
 
-/// How many parts a process locks at most: those of the most groups that a process should have. The kernel
-/// keeps the locks in a list, which it reads for each of them.
-const MOST_LOCKS: usize = 2 * MANY_GROUPS;
+/// How many parts a process locks at most: those of the most groups that a process should have, and one for
+/// their directory. The kernel keeps the locks in a list, which it reads for each of them.
+const MOST_LOCKS: usize = 2 * MANY_GROUPS + 1;
 
 /// This process, as the other processes of its host see it.
 #[derive(Debug)]
@@ -77,6 +79,18 @@ pub(super) struct HostLockGuard {
 )]
 pub struct Taken {
     address: IpAddr,
+    /// `None` for a process in another container.
+    process: Option<i32>,
+}
+
+/// Another process runs the groups of a directory.
+#[derive(Debug, Error)]
+#[error(
+    "another vip-elector{} already runs for the groups in {directory} on this host; reload that one, or stop it first",
+    process.map(|id| format!(" (process {id})")).unwrap_or_default()
+)]
+pub struct DirectoryTaken {
+    directory: PathBuf,
     /// `None` for a process in another container.
     process: Option<i32>,
 }
@@ -131,6 +145,30 @@ impl HostLocks {
             group: key.clone(),
             process: process.and_then(|id| id.try_into().ok()),
         })
+    }
+
+    /// Locks the directory of the groups, if there is one, unless another process has it. The locks of the groups
+    /// are not enough: a second process would take those whose files the first one has not read yet.
+    pub(super) async fn lock_directory(
+        self: &Arc<Self>,
+        config: &Config,
+        runtime: &RuntimeDirectory,
+    ) -> Result<Option<HostLockGuard>, DirectoryTaken> {
+        let Some(directory) = config.directory.clone() else {
+            return Ok(None);
+        };
+        // One directory may have several paths, and in containers one path may be several directories.
+        let Ok(about) = directory.metadata() else {
+            return Ok(None);
+        };
+        // Processes that take part as different hosts may share their files.
+        let host = match config.groups.first() {
+            Some(group) => format!("{} {:?}", group.trigger_value, config.access.endpoints),
+            None => runtime.path().display().to_string(),
+        };
+        let name = format!("{}:{} {host}", about.dev(), about.ino());
+        let held = self.hold(&name, "--config-dir").await.map(Some);
+        held.map_err(|Other(process)| DirectoryTaken { directory, process })
     }
 
     /// Locks the part of the file that belongs to `name`. `what` is for log messages.

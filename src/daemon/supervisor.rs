@@ -85,12 +85,13 @@ impl GroupSupervisor {
     }
 
     /// Prepares the first runtime, so that groups which start together are all prepared before any
-    /// of them runs. What cannot be prepared now is tried again later.
+    /// of them runs. What cannot be prepared now is tried again later. Returns the error if that is
+    /// because another process runs for the group.
     ///
     /// # Errors
     ///
     /// If a failure of the group ends the process.
-    pub(super) async fn prepare(&mut self) -> Result<(), Error> {
+    pub(super) async fn prepare(&mut self) -> Result<Option<Error>, Error> {
         let group = self.wanted.borrow().clone();
         if let Some(group) = group
             && let Some(reservation) = self.common.reservations.take(&group.addresses())
@@ -98,11 +99,12 @@ impl GroupSupervisor {
             match self.create_runtime(&group, reservation).await {
                 Ok(member) => self.first = Some(Box::new(member)),
                 Err(error) if self.failing == FailurePolicy::EndsTheProcess => return Err(error),
+                Err(taken @ Error::AlreadyRunning(_)) => return Ok(Some(taken)),
                 // It will fail again in `run`, which logs it.
                 Err(_) => {}
             }
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Returns the group's lock in Consul, if the group is ready to run, and no other process of this host can
