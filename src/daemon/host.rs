@@ -157,8 +157,8 @@ impl HostLocks {
         let Some(directory) = config.directory.clone() else {
             return Ok(None);
         };
-        // One directory may have several paths, and in containers one path may be several directories.
-        let Ok(about) = directory.metadata() else {
+        // In containers, one path may be several directories. An inode is used again after its directory is gone.
+        let (Ok(path), Ok(about)) = (directory.canonicalize(), directory.metadata()) else {
             return Ok(None);
         };
         // Processes that take part as different hosts may share their files.
@@ -166,7 +166,7 @@ impl HostLocks {
             Some(group) => format!("{} {:?}", group.trigger_value, config.access.endpoints),
             None => runtime.path().display().to_string(),
         };
-        let name = format!("{}:{} {host}", about.dev(), about.ino());
+        let name = format!("{path:?} {}:{} {host}", about.dev(), about.ino());
         let held = self.hold(&name, "--config-dir").await.map(Some);
         held.map_err(|Other(process)| DirectoryTaken { directory, process })
     }
