@@ -49,6 +49,11 @@ pub struct Cli {
 }
 
 impl Cli {
+    /// Returns the process that was named behind `reload`.
+    pub(crate) fn process(&self) -> Option<u32> {
+        self.names.first()?.parse().ok().filter(|pid| *pid > 0)
+    }
+
     /// Returns the groups that were named behind the command.
     pub fn groups(&self) -> &[String] {
         match self.command {
@@ -58,6 +63,7 @@ impl Cli {
                 Command::Drain
                 | Command::Resume
                 | Command::Rebalance
+                | Command::Reload
                 | Command::Doctor
                 | Command::CheckConfig
                 | Command::AclPolicy,
@@ -475,6 +481,13 @@ fn misplaced(cli: &Cli) -> Option<String> {
         return Some("--open belongs to status".to_owned());
     }
     let has_files = !flags.vip_manager_config.is_empty() || flags.config_dir.is_some();
+    if is(Command::Reload) {
+        let is_process = cli.process().is_some() && flags.daemon.is_none();
+        if has_files || flags.trigger_key.is_some() || !(names.is_empty() || is_process) {
+            let why = "reload is for a daemon that runs; to choose one, name either its process id or --daemon=GROUP";
+            return Some(why.to_owned());
+        }
+    }
     let of_group = [
         ("--trigger-key", &flags.trigger_key),
         ("--ip", &flags.ip),

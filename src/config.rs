@@ -30,6 +30,7 @@ mod report;
 mod scale;
 mod session;
 pub(crate) mod text;
+mod texts;
 pub(crate) mod token;
 mod usable;
 
@@ -55,6 +56,7 @@ use self::process::Process;
 use self::report::Findings;
 pub use self::report::{Caution, Fault, Problem, Problems, Report, Warning};
 pub use self::scale::{LongTimes, MANY_GROUPS, MOST_GROUPS, most_quick_hosts, quick_limit};
+pub(crate) use self::texts::Texts;
 pub use self::usable::load_usable;
 use crate::cli::Cli;
 use crate::config::consul::Access;
@@ -105,6 +107,8 @@ pub struct Config {
     /// Settings that can be used, but are probably not what the operator meant.
     pub warnings: Vec<Warning>,
     borrows_token: bool,
+    /// The files of the groups, as they were read.
+    pub(crate) texts: Arc<Texts>,
     lines: Lines,
 }
 
@@ -247,7 +251,8 @@ pub fn load(cli: &Cli, sources: &Sources<'_>) -> Result<Config, Problems> {
 fn load_up_to(most: usize, cli: &Cli, sources: &Sources<'_>) -> Result<Config, Problems> {
     let mut findings = Findings::default();
     let mut lines = Lines::default();
-    let files = files::read(&cli.flags, sources, &mut findings, &mut lines);
+    let mut texts = Texts::default();
+    let files = files::read(&cli.flags, sources, &mut findings, &mut lines, &mut texts);
     if files.len() > most {
         let groups = files.len();
         let fault = Fault::TooManyGroups { groups, most };
@@ -322,6 +327,7 @@ fn load_up_to(most: usize, cli: &Cli, sources: &Sources<'_>) -> Result<Config, P
             metrics: metrics.value,
             log,
             warnings,
+            texts: Arc::new(texts),
             lines,
         }),
         _ => Err(Problems(with_unknown_keys(problems, warnings))),

@@ -1,6 +1,7 @@
 //! Wires the parts of the daemon together, and shuts them down in order.
 
 mod common;
+mod control;
 mod descriptors;
 mod group_runtime;
 mod groups;
@@ -23,12 +24,13 @@ use std::time::{Duration, SystemTime};
 use nix::sys::signal::{SigSet, Signal as Number};
 use thiserror::Error;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 
 use self::common::Common;
 pub(crate) use self::common::terms;
+use self::control::ControlSocket;
 pub use self::descriptors::{OpenFiles, TooFewFiles};
 use self::groups::Groups;
 use self::host::HostLocks;
@@ -150,7 +152,7 @@ fn open_kernel(config: &Config, thread: Option<&RuntimeThread>) -> Result<Shared
 }
 
 async fn supervise(
-    config: Config,
+    mut config: Config,
     CrowdThreads { network, addresses }: CrowdThreads,
     reread: Reread,
     logging: Logging,
@@ -203,6 +205,8 @@ async fn supervise(
     if let Some(presence) = presence.clone() {
         beside.spawn(presence.answer());
     }
+    // Taken out, so that the copies of the first configuration do not keep them beyond a reload.
+    let (texts, texts_in_force) = watch::channel(std::mem::take(&mut config.texts));
     let common = Common {
         config: config.clone(),
         directory,
@@ -225,6 +229,10 @@ async fn supervise(
         long_times: Mutex::default(),
         turns: Arc::new(Semaphore::new(common::HANDOVERS)),
     };
+    let (reloads, reload_requests) = mpsc::channel(1);
+    if let Some(control) = ControlSocket::open(&common).await {
+        beside.spawn(control.serve(reloads, texts_in_force));
+    }
     let (name, failing) = match (config.groups.as_slice(), &config.directory) {
         ([group], None) => (group.name().to_owned(), FailurePolicy::EndsTheProcess),
         (_, _) => ("all".to_owned(), FailurePolicy::IsTriedAgain),
@@ -259,11 +267,12 @@ async fn supervise(
         spread,
         listen,
         metrics,
+        texts,
         logging,
         systemd: systemd.clone(),
         refused,
     };
-    beside.spawn(reloading.run(hangup));
+    beside.spawn(reloading.run(hangup, reload_requests));
     if !is_judged {
         info!(
             "nothing says whether this host can do its work, so it may lead although that is down; name a consul check \

@@ -74,6 +74,7 @@ fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
     let config = match cli.command {
         Some(Command::CheckConfig) => return check(&load(cli).map_err(point_to_service)?),
         Some(Command::AclPolicy) => return print(&acl::policy(&load(&without_token(cli))?)),
+        Some(Command::Reload) => return print(&operate::Reload::find(cli)?.run()?),
         Some(Command::Doctor) => return examine(&settings(cli)?, &host_name),
         Some(Command::Status) if !(cli.flags.json || cli.flags.watch || cli.flags.open) => {
             return show_status(cli, &host_name);
@@ -174,8 +175,13 @@ fn operate(settings: Settings, host_name: &str) -> anyhow::Result<ExitCode> {
         "VIP_TRIGGER_KEY" if key.is_some() => None,
         name => settings.environment(name),
     };
-    let load = || config::load_usable(&cli, &sources(host_name, &environment, &read, &[]));
-    let config = settings.reading(load)?;
+    let sources = sources(host_name, &environment, &read, &[]);
+    let written = settings.reading(|| config::load_usable(&cli, &sources))?;
+    let mistakes = written
+        .as_ref()
+        .map_or_else(Some, |(_, some)| some.as_ref());
+    let in_force = operate::configuration_in_force(&settings, &typed(), &cli, &sources, mistakes);
+    let config = in_force.map_or(written, |config| Ok((config, None)));
     if cli.flags.open {
         operate::open_page(config.map_err(explain)?.0.listen)?;
         return Ok(ExitCode::SUCCESS);
@@ -195,7 +201,7 @@ fn operate(settings: Settings, host_name: &str) -> anyhow::Result<ExitCode> {
     };
     let well = match (config, &order) {
         (Ok((config, mistakes)), _) => operate::run(&config, mistakes.as_ref(), &order, &place)?,
-        // The daemon goes on with the configuration that it has read before.
+        // A daemon of an earlier version does not say which files it has in force.
         (Err(problems), OperatorCommand::Status(wanted)) if settings.has_daemon() => {
             let why = format!(
                 "the configuration of the running daemon cannot be read again:\n{problems}"
@@ -230,7 +236,13 @@ fn order(cli: &Cli) -> OperatorCommand {
         Some(Command::Drain) => OperatorCommand::Drain(host.cloned()),
         Some(Command::Resume) => OperatorCommand::Resume(host.cloned()),
         Some(Command::Rebalance) => OperatorCommand::Rebalance,
-        Some(Command::Status | Command::CheckConfig | Command::AclPolicy | Command::Doctor)
+        Some(
+            Command::Status
+            | Command::CheckConfig
+            | Command::AclPolicy
+            | Command::Doctor
+            | Command::Reload,
+        )
         | None => OperatorCommand::Status(StatusOptions {
             groups,
             list: cli.flags.list,

@@ -5,6 +5,7 @@
 //! without it: if it cannot be written, a restart takes longer, and that is all.
 
 pub mod address;
+pub(crate) mod control;
 pub mod disk;
 pub mod lock;
 pub mod secret;
@@ -115,12 +116,16 @@ impl RuntimeDirectory {
         self.path.join(format!("{:016x}.sock", checksum(group)))
     }
 
-    /// Returns the paths of all sockets in the directory; none if it cannot be read.
+    /// Returns the paths of all status sockets in the directory; none if it cannot be read.
     pub fn sockets(&self) -> Vec<PathBuf> {
+        self.sockets_of_kind("sock")
+    }
+
+    fn sockets_of_kind(&self, wanted: &str) -> Vec<PathBuf> {
         let entries = fs::read_dir(&self.path).into_iter().flatten().flatten();
         let paths = entries.map(|entry| entry.path());
         let mut sockets: Vec<_> = paths
-            .filter(|path| path.extension().is_some_and(|kind| kind == "sock"))
+            .filter(|path| path.extension().is_some_and(|kind| kind == wanted))
             .collect();
         sockets.sort();
         sockets

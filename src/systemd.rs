@@ -135,7 +135,7 @@ impl Systemd {
 
     /// Keeps the status line of `systemctl status` up to date. Cancel safe. Returns only if there
     /// is no service manager.
-    pub async fn show(self, board: Board) {
+    pub async fn show(self, mut board: Board) {
         if !self.is_there() {
             return;
         }
@@ -145,6 +145,7 @@ impl Systemd {
         loop {
             tokio::select! {
                 () = news(&mut groups) => {}
+                () = board.reloaded() => {}
                 () = others(&mut snapshots) => groups = snapshots.borrow_and_update().present.clone(),
             }
             let now = clock::now();
@@ -152,7 +153,11 @@ impl Systemd {
             let reports: Vec<GroupReport> = known
                 .map(|group| group.borrow_and_update().report(now))
                 .collect();
-            let line = line::line(&reports);
+            let mut line = line::line(&reports);
+            if let Some(refused) = board.refused_reload() {
+                line.push_str("; not reloaded: ");
+                line.extend(refused.why.chars().take(MAX_REASON));
+            }
             if line != shown {
                 self.tell(&Notification::Status(&line));
                 shown = line;

@@ -24,6 +24,8 @@ pub enum Command {
     CheckConfig,
     /// Print the ACL policy that the token needs in Consul
     AclPolicy,
+    /// Have the daemon read its files again; exits with 1, and says why, if it refuses them
+    Reload,
 }
 
 impl Command {
@@ -42,16 +44,17 @@ impl Command {
             | Self::Drain
             | Self::Resume
             | Self::Rebalance
+            | Self::Reload
             | Self::Doctor => true,
             Self::CheckConfig | Self::AclPolicy => false,
         }
     }
 
-    /// How many hosts or groups may be named behind it.
+    /// How many hosts, groups or processes may be named behind it.
     pub(super) const fn max_names(self) -> usize {
         match self {
             Self::Status | Self::Switchover | Self::Failover => usize::MAX,
-            Self::Drain | Self::Resume => 1,
+            Self::Drain | Self::Resume | Self::Reload => 1,
             Self::Rebalance | Self::CheckConfig | Self::AclPolicy | Self::Doctor => 0,
         }
     }

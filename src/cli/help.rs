@@ -51,11 +51,14 @@ pub(super) fn full(command: Command) -> Command {
 
 /// `-h`: the commands, and the flags that most hosts need.
 pub(super) fn brief(command: Command) -> Command {
+    let version = Arg::new("version").short('V').long("version");
     common(command)
         .mut_args(|flag| {
             let hidden = !BRIEF.contains(&flag.get_id().as_str());
             flag.hide(hidden).help_heading(None)
         })
+        .disable_version_flag(true)
+        .arg(version.action(ArgAction::Version).hide(true))
         .after_help(BRIEF_END)
 }
 

@@ -47,6 +47,7 @@ impl Config {
             metrics: _,
             log: _,
             warnings: _,
+            texts: _,
             lines: _,
         } = self;
         let mut changes = Changes::default();

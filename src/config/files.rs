@@ -7,6 +7,7 @@ use super::describe::Lines;
 use super::file::File;
 use super::origin::{Origin, Written};
 use super::report::{Caution, Fault, Findings};
+use super::texts::Texts;
 use crate::cli::Flags;
 
 /// Stand for the file of a group that is described by environment variables or by flags alone.
@@ -20,6 +21,7 @@ pub(super) fn read(
     sources: &Sources<'_>,
     findings: &mut Findings,
     lines: &mut Lines,
+    texts: &mut Texts,
 ) -> Vec<File> {
     let flag = Origin::Flag("--vip-manager-config");
     let mut paths: Vec<_> = named(flags)
@@ -43,7 +45,10 @@ pub(super) fn read(
         None => {}
     }
     let read = |(path, origin): (PathBuf, Origin)| match (sources.read)(&path) {
-        Ok(bytes) => File::parse(&path, &bytes, findings),
+        Ok(bytes) => {
+            texts.add(&path, &bytes);
+            File::parse(&path, &bytes, findings)
+        }
         Err(error) => {
             let written = Written::new(path.display().to_string(), origin);
             findings.problem("vip-manager-config", &written, Fault::Unreadable(error));

@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use tokio::signal::unix::Signal;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, oneshot, watch};
 use tracing::{error, info, warn};
 
 use super::descriptors::OpenFiles;
 use crate::calendar::rfc3339;
-use crate::config::{Config, Group, Hooks, MetricsDetail};
+use crate::config::{Config, Group, Hooks, MetricsDetail, Texts};
 use crate::consul::{BuildError, Client, Transport};
 use crate::error_chain::Chain;
 use crate::health;
@@ -25,6 +25,9 @@ use crate::systemd::{Notification, Systemd};
 
 /// Reads the configuration again, from where it was read at the start. May block.
 pub type Reread = Arc<dyn Fn() -> Result<Config, Box<dyn Error + Send + Sync>> + Send + Sync>;
+
+/// Asks for a reload, and is told the reasons if that is refused.
+pub(super) type ReloadRequest = oneshot::Sender<Result<(), Vec<String>>>;
 
 /// What a reload reads and changes.
 pub(super) struct Reloading {
@@ -37,6 +40,7 @@ pub(super) struct Reloading {
     pub(super) spread: watch::Sender<bool>,
     pub(super) listen: watch::Sender<Option<SocketAddr>>,
     pub(super) metrics: watch::Sender<MetricsDetail>,
+    pub(super) texts: watch::Sender<Arc<Texts>>,
     pub(super) logging: Logging,
     pub(super) systemd: Systemd,
     /// The last reload, if it was refused.
@@ -44,35 +48,48 @@ pub(super) struct Reloading {
 }
 
 impl Reloading {
-    /// Reloads at every signal, one after the other, for ever. If it is aborted at any point, one
+    /// Reloads at every signal and request, one after the other, for ever. If it is aborted at any point, one
     /// configuration is in force as a whole.
-    pub(super) async fn run(mut self, mut hangup: Signal) {
-        while hangup.recv().await.is_some() {
+    pub(super) async fn run(
+        mut self,
+        mut hangup: Signal,
+        mut requests: mpsc::Receiver<ReloadRequest>,
+    ) {
+        loop {
+            let request = tokio::select! {
+                Some(()) = hangup.recv() => None,
+                Some(request) = requests.recv() => Some(request),
+                else => return,
+            };
             info!("reading the configuration again");
             self.systemd.reloading();
             let reread = Arc::clone(&self.reread);
             // On another thread, because a disk may be slow and a lease cannot wait.
             let reading = tokio::task::spawn_blocking(move || read(&reread));
-            match reading.await {
+            let outcome = match reading.await {
                 Ok(Ok((config, way))) => self.put_into_force(config, way),
-                Ok(Err(refused)) => self.refuse(refused.lines()),
-                Err(error) => {
-                    self.refuse(vec![format!("reading the configuration failed: {error}")])
-                }
+                Ok(Err(refused)) => Err(refused.lines()),
+                Err(error) => Err(vec![format!("reading the configuration failed: {error}")]),
+            };
+            if let Err(why) = &outcome {
+                self.refuse(why);
             }
             self.systemd.tell(&Notification::Ready);
+            if let Some(request) = request {
+                let _ = request.send(outcome);
+            }
         }
     }
 
-    fn put_into_force(&mut self, config: Config, way: Transport) {
+    fn put_into_force(&mut self, config: Config, way: Transport) -> Result<(), Vec<String>> {
         let changes = self.in_force.restart_for(&config);
         if !changes.is_empty() {
             let changes = changes.into_iter();
             let lines = changes.map(|change| format!("this needs a restart: {change}"));
-            return self.refuse(lines.collect());
+            return Err(lines.collect());
         }
         if let Err(too_few) = OpenFiles::of(&config).check() {
-            return self.refuse(vec![too_few.to_string()]);
+            return Err(vec![too_few.to_string()]);
         }
         self.logging.change(&config.log);
         self.client.replace_transport(way);
@@ -84,17 +101,19 @@ impl Reloading {
         self.listen
             .send_if_modified(|last| std::mem::replace(last, config.listen) != config.listen);
         self.metrics.send_replace(config.metrics);
+        self.texts.send_replace(Arc::clone(&config.texts));
         for warning in &config.warnings {
             warn!("{warning}");
         }
         self.in_force = config;
         self.refused.send_replace(None);
         info!("the configuration was reloaded");
+        Ok(())
     }
 
     /// Says in the log and in the status why nothing was reloaded.
-    fn refuse(&self, why: Vec<String>) {
-        for line in &why {
+    fn refuse(&self, why: &[String]) {
+        for line in why {
             error!(target: TRANSITION, "{line}");
         }
         error!(

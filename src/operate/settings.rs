@@ -18,6 +18,7 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
+use super::control::directories;
 use super::daemons::{RunningDaemon, running};
 use super::local::PATIENCE;
 use super::pick;
@@ -25,7 +26,6 @@ use super::text::one_line;
 use crate::cli::{self, Cli, Command};
 use crate::config::process_environment;
 use crate::privileges::{self, FileRights};
-use crate::runtime::RuntimeDirectory;
 use crate::status::GroupReport;
 
 /// How many daemons are listed at most.
@@ -102,14 +102,12 @@ impl Settings {
     /// # Errors
     /// When a daemon runs whose settings this user may not use, or several do.
     pub fn of(typed: &[OsString], cli: Cli) -> Result<Self, SettingsError> {
-        let variable = process_environment("RUNTIME_DIRECTORY");
-        let directories = RuntimeDirectory::all(variable.as_deref());
         match names_a_group(&cli) {
             true if cli.flags.daemon.is_some() => return Err(SettingsError::NotNeeded),
             true => return Ok(Self { cli, daemon: None }),
             false => {}
         }
-        let found = running(&directories);
+        let found = running(&directories());
         let Some(daemon) = choose(found.seen, &cli)? else {
             if found.is_one_hidden {
                 return Err(not_root(&cli));
@@ -128,14 +126,24 @@ impl Settings {
         if names_a_group(cli) || cli.flags.daemon.is_some() || !cli.groups().is_empty() {
             return Ok(Vec::new());
         }
-        let variable = process_environment("RUNTIME_DIRECTORY");
-        let found = running(&RuntimeDirectory::all(variable.as_deref())).seen;
+        let found = running(&directories()).seen;
         if found.len() < 2 {
             return Ok(Vec::new());
         }
         let each = found.into_iter();
         each.map(|daemon| Self::of_daemon(daemon, typed, cli))
             .collect()
+    }
+
+    /// Returns the settings of the daemon with this process id, if this user may use them.
+    pub(super) fn of_process(pid: u32, typed: &[OsString], cli: &Cli) -> Option<Self> {
+        let mut daemons = running(&directories()).seen.into_iter();
+        Self::of_daemon(daemons.find(|daemon| daemon.pid == pid)?, typed, cli).ok()
+    }
+
+    /// Returns the process id of the daemon whose settings these are.
+    pub(super) fn pid(&self) -> Option<u32> {
+        self.daemon.as_ref().map(|(daemon, _)| daemon.pid)
     }
 
     fn of_daemon(
@@ -199,7 +207,7 @@ impl Settings {
     }
 }
 
-fn not_root(cli: &Cli) -> SettingsError {
+pub(super) fn not_root(cli: &Cli) -> SettingsError {
     let command = cli.command.map(Command::name);
     SettingsError::NotRoot {
         command: command.unwrap_or_default(),
@@ -223,7 +231,10 @@ fn names_a_group(cli: &Cli) -> bool {
 }
 
 /// Returns the daemon that a command is about; `None` if none runs.
-fn choose(found: Vec<RunningDaemon>, cli: &Cli) -> Result<Option<RunningDaemon>, SettingsError> {
+pub(super) fn choose(
+    found: Vec<RunningDaemon>,
+    cli: &Cli,
+) -> Result<Option<RunningDaemon>, SettingsError> {
     let named: Vec<String> = match (&cli.flags.daemon, cli.command) {
         (Some(group), _) => vec![group.clone()],
         (None, _) if found.len() < 2 => return Ok(found.into_iter().next()),

@@ -98,7 +98,17 @@ impl Board {
         }
     }
 
-    fn refused_reload(&self) -> Option<RefusedReload> {
+    /// Waits until another reload has ended; for ever if there can be none. Cancel safe.
+    pub(crate) async fn reloaded(&mut self) {
+        if let Some(refused) = &mut self.refused_reload
+            && refused.changed().await.is_ok()
+        {
+            return;
+        }
+        std::future::pending().await
+    }
+
+    pub(crate) fn refused_reload(&self) -> Option<RefusedReload> {
         self.refused_reload.as_ref()?.borrow().clone()
     }
 

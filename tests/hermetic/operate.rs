@@ -1,6 +1,7 @@
 //! Tests of the operators' commands with many groups, each in a file of a folder.
 
 mod consul;
+mod edited;
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
@@ -159,6 +160,35 @@ fn who_names_a_group_in_place_of_the_next_leader_is_told_so() {
     assert_eq!(status, Some(1), "{text}");
     assert!(text.contains("vip-elector switchover HOST b"), "{text}");
     assert_eq!(consul.changes(), [""; 0]);
+}
+
+#[test]
+fn a_bare_switchover_asks_on_a_terminal_before_it_moves_all_groups() {
+    let groups = ["vip/a", "vip/b"];
+    for (count, words, answer, moves) in [
+        (2, &["switchover"][..], Some("\n"), false),
+        (2, &["switchover"], Some("y\n"), true),
+        (2, &["switchover"], None, true),
+        (2, &["switchover", "--force"], Some("n\n"), true),
+        (2, &["switchover", "web2"], Some("n\n"), true),
+        (1, &["switchover"], Some("n\n"), true),
+    ] {
+        let folder = folder(groups.into_iter().take(count));
+        let consul = Consul::with(led(&groups));
+        let mut command = consul.command(folder.path(), words);
+        let terminal = nix::pty::openpty(None, None).unwrap();
+        if let Some(answer) = answer {
+            nix::unistd::write(&terminal.master, answer.as_bytes()).unwrap();
+            command.stdin(terminal.slave.try_clone().unwrap());
+            command.stdout(terminal.slave);
+        }
+        let (_, text) = said(&command.output().unwrap());
+        assert_eq!(
+            !consul.changes().is_empty(),
+            moves,
+            "{words:?} {answer:?}: {text}"
+        );
+    }
 }
 
 #[test]

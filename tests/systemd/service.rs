@@ -78,6 +78,9 @@ fn waits(site: &Site) -> Outcome {
     site.systemctl(&["start", "consul"])?;
     site.wait_for_status(UNIT, &format!("leader of {KEY} since "))?;
     assert_eq!(site.property(UNIT, "NRestarts")?, "0");
+    site.systemctl(&["reload", UNIT])?;
+    site.write("/etc/vip-manager.yml", "trigger-key: [\n")?;
+    assert!(site.systemctl(&["reload", UNIT]).is_err());
     // It manages no address, so it needs no capability.
     assert_eq!(site.process_field(UNIT, "CapPrm")?, "0".repeat(16));
     assert!(!site.has(VIP)?, "that is vip-manager's");
@@ -105,7 +108,8 @@ fn reloads(site: &Site) -> Outcome {
         VIP,
         "vip-elector: {peer-interval: 1s}\n",
     )?;
-    site.systemctl(&["reload", UNIT])?;
+    assert!(site.systemctl(&["reload", UNIT]).is_err());
+    site.wait_for_status(UNIT, "not reloaded: this needs a restart: peer-interval")?;
     let refused = site.wait_for_entry(UNIT, "not reloaded; nothing has changed", 1)?;
     assert_eq!(refused["PRIORITY"], "3");
     site.wait_for(UNIT, "ActiveState", |state| state == "active")?;
@@ -122,5 +126,20 @@ fn reloads(site: &Site) -> Outcome {
     assert_eq!(site.key(KEY)?, before, "the lock was touched");
     assert!(site.has(VIP)?);
     assert_eq!(site.property(UNIT, "NRestarts")?, "0");
+
+    site.write("/etc/vip-manager.yml", "trigger-key: [\n")?;
+    assert!(site.systemctl(&["reload", UNIT]).is_err());
+    site.wait_for_status(UNIT, "is not YAML")?;
+    site.run(&["vip-elector", "drain"])?;
+    site.wait_for_address(VIP, false)?;
+    site.run(&[
+        "vip-elector",
+        "resume",
+        "--vip-manager-config=/etc/vip-manager.yml",
+    ])?;
+    site.wait_for_address(VIP, true)?;
+    site.group("/etc/vip-manager.yml", KEY, VIP, "")?;
+    site.systemctl(&["reload", UNIT])?;
+    site.wait_for(UNIT, "StatusText", |line| !line.contains("not reloaded"))?;
     Ok(())
 }

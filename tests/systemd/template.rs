@@ -82,6 +82,11 @@ fn side_by_side(site: &Site) -> Outcome {
     let said = site.run(&["vip-elector", "status", "--daemon=service/pg/leader"])?;
     assert!(said.contains("host1 leads for"), "{said}");
 
+    site.write("/etc/vip-elector/web.yml", "trigger-key: [\n")?;
+    assert!(site.systemctl(&["reload", WEB]).is_err());
+    site.systemctl(&["reload", DATABASE])?;
+    site.run(&["vip-elector", "reload", "--daemon=service/pg/leader"])?;
+
     site.systemctl(&["stop", WEB])?;
     let said = site.run(&["vip-elector", "status"])?;
     assert!(said.starts_with("service/pg/leader  host1 leads"), "{said}");

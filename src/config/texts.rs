@@ -1,0 +1,64 @@
+//! Pure: the files that a configuration was read from, as they were then.
+//!
+//! A daemon keeps them for the operators' commands, which must work while somebody edits the files.
+
+use std::ffi::OsStr;
+use std::fmt;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+
+/// Files in one buffer, because there may be thousands. Each is its path, NUL, its length in decimal, NUL, and
+/// its content. Commands of other versions read this form.
+#[derive(Default)]
+pub(crate) struct Texts(Vec<u8>);
+
+impl Texts {
+    pub(super) fn add(&mut self, path: &Path, content: &[u8]) {
+        self.0.extend(path.as_os_str().as_bytes());
+        self.0.extend(format!("\0{}\0", content.len()).bytes());
+        self.0.extend(content);
+    }
+
+    pub(crate) fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+
+    /// Returns the files in such a buffer; `None` if it is none.
+    pub(crate) fn parse(mut bytes: &[u8]) -> Option<Vec<(&Path, &[u8])>> {
+        let mut files = Vec::new();
+        while !bytes.is_empty() {
+            let mut parts = bytes.splitn(3, |byte| *byte == 0);
+            let path = Path::new(OsStr::from_bytes(parts.next()?));
+            let length = str::from_utf8(parts.next()?).ok()?.parse().ok()?;
+            let (content, rest) = parts.next()?.split_at_checked(length)?;
+            files.push((path, content));
+            bytes = rest;
+        }
+        Some(files)
+    }
+}
+
+/// Shows nothing: a file may hold a token.
+impl fmt::Debug for Texts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Texts")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_is_read_back_whole_or_not_at_all() {
+        let file = (Path::new("/etc/a b.yml"), &b"\xff\xfei\0p\0"[..]);
+        let mut texts = Texts::default();
+        texts.add(file.0, file.1);
+        for end in 1..texts.0.len() {
+            assert_eq!(Texts::parse(&texts.0[..end]), None, "{end}");
+        }
+        texts.add(file.0, file.1);
+        assert_eq!(Texts::parse(&texts.0), Some(vec![file; 2]));
+        assert_eq!(Texts::parse(b"a\x0018446744073709551615\0b"), None);
+    }
+}

@@ -1,0 +1,114 @@
+//! Applier: answers on the control socket: how a reload has ended, and which files are in force.
+
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+
+use super::common::Common;
+use super::reload::ReloadRequest;
+use crate::config::Texts;
+use crate::runtime::control::{self, ControlPath, FILES, RELOAD};
+
+/// How many connections are served at once. Others wait in the kernel.
+const CONNECTIONS: usize = 8;
+
+/// The pause after each connection, which leaves the thread to the elections.
+const PAUSE: Duration = Duration::from_millis(5);
+
+/// How long a client may take to send its request, and to read the answer.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// How many bytes of a request are read.
+const MAX_REQUEST: u64 = 256;
+
+/// The control socket of this process.
+pub(super) struct ControlSocket {
+    listener: UnixListener,
+    _path: ControlPath,
+}
+
+impl ControlSocket {
+    /// Creates the socket. If that fails, the daemon goes on without.
+    pub(super) async fn open(common: &Common) -> Option<Self> {
+        let directory = common.directory.clone();
+        let bound = common.disk.run(move || control::listen(&directory)).await?;
+        let opened = bound.and_then(|(listener, _path)| {
+            let listener = UnixListener::from_std(listener)?;
+            Ok(Self { listener, _path })
+        });
+        let opened = opened.inspect_err(|error| {
+            warn!(
+                directory = %common.directory.path().display(),
+                %error,
+                "creating the control socket failed, so who asks for a reload may not learn how it has ended; make \
+                 the directory writable, or set RUNTIME_DIRECTORY"
+            );
+        });
+        opened.ok()
+    }
+
+    /// Answers for as long as it is polled.
+    pub(super) async fn serve(
+        self,
+        reloads: mpsc::Sender<ReloadRequest>,
+        texts: watch::Receiver<Arc<Texts>>,
+    ) {
+        let mut connections = JoinSet::new();
+        loop {
+            if let Ok((stream, _)) = self.listener.accept().await {
+                let texts = Arc::clone(&texts.borrow());
+                connections.spawn(answer(stream, reloads.clone(), texts));
+            }
+            if connections.len() >= CONNECTIONS {
+                connections.join_next().await;
+            }
+            sleep(PAUSE).await;
+        }
+    }
+}
+
+/// An error only means that the client is slow or gone.
+async fn answer(
+    mut stream: UnixStream,
+    reloads: mpsc::Sender<ReloadRequest>,
+    texts: Arc<Texts>,
+) -> io::Result<()> {
+    // The socket gets its permissions only after it has been created.
+    if ![0, nix::unistd::geteuid().as_raw()].contains(&stream.peer_cred()?.uid()) {
+        return Ok(());
+    }
+    let mut request = String::new();
+    let mut reader = BufReader::new((&mut stream).take(MAX_REQUEST));
+    timeout(PATIENCE, reader.read_line(&mut request)).await??;
+    match request.as_str() {
+        RELOAD => {
+            let (tell, told) = oneshot::channel();
+            reloads.send(tell).await.map_err(io::Error::other)?;
+            let why = told.await.map_err(io::Error::other)?.err();
+            send(stream, &[why.unwrap_or_default().join("\n").as_bytes()]).await
+        }
+        FILES => {
+            let directory = std::env::current_dir().unwrap_or_default();
+            let directory = directory.as_os_str().as_bytes();
+            send(stream, &[directory, b"\0", texts.as_bytes()]).await
+        }
+        _ => Ok(()),
+    }
+}
+
+async fn send(mut stream: UnixStream, parts: &[&[u8]]) -> io::Result<()> {
+    let length: usize = parts.iter().map(|part| part.len()).sum();
+    stream.write_u64(length as u64).await?;
+    for part in parts {
+        timeout(PATIENCE, stream.write_all(part)).await??;
+    }
+    Ok(())
+}

@@ -1,0 +1,216 @@
+//! Tests of a running daemon whose files are edited: reloads, commands, and a second daemon.
+
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::{Pid, geteuid};
+use vip_lab::time::until;
+
+use super::consul::Consul;
+use super::{Daemon, folder, led, said, write};
+
+const LIMIT: Duration = Duration::from_secs(20);
+const GROUPS: [&str; 2] = ["vip/a", "vip/b"];
+
+fn command(folder: &Path, words: &[&str]) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_vip-elector"));
+    command
+        .args(words)
+        .current_dir(folder)
+        .env("RUNTIME_DIRECTORY", folder);
+    command
+}
+
+fn run(folder: &Path, words: &[&str]) -> (Option<i32>, String) {
+    said(&command(folder, words).output().unwrap())
+}
+
+/// Starts a daemon, and does not wait for it.
+fn spawn(mut command: Command) -> Daemon {
+    command.args(["--peer-watch=off", "--hostname=web2"]);
+    Daemon(
+        command
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap(),
+    )
+}
+
+fn until_it_says(folder: &Path, words: &[&str], wanted: &str) {
+    let says = || {
+        let (_, text) = run(folder, words);
+        text.contains(wanted).then_some(()).ok_or(text)
+    };
+    until(wanted, LIMIT, says).unwrap();
+}
+
+#[test]
+fn a_reload_says_how_it_has_ended_also_without_a_group() {
+    let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
+    let folder = folder.path();
+    let _daemon = spawn(consul.command(folder, &[]));
+    until_it_says(folder, &["reload"], "is in force");
+    for (more, expected, why) in [
+        ("interval: soon", 1, "a.yml line 3"),
+        ("", 0, "is in force"),
+        ("vip-elector: {namespace: other}", 1, "this needs a restart"),
+    ] {
+        write(
+            folder,
+            "a",
+            &format!("dcs-type: consul\ntrigger-key: vip/a\n{more}\n"),
+        );
+        let (status, text) = run(folder, &["reload"]);
+        assert!(
+            status == Some(expected) && text.contains(why),
+            "{status:?}: {text}"
+        );
+    }
+    // The files in force are those of the last reload that was not refused.
+    write(folder, "a", "[");
+    let (_, text) = said(&consul.run(folder, &["status"]));
+    assert!(text.contains("vip/a  web1 leads"), "{text}");
+    fs::remove_file(folder.join("a.yml")).unwrap();
+    assert_eq!(run(folder, &["reload"]).0, Some(0));
+}
+
+#[test]
+fn a_daemon_without_a_control_socket_is_reloaded_by_a_signal_and_no_other_program_is() {
+    let (consul, folder) = (Consul::with(led(&GROUPS)), folder(GROUPS));
+    let folder = folder.path();
+    let daemon = Daemon::start(&consul, folder);
+    fs::remove_file(folder.join(format!("{}.control", daemon.0.id()))).unwrap();
+    write(folder, "c", "[");
+    until_it_says(folder, &["reload"], "c.yml");
+    fs::remove_file(folder.join("c.yml")).unwrap();
+    until_it_says(folder, &["reload"], "was sent SIGHUP");
+
+    let mut other = Daemon(Command::new("sleep").arg("60").spawn().unwrap());
+    assert_eq!(
+        run(folder, &["reload", &other.0.id().to_string()]).0,
+        Some(1)
+    );
+    assert_eq!(other.0.try_wait().unwrap(), None);
+}
+
+#[test]
+fn a_hangup_while_the_first_file_is_read_is_neither_deadly_nor_lost() {
+    use std::io::Write;
+    use std::os::unix::fs::OpenOptionsExt;
+
+    let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
+    let (folder, file) = (folder.path(), folder.path().join("a.yml"));
+    // A pipe holds the daemon at the moment of reading.
+    nix::unistd::mkfifo(&file, nix::sys::stat::Mode::S_IRWXU).unwrap();
+    let daemon = spawn(command(
+        folder,
+        &["--vip-manager-config=a.yml", "--addr", &consul.url],
+    ));
+    let mut options = fs::File::options();
+    options.write(true).custom_flags(nix::libc::O_NONBLOCK);
+    let open = || options.open(&file).map_err(|error| error.to_string());
+    let mut pipe = until("the daemon to read", LIMIT, open).unwrap();
+    fs::remove_file(&file).unwrap();
+    write(folder, "a", "[");
+    kill(
+        Pid::from_raw(daemon.0.id().try_into().unwrap()),
+        Signal::SIGHUP,
+    )
+    .unwrap();
+    pipe.write_all(b"dcs-type: consul\ntrigger-key: vip/a\n")
+        .unwrap();
+    drop(pipe);
+    until_it_says(
+        folder,
+        &["status", "--trigger-key=vip/a", "--addr", &consul.url],
+        "is not YAML",
+    );
+}
+
+#[test]
+fn a_typo_in_the_only_file_blocks_no_command() {
+    for flag in ["--vip-manager-config=a.yml", "--config-dir=."] {
+        let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
+        let folder = folder.path();
+        let good = format!(
+            "dcs-type: consul\ntrigger-key: vip/a\ndcs-endpoints: [{}]\n",
+            consul.url
+        );
+        write(folder, "a", &good);
+        let _daemon = spawn(command(folder, &[flag]));
+        until_it_says(folder, &["status", "--json", flag], "\"daemon\": {");
+        let mut cases = vec![(good.replace(']', ""), vec![flag])];
+        // Only root may use the flags of a daemon.
+        if geteuid().is_root() {
+            cases.extend([
+                (good.replace(']', ""), vec![]),
+                (good.replace("vip/", "vpi/"), vec![]),
+            ]);
+        }
+        for (typo, flags) in cases {
+            write(folder, "a", &typo);
+            let (status, text) = run(folder, &[&["status"], &flags[..]].concat());
+            assert_eq!(status, Some(0), "{text}");
+            assert!(
+                text.contains("vip/a  web1 leads") && text.contains("a.yml"),
+                "{text}"
+            );
+            for (word, key) in [
+                ("switchover", "vip/a/switchover"),
+                ("drain", "vip/a/drain/web2"),
+            ] {
+                let before = consul.changes().len();
+                let (_, text) = run(folder, &[&[word], &flags[..]].concat());
+                assert!(
+                    consul.changes()[before..].contains(&key.to_owned()),
+                    "{text}"
+                );
+            }
+        }
+        write(folder, "foreign", "[");
+        assert_eq!(
+            run(folder, &["drain", "--vip-manager-config=foreign.yml"]).0,
+            Some(64)
+        );
+    }
+}
+
+#[test]
+fn a_second_daemon_for_the_same_groups_exits() {
+    let (consul, own, copy) = (Consul::with(led(&GROUPS)), folder(GROUPS), folder(GROUPS));
+    let mut first = Daemon::start(&consul, own.path());
+    write(own.path(), "c", "dcs-type: consul\ntrigger-key: vip/c\n");
+    for (files, runtime) in [(&own, &own), (&own, &copy), (&copy, &own)] {
+        let mut command = consul.command(files.path(), &[]);
+        command.env("RUNTIME_DIRECTORY", runtime.path());
+        let mut second = spawn(command);
+        let ended = || {
+            second
+                .0
+                .try_wait()
+                .unwrap()
+                .ok_or_else(|| "it runs".to_owned())
+        };
+        assert_eq!(
+            until("the second to exit", LIMIT, ended).unwrap().code(),
+            Some(1)
+        );
+    }
+    assert_eq!(first.0.try_wait().unwrap(), None);
+}
+
+#[test]
+fn check_config_names_the_files_that_it_skips() {
+    let folder = folder(GROUPS);
+    for name in ["web.conf", "db.yml.bak"] {
+        fs::write(folder.path().join(name), "").unwrap();
+    }
+    let (status, text) = run(folder.path(), &["check-config", "--config-dir=."]);
+    assert_eq!(status, Some(0), "{text}");
+    assert!(text.contains("warning: file \"./web.conf\""), "{text}");
+    assert!(text.contains("skipped: ./db.yml.bak"), "{text}");
+}
