@@ -4,13 +4,38 @@
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
-use crate::site::{Outcome, Site, trial};
+use crate::site::{KEY, Outcome, Site, UNIT, VIP, trial};
 
 pub(crate) fn trials() -> Vec<Trial> {
-    vec![trial(
-        "two_instances_of_the_template_live_side_by_side",
-        side_by_side,
-    )]
+    vec![
+        trial(
+            "two_instances_of_the_template_live_side_by_side",
+            side_by_side,
+        ),
+        trial(
+            "the_units_do_without_the_group_of_calls_that_systemd_237_lacks",
+            without_the_group,
+        ),
+    ]
+}
+
+fn without_the_group(site: &Site) -> Outcome {
+    let probe = "vip-elector: {health-command: 'ls / | sort'}\n";
+    site.group("/etc/vip-manager.yml", KEY, VIP, probe)?;
+    site.group("/etc/vip-elector/web.yml", KEY, VIP, probe)?;
+    for (file, unit) in [(UNIT, UNIT), ("vip-elector@.service", "vip-elector@web")] {
+        let path = format!("/etc/systemd/system/{file}");
+        site.run(&["sed", "-i", "s/=@system-service/=@unknown/", &path])?;
+        site.systemctl(&["daemon-reload"])?;
+        // systemd 257 warns about a variable that is not set.
+        assert!(site.property(unit, "Environment")?.contains("MANAGE_VIP="));
+        site.hold_the_address(file)?;
+        site.systemctl(&["start", unit])?;
+        site.wait_for_address(VIP, true)?;
+        site.systemctl(&["reload", unit])?;
+        site.systemctl(&["stop", unit])?;
+    }
+    Ok(())
 }
 
 fn side_by_side(site: &Site) -> Outcome {
