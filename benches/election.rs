@@ -44,6 +44,8 @@ fn op(actions: &[Action], name: &str) -> OpId {
         Action::Remember { .. }
         | Action::Send { .. }
         | Action::Vouch { .. }
+        | Action::Probe { .. }
+        | Action::LookForAddress
         | Action::AskNeighbours { .. } => None,
     });
     named.unwrap_or(OpId(0))

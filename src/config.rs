@@ -124,8 +124,11 @@ pub struct Group {
     /// The virtual IPs, which always move together. Empty exactly if [`Config::manage_vip`] is off.
     /// The first one is the address that vip-manager's own settings describe.
     pub vips: Vec<Vip>,
-    /// The addresses that the file names if somebody else manages them. Only people need them.
+    /// The addresses that the file names if somebody else manages them.
     pub unmanaged: Vec<IpAddr>,
+    /// How long vip-manager may need to take the address off after the key has changed; `None` with
+    /// [`Config::manage_vip`].
+    pub removal_time: Option<Duration>,
     /// The options with which the Consul session is created.
     pub session: Session,
     /// The TTL of the check that tells Consul that this daemon is alive; at least 1 s. `None` for

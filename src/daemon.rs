@@ -63,6 +63,7 @@ use crate::status::socket::StatusSocket;
 use crate::store::hub::Hub;
 use crate::systemd::{Notification, Systemd};
 use crate::vip::kernel::marks_addresses;
+use crate::vip::probe::Prober;
 use crate::vip::shared_kernel::SharedKernel;
 
 /// How long the process waits, before it exits, to close connections to addresses that another host
@@ -210,6 +211,7 @@ async fn supervise(
     let common = Common {
         config: config.clone(),
         directory,
+        prober: Arc::new(Prober::new(kernel.clone())),
         disk: Disk::start().map_err(Error::Threads)?,
         client: client.clone(),
         hub: Hub::new(ConsulBackend::new(client.clone())),
@@ -306,7 +308,7 @@ async fn supervise(
                 }
                 info!(signal = name, "stopping");
                 systemd.tell(&Notification::Stopping);
-                stop = Some(Stop::of(groups.stop(), groups.hook_timeout()));
+                stop = Some(groups.stop());
             }
             () = stalled(stop.as_ref()) => {
                 error!(
@@ -316,7 +318,7 @@ async fn supervise(
             }
         }
         if ended.is_err() && stop.is_none() {
-            stop = Some(Stop::of(groups.stop(), groups.hook_timeout()));
+            stop = Some(groups.stop());
         }
     }
     if let Some(clients) = clients {

@@ -19,6 +19,7 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 pub use self::actions::Memory;
+pub(crate) use self::actions::Probes;
 use self::actions::{ActionRunner, next_answer, next_known};
 use crate::clock::Clock;
 use crate::election::health::Health;
@@ -86,6 +87,18 @@ pub fn run<S: Store, C: Clock, M: Memory, O: Peers>(
     seed: u64,
     world: Environment<S, C, M, O>,
 ) -> impl Future<Output = Outcome> + Send + use<S, C, M, O> {
+    run_with_probes(group, params, seed, world, None)
+}
+
+/// Does the same for a group that can find out who has its addresses.
+pub(crate) fn run_with_probes<S: Store, C: Clock, M: Memory, O: Peers>(
+    group: &str,
+    mut params: Params,
+    seed: u64,
+    world: Environment<S, C, M, O>,
+    probes: Option<Box<dyn Probes>>,
+) -> impl Future<Output = Outcome> + Send + use<S, C, M, O> {
+    params.options.probes &= probes.is_some();
     let Environment {
         store,
         clock,
@@ -99,7 +112,7 @@ pub fn run<S: Store, C: Clock, M: Memory, O: Peers>(
     } = world;
     let (one_of_many, in_crowd) = (params.options.one_of_many, params.options.in_crowd);
     let (machine, actions) = Machine::start(params, clock.now(), seed);
-    let mut runner = ActionRunner::new(group, store, memory, peers);
+    let mut runner = ActionRunner::new(group, store, memory, peers, probes);
     runner.carry_out(actions);
     runner.write_note();
     let mut driver = Driver {
@@ -111,6 +124,7 @@ pub fn run<S: Store, C: Clock, M: Memory, O: Peers>(
         stop,
         stopping: false,
         notice_ends: None,
+        has_withdrawn: false,
         one_of_many,
         in_crowd,
         published_at: Timestamp::ZERO,
@@ -135,6 +149,8 @@ struct Driver<S, C, M, O> {
     stopping: bool,
     /// When the machine gets that request at the latest, if it is held back: see [`NOTICE`].
     notice_ends: Option<Timestamp>,
+    /// Whether the machine knows that it will get it.
+    has_withdrawn: bool,
     /// Whether the process has several groups, so that not everything is published at once.
     one_of_many: bool,
     /// Whether it has so many that they do not hear every heartbeat.
@@ -187,6 +203,10 @@ impl<S: Store, C: Clock, M: Memory, O: Peers> Driver<S, C, M, O> {
                 |at: &mut _| self.clock.now() >= *at || !self.machine.backs_quick_leader();
             if self.notice_ends.take_if(is_over).is_some() {
                 self.turn(None, Some(Event::Stop));
+                continue;
+            }
+            if self.notice_ends.is_some() && !std::mem::replace(&mut self.has_withdrawn, true) {
+                self.turn(None, Some(Event::Withdraw));
                 continue;
             }
             if self.machine.only_vouches() && !self.stopping {
@@ -258,6 +278,7 @@ impl<S: Store, C: Clock, M: Memory, O: Peers> Driver<S, C, M, O> {
                 News::Vouched(answers) => Some(Event::Vouched(answers)),
             },
             found = next_answer(&mut self.runner.neighbours) => Some(Event::Neighbours(found)),
+            found = next_answer(&mut self.runner.probe) => Some(found),
             () = self.clock.sleep_until(wake_at) => None,
         }
     }
@@ -316,7 +337,9 @@ impl<S: Store, C: Clock, M: Memory, O: Peers> Driver<S, C, M, O> {
         let leader = status.holder.as_ref().filter(|_| !status.cut_off);
         let (rank, standbys) = self.machine.rank_among_standbys(leader);
         self.runner.peers.set_rank(rank, standbys);
-        let leader = leader.map(|leader| &leader.session);
+        // A host with other addresses would ask in vain.
+        let differs = status.mismatch.as_ref().is_some_and(|it| it.is_with_leader);
+        let leader = leader.filter(|_| !differs).map(|leader| &leader.session);
         self.runner.peers.follow_address(leader);
         {
             let (group, before) = (&self.runner.group, &self.snapshot_tx.borrow().status);

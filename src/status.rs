@@ -9,6 +9,7 @@ pub mod counters;
 pub mod hosts;
 pub mod http;
 mod metrics;
+pub(crate) mod mistakes;
 pub mod overview;
 mod page;
 pub mod problems;
@@ -92,6 +93,12 @@ pub struct GroupReport {
     /// The address of another host that uses this host's trigger value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub twin: Option<SocketAddr>,
+    /// Which machine has answered for an address of a key that has never had a leader, as a sentence. This host waits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub occupied: Option<String>,
+    /// The virtual IPs of this host and of others that have none in common with it, as a sentence.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mismatch: Option<String>,
     /// The hosts that vouch for this leader, so that it keeps leading while Consul is silent. `None`
     /// if this host does not lead, or if none does.
     #[serde(default)]

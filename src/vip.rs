@@ -18,6 +18,7 @@ pub mod fence;
 mod journal;
 pub mod kernel;
 pub mod pace;
+pub(crate) mod probe;
 pub mod reach;
 pub mod reconcile;
 pub mod route;

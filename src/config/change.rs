@@ -92,6 +92,7 @@ impl Group {
             trigger_value,
             vips,
             unmanaged: _,
+            removal_time: _,
             session:
                 Session {
                     ttl,

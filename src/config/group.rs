@@ -111,6 +111,7 @@ impl Draft {
             trigger_value: self.value?.value,
             vips,
             unmanaged,
+            removal_time: self.terms.removal_time,
             session: self.terms.session()?,
             liveness_ttl: self.terms.liveness_ttl(),
             priority: self.terms.priority.as_ref()?.value,

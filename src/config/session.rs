@@ -15,6 +15,7 @@ use crate::election::lease::MAX_LOCK_DELAY;
 /// The options as they were read. A field is `None` only if a problem was reported, except for
 /// `check_id`, which is optional.
 pub(super) struct SessionOptions {
+    pub(super) removal_time: Option<Duration>,
     pub(super) check_id: Option<Sourced<String>>,
     pub(super) ttl: Option<Sourced<Time>>,
     pub(super) lock_delay: Option<Sourced<Time>>,
@@ -47,11 +48,10 @@ impl SessionOptions {
     ) -> Self {
         let flags = layers.flags;
         let mut resolver = Resolver { layers, findings };
-        let lock_delay = match interval {
-            Some(interval) => (interval + LOCK_DELAY_BEYOND_INTERVAL).min(MAX_LOCK_DELAY),
-            None => LOCK_DELAY_MANAGED,
-        };
+        let removal_time = interval.map(|it| (it + LOCK_DELAY_BEYOND_INTERVAL).min(MAX_LOCK_DELAY));
+        let lock_delay = removal_time.unwrap_or(LOCK_DELAY_MANAGED);
         let terms = Self {
+            removal_time,
             check_id: resolver.text(
                 filled_flag("--check-id", flags.check_id.as_ref()),
                 "check-id",

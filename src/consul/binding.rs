@@ -5,6 +5,7 @@ mod liveness;
 mod membership;
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
@@ -67,6 +68,7 @@ pub struct Binding {
     since_source: Option<SinceSource>,
     /// The virtual IPs that this host's candidate entry says.
     addresses: Option<AddressesId>,
+    vips: Arc<[IpAddr]>,
     /// The node that the sessions belong to; known as soon as a session or our liveness check was
     /// found there. It is kept, so that another endpoint does not tie a session to another host's
     /// health. It is only forgotten when the agent of that node is gone and no session is left
@@ -94,6 +96,7 @@ impl Binding {
             reason_source: None,
             since_source: None,
             addresses: None,
+            vips: Arc::default(),
             settings: terms,
             session_node: Mutex::new(None),
             sessions: Mutex::default(),
@@ -120,6 +123,11 @@ impl Binding {
     pub fn with_addresses(mut self, addresses: Option<AddressesId>) -> Self {
         self.addresses = addresses;
         self
+    }
+
+    /// Makes this host's entry and its lists of voters name these virtual IPs.
+    pub(crate) fn with_vips(self, vips: Arc<[IpAddr]>) -> Self {
+        Self { vips, ..self }
     }
 
     /// Makes the list of voters say since when this host leads. The function returns since when it has

@@ -4,7 +4,7 @@ use std::num::NonZero;
 use std::sync::Arc;
 
 use crate::consul::kv::{Entry, KeyRead};
-use crate::election::lock::{LockRead, LockState, NotALock};
+use crate::election::lock::{LEAVING, LockRead, LockState, NotALock};
 use crate::election::voters::ListNumber;
 use crate::store::text::shell_word;
 
@@ -56,7 +56,7 @@ pub fn state(key: &str, entry: Option<&Entry>) -> LockState {
         // held.
         Some(by) => LockState::Held {
             by: by.clone(),
-            value: value(),
+            value: value().trim_end_matches(LEAVING).to_owned(),
             index,
             is_marked: is_lock(entry.flags),
             list,

@@ -37,6 +37,7 @@ use crate::status::socket::StatusSocket;
 use crate::status::takeover;
 use crate::store::hub::Hub;
 use crate::store::sharing::{CHANGES, OPERATIONS};
+use crate::vip::probe::Prober;
 use crate::vip::shared_kernel::SharedKernel;
 
 /// How many groups confirm at the same instant. The proof of a new leader waits behind their requests.
@@ -67,6 +68,7 @@ pub(super) struct Common {
     /// The machine that this host runs on, if its groups vouch for leaders and rely on that.
     pub(super) machine: Option<MachineId>,
     pub(super) kernel: Option<Arc<SharedKernel>>,
+    pub(super) prober: Arc<Prober>,
     pub(super) clock: BootClock,
     pub(super) peer_network: PeerNetwork,
     pub(super) health: watch::Receiver<Health>,
@@ -190,7 +192,8 @@ impl Common {
         let binding = Binding::new(self.client.clone(), terms_of_session)
             .with_reason_source(move || seen.borrow().public_reason())
             .with_since_source(move || role.borrow().since)
-            .with_addresses(options.addresses);
+            .with_addresses(options.addresses)
+            .with_vips(Arc::clone(&options.vips));
         Ok(GroupRuntime {
             group: Arc::clone(configured),
             terms,
@@ -207,6 +210,7 @@ impl Common {
             process: self.process,
             directory: self.directory.clone(),
             kernel: self.kernel.clone(),
+            prober: Arc::clone(&self.prober),
             clock: self.clock.clone(),
             reservation,
             snapshot_tx: snapshot_tx.clone(),
@@ -277,6 +281,8 @@ impl Common {
             in_crowd: self.is_crowded(),
             gives_up_unanswered: self.config.address_options.gives_up_unanswered,
             addresses: addresses_id(group),
+            vips: group.vips.iter().map(|vip| vip.address).collect(),
+            probes: true,
             health: Health::Unknown,
         }
     }

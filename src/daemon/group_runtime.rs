@@ -3,7 +3,9 @@
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hasher};
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::task::JoinSet;
 use tracing::warn;
@@ -22,7 +24,7 @@ use crate::election::health::Health;
 use crate::election::lease::LeaseTerms;
 use crate::election::machine::{Options, Params};
 use crate::election::note::PreviousSession;
-use crate::election::status::Outcome;
+use crate::election::status::{Occupant, Outcome};
 use crate::peers::wire::group_id;
 use crate::runtime::RuntimeDirectory;
 use crate::runtime::address::AddressFile;
@@ -32,6 +34,7 @@ use crate::store::hub::GroupClient;
 use crate::store::session_name::session_name;
 use crate::vip::conflict_monitor::MonitoredGroup;
 use crate::vip::kernel::LinkKernel;
+use crate::vip::probe::Prober;
 use crate::vip::shared_kernel::SharedKernel;
 use crate::vip::task;
 
@@ -55,6 +58,7 @@ pub(super) struct GroupRuntime {
     pub(super) process: u64,
     pub(super) directory: RuntimeDirectory,
     pub(super) kernel: Option<Arc<SharedKernel>>,
+    pub(super) prober: Arc<Prober>,
     pub(super) clock: BootClock,
     pub(super) reservation: AddressReservation,
     pub(super) snapshot_tx: watch::Sender<Snapshot>,
@@ -82,6 +86,7 @@ impl GroupRuntime {
             process,
             directory,
             kernel: shared,
+            prober,
             clock,
             reservation,
             snapshot_tx,
@@ -154,7 +159,14 @@ impl GroupRuntime {
             snapshot_tx,
             turns,
         };
-        let mut driver = Box::pin(driver::run(&name, params, seed, world));
+        let probes = Box::new(GroupProbes { prober, group });
+        let mut driver = Box::pin(driver::run_with_probes(
+            &name,
+            params,
+            seed,
+            world,
+            Some(probes),
+        ));
         async move {
             let outcome = tokio::select! {
                 outcome = &mut driver => outcome,
@@ -183,5 +195,21 @@ impl GroupRuntime {
                 Outcome::NotALock(found) => Err(Error::NotALock(found.message.clone())),
             }
         }
+    }
+}
+
+struct GroupProbes {
+    prober: Arc<Prober>,
+    group: Arc<Group>,
+}
+
+impl driver::Probes for GroupProbes {
+    fn occupant(&self, is_urgent: bool) -> BoxFuture<'static, Option<Occupant>> {
+        let (prober, group) = (Arc::clone(&self.prober), Arc::clone(&self.group));
+        Box::pin(async move { prober.occupant(&group, is_urgent).await })
+    }
+
+    fn stays_for(&self) -> Option<Duration> {
+        self.prober.stays_for(&self.group)
     }
 }

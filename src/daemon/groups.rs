@@ -10,6 +10,7 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 
 use super::common::Common;
+use super::stop::Stop;
 use super::supervisor::{FailurePolicy, GroupSupervisor, about};
 use super::{Error, stop};
 use crate::clock;
@@ -85,6 +86,7 @@ impl Groups {
     /// If a group fails whose failure ends the process.
     pub(super) async fn take(&mut self, groups: &[Arc<Group>]) -> Result<(), Error> {
         self.common.peer_network.set_vips(groups);
+        self.common.prober.set_groups(groups);
         self.common.expect_groups(groups);
         let before = std::mem::take(&mut self.groups).into_iter();
         let mut before: BTreeMap<String, GroupHandle> =
@@ -176,21 +178,22 @@ impl Groups {
         });
     }
 
-    /// Asks all groups to stop, the leaders first. Returns how many there are.
-    pub(super) fn stop(&mut self) -> usize {
+    /// Asks all groups to stop, the leaders last.
+    pub(super) fn stop(&mut self) -> Stop {
         self.is_stopping = true;
-        // In a crowd, standbys wait for turns as leaders do. Behind all leaders they would stay candidates
-        // for long, and get the locks of a host that stops at the same time.
-        let is_crowded = self.common.is_crowded();
         let (mut leaders, mut others) = (Vec::new(), Vec::new());
         for handle in &self.groups {
-            match handle.snapshot.borrow().role == Role::Leader && !is_crowded {
+            match handle.snapshot.borrow().role == Role::Leader {
                 true => leaders.push(handle.wanted.clone()),
                 false => others.push(handle.wanted.clone()),
             }
         }
         tokio::spawn(async move { stop::in_order(&leaders, &others).await });
-        self.groups.len()
+        Stop::of(
+            self.groups.len(),
+            self.hook_timeout(),
+            self.common.prober.longest_removal(),
+        )
     }
 
     /// Returns whether any group still runs.

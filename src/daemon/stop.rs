@@ -9,8 +9,8 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::common::HANDOVERS;
 use crate::systemd::{Notification, Systemd};
 
-/// How long the other groups wait for those that go first. A handover that takes longer waits for the store.
-const HEAD_START: Duration = Duration::from_millis(500);
+/// How long the leaders wait for the other groups. One that takes longer waits for the store.
+const HEAD_START: Duration = Duration::from_secs(1);
 
 /// How long a stop may go on without any group ending. After that the process exits anyway: the session then
 /// ends in Consul by itself, and the address expires in the kernel, except with `--kernel-lease=off`.
@@ -25,22 +25,22 @@ const LONGEST_PATIENCE: Duration = Duration::from_secs(20);
 const EXTENSION: Duration = Duration::from_secs(30);
 const EXTENSION_PACE: Duration = Duration::from_secs(1);
 
-/// Tells groups that they are not wanted any more: the `leaders`, and the `others` once those have ended.
+/// Tells groups that they are not wanted any more: the `others`, and the `leaders` once those have ended.
 ///
-/// Each standby that goes is work for the store and for all hosts: they read its group anew, and its leader writes
-/// another list of voters. A handover would wait behind that work, with its address on no host.
+/// The store refuses a handover to a host that is no candidate. So of two hosts that stop together, the first one to hand
+/// a lock over cannot get one. The leaders keep their addresses meanwhile.
 pub(super) async fn in_order<G>(
     leaders: &[watch::Sender<Option<G>>],
     others: &[watch::Sender<Option<G>>],
 ) {
-    dismiss(leaders).await;
+    dismiss(others).await;
     let ended = async {
-        for wanted in leaders {
+        for wanted in others {
             wanted.closed().await;
         }
     };
     let _ = timeout(HEAD_START, ended).await;
-    dismiss(others).await;
+    dismiss(leaders).await;
 }
 
 /// Tells some groups at a time, so that the first ones go on meanwhile.
@@ -62,12 +62,13 @@ pub(super) struct Stop {
 }
 
 impl Stop {
-    /// Begins the stop of so many groups. Two hooks may still have to run after the last one has ended.
-    pub(super) fn of(groups: usize, hook_timeout: Duration) -> Self {
+    /// Begins the stop of so many groups, each of which may wait for vip-manager for `removal_time`. Two hooks may still
+    /// have to run after the last one has ended.
+    pub(super) fn of(groups: usize, hook_timeout: Duration, removal_time: Duration) -> Self {
         let more = PATIENCE_OF_GROUP.saturating_mul(u32::try_from(groups).unwrap_or(u32::MAX));
         let now = Instant::now();
         Self {
-            patience: PATIENCE.saturating_add(more).min(LONGEST_PATIENCE),
+            patience: PATIENCE.saturating_add(more).min(LONGEST_PATIENCE) + removal_time,
             extension: EXTENSION.max(2 * hook_timeout + PATIENCE),
             progress_at: now,
             extended_at: now,
@@ -98,24 +99,24 @@ mod tests {
 
     use super::*;
 
-    /// Returns how long a standby goes on after the stop has begun, beside a leader that needs so long to end.
-    async fn standby_beside_handover_of(millis: u64) -> u128 {
+    /// Returns how long a leader goes on after the stop has begun, beside a standby that needs so long to end.
+    async fn leader_beside_standby_of(millis: u64) -> u128 {
         let (leader, mut leads) = watch::channel(Some(()));
         let (standby, mut stands_by) = watch::channel(Some(()));
         let start = Instant::now();
         tokio::spawn(async move { in_order(&[leader], &[standby]).await });
         tokio::spawn(async move {
-            leads.wait_for(Option::is_none).await.unwrap();
+            stands_by.wait_for(Option::is_none).await.unwrap();
             sleep_until(start + Duration::from_millis(millis)).await;
         });
-        stands_by.wait_for(Option::is_none).await.unwrap();
+        leads.wait_for(Option::is_none).await.unwrap();
         start.elapsed().as_millis()
     }
 
     #[tokio::test(start_paused = true)]
-    async fn standbys_stop_after_the_handovers_but_wait_for_no_silent_store() {
-        assert_eq!(standby_beside_handover_of(40).await, 40);
-        assert_eq!(standby_beside_handover_of(4000).await, 500);
+    async fn leaders_stop_after_the_standbys_but_wait_for_no_silent_store() {
+        assert_eq!(leader_beside_standby_of(40).await, 40);
+        assert_eq!(leader_beside_standby_of(4000).await, 1000);
     }
 
     #[tokio::test(start_paused = true)]
@@ -125,7 +126,7 @@ mod tests {
         let manager = UnixDatagram::bind(&path).unwrap();
         manager.set_nonblocking(true).unwrap();
         let systemd = Systemd::find(|name| (name == "NOTIFY_SOCKET").then(|| path.clone().into()));
-        let mut stop = Stop::of(10_000, Duration::from_secs(20));
+        let mut stop = Stop::of(10_000, Duration::from_secs(20), Duration::ZERO);
         let mut said = [0; 64];
         for _ in 0..10 {
             let waited = timeout(Duration::from_secs(19), stalled(Some(&stop))).await;

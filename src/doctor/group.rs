@@ -9,6 +9,7 @@ use crate::election::call::{Failure, FailureKind};
 use crate::election::lock::LockState;
 use crate::election::status::Unbacked;
 use crate::operate::{bring_back, lost_leader, seconds, way_out};
+use crate::status::mistakes::{IF_MISMATCHED, IF_OCCUPIED};
 use crate::status::{GroupReport, Role, twin_words};
 
 /// What Consul contains about the group.
@@ -204,6 +205,13 @@ fn judge_lock(facts: &Facts, findings: &mut Findings) {
 fn judge_free(facts: &Facts, state: &LockState, findings: &mut Findings) {
     let key = &facts.key;
     let daemon = facts.daemon.as_ref();
+    if let Some(occupied) = daemon.and_then(|daemon| daemon.occupied.as_ref()) {
+        return findings.problem(
+            "lock",
+            format!("nobody has led by {key}, and {occupied}"),
+            IF_OCCUPIED,
+        );
+    }
     let wait = daemon.and_then(GroupReport::long_wait_ms);
     let lost = facts.lost_leader();
     if let Some(left) = wait {
@@ -242,6 +250,9 @@ fn judge_free(facts: &Facts, state: &LockState, findings: &mut Findings) {
 }
 
 fn judge_candidates(facts: &Facts, candidates: &[Candidate], findings: &mut Findings) {
+    if let Some(mismatch) = facts.daemon.as_ref().and_then(|it| it.mismatch.as_ref()) {
+        findings.problem("candidates", mismatch, IF_MISMATCHED);
+    }
     let twins = candidates.iter().filter(|candidate| {
         candidate.value == facts.value && is_elsewhere(facts, candidate.node.as_ref())
     });

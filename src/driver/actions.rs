@@ -1,7 +1,7 @@
 //! Driver: carries out the actions of one group's machine, and keeps those that are under way.
 
 use std::collections::VecDeque;
-use std::future::Future;
+use std::future::{Future, ready};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,9 +13,10 @@ use tracing::trace;
 
 use super::journal;
 use crate::election::call::{Answer, Call, Failure, FailureKind, OpId};
-use crate::election::machine::Action;
+use crate::election::machine::{Action, Event};
 use crate::election::note::Note;
 use crate::election::peer::Neighbours;
+use crate::election::status::Occupant;
 use crate::peers::Peers;
 use crate::status::counters::Timed;
 use crate::store::Store;
@@ -47,6 +48,15 @@ pub trait Memory: Send {
     ) -> impl Future<Output = (bool, Option<String>)> + Send + 'static;
 }
 
+/// Tells whether somebody else has put the addresses of one group on a machine.
+pub(crate) trait Probes: Send {
+    /// Carries out [`Action::Probe`].
+    fn occupant(&self, is_urgent: bool) -> BoxFuture<'static, Option<Occupant>>;
+
+    /// Carries out [`Action::LookForAddress`].
+    fn stays_for(&self) -> Option<Duration>;
+}
+
 /// The id of a call that needed no request, and its result.
 type KnownResult = (OpId, Result<Answer, Failure>);
 
@@ -68,6 +78,9 @@ pub(super) struct ActionRunner<S, M, O> {
     /// The question which machines answer on the network of the address, while it is under way. The
     /// machine asks it to find out whether this host is cut off.
     pub(super) neighbours: Option<BoxFuture<'static, Option<Neighbours>>>,
+    probes: Option<Box<dyn Probes>>,
+    /// The question who has the address, while it is under way.
+    pub(super) probe: Option<BoxFuture<'static, Option<Event>>>,
     /// A note that is written before the next request, or when the step ends.
     next_note: Option<(OpId, Note)>,
     /// The last note, for which the creation of a session waits.
@@ -79,7 +92,13 @@ pub(super) struct ActionRunner<S, M, O> {
 }
 
 impl<S: Store, M: Memory, O: Peers> ActionRunner<S, M, O> {
-    pub(super) fn new(group: &str, store: Arc<S>, memory: M, peers: O) -> Self {
+    pub(super) fn new(
+        group: &str,
+        store: Arc<S>,
+        memory: M,
+        peers: O,
+        probes: Option<Box<dyn Probes>>,
+    ) -> Self {
         Self {
             group: group.into(),
             store,
@@ -88,6 +107,8 @@ impl<S: Store, M: Memory, O: Peers> ActionRunner<S, M, O> {
             calls: FuturesUnordered::new(),
             known: VecDeque::new(),
             neighbours: None,
+            probes,
+            probe: None,
             next_note: None,
             note: None,
             notes: FuturesUnordered::new(),
@@ -122,6 +143,14 @@ impl<S: Store, M: Memory, O: Peers> ActionRunner<S, M, O> {
                 Action::AskNeighbours { leader, within } => {
                     let asking = self.peers.ask_neighbours(leader, within);
                     self.neighbours = Some(asking.boxed());
+                }
+                Action::Probe { is_urgent } => {
+                    let asking = self.probes.as_ref().map(|it| it.occupant(is_urgent));
+                    self.probe = asking.map(|it| it.map(Event::Probed).map(Some).boxed());
+                }
+                Action::LookForAddress => {
+                    let stays_for = self.probes.as_ref().and_then(|it| it.stays_for());
+                    self.probe = Some(ready(Some(Event::Looked { stays_for })).boxed());
                 }
                 Action::Remember { op, note } => {
                     // If another group had already created the session, its name need not be written.
@@ -198,11 +227,8 @@ pub(super) async fn next_known(known: &mut VecDeque<KnownResult>) -> KnownResult
     }
 }
 
-/// Waits for the answer to the question about the neighbours. Cancel safe: the question stays under
-/// way.
-pub(super) async fn next_answer(
-    asking: &mut Option<BoxFuture<'static, Option<Neighbours>>>,
-) -> Neighbours {
+/// Waits for the answer to a question. Cancel safe: the question stays under way.
+pub(super) async fn next_answer<T>(asking: &mut Option<BoxFuture<'static, Option<T>>>) -> T {
     if let Some(answer) = asking {
         let found = answer.await;
         *asking = None;

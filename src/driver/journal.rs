@@ -10,6 +10,7 @@ use crate::election::status::{
 };
 use crate::election::time::Timestamp;
 use crate::logging::{REPEATED, TRANSITION};
+use crate::status::mistakes::{IF_MISMATCHED, IF_OCCUPIED, list};
 
 /// How late a process must wake up to count as paused: most of what a short lease has to spare.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -89,6 +90,7 @@ pub(super) fn log(group: &str, now: Timestamp, before: &Status, after: &Status) 
         );
     }
     log_takeover(group, before, after);
+    log_mistakes(group, before, after);
     log_unanswered(group, before, after);
     log_backing(group, before.backing.as_ref(), after.backing.as_ref());
     if after.overwritten > before.overwritten {
@@ -168,6 +170,32 @@ fn log_takeover(group: &str, before: &Status, after: &Status) {
             "the leader is silent and no other candidate hears it, its session was ended; if that host is well, let \
              UDP of --peer-listen through between the hosts"
         );
+    }
+}
+
+/// Logs the signs of a mistake in the file of some host.
+fn log_mistakes(group: &str, before: &Status, after: &Status) {
+    if let Some(occupant) = after.occupant.filter(|it| Some(*it) != before.occupant) {
+        warn!(group, reason = %occupant, "nobody has led by this trigger key, but its address is in use, so this host waits; {IF_OCCUPIED}");
+    }
+    if let Some(mismatch) = after
+        .mismatch
+        .as_ref()
+        .filter(|_| before.mismatch != after.mismatch)
+    {
+        let (here, there) = (list(&mismatch.ours), list(&mismatch.theirs));
+        match mismatch.is_with_leader {
+            true => warn!(
+                group,
+                here,
+                there,
+                "this host has other virtual IPs than the last leader, and leads only if no host with those can; {IF_MISMATCHED}"
+            ),
+            false => warn!(
+                group,
+                here, there, "no other candidate has the virtual IPs of this host; {IF_MISMATCHED}"
+            ),
+        }
     }
 }
 

@@ -116,6 +116,8 @@ pub enum Change {
     },
     /// Writes our trigger value again if the session still holds the lock.
     Restore(SessionId),
+    /// Writes a value that is no host's name, if the session still holds the lock. It keeps the lock.
+    Vacate(SessionId),
     /// Releases the lock.
     Release {
         /// The session that releases the lock.
@@ -239,6 +241,7 @@ impl Call {
                 Change::Free { .. } => 24,
                 Change::RegisterMember => 25,
                 Change::UnregisterMember { .. } => 26,
+                Change::Vacate(_) => 27,
             },
         })
     }
@@ -271,6 +274,7 @@ impl fmt::Display for Change {
             Self::MarkAbandoned { .. } => "marking the trigger key as vacant",
             Self::Acquire { .. } => "acquiring the lock",
             Self::Restore(_) => "restoring the trigger key",
+            Self::Vacate(_) => "taking our name out of the trigger key",
             Self::Release { .. } => "releasing the lock",
             Self::HandOver { .. } => "handing the lock over",
             Self::RegisterCandidate(_) => "registering as a candidate",

@@ -1,7 +1,8 @@
 //! Pure: the hosts that may lead next, as each has entered itself below the trigger key.
 
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::election::session::SessionId;
@@ -81,6 +82,17 @@ pub struct GroupRead {
     pub drained: Vec<String>,
     /// The hosts that vouch for the leader, from the key `<trigger key>/voters`.
     pub voters: Option<VotersRead>,
+    /// The virtual IPs that these keys name.
+    pub vips: NamedVips,
+}
+
+/// The virtual IPs of the hosts of a group. Earlier versions name none.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NamedVips {
+    /// Those of each candidate, by its session.
+    pub(crate) of_candidates: Vec<(SessionId, Arc<[IpAddr]>)>,
+    /// Those of the leader that has written the list of voters.
+    pub(crate) of_list: Arc<[IpAddr]>,
 }
 
 /// A request that another host should lead: the key `<trigger key>/switchover`.

@@ -78,6 +78,9 @@ pub const VACANT: &str = "(vacant)";
 /// What a lock says after an operator has declared that the last leader is off.
 pub const FORCED: &str = "(forced)";
 
+/// What follows the name of a leader that waits for vip-manager to take the address off.
+pub(crate) const LEAVING: &str = " (leaving)";
+
 /// A key that is not a lock, described in the terms of its store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NotALock {

@@ -16,10 +16,12 @@
 //! longer waited for is dropped.
 
 mod adopting;
+mod agreement;
 mod attempt;
 mod backing;
 mod candidacy;
 mod exchange;
+mod first_leader;
 mod group;
 mod group_watch;
 mod guard;
@@ -37,6 +39,7 @@ mod predecessor;
 mod preflight;
 mod question;
 mod reachability;
+mod report;
 mod resigning;
 mod session;
 mod setback;
@@ -46,6 +49,7 @@ mod tenure;
 #[cfg(test)]
 mod tests;
 mod troubles;
+mod vacating;
 mod vouching;
 mod watch;
 
@@ -70,7 +74,7 @@ use crate::election::note::PreviousSession;
 use crate::election::peer::{Datagram, Message, VoterAnswer};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
-use crate::election::status::{Outcome, Phase, Status};
+use crate::election::status::Outcome;
 use crate::election::target::VipOrder;
 use crate::election::time::Timestamp;
 use crate::election::voters::LOYALTY;
@@ -169,6 +173,12 @@ impl Machine {
             }
             Event::Vouched(answers) => self.vouched(now, &answers),
             Event::Neighbours(neighbours) => self.core.record_neighbours(now, neighbours),
+            Event::Probed(found) => self.core.probed(now, found),
+            Event::Looked { stays_for } => {
+                if let State::Resigning(resigning) = &mut self.state {
+                    resigning.looked(&self.core, now, stays_for);
+                }
+            }
             Event::Reachability { leader, found } => {
                 self.core.record_reachability(now, leader, found);
             }
@@ -179,7 +189,9 @@ impl Machine {
                 }
             }
             Event::Health(health) => self.core.health = health,
+            Event::Withdraw => self.core.has_withdrawn = true,
             Event::Stop => {
+                self.core.has_withdrawn = true;
                 self.core.stopping = true;
                 self.core.leave_members(now);
             }
@@ -276,69 +288,6 @@ impl Machine {
     /// Returns whether this host is still doing what it has waited for its turn for.
     pub fn uses_turn(&self) -> bool {
         matches!(&self.state, State::Resigning(resigning) if resigning.uses_turn())
-    }
-
-    /// Returns the state of the machine, as other parts of the daemon see it.
-    pub fn status(&self) -> Status {
-        let session = self.state.live_session();
-        let carried = self.core.carried.as_ref();
-        let leads = carried.is_some() || self.member.leading().is_some();
-        let standby = self.member.standby().filter(|_| self.takes_part());
-        let setback = self.core.setback().filter(|_| !leads);
-        let vouches_for = standby.and_then(|standby| standby.vouches_for(&self.core, self.now));
-        let holder = standby.and_then(Standby::holder);
-        let holder = holder.filter(|holder| Some(&holder.session) != self.session().as_ref());
-        Status {
-            phase: match (carried, &self.state) {
-                (Some(carried), _) => Phase::Leading(carried.tenure.lease),
-                (None, State::Adopting(_)) => Phase::Adopting,
-                (None, State::Clearing) => Phase::Clearing,
-                (None, State::Preflight(_)) => Phase::Preflight,
-                (None, State::Joining(_)) => Phase::Joining,
-                (None, State::InSession(_)) => match &self.member.position {
-                    Position::Standby(_) => Phase::Standby,
-                    Position::Leading(leading) => Phase::Leading(leading.tenure.lease),
-                },
-                (None, State::Resigning(_)) => Phase::Resigning,
-                (None, State::Stopped(outcome)) => Phase::Stopped(outcome.clone()),
-            },
-            session: self.session(),
-            address_answers: self.core.address_answers(holder.as_ref()),
-            unanswered: self.core.unanswered().filter(|_| leads),
-            came_unanswered: leads && self.core.came_unanswered(),
-            holder,
-            vouches_for: vouches_for.clone(),
-            ending: self.core.ending.clone(),
-            blocker: self.core.blocker().or(setback).cloned(),
-            was_blocked: self.core.blocker().is_none() && setback.is_some(),
-            lock_delay: standby
-                .and_then(|standby| standby.lock_delay(&self.core, self.now))
-                .filter(|_| vouches_for.is_none() && !leads),
-            trouble: self
-                .core
-                .troubles
-                .values()
-                .max_by_key(|trouble| trouble.severity())
-                .cloned(),
-            not_a_lock: standby
-                .and_then(Standby::not_a_lock)
-                .filter(|_| !self.core.was_lock())
-                .cloned(),
-            overwritten: self.core.overwritten,
-            health: self.core.fitness(),
-            drained: self.core.is_drained(),
-            candidate: session.is_some_and(|session| session.candidacy.registered)
-                && !self.core.params.options.witness,
-            lost: self.core.lost.clone(),
-            handed_to: self.core.handed_to.clone(),
-            predecessor: self.core.predecessor.clone(),
-            twin: self.core.twin.map(|(address, _)| address),
-            refused_request: self.core.refused_request.clone(),
-            deposed: self.core.deposed.clone(),
-            cut_off: self.core.is_cut_off(),
-            backing: self.core.shown_backing.clone(),
-            caution: self.core.shown_caution().filter(|_| leads),
-        }
     }
 
     fn session(&self) -> Option<SessionId> {
@@ -504,19 +453,6 @@ impl Machine {
                 core.actions.push(Action::Vouch { to, question });
             }
         }
-    }
-
-    fn show_backing(&mut self, now: Timestamp) {
-        let core = &self.core;
-        let shown = match (&core.carried, &self.state) {
-            (Some(carried), _) => Some(core.shown_backing(now, &carried.session, true)),
-            (None, State::InSession(session)) => self
-                .member
-                .leading()
-                .map(|leading| core.shown_backing(now, &session.id, leading.stands_on_voters(now))),
-            (None, _) => None,
-        };
-        self.core.shown_backing = shown.filter(|_| self.core.params.terms.is_managed());
     }
 
     fn next_state(&mut self, now: Timestamp) -> Option<State> {

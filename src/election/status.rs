@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -73,6 +73,37 @@ pub struct Status {
     /// Whether this host leads, and the address did not answer before it did. Only an operator should
     /// move it back.
     pub came_unanswered: bool,
+    /// The machine because of which this host does not become the first leader of its key.
+    pub occupant: Option<Occupant>,
+    /// The virtual IPs of this host and of others, if they have none in common.
+    pub mismatch: Option<Mismatch>,
+}
+
+/// A machine outside of the group that answers for one of its addresses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Occupant {
+    pub(crate) address: IpAddr,
+    pub(crate) mac: [u8; 6],
+}
+
+impl fmt::Display for Occupant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mac = self.mac.map(|byte| format!("{byte:02x}")).join(":");
+        write!(
+            f,
+            "the machine with the MAC {mac} has answered for {}",
+            self.address
+        )
+    }
+}
+
+/// The virtual IPs of two hosts that have none in common.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Mismatch {
+    pub(crate) ours: Arc<[IpAddr]>,
+    pub(crate) theirs: Arc<[IpAddr]>,
+    /// Whether the other host is the last leader.
+    pub(crate) is_with_leader: bool,
 }
 
 /// How many standbys get no answer from the address of their leader.

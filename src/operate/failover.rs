@@ -103,6 +103,11 @@ impl Operator<'_> {
                 Err(why) => failed.push(refused(key, &why)),
             }
         }
+        // Who ends the wait for a lost leader does not mean to force a mistyped key as well.
+        if waits.iter().any(|(_, wait)| wait.occupied.is_none()) {
+            let first = waits.extract_if(.., |(_, wait)| wait.occupied.is_some());
+            failed.extend(first.map(|(key, _)| refused(key, &Refusal::NotNamed)));
+        }
         // Beside groups without a leader, those that have one are not meant.
         Ok((
             waits,

@@ -237,6 +237,7 @@ mod tests {
             candidates: Vec::new(),
             witnesses: Vec::new(),
             members: Vec::new(),
+            vips: Default::default(),
             request: index.map(|index| candidate::Request { index, to: None }),
             drained: Vec::new(),
             voters: None,

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::data::HostData;
 use super::text::{one_line, seconds, sentence, since_when};
 use super::view::{GroupView, HostRole, Lock};
-use crate::election::candidate::GroupRead;
+use crate::election::candidate::{Candidate, GroupRead};
 use crate::election::lock::{FORCED, LockState, VACANT};
+use crate::status::mistakes::{IF_OCCUPIED, list};
 use crate::status::{GroupReport, twin_words};
 
 /// Returns what is wrong in a group. `written` is the trigger value that the key contains.
@@ -80,12 +81,19 @@ fn other_addresses(below: &GroupRead) -> Option<String> {
         .filter(|one| one.addresses.is_some());
     let first = hosts.next()?;
     let others = hosts.filter(|one| one.addresses != first.addresses);
-    let others: Vec<&str> = others.map(|one| one.value.as_str()).collect();
+    let name = |host: &Candidate| {
+        let mut named = below.vips.of_candidates.iter();
+        match named.find(|(of, _)| *of == host.session) {
+            Some((_, vips)) => format!("{} ({})", host.value, list(vips)),
+            None => host.value.clone(),
+        }
+    };
+    let others: Vec<String> = others.map(name).collect();
     (!others.is_empty()).then(|| {
         format!(
             "{} and {} have different virtual IPs for this key, and do not hand over to each other: compare `ip` and \
              `addresses` in their files",
-            first.value,
+            name(first),
             others.join(", ")
         )
     })
@@ -118,6 +126,9 @@ pub(crate) fn way_out(state: &LockState) -> String {
 
 fn nobody(view: &GroupView, state: &LockState) -> String {
     let daemon = view.daemon.as_ref();
+    if let Some(occupied) = daemon.and_then(|daemon| daemon.occupied.as_ref()) {
+        return format!("nobody leads: {}; {IF_OCCUPIED}", sentence(occupied));
+    }
     let wait = daemon.and_then(GroupReport::long_wait_ms);
     if let Some(left) = wait.filter(|_| state.holder().is_none()) {
         return format!(

@@ -63,6 +63,11 @@ pub fn has_address(address: IpAddr) -> bool {
     getifaddrs().is_ok_and(|mut all| all.any(|one| ip(&one) == Some(address)))
 }
 
+/// Returns whether the kernel says that this host does not have an address.
+pub(crate) fn lacks_address(address: IpAddr) -> bool {
+    getifaddrs().is_ok_and(|mut all| all.all(|one| ip(&one) != Some(address)))
+}
+
 fn ip(one: &InterfaceAddress) -> Option<IpAddr> {
     let own = one.address.as_ref()?;
     let v4 = own.as_sockaddr_in().map(|own| own.ip().into());

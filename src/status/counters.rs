@@ -217,7 +217,7 @@ impl Timed {
             | Call::Change(Change::SetVoters { .. })
             | Call::Change(Change::Free { .. })
             | Call::Change(Change::Acquire { .. })
-            | Call::Change(Change::Restore(_))
+            | Call::Change(Change::Restore(_) | Change::Vacate(_))
             | Call::Change(Change::Release { .. })
             | Call::Change(Change::HandOver { .. })
             | Call::RegisterLivenessCheck { .. }

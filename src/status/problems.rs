@@ -8,6 +8,7 @@ use serde::Serialize;
 use crate::election::status::Feature;
 use crate::election::time::Timestamp;
 use crate::status::hosts::{Host, Part};
+use crate::status::mistakes::{self, IF_MISMATCHED};
 use crate::status::snapshot::Snapshot;
 use crate::status::twin_words;
 use crate::status::words::HostWords;
@@ -115,6 +116,12 @@ fn unsorted(group: &Snapshot, now: Now<'_>, said: &BTreeSet<&str>) -> Vec<Proble
     if let Some(twin) = group.status.twin {
         let (what, remedy) = twin_words(own, twin);
         add(Level::Warning, format!("{what}; {remedy}"));
+    }
+    if let Some(mismatch) = group.status.mismatch.as_ref().map(mistakes::describe) {
+        add(
+            Level::Warning,
+            format!("{own}: {mismatch}; {IF_MISMATCHED}"),
+        );
     }
     let Some(leader) = group.leader() else {
         let why = group.why().unwrap_or_default();

@@ -199,6 +199,9 @@ impl Snapshot {
                 | Event::Heard { .. }
                 | Event::Vouched(_)
                 | Event::Neighbours(_)
+                | Event::Probed(_)
+                | Event::Looked { .. }
+                | Event::Withdraw
                 | Event::Reachability { .. }
                 | Event::Moved(_)
                 | Event::Health(_)
@@ -424,6 +427,7 @@ impl Snapshot {
             | NotLeading::Blocked(_)
             | NotLeading::WasBlocked(_)
             | NotLeading::Follows(_)
+            | NotLeading::Occupied(_)
             | NotLeading::HealthUnknown
             | NotLeading::Trouble(_)
             | NotLeading::Free(_) => None,

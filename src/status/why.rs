@@ -6,7 +6,7 @@ use std::mem::discriminant;
 use crate::election::call::FailureKind;
 use crate::election::health::Health;
 use crate::election::lock::NotALock;
-use crate::election::status::{Ending, LockDelay, Outcome, Phase, Status, Trouble};
+use crate::election::status::{Ending, LockDelay, Occupant, Outcome, Phase, Status, Trouble};
 use crate::election::target::Blocker;
 use crate::status::change::stopped;
 
@@ -35,6 +35,7 @@ pub(super) enum NotLeading<'a> {
     Follows(&'a str),
     HealthUnknown,
     Trouble(&'a Trouble),
+    Occupied(Occupant),
     LockDelay(LockDelay),
     Free(Option<&'a Ending>),
 }
@@ -65,6 +66,7 @@ impl<'a> NotLeading<'a> {
                     (None, _, None, Some(leader)) => Self::Follows(leader),
                     (None, Health::Unknown | Health::Stale, None, None) => Self::HealthUnknown,
                     (None, Health::Good, None, None) => trouble
+                        .or(status.occupant.map(Self::Occupied))
                         .or(status.lock_delay.map(Self::LockDelay))
                         .unwrap_or(Self::Free(ending)),
                 }
@@ -90,7 +92,7 @@ impl<'a> NotLeading<'a> {
     pub(super) fn for_other_hosts(&self) -> Option<String> {
         match self {
             Self::Unhealthy(reason) => Some((*reason).to_owned()),
-            Self::Blocked(_) | Self::WasBlocked(_) => Some(self.to_string()),
+            Self::Blocked(_) | Self::WasBlocked(_) | Self::Occupied(_) => Some(self.to_string()),
             Self::Trouble(trouble) => match trouble.kind {
                 FailureKind::CheckCritical
                 | FailureKind::CheckPending
@@ -142,6 +144,7 @@ impl fmt::Display for NotLeading<'_> {
                 "this host has led several times and could not hold the address, so it lets others go first for a \
                  while; the last reason: {blocker}"
             ),
+            Self::Occupied(occupant) => write!(f, "nobody has led by this trigger key, and {occupant}"),
             Self::Follows(leader) => write!(f, "{leader} leads"),
             Self::HealthUnknown => f.write_str("it is not known yet whether this host is healthy"),
             Self::Trouble(trouble) => f.write_str(&trouble.message),

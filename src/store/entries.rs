@@ -12,7 +12,7 @@
 //! ```
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::num::NonZero;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::calendar::rfc3339;
 use crate::election::candidate::{
-    AddressesId, Candidate, Contact, GroupRead, Member, Request, Secret,
+    AddressesId, Candidate, Contact, GroupRead, Member, NamedVips, Request, Secret,
 };
 use crate::election::lease::MAX_LOCK_DELAY;
 use crate::election::session::SessionId;
@@ -32,9 +32,11 @@ use crate::store::text::{is_name, shorten};
 /// are left out.
 pub(crate) const MAX_CANDIDATES: usize = GroupRead::MAX_CANDIDATES;
 
-/// The longest candidate entry that is read, in bytes. The entries that this program writes have a
-/// third of this length.
+/// The longest candidate entry that is read, in bytes. Without its virtual IPs, an entry has less than 400.
 const MAX_ENTRY: usize = 1024;
+
+/// How much of that the virtual IPs may take. Earlier versions would ignore a candidate with a longer entry.
+const MAX_VIPS: usize = 600;
 
 /// The longest list of voters that is read, in bytes. It has room for [`MAX_CANDIDATES`] hosts with
 /// the longest names.
@@ -105,7 +107,11 @@ pub(crate) struct Entry {
 }
 
 /// Returns the content of a candidate's entry. `since` is when the host became a candidate.
-pub(crate) fn describe(candidate: &Candidate, since: SystemTime) -> serde_json::Result<Vec<u8>> {
+pub(crate) fn describe(
+    candidate: &Candidate,
+    vips: &[IpAddr],
+    since: SystemTime,
+) -> serde_json::Result<Vec<u8>> {
     let contact = candidate.contact;
     serde_json::to_vec(&WireCandidate {
         session: candidate.session.as_str(),
@@ -117,7 +123,14 @@ pub(crate) fn describe(candidate: &Candidate, since: SystemTime) -> serde_json::
         secret: contact.map(|contact| hex(&contact.secret)),
         machine: candidate.machine.map(machine_text),
         addresses: candidate.addresses.map(|id| format!("{:016x}", id.0)),
+        vips: named(vips),
     })
+}
+
+/// Returns all these addresses if there is room, or else none: by some of them, hosts might seem to differ.
+fn named(vips: &[IpAddr]) -> &[IpAddr] {
+    let fits = serde_json::to_vec(vips).is_ok_and(|text| text.len() <= MAX_VIPS);
+    if fits { vips } else { &[] }
 }
 
 /// Returns the content of a member's entry.
@@ -135,6 +148,7 @@ pub(crate) fn describe_member(
 /// Returns the content of the list of voters. `since` is when the leader that writes it began to lead.
 pub(crate) fn describe_voters(
     voters: &Voters,
+    vips: &[IpAddr],
     since: Option<SystemTime>,
 ) -> serde_json::Result<Vec<u8>> {
     let hosts = voters.hosts.iter();
@@ -142,6 +156,7 @@ pub(crate) fn describe_voters(
         number: voters.number.0.get(),
         lock_delay_ms: milliseconds(voters.lock_delay),
         since: since.map(rfc3339),
+        vips: named(vips).to_vec(),
         unlisted_wait_ms: Some(milliseconds(voters.unlisted_wait)),
         peers: hosts
             .clone()
@@ -168,6 +183,7 @@ pub(crate) fn read(
         request: None,
         drained: Vec::new(),
         voters: None,
+        vips: NamedVips::default(),
     };
     let mut ignored = Vec::new();
     for (key, entry) in entries {
@@ -177,7 +193,8 @@ pub(crate) fn read(
         let outcome = if name == SWITCHOVER {
             request(&entry).map(|request| group.request = Some(request))
         } else if name == VOTERS {
-            let (read, problem) = voters(&entry);
+            let (read, vips, problem) = voters(&entry);
+            group.vips.of_list = named(&vips).into();
             group.voters = Some(read);
             problem.map_or(Ok(()), Err)
         } else if let Some(value) = name.strip_prefix(CANDIDATES) {
@@ -187,13 +204,21 @@ pub(crate) fn read(
                 Some(_) if group.candidates.len() == MAX_CANDIDATES => {
                     Err(format!("there are {MAX_CANDIDATES} others"))
                 }
-                Some(session) => candidate(value, session, &entry)
-                    .map(|candidate| group.candidates.push(candidate)),
+                Some(session) => candidate(value, session, &entry).map(|(candidate, vips)| {
+                    if !vips.is_empty() {
+                        group
+                            .vips
+                            .of_candidates
+                            .push((candidate.session.clone(), vips.into()));
+                    }
+                    group.candidates.push(candidate);
+                }),
             }
         } else if let Some(value) = name.strip_prefix(WITNESSES) {
             match entry.session.clone() {
                 Some(session) if group.witnesses.len() < MAX_CANDIDATES => {
-                    candidate(value, session, &entry).map(|witness| group.witnesses.push(witness))
+                    candidate(value, session, &entry)
+                        .map(|(witness, _)| group.witnesses.push(witness))
                 }
                 Some(_) => Err(format!("there are {MAX_CANDIDATES} others")),
                 None => Ok(()),
@@ -249,7 +274,11 @@ fn member(value: &str, entry: &Entry) -> Result<Member, String> {
     })
 }
 
-fn candidate(value: &str, session: SessionId, entry: &Entry) -> Result<Candidate, String> {
+fn candidate(
+    value: &str,
+    session: SessionId,
+    entry: &Entry,
+) -> Result<(Candidate, Vec<IpAddr>), String> {
     let value = trigger_value(value)?;
     let wire: WireCandidateRead = parse(entry, MAX_ENTRY)?;
     let contact = match (wire.peer, wire.secret) {
@@ -259,7 +288,7 @@ fn candidate(value: &str, session: SessionId, entry: &Entry) -> Result<Candidate
             return Err("peer and secret go together".to_owned());
         }
     };
-    Ok(Candidate {
+    let candidate = Candidate {
         value: value.to_owned(),
         session,
         priority: wire.priority,
@@ -267,12 +296,13 @@ fn candidate(value: &str, session: SessionId, entry: &Entry) -> Result<Candidate
         contact,
         machine: wire.machine.as_deref().and_then(machine),
         addresses: wire.addresses.as_deref().and_then(addresses),
-    })
+    };
+    Ok((candidate, wire.vips))
 }
 
 /// Reads the list of voters. If it cannot be read, it names nobody, so that every host waits until
-/// the last leader has certainly given up. Also returns what is wrong with it.
-fn voters(entry: &Entry) -> (VotersRead, Option<String>) {
+/// the last leader has certainly given up. Also returns that leader's virtual IPs, and what is wrong with the list.
+fn voters(entry: &Entry) -> (VotersRead, Vec<IpAddr>, Option<String>) {
     let (wire, problem) = match parse::<WireVoters>(entry, MAX_VOTERS) {
         Ok(wire) => (wire, None),
         Err(problem) => (WireVoters::default(), Some(problem)),
@@ -303,7 +333,7 @@ fn voters(entry: &Entry) -> (VotersRead, Option<String>) {
         voters,
         since,
     };
-    (read, problem)
+    (read, wire.vips, problem)
 }
 
 fn machine_text(machine: MachineId) -> String {
@@ -371,6 +401,8 @@ struct WireCandidate<'a> {
     machine: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     addresses: Option<String>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    vips: &'a [IpAddr],
 }
 
 #[derive(Deserialize, Serialize)]
@@ -393,6 +425,8 @@ struct WireVoters {
     #[serde(default)]
     peers: BTreeMap<String, SocketAddr>,
     unlisted_wait_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    vips: Vec<IpAddr>,
 }
 
 /// The fields of a candidate entry that are read. The session is not one of them, because the store
@@ -406,6 +440,8 @@ struct WireCandidateRead {
     secret: Option<String>,
     machine: Option<String>,
     addresses: Option<String>,
+    #[serde(default)]
+    vips: Vec<IpAddr>,
 }
 
 fn hex(secret: &Secret) -> String {

@@ -90,6 +90,8 @@ mod tests {
             lock_delay_left_ms: None,
             unlisted_wait_left_ms: None,
             twin: None,
+            occupied: None,
+            mismatch: None,
             voters: None,
             no_voters: None,
             on_voters_since: None,

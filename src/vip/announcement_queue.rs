@@ -22,7 +22,7 @@ use crate::clock;
 use crate::election::time::Timestamp;
 use crate::error_chain::Chain;
 use crate::lock::lock;
-use crate::vip::answers::Answers;
+use crate::vip::answers::{Answers, ExpectedAnswers};
 use crate::vip::pace::Pace;
 
 /// The rate limit for announcements: a switch handles broadcast frames on one slow processor, and
@@ -168,6 +168,21 @@ impl AnnouncementQueue {
     /// Those of [`Announcer::solicit`].
     pub fn ask_others(&self, link: &Link, source: IpAddr, address: IpAddr) -> Result<(), Error> {
         self.shared.announcer.solicit(link, source, address)
+    }
+
+    /// Asks who has an address, in the name of `source` or else of nobody, and returns all answers as they come.
+    pub(super) fn ask_all(
+        &self,
+        link: &Link,
+        source: Option<IpAddr>,
+        address: IpAddr,
+    ) -> Result<ExpectedAnswers, Error> {
+        let answers = self.answers.receive(link.index, address)?;
+        match source {
+            Some(source) => self.shared.announcer.solicit(link, source, address)?,
+            None => self.shared.announcer.probe(link, address)?,
+        }
+        Ok(answers)
     }
 
     async fn answer_to(

@@ -122,6 +122,7 @@ impl Told {
             candidates: ready.iter().map(candidate).collect(),
             witnesses: Vec::new(),
             members: Vec::new(),
+            vips: Default::default(),
             request: None,
             drained: drained.iter().map(|host| (*host).to_owned()).collect(),
             voters: None,

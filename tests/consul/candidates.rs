@@ -208,6 +208,7 @@ async fn a_handover_is_one_commit() {
             voters: None,
             witnesses: Vec::new(),
             members: Vec::new(),
+            vips: Default::default(),
         }
     );
 

@@ -14,7 +14,8 @@ use crate::DAEMON;
 type Test = fn(&mut Cluster, &str) -> Result<(), Box<dyn Error>>;
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let tests: [(&str, Test); 3] = [
+    let tests: [(&str, Test); 4] = [
+        ("a_handover_waits_for_a_vip_manager_that_is_late", waits),
         ("vip_manager_follows_the_elector_through_a_stop", |c, l| {
             follows(c, l, Fault::Stop)
         }),
@@ -35,7 +36,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 fn run(test: Test) -> Result<(), Failed> {
     let vip_manager = parts::vip_manager().map_err(|error| chain(&error))?;
     let setup = Setup::new()
-        .daemon(Program::elector(DAEMON))
+        .daemon(Program::elector(DAEMON).args(["--lock-delay=2s"]))
         .companion(Program::new(vip_manager).args(["--config={config}"]));
     setup.run(test).map_err(Failed::from)
 }
@@ -48,6 +49,36 @@ fn follows(cluster: &mut Cluster, leader: &str, fault: Fault) -> Result<(), Box<
     } else {
         Err(format!("{outcome:?}").into())
     }
+}
+
+/// The leader's vip-manager reads the key later than its successor's, and within its interval.
+fn waits(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
+    let file = cluster
+        .host(leader)?
+        .directory()
+        .join(cluster.group().file());
+    let slow = std::fs::read_to_string(&file)?.replace("interval: 1000", "interval: 9000");
+    // The lock-delay is set, so the reload does not start the group over.
+    std::fs::write(&file, slow)?;
+    cluster.reload_daemon(leader)?;
+    cluster
+        .host(leader)?
+        .log()
+        .wait_for("reloaded", 0, SETTLE_LIMIT)?;
+    let start = Instant::now();
+    cluster.freeze_companion(leader)?;
+    cluster.begin_to_stop_daemon(leader)?;
+    // Longer than the liveness check lasts, and than a stop may otherwise take.
+    std::thread::sleep(Duration::from_secs(6));
+    cluster.thaw_companion(leader)?;
+    assert!(cluster.wait_for_daemon(leader)?.success());
+    cluster.wait_for_successor(start, leader, SETTLE_LIMIT)?;
+    assert_eq!(cluster.overlap(start..Instant::now())?, Duration::ZERO);
+    cluster
+        .host(leader)?
+        .log()
+        .wait_for("lock handed over", 0, SETTLE_LIMIT)?;
+    Ok(())
 }
 
 /// Freezes every vip-manager: the lock moves, and the address does not.

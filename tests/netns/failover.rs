@@ -11,11 +11,11 @@ use vip_lab::time::until;
 
 use crate::DAEMON;
 
-type Outcome<T = ()> = Result<T, Box<dyn Error>>;
+pub(crate) type Outcome<T = ()> = Result<T, Box<dyn Error>>;
 type Test = fn(&mut Cluster, &str, &str) -> Outcome;
 
-const LIMIT: Duration = Duration::from_secs(40);
-const FORCE: [&str; 2] = ["failover", "--force"];
+pub(crate) const LIMIT: Duration = Duration::from_secs(40);
+pub(crate) const FORCE: [&str; 2] = ["failover", "--force"];
 const COMMAND: &str = "vip-elector failover --force";
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -271,7 +271,7 @@ fn replace(cluster: &mut Cluster, hosts: &[&str]) -> Outcome {
     Ok(())
 }
 
-fn set_address(cluster: &Cluster, host: &str, verb: &str) -> Outcome {
+pub(crate) fn set_address(cluster: &Cluster, host: &str, verb: &str) -> Outcome {
     let vip = cluster.vip();
     let address = format!("{vip}/{}", if vip.is_ipv6() { 128 } else { 32 });
     let mut words = vec!["address", verb, &address, "dev", "eth0"];
@@ -302,7 +302,7 @@ fn refused(cluster: &Cluster, host: &str, words: &[&str], why: &str) -> Outcome 
 }
 
 /// Runs a command with the settings of the host's daemon. Returns whether it has succeeded, and all that it has printed.
-fn run(cluster: &Cluster, host: &str, words: &[&str]) -> Outcome<(bool, String)> {
+pub(crate) fn run(cluster: &Cluster, host: &str, words: &[&str]) -> Outcome<(bool, String)> {
     let output = cluster.host(host)?.command(DAEMON).args(words).output()?;
     let said = String::from_utf8([output.stdout, output.stderr].concat())?;
     Ok((output.status.success(), said))

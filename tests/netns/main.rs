@@ -24,12 +24,14 @@ mod hooks;
 mod managed;
 mod many;
 mod members;
+mod mistakes;
 mod network;
 mod operate;
 mod postgres;
 mod privileges;
 mod reload;
 mod remembered;
+mod stopping;
 mod switch;
 mod takeover;
 mod tokens;
@@ -67,6 +69,8 @@ fn main() -> ExitCode {
         .chain(postgres::trials())
         .chain(operate::trials())
         .chain(failover::trials())
+        .chain(mistakes::trials())
+        .chain(stopping::trials())
         .chain(endings::trials())
         .chain(daemon::trials())
         .chain(network::trials())

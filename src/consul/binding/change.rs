@@ -12,7 +12,7 @@ use crate::consul::request::Operation;
 use crate::consul::txn::{Keys, Op, Part, Write};
 use crate::election::call::{Answer, Change, Failure, FailureKind, VotersChange};
 use crate::election::candidate::Candidate;
-use crate::election::lock::{LockState, VACANT};
+use crate::election::lock::{LEAVING, LockState, VACANT};
 use crate::election::session::SessionId;
 use crate::election::voters::ListNumber;
 use crate::store::entries;
@@ -59,7 +59,7 @@ struct Transaction<'a> {
     doing: String,
     /// The key of the entry that a handover checks, or of a member's entry. Otherwise empty.
     other_key: String,
-    /// The content of the entry or the list that is written. Otherwise empty.
+    /// The content of the entry, the list or the value that is written. Otherwise empty.
     content: Vec<u8>,
 }
 
@@ -79,14 +79,22 @@ impl<'a> Transaction<'a> {
                 let doing = locking("change the voters beside the lock", session);
                 if let Some(voters) = voters {
                     let since = binding.since_source.as_ref().map(|since| since());
-                    content = entries::describe_voters(voters, since).map_err(|why| {
-                        error::unavailable(&doing, &format!("the list cannot be written: {why}"))
-                    })?;
+                    content =
+                        entries::describe_voters(voters, &binding.vips, since).map_err(|why| {
+                            error::unavailable(
+                                &doing,
+                                &format!("the list cannot be written: {why}"),
+                            )
+                        })?;
                 }
                 doing
             }
             Change::Free { .. } => format!("free the lock of key '{key}'"),
             Change::Restore(session) => locking("restore the value", session),
+            Change::Vacate(session) => {
+                content = format!("{}{LEAVING}", binding.settings.value).into_bytes();
+                locking("change the value", session)
+            }
             Change::Release { session, .. } => {
                 format!("release the lock of key '{key}' with session {session}")
             }
@@ -111,7 +119,7 @@ impl<'a> Transaction<'a> {
                     machine: settings.machine,
                     addresses: binding.addresses,
                 };
-                content = entries::describe(&candidate, SystemTime::now()).map_err(
+                content = entries::describe(&candidate, &binding.vips, SystemTime::now()).map_err(
                     // Cannot happen: strings and numbers can always be serialized.
                     |why| {
                         error::unavailable(&doing, &format!("the entry cannot be written: {why}"))
@@ -157,7 +165,7 @@ impl<'a> Transaction<'a> {
             Change::Release { registered, .. } | Change::DetachSession { registered, .. } => {
                 *registered
             }
-            Change::Restore(_) => false,
+            Change::Restore(_) | Change::Vacate(_) => false,
             Change::SetVoters { .. }
             | Change::Free { .. }
             | Change::HandOver { .. }
@@ -264,6 +272,10 @@ impl<'a> Transaction<'a> {
             Change::Restore(session) => vec![
                 Op::CheckSession(key, session),
                 Op::Lock(trigger(ours), session),
+            ],
+            Change::Vacate(session) => vec![
+                Op::CheckSession(key, session),
+                Op::Lock(trigger(&self.content), session),
             ],
             Change::Release {
                 session,

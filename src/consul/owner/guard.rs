@@ -195,7 +195,8 @@ impl Key {
 /// would look like a leader to the other program for ever.
 const fn takes_back(change: &Change) -> bool {
     match change {
-        Change::Release { .. }
+        Change::Vacate(_)
+        | Change::Release { .. }
         | Change::UnregisterCandidate(_)
         | Change::UnregisterMember { .. }
         | Change::DetachSession { .. } => true,

@@ -9,6 +9,7 @@ use crate::election::health::Health;
 use crate::election::note::Note;
 use crate::election::peer::{Datagram, Neighbours, Reachability, VoterAnswer};
 use crate::election::session::SessionId;
+use crate::election::status::Occupant;
 use crate::election::target::VipReport;
 use crate::election::time::Timestamp;
 
@@ -47,6 +48,13 @@ pub enum Event {
     Vouched(Vec<VoterAnswer>),
     /// The answer to [`Action::AskNeighbours`].
     Neighbours(Neighbours),
+    /// The answer to [`Action::Probe`].
+    Probed(Option<Occupant>),
+    /// The answer to [`Action::LookForAddress`].
+    Looked {
+        /// How long vip-manager may need to take the address off; `None` if it is not on this host.
+        stays_for: Option<Duration>,
+    },
     /// Whether the address of another leader answers this host.
     Reachability {
         /// The session of that leader.
@@ -58,6 +66,8 @@ pub enum Event {
     Moved(Option<Contact>),
     /// How fit this host is to lead has changed.
     Health(Health),
+    /// [`Event::Stop`] will come soon. Until then this host vouches, but is no candidate.
+    Withdraw,
     /// The machine must give everything up and stop.
     Stop,
     /// The machine may give up the lock, if it still wants that.
@@ -107,6 +117,13 @@ pub enum Action {
         /// How long an answer is of use.
         within: Duration,
     },
+    /// Ask the network whether another machine has one of the addresses, and report the result with [`Event::Probed`].
+    Probe {
+        /// Whether the group's start waits for it. The others may go on for days, and must be few.
+        is_urgent: bool,
+    },
+    /// Look whether vip-manager has the address on this host, and report the result with [`Event::Looked`].
+    LookForAddress,
 }
 
 /// Why [`Machine::step`](super::Machine::step) must be called at a deadline. In a trace, this shows

@@ -5,6 +5,8 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::Core;
@@ -52,6 +54,9 @@ pub(super) struct Group {
     /// The trigger values of the hosts that must not lead.
     drained: BTreeSet<String>,
     voters: Option<VotersRead>,
+    vips: Vec<(SessionId, Arc<[IpAddr]>)>,
+    /// The virtual IPs of the last leader, if one is known. Empty if it has named none.
+    pub(super) leader_vips: Option<Arc<[IpAddr]>>,
     pub(super) drain: Drain,
 }
 
@@ -74,6 +79,7 @@ impl Group {
             drained,
             voters,
             members,
+            vips,
             index: _,
         } = read;
         self.arrivals.retain(|(_, at)| now < *at + SETTLING);
@@ -102,6 +108,10 @@ impl Group {
         self.candidates = candidates;
         self.request = request;
         self.drained = drained.into_iter().collect();
+        self.vips = vips.of_candidates;
+        if voters.is_some() && voters != self.voters {
+            self.leader_vips = Some(vips.of_list);
+        }
         self.voters = voters;
         self.witnesses = witnesses;
         if self.members_since.is_none() || self.members != members {
@@ -132,8 +142,7 @@ impl Group {
 
     /// Returns whether a host is fit to lead that has none of these trigger values.
     pub(super) fn has_candidate_except(&self, values: [&str; 2]) -> bool {
-        let mut all = self.candidates.iter().map(|one| one.value.as_str());
-        all.any(|value| !values.contains(&value) && !self.is_drained(value))
+        self.fit().any(|one| !values.contains(&one.value.as_str()))
     }
 
     /// Returns whether a new candidate was one a moment ago, with another session. If that counted as coming and
@@ -199,11 +208,23 @@ impl Group {
         self.drained.contains(value)
     }
 
-    /// Returns the other candidates that may lead. A drained host may still have an entry, until it
+    /// Returns the candidates that may lead. A drained host may still have an entry, until it
     /// learns that it is drained.
-    fn fit_others(&self, own: &SessionId) -> impl Iterator<Item = &Candidate> {
-        self.others(own)
+    pub(super) fn fit(&self) -> impl Iterator<Item = &Candidate> {
+        self.candidates
+            .iter()
             .filter(|candidate| !self.is_drained(&candidate.value))
+    }
+
+    fn fit_others(&self, own: &SessionId) -> impl Iterator<Item = &Candidate> {
+        self.fit()
+            .filter(move |candidate| candidate.session != *own)
+    }
+
+    /// Returns the virtual IPs that a candidate names.
+    pub(super) fn vips_of(&self, session: &SessionId) -> Arc<[IpAddr]> {
+        let named = self.vips.iter().find(|(of, _)| of == session);
+        named.map(|(_, vips)| Arc::clone(vips)).unwrap_or_default()
     }
 
     pub(super) fn by_session(&self, session: &SessionId) -> Option<&Candidate> {
@@ -308,7 +329,7 @@ impl Core {
     /// Returns whether this host is fit to lead, and nothing prevents it from holding the address.
     pub(super) fn may_lead(&self) -> bool {
         !self.params.options.witness
-            && !self.stopping
+            && !self.has_withdrawn
             && self.fitness() == Health::Good
             && self.blocker().is_none()
     }

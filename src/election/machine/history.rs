@@ -61,6 +61,8 @@ pub(super) struct History {
     overwritten: Option<SessionId>,
     /// The index at which another host was last seen to hold the lock.
     led_elsewhere_at: u64,
+    /// Whether the key has ever been another lock than the one that a host writes in place of a missing key.
+    has_trace: bool,
 }
 
 /// How many keys, lists and sessions are remembered. A snapshot that is older than that costs some time.
@@ -123,6 +125,11 @@ impl History {
 
     /// Records what the newest state of the key says.
     fn note(&mut self, state: &LockState) {
+        self.has_trace |= match state {
+            LockState::Held { .. } | LockState::Released { .. } => true,
+            LockState::Abandoned { value, list, .. } => value != VACANT || list.is_some(),
+            LockState::Missing | LockState::NotALock { .. } => false,
+        };
         if let LockState::Held { by, index, .. } = state
             && !self.sessions.contains(by)
         {
@@ -183,7 +190,7 @@ impl Core {
     }
 
     /// Takes a key that somebody wrote over for a lock if a candidate holds it. A host that started
-    /// after that has never seen the mark of the lock.
+    /// after that has never seen the mark of the lock. The holder's entry also says which addresses it has.
     fn recognise_lock(&mut self) {
         let history = &mut self.history;
         let holder = history.overwritten.as_ref();
@@ -192,6 +199,9 @@ impl Core {
         {
             let holder = Some(holder.clone());
             history.lock = Some(SeenLock { holder });
+        }
+        if let Some(holder) = history.lock.as_ref().and_then(|lock| lock.holder.clone()) {
+            self.record_leader_vips(&holder);
         }
     }
 
@@ -287,6 +297,11 @@ impl Core {
 
     pub(super) const fn has_seen_other_leader(&self) -> bool {
         self.history.led_elsewhere_at > 0
+    }
+
+    /// Returns whether anything shows that the key has had a leader, or an operator has said that it may have one.
+    pub(super) const fn has_trace_of_leader(&self) -> bool {
+        self.history.has_trace
     }
 
     /// Returns whether the key was a lock before somebody wrote over it.
@@ -390,6 +405,7 @@ impl Core {
     /// key was still as it was at `index`. If another host has led since, Consul has gone back to that
     /// state in between, and that host may still act.
     pub(super) fn record_acquire(&mut self, now: Timestamp, index: u64) {
+        self.history.has_trace = true;
         let terms = &self.params.terms;
         if self.history.led_elsewhere_at > index && terms.keeps(Rule::RestoredStateIsWaitedOut) {
             self.history.led_elsewhere_at = 0;

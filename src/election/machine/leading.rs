@@ -132,7 +132,9 @@ impl Leading {
         }
         core.group
             .challengers(own, options.priority)
-            .filter(|(_, since)| now >= *since + after)
+            .filter(|(candidate, since)| {
+                now >= *since + after && !core.has_other_addresses(candidate)
+            })
             .filter(|(candidate, since)| !core.has_fallen_silent(&candidate.value, Some(*since)))
             .max_by_key(|(candidate, _)| candidate.priority)
             .map(|(candidate, _)| candidate.value.clone())
@@ -146,6 +148,7 @@ impl Leading {
         let since = core
             .group
             .challengers(own, options.priority)
+            .filter(|(candidate, _)| !core.has_other_addresses(candidate))
             .map(|(_, since)| since);
         Some((since.min()? + after).max(self.tenure.since + NEWS_DELAY))
     }

@@ -111,7 +111,7 @@ impl Core {
 /// Returns how this host's own entry has to change. A host that is about to be a candidate writes none.
 fn wanted(core: &Core, session: Option<&Session>) -> Option<Change> {
     let is_read = core.minds_voters() && core.group.members_since.is_some();
-    if !is_read || core.stopping || core.wants_turn {
+    if !is_read || core.has_withdrawn || core.wants_turn {
         return None;
     }
     let is_renamed =

@@ -1,5 +1,7 @@
 //! Pure: the parameters of a machine.
 
+use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::election::candidate::{AddressesId, Contact};
@@ -66,6 +68,11 @@ pub struct Options {
     pub in_crowd: bool,
     /// Which virtual IPs this host would hold, if it manages any.
     pub addresses: Option<AddressesId>,
+    /// These addresses themselves.
+    pub vips: Arc<[IpAddr]>,
+    /// Whether the driver can tell who has them: see [`Action::Probe`](super::Action::Probe) and
+    /// [`Action::LookForAddress`](super::Action::LookForAddress).
+    pub probes: bool,
     /// Whether a leader hands over when its address answers no standby.
     pub gives_up_unanswered: bool,
     /// The health of this host, until an event changes it.
@@ -90,6 +97,8 @@ impl Default for Options {
             most_quick_hosts: usize::MAX,
             in_crowd: false,
             addresses: None,
+            vips: Arc::default(),
+            probes: false,
             gives_up_unanswered: false,
             health: Health::Good,
         }

@@ -14,6 +14,7 @@ use super::joining::Joining;
 use super::leading::HandoverPlan;
 use super::notice::Notice;
 use super::session::Session;
+use super::vacating::Vacating;
 use super::{CALL_TIMEOUT, Core, DeadlineReason, LOW_PRIORITY_DELAY, State};
 use crate::election::backoff::Backoff;
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind, OpId, Successor};
@@ -81,6 +82,8 @@ enum Step {
     },
     /// Waiting until it is written down that the session is spent.
     Spend(OpId),
+    /// Waiting until vip-manager has taken the address off.
+    Vacate(Vacating),
     HandOver(Successor, Attempt),
     /// Waiting until the successor says that it leads.
     Receipt(Notice),
@@ -147,6 +150,7 @@ impl Resigning {
     pub(super) fn deadline(&self, core: &Core) -> Option<(Timestamp, DeadlineReason)> {
         let next = match &self.step {
             Step::AddressOff { .. } | Step::Spend(_) => None,
+            Step::Vacate(vacating) => vacating.deadline(),
             Step::Receipt(notice) => Some((notice.due, DeadlineReason::Retry)),
             Step::Withdraw { attempt, .. }
             | Step::Look { attempt, .. }
@@ -164,18 +168,21 @@ impl Resigning {
     /// Returns whether heartbeats should tell the other hosts at `at` that the process is alive. A
     /// process with many groups gives their locks away one after the other. A host that considered
     /// it dead meanwhile would end the session of all of them. This is limited in time, because
-    /// this host may be cut off.
+    /// this host may be cut off. The wait for vip-manager has its own limit.
     fn is_heard(&self, core: &Core, at: Timestamp) -> bool {
         let until = self.heard_until.filter(|_| self.holds_the_lock());
         core.params.options.one_of_many && until.is_some_and(|until| at < until)
+            || matches!(self.step, Step::Vacate(_))
     }
 
     /// Returns whether the session still has the lock, as far as it knows.
     pub(super) fn holds_the_lock(&self) -> bool {
         match &self.step {
-            Step::AddressOff { .. } | Step::Spend(_) | Step::HandOver(..) | Step::Release(_) => {
-                true
-            }
+            Step::AddressOff { .. }
+            | Step::Spend(_)
+            | Step::Vacate(_)
+            | Step::HandOver(..)
+            | Step::Release(_) => true,
             Step::Withdraw { .. }
             | Step::Look { .. }
             | Step::Receipt(_)
@@ -241,6 +248,7 @@ impl Resigning {
         let withdraw_timeout = core.queued_timeout(withdraw_timeout).min(MANY_TIMEOUT);
         match &mut self.step {
             Step::AddressOff { .. } | Step::Spend(_) | Step::Receipt(_) => {}
+            Step::Vacate(vacating) => vacating.send(core, now, session, timeout),
             Step::Withdraw { attempt, .. } => {
                 attempt.send_if_due(core, now, withdraw_timeout, || {
                     Call::Change(Change::UnregisterCandidate(session.clone()))
@@ -316,11 +324,21 @@ impl Resigning {
         if !matches!(self.step, Step::Spend(waiting) if waiting == op) {
             return;
         }
-        self.step = if kept {
-            self.give_away(core, now)
-        } else {
-            Step::Destroy(Attempt::Due(now))
+        let is_beside_manager = core.params.options.probes && !core.params.terms.is_managed();
+        self.step = match (kept, is_beside_manager) {
+            (true, true) => Step::Vacate(Vacating::new(now)),
+            (true, false) => self.give_away(core, now),
+            (false, _) => Step::Destroy(Attempt::Due(now)),
         };
+    }
+
+    pub(super) fn looked(&mut self, core: &Core, now: Timestamp, stays_for: Option<Duration>) {
+        if let Step::Vacate(vacating) = &mut self.step
+            && vacating.looked(now, stays_for)
+        {
+            self.heard_until = Some(now + MANY_TIMEOUT);
+            self.step = self.give_away(core, now);
+        }
     }
 
     pub(super) fn completed(
@@ -330,8 +348,14 @@ impl Resigning {
         op: OpId,
         result: Result<Answer, Failure>,
     ) -> Option<State> {
+        if let Step::Vacate(vacating) = &mut self.step
+            && !vacating.completed(core, now, op, &result)
+        {
+            // The lock-delay gives vip-manager its time instead.
+            self.step = Step::Destroy(Attempt::Due(now));
+        }
         match &self.step {
-            Step::AddressOff { .. } | Step::Spend(_) | Step::Receipt(_) => None,
+            Step::AddressOff { .. } | Step::Spend(_) | Step::Vacate(_) | Step::Receipt(_) => None,
             Step::Withdraw { name, attempt } => {
                 attempt.answered_by(op)?;
                 self.step = match result {

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::backing::Backing;
+use super::first_leader::FirstLeader;
 use super::group::Group;
 use super::history::History;
 use super::liveness::Liveness;
@@ -53,6 +54,9 @@ pub(super) struct Core {
     /// The last list of voters that was in force beside such a host.
     pub(super) list_beside_twin: Option<ListNumber>,
     pub(super) stopping: bool,
+    /// Whether this host stops, or is about to.
+    pub(super) has_withdrawn: bool,
+    pub(super) first_leader: FirstLeader,
     /// Whether one of several groups wants to give up its lock, and whether it may.
     pub(super) wants_turn: bool,
     /// The last leader, if it waits to hear that this host leads.
@@ -130,6 +134,8 @@ impl Core {
             leftover,
             predecessor: None,
             stopping: false,
+            has_withdrawn: false,
+            first_leader: FirstLeader::default(),
             wants_turn: false,
             receipt_to: None,
             has_turn: false,

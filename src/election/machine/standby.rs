@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use self::turn::AFTER_ALL_RANKS;
+use super::agreement::GIVES_WAY_FOR;
 use super::leading::Leading;
 use super::member::{DELAY_AFTER_SETBACK, Next};
 use super::tenure::Tenure;
@@ -44,6 +45,8 @@ pub(super) struct Standby {
     backoff: Backoff,
     /// The index of an abandoned lock, and when that state was first proven.
     abandoned: Option<(u64, Timestamp)>,
+    /// The same for a released lock, and when it was first seen.
+    released: Option<(u64, Timestamp)>,
     /// When the last proof was asked for.
     proven_at: Option<Timestamp>,
     /// Whether the last acquire was refused because of the lock-delay, and nothing has been proven
@@ -110,6 +113,7 @@ impl Standby {
             not_before: now,
             backoff: Backoff::default(),
             abandoned: None,
+            released: None,
             proven_at: None,
             delayed: false,
             hint: 0,
@@ -234,9 +238,17 @@ impl Standby {
         into: &mut Vec<(Timestamp, DeadlineReason)>,
     ) {
         into.extend(self.wanted(core, own).map(|(at, reason, _)| (at, reason)));
+        into.extend(core.probe_deadline().filter(|_| self.waits_for_lock(own)));
+    }
+
+    const fn waits_for_lock(&self, own: Option<&SessionId>) -> bool {
+        own.is_some() && matches!(self.view, View::Known(LockState::Abandoned { .. }))
     }
 
     pub(super) fn send(&mut self, core: &mut Core, now: Timestamp, own: Option<&SessionId>) {
+        if self.waits_for_lock(own) {
+            core.probe(now);
+        }
         let Some((at, _, request)) = self.wanted(core, own) else {
             return;
         };
@@ -310,6 +322,8 @@ impl Standby {
             View::Known(LockState::Missing) if can_hold => retry(Request::Mark { index: None }),
             View::Known(LockState::Released { index }) if can_hold => {
                 let at = at.max(core.campaign_after).max(core.forgotten_until());
+                let released = self.released.filter(|_| core.is_outvoted());
+                let at = released.map_or(at, |(_, since)| at.max(since + GIVES_WAY_FOR));
                 let voters = core.voters_when_taken(false, true);
                 acquire(at, DeadlineReason::Retry, index, voters)
             }
@@ -326,8 +340,12 @@ impl Standby {
                     index: Some(*index),
                 })
             }
-            View::Known(LockState::Abandoned { index, list, value }) if can_hold => {
-                let turn_at = core.turn_at(own?, self.waited_out(core, *list), value == VACANT);
+            // A voter that lets others go first frees the lock instead: they may not be on the list.
+            View::Known(LockState::Abandoned { index, list, value })
+                if can_hold && !(core.is_outvoted() && core.voters_of(*list).is_some()) =>
+            {
+                let free_at = self.waited_out(core, *list).max(core.unused_at()?);
+                let turn_at = core.turn_at(own?, free_at, value == VACANT);
                 let at = at.max(core.campaign_after).max(turn_at);
                 let voters = core.voters_when_taken(list.is_some(), false);
                 acquire(at, DeadlineReason::WaitedOut, index, voters)
@@ -372,6 +390,11 @@ impl Standby {
         if matches!(state, LockState::Released { .. }) && lets_others_go_first {
             // This host could not hold the address lately, or nobody could reach it here.
             core.campaign_after = core.campaign_after.max(now + DELAY_AFTER_SETBACK);
+        }
+        if let LockState::Released { index } = state
+            && self.released.is_none_or(|(seen, _)| seen != index)
+        {
+            self.released = Some((index, now));
         }
         if let LockState::Held { by, .. } = &state {
             core.question.about(now, by);

@@ -1,10 +1,12 @@
 //! Tests of the machine: edge cases, the transition table, and invariants under any events.
 
 mod adoption;
+mod agreement;
 mod answers;
 mod bench;
 mod crowd;
 mod drain;
+mod first_leader;
 mod giving_way;
 mod lists;
 mod lock_delay;
@@ -20,6 +22,7 @@ mod slow;
 mod stopping_voter;
 mod table;
 mod takeover;
+mod vacating;
 mod vouching;
 
 use std::sync::Arc;
@@ -36,7 +39,7 @@ use crate::election::lock::{LockRead, LockState};
 use crate::election::note::Note;
 use crate::election::peer::{Datagram, GroupId};
 use crate::election::session::SessionId;
-use crate::election::status::{Ending, Feature};
+use crate::election::status::{Ending, Feature, Phase};
 use crate::election::target::{Blocker, VipReport, VipTarget};
 
 const D: Duration = Duration::from_secs(3);

@@ -7,10 +7,10 @@ use thiserror::Error;
 use crate::election::lock::LockState;
 use crate::election::voters::{Host, Voters};
 use crate::operate::remarks::lost_leader;
-use crate::operate::text::one_line;
+use crate::operate::text::{one_line, sentence};
 use crate::status::GroupReport;
 
-/// A long wait for a lost leader.
+/// A long wait for a lost leader, or for a machine that has the address of a key without one.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Wait {
     /// The index at which the lock was seen free; `None` if there was no key.
@@ -20,6 +20,8 @@ pub(super) struct Wait {
     /// The hosts on which its process may run, and where to ask them.
     pub(super) processes: Vec<(String, SocketAddr)>,
     pub(super) vips: Vec<VirtualIp>,
+    /// Who has answered for the address, if the wait is that of a first leader.
+    pub(super) occupied: Option<String>,
 }
 
 /// An address of the group, with its interface on this host if that is known.
@@ -58,6 +60,10 @@ pub(super) enum Refusal {
         "the trigger key has changed meanwhile; see `vip-elector status`, and try again if the hosts still wait"
     )]
     Changed,
+    #[error(
+        "its address may belong to another group; to force this one, name its trigger key alone"
+    )]
+    NotNamed,
 }
 
 /// Returns the long wait of a group, if it has one. `configured` are the addresses in its file, and `is_own` says whether
@@ -78,6 +84,19 @@ pub(super) fn wait(
             lock.list().is_some() || voters.is_some()
         }
     };
+    if let Some(occupied) = daemon
+        .and_then(|it| it.occupied.as_ref())
+        .filter(|_| !is_guarded)
+    {
+        // Nothing is asked: that the address answers is why this host waits, and a proxy may do so for ever.
+        return Ok(Some(Wait {
+            index: lock.index(),
+            leader: None,
+            processes: Vec::new(),
+            vips: Vec::new(),
+            occupied: Some(sentence(occupied)),
+        }));
+    }
     let leader = lost_leader(lock);
     let followed = daemon.and_then(|daemon| daemon.leader.as_deref());
     if let Some(leader) = leader.filter(|_| leader == followed) {
@@ -102,12 +121,18 @@ pub(super) fn wait(
         leader: leader.map(one_line),
         processes,
         vips,
+        occupied: None,
     }))
 }
 
 impl Wait {
     /// Returns what the operator vouches for.
     pub(super) fn promise(&self) -> String {
+        if let Some(occupied) = &self.occupied {
+            return format!(
+                "{occupied}; with --force you vouch that it does not use the address: if it does, two hosts have it from now on"
+            );
+        }
         let name = self.leader.as_ref().map(|name| format!(" ({name})"));
         let unasked = match self.processes.is_empty() {
             true => {

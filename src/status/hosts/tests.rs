@@ -24,6 +24,7 @@ fn entries(ready: &[&str], drained: &[&str]) -> GroupRead {
         candidates: ready.iter().map(candidate).collect(),
         witnesses: Vec::new(),
         members: Vec::new(),
+        vips: Default::default(),
         request: None,
         drained: drained.iter().map(|host| (*host).to_owned()).collect(),
         voters: None,

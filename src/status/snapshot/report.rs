@@ -13,7 +13,7 @@ use crate::election::time::Timestamp;
 use crate::lock::lock;
 use crate::status::change::Change;
 use crate::status::why::NotLeading;
-use crate::status::{AddressConflict, GroupReport, UnansweredAddress};
+use crate::status::{AddressConflict, GroupReport, UnansweredAddress, mistakes};
 
 /// For how long a conflict is reported after it was last heard. Two holders answer each other at least
 /// each minute, and one that stays quiet is asked about as often.
@@ -48,6 +48,8 @@ impl Snapshot {
             lock_delay_left_ms: self.lock_delay_left(now).map(millis),
             unlisted_wait_left_ms: self.unlisted_wait_left(now).map(millis),
             twin: self.status.twin,
+            occupied: self.status.occupant.map(|it| it.to_string()),
+            mismatch: self.status.mismatch.as_ref().map(mistakes::describe),
             voters: self.voters().map(<[String]>::to_vec),
             no_voters: match &self.status.backing {
                 Some(Backing::Nobody(why)) => Some(why.to_string()),

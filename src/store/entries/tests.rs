@@ -44,7 +44,7 @@ fn read_all(entries: Vec<(&str, Entry)>) -> (GroupRead, Vec<String>) {
 
 #[test]
 fn an_entry_is_written_for_people_and_programs() {
-    let text = describe(&candidate("s1", Some(contact())), UNIX_EPOCH).unwrap();
+    let text = describe(&candidate("s1", Some(contact())), &[], UNIX_EPOCH).unwrap();
     let text = String::from_utf8(text);
     let zeros = "0".repeat(60);
     assert_eq!(
@@ -54,7 +54,7 @@ fn an_entry_is_written_for_people_and_programs() {
             env!("CARGO_PKG_VERSION")
         )
     );
-    let text = describe(&candidate("s1", None), UNIX_EPOCH).unwrap();
+    let text = describe(&candidate("s1", None), &[], UNIX_EPOCH).unwrap();
     assert!(!String::from_utf8(text).unwrap().contains("peer"));
 }
 
@@ -62,7 +62,7 @@ fn an_entry_is_written_for_people_and_programs() {
 fn what_is_written_is_read_back() {
     for contact in [None, Some(contact())] {
         let own = SessionId::new("as consul says");
-        let text = describe(&candidate("as it says itself", contact), UNIX_EPOCH);
+        let text = describe(&candidate("as it says itself", contact), &[], UNIX_EPOCH);
         assert!(text.as_ref().unwrap().len() < MAX_ENTRY / 2);
         let held = entry(&text.unwrap(), Some(own.as_str()));
         let (group, ignored) = read_all(vec![("candidates/my host", held)]);
@@ -85,6 +85,7 @@ fn what_is_written_is_read_back() {
                 voters: None,
                 witnesses: Vec::new(),
                 members: Vec::new(),
+                vips: Default::default(),
             }
         );
     }
@@ -239,7 +240,7 @@ fn voters() -> Voters {
 
 #[test]
 fn a_list_of_voters_is_read_back() {
-    let text = describe_voters(&voters(), None).unwrap();
+    let text = describe_voters(&voters(), &[], None).unwrap();
     assert_eq!(
         String::from_utf8_lossy(&text),
         r#"{"number":77,"lock_delay_ms":3000,"hosts":{"host1":"0000000000000001","my \"host\"":"ffffffffffffffff"},"peers":{"host1":"10.0.0.1:8547"},"unlisted_wait_ms":600000}"#
@@ -265,7 +266,7 @@ fn a_list_that_cannot_be_read_names_nobody() {
 
 #[test]
 fn a_witness_is_no_candidate() {
-    let text = describe(&candidate("s1", Some(contact())), UNIX_EPOCH).unwrap();
+    let text = describe(&candidate("s1", Some(contact())), &[], UNIX_EPOCH).unwrap();
     let (group, ignored) = read_all(vec![
         ("witnesses/third", entry(&text, Some("s1"))),
         ("witnesses/gone", entry(&text, None)),
@@ -309,4 +310,53 @@ fn a_member_is_read_back_without_a_session() {
         }]
     );
     assert_eq!((group.candidates.len(), ignored.len()), (0, 1));
+}
+
+/// Released versions read no longer entry than this one does.
+#[test]
+fn an_entry_names_all_its_addresses_or_none_and_is_never_too_long() {
+    let address = "[ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff%4294967295]:65535"
+        .parse()
+        .unwrap();
+    let longest = Candidate {
+        priority: -1000,
+        lock_delay: MAX_LOCK_DELAY,
+        machine: Some(MachineId(1)),
+        addresses: Some(AddressesId(1)),
+        ..candidate(
+            &"s".repeat(36),
+            Some(Contact {
+                address,
+                ..contact()
+            }),
+        )
+    };
+    for count in 1..60 {
+        let vips: Vec<IpAddr> = (0..count)
+            .map(|last| [10, 0, 0, 100 + last].into())
+            .collect();
+        let entry = |value| Entry {
+            value,
+            session: Some(longest.session.clone()),
+            index: 1,
+        };
+        let entries = [
+            (
+                candidate_key("k", "web1"),
+                entry(describe(&longest, &vips, UNIX_EPOCH).unwrap()),
+            ),
+            (
+                voters_key("k"),
+                entry(describe_voters(&voters(), &vips, None).unwrap()),
+            ),
+        ];
+        let (group, ignored) = read("k", 1, entries);
+        assert!(ignored.is_empty(), "{ignored:?}");
+        let expected = (count <= 46).then_some(&vips[..]);
+        assert_eq!(
+            group.vips.of_candidates.first().map(|(_, vips)| &vips[..]),
+            expected
+        );
+        assert_eq!(*group.vips.of_list, *expected.unwrap_or_default());
+    }
 }

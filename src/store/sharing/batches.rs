@@ -186,6 +186,7 @@ pub(super) fn most_operations(change: &Change) -> usize {
         Change::Free { .. } => 3,
         Change::SetVoters { .. } => 4,
         Change::Restore(_)
+        | Change::Vacate(_)
         | Change::UnregisterCandidate(_)
         | Change::UnregisterMember { .. }
         | Change::DropSwitchover { .. } => 2,

@@ -195,6 +195,7 @@ pub fn read(trigger_key: &str, listing: &Listing) -> GroupRead {
         voters: None,
         witnesses: Vec::new(),
         members: Vec::new(),
+        vips: Default::default(),
     };
     for (key, entry) in &listing.entries {
         let text = entry.value.as_deref().unwrap_or_default();

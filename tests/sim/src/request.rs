@@ -223,6 +223,7 @@ pub fn transaction(change: &Change, key: &str, standing: Standing) -> Vec<Op> {
             Op::Set(write(b"")),
             Op::Delete(list()),
         ],
+        Change::Vacate(_) => unreachable!("vip-manager is not simulated"),
         Change::Restore(session) => vec![
             Op::CheckSession(key(), session.clone()),
             Op::Lock(write(ours.as_bytes()), session.clone()),

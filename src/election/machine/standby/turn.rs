@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::election::machine::agreement::GIVES_WAY_FOR;
 use crate::election::machine::member::DELAY_AFTER_SETBACK;
 use crate::election::machine::{Core, Params};
 use crate::election::session::SessionId;
@@ -39,6 +40,7 @@ impl Core {
     ) -> Timestamp {
         let rank = self.group.better(own, self.params.options.priority);
         let last = match self.setback().is_some() || self.is_cut_off() {
+            _ if self.is_outvoted() => GIVES_WAY_FOR,
             true => DELAY_AFTER_SETBACK,
             false => Duration::ZERO,
         };

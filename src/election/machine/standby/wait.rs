@@ -27,7 +27,10 @@ impl Standby {
             View::Known(LockState::Abandoned { list, .. })
                 if self.under_way.is_none() && core.may_lead() && !core.lacks_session =>
             {
-                Some(LockDelay::Until(self.waited_out(core, *list)))
+                let unused_at = core.probably_unused_at().unwrap_or(Timestamp::ZERO);
+                Some(LockDelay::Until(
+                    self.waited_out(core, *list).max(unused_at),
+                ))
             }
             View::Known(_) | View::Unknown => None,
         }

@@ -22,6 +22,8 @@ pub(super) struct Bench {
     pub(super) vouched: Vec<u64>,
     /// How often the machine asked whether this host is cut off.
     pub(super) asked_neighbours: u32,
+    /// The question who has the address, until a test takes it.
+    pub(super) probe: Option<Action>,
     /// The notes that were written, in order.
     pub(super) notes: Vec<Note>,
     /// Whether notes can be written into the runtime directory.
@@ -91,6 +93,7 @@ impl Bench {
             sent_to: Vec::new(),
             vouched: Vec::new(),
             asked_neighbours: 0,
+            probe: None,
             notes: Vec::new(),
             remembers: true,
         };
@@ -153,6 +156,7 @@ impl Bench {
                 }
                 Action::Vouch { question, .. } => self.vouched.push(question),
                 Action::AskNeighbours { .. } => self.asked_neighbours += 1,
+                Action::Probe { .. } | Action::LookForAddress => self.probe = Some(action),
                 Action::Remember { op, note } => {
                     let kept = self.remembers;
                     if kept {
@@ -202,6 +206,7 @@ impl Bench {
             voters: None,
             witnesses: Vec::new(),
             members: Vec::new(),
+            vips: Default::default(),
         };
         self.answer("WatchGroup", Ok(Answer::Group(read)));
     }
@@ -220,6 +225,7 @@ impl Bench {
             voters: None,
             witnesses: Vec::new(),
             members: Vec::new(),
+            vips: Default::default(),
         };
         self.answer("WatchGroup", Ok(Answer::Group(read)));
     }

@@ -189,6 +189,7 @@ fn a_switchover_to_a_drained_host_is_refused_with_the_reason() {
         drained: vec!["web3".to_owned()],
         witnesses: Vec::new(),
         members: Vec::new(),
+        vips: Default::default(),
         voters: None,
     };
     bench.answer("WatchGroup", Ok(Answer::Group(read)));

@@ -302,3 +302,14 @@ fn a_host_deletes_the_entry_with_its_earlier_name() {
     show(&mut bench, 7, all(), vec![member("before", 1)]);
     assert!(bench.asks("UnregisterMember"));
 }
+
+#[test]
+fn a_host_that_is_about_to_stop_vouches_and_is_no_candidate() {
+    let mut bench = standby_at(1);
+    bench.answer("RegisterCandidate", Ok(Answer::Done));
+    bench.step(Event::Withdraw);
+    bench.answer("UnregisterCandidate", Ok(Answer::Done));
+    bench.step(super::vouching::heartbeat(7));
+    assert_eq!(bench.vouched, [7]);
+    assert!(!bench.asks("RegisterMember"));
+}

@@ -75,7 +75,7 @@ fn answer(call: &Call, index: u64, choice: u8) -> Result<Answer, Failure> {
         | Call::Change(Change::SetVoters { .. })
         | Call::Change(Change::Free { .. })
         | Call::Change(Change::Acquire { .. })
-        | Call::Change(Change::Restore(_))
+        | Call::Change(Change::Restore(_) | Change::Vacate(_))
         | Call::Change(Change::Release { .. })
         | Call::Change(Change::HandOver { .. })
         | Call::RegisterLivenessCheck { .. }
@@ -98,6 +98,7 @@ fn answer(call: &Call, index: u64, choice: u8) -> Result<Answer, Failure> {
             voters: None,
             witnesses: Vec::new(),
             members: Vec::new(),
+            vips: Default::default(),
         }),
     })
 }
@@ -253,7 +254,7 @@ impl Watcher {
                     self.spent.insert(session.clone());
                 }
                 Call::Change(Change::Acquire { session, .. })
-                | Call::Change(Change::Restore(session)) => {
+                | Call::Change(Change::Restore(session) | Change::Vacate(session)) => {
                     assert!(
                         !self.spent.contains(session),
                         "asked for by a spent session"

@@ -390,6 +390,7 @@ pub(super) fn listing(
         }),
         witnesses: Vec::new(),
         members: Vec::new(),
+        vips: Default::default(),
     }
 }
 

@@ -156,6 +156,9 @@ impl World<'_> {
                     self.send_datagram(host, group, &contact, datagram);
                 }
                 Action::Vouch { to, question } => self.vouch(host, group, to, question),
+                Action::Probe { .. } | Action::LookForAddress => {
+                    unreachable!("simulated hosts have no probes")
+                }
                 Action::AskNeighbours { .. } => {
                     // Every machine is on, and nothing is cut off from the others.
                     let answer = Input::Neighbours(Neighbours::LeaderHost);

@@ -46,6 +46,10 @@ pub(super) enum Event {
 
 /// What can happen to a process. If the process is frozen, it happens after the thaw.
 #[derive(Clone, Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "news are frequent, and a box would slow the simulation down"
+)]
 pub(super) enum ProcessEvent {
     /// A deadline may have come.
     Wake,

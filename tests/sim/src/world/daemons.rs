@@ -88,6 +88,8 @@ impl World<'_> {
                 most_quick_hosts: usize::MAX,
                 in_crowd: false,
                 addresses: None,
+                vips: [].into(),
+                probes: false,
                 gives_up_unanswered: false,
                 candidates: plan.candidates,
                 health: if plan.unknown || plan.has_check_id {
@@ -410,6 +412,9 @@ impl World<'_> {
                 }
                 Action::Send { contact, datagram } => self.say(host, &contact, datagram),
                 Action::Vouch { to, question } => self.vouch(host, to, question),
+                Action::Probe { .. } | Action::LookForAddress => {
+                    unreachable!("simulated hosts have no probes")
+                }
                 Action::AskNeighbours { leader, within } => {
                     self.ask_neighbours(host, leader, within);
                 }

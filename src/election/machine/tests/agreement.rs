@@ -1,0 +1,118 @@
+//! Tests of a host with other addresses than the rest of its group.
+
+use std::net::IpAddr;
+
+use super::takeover::{candidate, confirmed_for, options};
+use super::vouching::{NUMBER, left, listing, vouching};
+use super::*;
+use crate::election::candidate::{AddressesId, Candidate, GroupRead};
+
+/// A host, and the last bytes of its addresses.
+type Host<'a> = (&'a str, &'a [u8]);
+
+fn vips(bytes: &[u8]) -> Arc<[IpAddr]> {
+    bytes.iter().map(|last| [10, 0, 0, *last].into()).collect()
+}
+
+fn group(index: u64, hosts: &[Host]) -> GroupRead {
+    let mut read = GroupRead {
+        voters: None,
+        candidates: Vec::new(),
+        ..listing(index, NUMBER, &[], D)
+    };
+    for (name, bytes) in hosts {
+        let session = SessionId::new(*name);
+        read.vips.of_candidates.push((session.clone(), vips(bytes)));
+        read.candidates.push(Candidate {
+            session,
+            ..candidate(name, 0)
+        });
+    }
+    read
+}
+
+fn show(bench: &mut Bench, read: GroupRead) {
+    bench.pass(ms(200));
+    bench.answer("WatchGroup", Ok(Answer::Group(read)));
+}
+
+/// Returns a standby with the addresses 1 and 2 that has seen its leader go, and these hosts stay.
+fn after(leader: Option<&[u8]>, others: &[Host], lock: LockRead) -> Bench {
+    let mut bench = Bench::with(
+        Options {
+            vips: vips(&[1, 2]),
+            ..vouching()
+        },
+        vec![],
+    );
+    if let Some(leader) = leader {
+        show(&mut bench, group(7, &[("theirs", leader)]));
+    }
+    show(&mut bench, group(8, others));
+    bench.answer("Watch {", Ok(Answer::Lock(lock.clone())));
+    if bench.asks("Read") {
+        bench.answer_read(lock);
+    }
+    bench
+}
+
+#[test]
+fn only_a_host_without_an_address_of_the_last_leader_lets_others_go_first() {
+    let cases: [(Option<&[u8]>, &[Host], bool); 9] = [
+        (Some(&[9]), &[("web3", &[9])], true),
+        (Some(&[9]), &[("web3", &[9]), ("web4", &[1])], true),
+        (Some(&[9]), &[("earlier", &[])], true),
+        (None, &[("web3", &[9]), ("web4", &[9])], true),
+        (Some(&[2, 9]), &[("web3", &[9])], false),
+        (Some(&[]), &[("web3", &[9]), ("web4", &[9])], false),
+        (Some(&[9]), &[("web3", &[1])], false),
+        (Some(&[9]), &[], false),
+        (None, &[("web3", &[9])], false),
+    ];
+    for (leader, others, waits) in cases {
+        for lock in [released(9), left(9, "web2", None)] {
+            let mut bench = after(leader, others, lock);
+            bench.pass(D + ms(10));
+            assert_eq!(!bench.asks("Acquire"), waits, "{leader:?} {others:?}");
+            bench.pass(T);
+            assert!(bench.asks("Acquire"), "none of the others could");
+        }
+    }
+}
+
+#[test]
+fn it_leads_as_soon_as_the_last_of_the_others_has_gone() {
+    let mut bench = after(Some(&[9]), &[("web3", &[9])], released(9));
+    let said = bench.machine.status().mismatch.unwrap();
+    assert_eq!((said.ours, said.theirs), (vips(&[1, 2]), vips(&[9])));
+    assert!(!bench.asks("Acquire"));
+    show(&mut bench, group(10, &[]));
+    assert!(bench.asks("Acquire"));
+}
+
+#[test]
+fn a_voter_learns_the_addresses_from_the_list_and_frees_the_lock_for_a_host_that_is_not_on_it() {
+    let mut bench = after(None, &[], left(9, "web2", Some(NUMBER)));
+    let mut read = group(10, &[("web3", &[9])]);
+    read.voters = listing(7, NUMBER, &[("web2", 2), ("web1", 1)], D).voters;
+    read.vips.of_list = vips(&[9]);
+    show(&mut bench, read);
+    bench.pass(D + ms(400));
+    assert!(bench.asks("Free") && !bench.asks("Acquire"));
+}
+
+#[test]
+fn a_host_with_other_addresses_preempts_nobody() {
+    let options = Options {
+        addresses: Some(AddressesId(1)),
+        preempt_after: Some(ms(100)),
+        ..options()
+    };
+    let better = Candidate {
+        addresses: Some(AddressesId(2)),
+        ..candidate("web2", 9)
+    };
+    let mut bench = Bench::leading(options, vec![better]);
+    confirmed_for(&mut bench, 3_000);
+    assert!(bench.leads());
+}

@@ -1,0 +1,87 @@
+//! Tests of a host that finds no trace of a leader of its key.
+
+use super::vouching::left;
+use super::*;
+use crate::election::lock::{FORCED, VACANT};
+use crate::election::status::Occupant;
+
+fn seeing(lock: LockRead) -> Bench {
+    let mut params = params(LeaseTerms::managed(D, T));
+    params.options.probes = true;
+    let mut bench = Bench::of(params);
+    bench.off();
+    bench.answer_read(lock.clone());
+    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("ours"))));
+    bench.answer_read(lock);
+    bench
+}
+
+fn first() -> Bench {
+    seeing(left(5, VACANT, None))
+}
+
+/// Lets time pass in which the address answers, or does not. Returns whether the host has asked for the lock.
+fn asks_within(bench: &mut Bench, millis: u64, answers: bool) -> bool {
+    let occupant = Occupant {
+        address: [10, 0, 0, 9].into(),
+        mac: [2; 6],
+    };
+    for _ in 0..millis / 10 {
+        if bench.probe.take().is_some() {
+            bench.step(Event::Probed(answers.then_some(occupant)));
+        }
+        bench.pass(ms(10));
+    }
+    bench.asks("Acquire")
+}
+
+#[test]
+fn a_free_address_is_taken_when_a_failover_would_be_over() {
+    let mut bench = first();
+    assert!(!asks_within(&mut bench, 3_900, false));
+    assert!(asks_within(&mut bench, 200, false));
+}
+
+#[test]
+fn an_address_that_has_answered_must_be_silent_for_the_slowest_failover() {
+    let mut bench = first();
+    for _ in 0..3 {
+        assert!(!asks_within(&mut bench, 10_000, true));
+        assert!(!asks_within(&mut bench, 23_500, false));
+    }
+    assert!(bench.machine.status().occupant.is_some());
+    assert!(asks_within(&mut bench, 3_000, false));
+    assert_eq!(bench.machine.status().occupant, None);
+}
+
+#[test]
+fn a_time_in_which_this_host_was_frozen_is_no_silence() {
+    let mut bench = first();
+    assert!(!asks_within(&mut bench, 3_000, false));
+    bench.now = bench.now + T;
+    assert!(!asks_within(&mut bench, 3_900, false));
+    assert!(asks_within(&mut bench, 200, false));
+}
+
+#[test]
+fn a_time_without_the_store_is_no_silence() {
+    let mut bench = first();
+    assert!(!asks_within(&mut bench, 5_000, true));
+    bench.answer("RenewSession", Err(failure(FailureKind::Unavailable)));
+    assert!(!asks_within(&mut bench, 60_000, false));
+    bench.answer("RenewSession", Ok(Answer::Done));
+    assert!(!asks_within(&mut bench, 20_000, false));
+    assert!(asks_within(&mut bench, 5_000, false));
+}
+
+#[test]
+fn nobody_is_asked_after_any_trace_of_a_leader() {
+    let mut deleted = seeing(held(4, "theirs"));
+    deleted.answer("Watch {", Ok(Answer::Lock(left(5, VACANT, None))));
+    deleted.answer_read(left(5, VACANT, None));
+    let others = [released(5), left(5, "web2", None), left(5, FORCED, None)].map(seeing);
+    for mut bench in others.into_iter().chain([deleted]) {
+        bench.pass(D + ms(10));
+        assert!(bench.asks("Acquire") && bench.probe.is_none());
+    }
+}

@@ -1,0 +1,75 @@
+//! Tests of a leader that gives the lock up beside vip-manager.
+
+use super::takeover::{options, others};
+use super::*;
+
+fn stopped() -> Bench {
+    let options = Options {
+        probes: true,
+        peer_interval: Some(ms(100)),
+        liveness_ttl: Some(D),
+        ..options()
+    };
+    let mut bench = Bench::leading_by(LeaseTerms::companion(D, T), options, others());
+    bench.step(Event::Stop);
+    bench
+}
+
+fn look(bench: &mut Bench, is_here: bool) {
+    bench.pass(ms(25));
+    assert_eq!(bench.probe.take(), Some(Action::LookForAddress));
+    bench.step(Event::Looked {
+        stays_for: is_here.then_some(T),
+    });
+}
+
+#[test]
+fn the_successor_gets_the_key_when_the_address_is_gone() {
+    let mut bench = stopped();
+    look(&mut bench, true);
+    bench.answer("Vacate", Ok(Answer::Done));
+    look(&mut bench, true);
+    assert!(!bench.asks("HandOver"));
+    look(&mut bench, false);
+    assert!(bench.asks("HandOver"));
+}
+
+#[test]
+fn a_host_without_the_address_hands_over_in_one_step() {
+    let mut bench = stopped();
+    look(&mut bench, false);
+    assert!(bench.asks("HandOver") && !bench.asks("Vacate"));
+}
+
+#[test]
+fn the_session_is_kept_alive_until_vip_manager_has_had_its_time() {
+    let mut bench = stopped();
+    look(&mut bench, true);
+    bench.pass(ms(500));
+    bench.answer("Vacate", Ok(Answer::Done));
+    let mut passed = 0;
+    for _ in 0..400 {
+        assert!(!bench.asks("HandOver"));
+        passed += u32::from(bench.asks("PassLivenessCheck"));
+        for call in ["PassLivenessCheck", "RegisterLivenessCheck", "RenewSession"] {
+            if bench.asks(call) {
+                bench.answer(call, Ok(Answer::Done));
+            }
+        }
+        look(&mut bench, true);
+    }
+    assert!(bench.asks("HandOver"));
+    assert!(
+        passed >= 8 && bench.sent.len() >= 200,
+        "{passed} {}",
+        bench.sent.len()
+    );
+}
+
+#[test]
+fn a_key_that_may_still_name_this_host_is_left_to_the_lock_delay() {
+    let mut bench = stopped();
+    look(&mut bench, true);
+    bench.answer("Vacate", Err(failure(FailureKind::Unavailable)));
+    assert!(bench.asks("DestroySession") && !bench.asks("HandOver"));
+}

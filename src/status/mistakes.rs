@@ -1,0 +1,26 @@
+//! Pure: what the log, `status` and `doctor` say about a wrong key or address on one host.
+
+use std::net::IpAddr;
+
+use crate::election::status::Mismatch;
+
+/// What to do if the address of a key without a leader is in use.
+pub(crate) const IF_OCCUPIED: &str = "compare trigger-key and ip with the other hosts; if both are right, take the address off \
+    that machine: this host leads once it has been silent for longer than a failover takes, or after `vip-elector failover --force`";
+
+/// What to do if hosts have different addresses.
+pub(crate) const IF_MISMATCHED: &str = "compare `ip` and `addresses` in the files of the hosts";
+
+pub(crate) fn list(vips: &[IpAddr]) -> String {
+    Vec::from_iter(vips.iter().map(IpAddr::to_string)).join(", ")
+}
+
+pub(super) fn describe(mismatch: &Mismatch) -> String {
+    let (ours, theirs) = (list(&mismatch.ours), list(&mismatch.theirs));
+    let other = if mismatch.is_with_leader {
+        "the last leader"
+    } else {
+        "another candidate"
+    };
+    format!("this host has the virtual IP {ours}, and {other} {theirs}")
+}

@@ -1,0 +1,217 @@
+//! Applier: finds out whether somebody else has put a group's address on a machine: another group on another one, or
+//! vip-manager on this one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::time::{Instant, sleep, timeout_at};
+use tracing::debug;
+use vip_netlink::{Error, Link, Mac, Tables};
+
+use crate::clock;
+use crate::config::{Group, Vip};
+use crate::election::status::Occupant;
+use crate::error_chain::Chain;
+use crate::lock::lock;
+use crate::peers::own::lacks_address;
+use crate::vip::conflict_questions::{own_addresses, source};
+use crate::vip::pace::Pace;
+use crate::vip::shared_kernel::SharedKernel;
+
+/// How long a machine may take to answer for an address that it has.
+const ANSWER: Duration = Duration::from_millis(100);
+
+/// The same for a proxy: Linux waits for up to 0.8 s (`proxy_delay`).
+const PROXY_ANSWER: Duration = Duration::from_secs(1);
+
+/// The rate of questions at a start, as that of announcements; and afterwards, far below what ARP inspection allows.
+const URGENT: Pace = Pace::new(32, Duration::from_millis(1));
+const AT_REST: Pace = Pace::new(1, Duration::from_millis(500));
+
+/// Asks for all groups of a process, as the newest configuration has them.
+pub(crate) struct Prober {
+    /// `None` beside vip-manager.
+    kernel: Option<Arc<SharedKernel>>,
+    /// What vip-manager was told for each group: its address, and how long it may need to take that off.
+    managers: Mutex<BTreeMap<String, (Option<IpAddr>, Duration)>>,
+    vips: Mutex<BTreeSet<IpAddr>>,
+    urgent: Mutex<Pace>,
+    at_rest: Mutex<Pace>,
+}
+
+/// Where to ask, and at which rate.
+struct Network<'a> {
+    kernel: &'a SharedKernel,
+    link: Link,
+    pace: &'a Mutex<Pace>,
+}
+
+impl Prober {
+    pub(crate) fn new(kernel: Option<Arc<SharedKernel>>) -> Self {
+        Self {
+            kernel,
+            managers: Mutex::default(),
+            vips: Mutex::default(),
+            urgent: Mutex::new(URGENT),
+            at_rest: Mutex::new(AT_REST),
+        }
+    }
+
+    /// Takes the groups of a new configuration. Another `ip` or `interval` for vip-manager starts no group over.
+    pub(crate) fn set_groups(&self, groups: &[Arc<Group>]) {
+        *lock(&self.vips) = groups.iter().flat_map(|group| group.addresses()).collect();
+        let managers = groups
+            .iter()
+            .filter_map(|group| Some((group.name().to_owned(), manager(group)?)));
+        *lock(&self.managers) = managers.collect();
+    }
+
+    /// Returns how long vip-manager may need to take the address off, unless this host certainly does not have it.
+    pub(crate) fn stays_for(&self, group: &Group) -> Option<Duration> {
+        // vip-manager may still run with what the file said when the group began.
+        let newest = lock(&self.managers).get(group.name()).copied();
+        let both = manager(group).into_iter().chain(newest);
+        both.filter(|(address, _)| !address.is_some_and(lacks_address))
+            .map(|(_, time)| time)
+            .max()
+    }
+
+    /// Returns the longest time that any vip-manager may need for that.
+    pub(crate) fn longest_removal(&self) -> Duration {
+        lock(&self.managers)
+            .values()
+            .map(|(_, time)| *time)
+            .max()
+            .unwrap_or_default()
+    }
+
+    /// Returns a machine that answers for an address of the group. Where nobody can be asked, as on loopback, there is none.
+    pub(crate) async fn occupant(&self, group: &Group, is_urgent: bool) -> Option<Occupant> {
+        let kernel = self.kernel.as_ref()?;
+        let pace = if is_urgent {
+            &self.urgent
+        } else {
+            &self.at_rest
+        };
+        let asking = group.vips.iter().map(|vip| async move {
+            let address = vip.address;
+            let found = self.holder(kernel, pace, vip).await;
+            let log = |error: &Error| debug!(%address, error = %Chain(error), "asking for the address failed");
+            let Mac(mac) = found.inspect_err(log).ok()??;
+            Some(Occupant { address, mac })
+        });
+        join_all(asking).await.into_iter().flatten().next()
+    }
+
+    async fn holder(
+        &self,
+        kernel: &SharedKernel,
+        pace: &Mutex<Pace>,
+        vip: &Vip,
+    ) -> Result<Option<Mac>, Error> {
+        let here = |tables: &Tables| {
+            let link = tables.link(&vip.interface)?;
+            let mut own = own_addresses(tables, link.index).map(|own| own.address);
+            let own = own.find(|own| own.is_ipv4() == vip.address.is_ipv4());
+            Some((
+                link.clone(),
+                own,
+                own.and_then(|own| source(tables, link, own)),
+            ))
+        };
+        let Some((link, own, other_source)) = kernel.netlink.look(here).await? else {
+            return Ok(None);
+        };
+        let network = Network { kernel, link, pace };
+        // In this host's name, because some switches drop what comes from 0.0.0.0.
+        let mut machines = network.ask(own, vip.address, ANSWER).await?;
+        if machines.is_empty() {
+            return Ok(None);
+        }
+        // A gateway gives itself away by answering for this host's own address. Some spare that one.
+        let for_own = async {
+            match own.zip(other_source) {
+                Some((own, source)) => network.ask(Some(source), own, PROXY_ANSWER).await,
+                None => Ok(Vec::new()),
+            }
+        };
+        let for_other = async |address| {
+            let is_vip = lock(&self.vips).contains(&address);
+            match is_vip {
+                true => Ok(Vec::new()),
+                false => network.ask(own, address, PROXY_ANSWER).await,
+            }
+        };
+        let [first, second] = far_from(vip.address);
+        let (for_own, first, second) =
+            tokio::try_join!(for_own, for_other(first), for_other(second))?;
+        machines
+            .retain(|mac| !(for_own.contains(mac) || first.contains(mac) && second.contains(mac)));
+        Ok(machines.first().copied())
+    }
+}
+
+impl Network<'_> {
+    /// Returns the other machines that answer for an address in time.
+    async fn ask(
+        &self,
+        source: Option<IpAddr>,
+        address: IpAddr,
+        within: Duration,
+    ) -> Result<Vec<Mac>, Error> {
+        sleep(self.take_turn()).await;
+        let mut answers = self
+            .kernel
+            .announcements
+            .ask_all(&self.link, source, address)?;
+        let until = Instant::now() + within;
+        let mut machines = Vec::new();
+        while let Ok(mac) = timeout_at(until, answers.next()).await {
+            if !machines.contains(&mac)
+                && !self
+                    .kernel
+                    .netlink
+                    .look(|tables| tables.is_own(mac))
+                    .await?
+            {
+                machines.push(mac);
+            }
+        }
+        Ok(machines)
+    }
+
+    /// Returns how long to wait before the next question may be sent.
+    fn take_turn(&self) -> Duration {
+        let (mut pace, now) = (lock(self.pace), clock::now());
+        let at = pace.next(now);
+        pace.sent(at);
+        at.since(now)
+    }
+}
+
+fn manager(group: &Group) -> Option<(Option<IpAddr>, Duration)> {
+    Some((group.unmanaged.first().copied(), group.removal_time?))
+}
+
+/// Returns two addresses that differ from this one and from each other by a third of the last byte's range, so that no
+/// machine is likely to have all three.
+fn far_from(address: IpAddr) -> [IpAddr; 2] {
+    [85, 170].map(|distance| {
+        let shift = |last: &mut u8| *last = last.wrapping_add(distance).clamp(1, 254);
+        match address {
+            IpAddr::V4(address) => {
+                let mut bytes = address.octets();
+                shift(&mut bytes[3]);
+                bytes.into()
+            }
+            IpAddr::V6(address) => {
+                let mut bytes = address.octets();
+                shift(&mut bytes[15]);
+                bytes.into()
+            }
+        }
+    })
+}

@@ -1,0 +1,195 @@
+//! Tests of a mistake in the file of one host: another address, or another key.
+
+use std::net::IpAddr;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use libtest_mimic::Trial;
+use vip_lab::cluster::{Cluster, Program, Setup};
+use vip_lab::time::until;
+
+use crate::DAEMON;
+use crate::failover::{FORCE, LIMIT, Outcome, run, set_address};
+
+/// A test gets the leader, the host with the mistake, and the third one.
+type Test = fn(&mut Cluster, [&str; 3]) -> Outcome;
+
+const IN_USE: &str = "its address is in use";
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let three = |arguments: &[&str]| {
+        let daemon = Program::manager(DAEMON).args(arguments.iter().copied());
+        Setup::new().servers(1).consul_apart().daemon(daemon)
+    };
+    let slow = || three(&["--lock-delay=3s"]);
+    let tests: [(&str, Setup, Test); 5] = [
+        (
+            "a_host_with_a_wrong_address_leads_last",
+            three(&["--preempt", "--preempt-delay=1s"]),
+            wrong_address,
+        ),
+        (
+            "a_host_with_a_wrong_key_does_not_slip_into_a_failover",
+            slow(),
+            wrong_key,
+        ),
+        (
+            "a_host_with_a_wrong_key_that_starts_in_a_failover_waits",
+            slow().ipv6(),
+            starts_in_failover,
+        ),
+        (
+            "a_wrong_key_is_seen_behind_a_gateway_that_answers_for_all",
+            three(&[]),
+            gateway,
+        ),
+        (
+            "a_forced_failover_ends_the_wait_of_a_wrong_key",
+            three(&[]),
+            forced,
+        ),
+    ];
+    let trial = |(name, setup, test): (&str, Setup, Test)| {
+        Trial::test(name, move || {
+            Ok(setup.run(|cluster, leader| {
+                let others = Vec::from_iter(cluster.others(leader).map(|it| it.name().to_owned()));
+                cluster.stop_daemon(&others[0])?;
+                test(cluster, [leader, &others[0], &others[1]])
+            })?)
+        })
+    };
+    tests.map(trial).into()
+}
+
+fn wrong_address(cluster: &mut Cluster, [leader, wrong, right]: [&str; 3]) -> Outcome {
+    let (vip, typo) = (cluster.vip().to_string(), IpAddr::from([10, 77, 0, 222]));
+    let began = Instant::now();
+    cluster.install_daemon(wrong, Program::manager(DAEMON).args(["--priority=200"]))?;
+    start_with(cluster, wrong, &vip, &typo.to_string())?;
+    let log = cluster.host(wrong)?.log();
+    log.wait_for("other virtual IPs than the last leader", 0, LIMIT)?;
+    // Longer than it would take to preempt.
+    sleep(Duration::from_secs(3));
+    for said in [log.tail(20), run(cluster, right, &["status"])?.1] {
+        assert!(
+            said.contains(&vip) && said.contains(&typo.to_string()),
+            "{said}"
+        );
+    }
+    let (_, said) = run(cluster, wrong, &["doctor"])?;
+    assert!(said.contains("this host has the virtual IP"), "{said}");
+    assert_eq!(cluster.removals(began..Instant::now())?, 0);
+    die(cluster, leader)?;
+    cluster.wait_for_successor(began, leader, LIMIT)?;
+    assert!(!has_added(cluster, wrong, began)?);
+    cluster.stop_daemon(right)?;
+    wait_until_added(cluster, wrong, began)
+}
+
+fn wrong_key(cluster: &mut Cluster, [leader, wrong, right]: [&str; 3]) -> Outcome {
+    let began = start_with_key(cluster, wrong, "typo")?;
+    wait_until_named(cluster, wrong, leader)?;
+    // This failover takes longer than the first wait of a new key.
+    cluster.freeze_daemon(right)?;
+    die(cluster, leader)?;
+    sleep(Duration::from_secs(5));
+    cluster.thaw_daemon(right)?;
+    wait_until_named(cluster, wrong, right)?;
+    assert!(!has_added(cluster, wrong, began)?);
+    Ok(())
+}
+
+fn starts_in_failover(cluster: &mut Cluster, [leader, wrong, right]: [&str; 3]) -> Outcome {
+    // The standby must be a voter, and have heard its leader.
+    sleep(Duration::from_secs(3));
+    die(cluster, leader)?;
+    let began = start_with_key(cluster, wrong, "typo")?;
+    wait_until_named(cluster, wrong, right)?;
+    assert!(!has_added(cluster, wrong, began)?);
+    Ok(())
+}
+
+fn gateway(cluster: &mut Cluster, [leader, wrong, right]: [&str; 3]) -> Outcome {
+    // It spares the addresses of the hosts.
+    for network in ["10.77.0.24/29", "10.77.0.96/27", "10.77.0.128/25"] {
+        cluster
+            .client()
+            .ip(&["route", "add", "local", network, "dev", "lo"])?;
+    }
+    start_with_key(cluster, wrong, "typo")?;
+    wait_until_named(cluster, wrong, leader)?;
+    for host in [wrong, right, leader] {
+        cluster.stop_daemon(host)?;
+    }
+    let began = start_with_key(cluster, right, "new")?;
+    wait_until_added(cluster, right, began)?;
+    assert!(!cluster.host(right)?.log().tail(100).contains(IN_USE));
+    Ok(())
+}
+
+fn forced(cluster: &mut Cluster, [leader, wrong, right]: [&str; 3]) -> Outcome {
+    cluster.stop_daemon(right)?;
+    cluster.stop_daemon(leader)?;
+    set_address(cluster, leader, "add")?;
+    let began = start_with_key(cluster, wrong, "new")?;
+    let mac = wait_until_named(cluster, wrong, leader)?;
+    for command in ["status", "doctor", "failover"] {
+        let (is_well, said) = run(cluster, wrong, &[command])?;
+        assert!(
+            !is_well && said.contains(&mac) && said.contains("--force"),
+            "{said}"
+        );
+    }
+    set_address(cluster, leader, "del")?;
+    assert!(!has_added(cluster, wrong, began)?);
+    let (is_done, said) = run(cluster, wrong, &FORCE)?;
+    assert!(is_done && said.contains("leads now"), "{said}");
+    wait_until_added(cluster, wrong, began)
+}
+
+/// Spares the Consul server that may run on the host.
+fn die(cluster: &mut Cluster, host: &str) -> Outcome {
+    cluster.kill_daemon(host)?;
+    Ok(cluster.take_carrier(host)?)
+}
+
+fn start_with_key(cluster: &mut Cluster, host: &str, key: &str) -> Outcome<Instant> {
+    let (began, right) = (Instant::now(), cluster.key().to_owned());
+    start_with(cluster, host, &right, key).map(|()| began)
+}
+
+fn start_with(cluster: &mut Cluster, host: &str, right: &str, wrong: &str) -> Outcome {
+    let file = cluster.host(host)?.directory().join(cluster.group().file());
+    std::fs::write(&file, std::fs::read_to_string(&file)?.replace(right, wrong))?;
+    Ok(cluster.start_daemon(host)?)
+}
+
+/// Waits until a host's log gives the holder's MAC address as the reason why it waits, and returns that address.
+fn wait_until_named(cluster: &Cluster, host: &str, holder: &str) -> Outcome<String> {
+    let link = cluster
+        .host(holder)?
+        .namespace()
+        .ip(&["-brief", "link", "show", "eth0"])?;
+    let mac = link.split_whitespace().nth(2).ok_or("no MAC address")?;
+    cluster
+        .host(host)?
+        .log()
+        .wait_for(&format!("{mac} has answered"), 0, LIMIT)?;
+    Ok(mac.to_owned())
+}
+
+fn has_added(cluster: &Cluster, host: &str, since: Instant) -> Outcome<bool> {
+    let events = cluster.addresses().events()?;
+    Ok(events
+        .iter()
+        .any(|event| *event.host == *host && event.at > since))
+}
+
+fn wait_until_added(cluster: &Cluster, host: &str, since: Instant) -> Outcome {
+    Ok(until("the address", LIMIT, || {
+        match has_added(cluster, host, since) {
+            Ok(true) => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })?)
+}

@@ -1,0 +1,57 @@
+//! Tests of hosts that stop at the same time.
+
+use std::time::{Duration, Instant};
+
+use libtest_mimic::Trial;
+use vip_lab::cluster::{Cluster, Program, SETTLE_LIMIT, Setup, Trouble};
+
+use crate::DAEMON;
+use crate::failover::{LIMIT, Outcome, run};
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let daemon = Program::manager(DAEMON).proxied();
+    let setup = Setup::new()
+        .servers(1)
+        .consul_apart()
+        .groups(2)
+        .daemon(daemon);
+    let name = "two_hosts_that_stop_together_hand_their_locks_to_the_third";
+    vec![Trial::test(name, move || Ok(setup.run(together)?))]
+}
+
+fn together(cluster: &mut Cluster, _: &str) -> Outcome {
+    let pair = ["web1", "web2"];
+    cluster.stop_daemon("web3")?;
+    cluster.install_daemon("web3", Program::manager(DAEMON).args(["--priority=-1"]))?;
+    cluster.start_daemon("web3")?;
+    for (number, host) in pair.into_iter().enumerate() {
+        cluster.select_group(number);
+        if cluster.settle(SETTLE_LIMIT)? != host {
+            let (is_done, said) = run(cluster, host, &["switchover", host, cluster.key()])?;
+            assert!(is_done, "{said}");
+        }
+    }
+    cluster.settle(SETTLE_LIMIT)?;
+    let handed = |cluster: &Cluster| -> Outcome<usize> {
+        let logs = [cluster.host("web1")?, cluster.host("web2")?]
+            .map(|it| it.log().tail(1000))
+            .join("\n");
+        Ok(logs
+            .lines()
+            .filter(|line| line.contains("lock handed over") && !line.contains("web3"))
+            .count())
+    };
+    let (before, began) = (handed(cluster)?, Instant::now());
+    for host in pair {
+        cluster.trouble(host, Trouble::LateAnswers(Duration::from_millis(150)))?;
+    }
+    pair.iter()
+        .try_for_each(|host| cluster.begin_to_stop_daemon(host))?;
+    for (number, host) in pair.into_iter().enumerate() {
+        assert!(cluster.wait_for_daemon(host)?.success());
+        cluster.select_group(number);
+        cluster.wait_for_successor(began, host, LIMIT)?;
+    }
+    assert_eq!(handed(cluster)?, before);
+    Ok(())
+}
