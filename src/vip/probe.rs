@@ -198,7 +198,7 @@ fn manager(group: &Group) -> Option<(Option<IpAddr>, Duration)> {
 
 /// Returns two addresses that differ from this one and from each other by a third of the last byte's range, so that no
 /// machine is likely to have all three.
-fn far_from(address: IpAddr) -> [IpAddr; 2] {
+pub(crate) fn far_from(address: IpAddr) -> [IpAddr; 2] {
     [85, 170].map(|distance| {
         let shift = |last: &mut u8| *last = last.wrapping_add(distance).clamp(1, 254);
         match address {

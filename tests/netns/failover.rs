@@ -82,7 +82,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         .into()
 }
 
-fn start(cluster: &mut Cluster, leader: &str, test: Test) -> Outcome {
+pub(crate) fn start(cluster: &mut Cluster, leader: &str, test: Test) -> Outcome {
     for group in cluster.groups() {
         until("both hosts to be listed", LIMIT, || {
             let list = cluster.hosts()[0]
@@ -143,7 +143,7 @@ fn process_answers(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome 
     forced(cluster, other).map(drop)
 }
 
-fn address_answers(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
+pub(crate) fn address_answers(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
     replace(cluster, &[leader, other])?;
     set_address(cluster, leader, "add")?;
     refused(

@@ -12,12 +12,15 @@ use nix::sys::socket::{
 };
 use vip_lab::cluster::{Cluster, Program, Setup};
 
-use crate::DAEMON;
 use crate::alone::LIMIT;
 use crate::doctor::doctor;
 use crate::takeover::until_all_stand;
+use crate::{DAEMON, failover};
 
 type Tried<T> = Result<T, Box<dyn Error>>;
+
+const DROP_PROBES: &str =
+    "table arp t { chain c { type filter hook input priority 0; arp saddr ip 0.0.0.0 drop; }; }";
 
 const SILENT: &str = "the leader is silent";
 
@@ -38,13 +41,24 @@ pub(crate) fn trials() -> Vec<Trial> {
         "where_probes_are_dropped_only_a_dead_leader_is_replaced",
         move || setup().consul_apart().run(no_probes).map_err(Failed::from),
     );
+    let forced = Trial::test(
+        "where_probes_are_dropped_a_forced_failover_hears_the_address",
+        move || {
+            let setup = setup().hosts(2).servers(1).consul_apart();
+            Ok(setup.run(|cluster, leader| {
+                let mut nft = cluster.host(leader)?.namespace().command("nft");
+                assert!(nft.arg(DROP_PROBES).status()?.success());
+                failover::start(cluster, leader, failover::address_answers)
+            })?)
+        },
+    );
     let lacks_nft = Command::new("nft").arg("--version").output().is_err();
-    vec![
-        rate,
-        probes
+    let with_nft = |trial: Trial| {
+        trial
             .with_kind("needs nftables")
-            .with_ignored_flag(lacks_nft),
-    ]
+            .with_ignored_flag(lacks_nft)
+    };
+    vec![rate, with_nft(probes), with_nft(forced)]
 }
 
 fn rate(cluster: &mut Cluster, leader: &str) -> Tried<()> {
@@ -93,8 +107,13 @@ fn no_probes(cluster: &mut Cluster, leader: &str) -> Tried<()> {
     cluster.stop_daemon(&others[1])?;
     let hosts = cluster.hosts().iter().map(|host| host.namespace());
     for namespace in hosts.chain([cluster.client()]) {
-        let rules = "table arp t { chain c { type filter hook input priority 0; arp saddr ip 0.0.0.0 drop; }; }";
-        assert!(namespace.command("nft").arg(rules).status()?.success());
+        assert!(
+            namespace
+                .command("nft")
+                .arg(DROP_PROBES)
+                .status()?
+                .success()
+        );
         // Or neighbours would answer for their link-local addresses.
         namespace.sysctl("net/ipv6/conf/eth0/disable_ipv6", "1")?;
     }

@@ -3,7 +3,7 @@
 //! The kernel's table of neighbours would not do: it remembers a dead leader for a while, and has one machine for each
 //! address, which may be a gateway that answers for all.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use super::plan::{Refusal, VirtualIp};
 use super::{PAUSE, TRIES, datagrams};
 use crate::error_chain::Chain;
 use crate::vip::conflict_questions::{Place, own_addresses, source};
+use crate::vip::probe::far_from;
 
 /// The time between two frames, so that their answers find room in the socket.
 const GAP: Duration = Duration::from_millis(1);
@@ -30,6 +31,9 @@ enum Way {
     Neighbours {
         question: Question,
         control: Option<Question>,
+        /// In this host's name, because some switches drop ARP probes: for the address, and for two others. Proxy ARP
+        /// answers all three.
+        named: Vec<Question>,
     },
     /// By a datagram, because its interface has no neighbours.
     Routed,
@@ -41,8 +45,11 @@ struct Question {
     address: IpAddr,
 }
 
-/// The MAC addresses of the machines that have claimed each address.
-type Claims = BTreeMap<Place, BTreeSet<String>>;
+/// The MAC addresses of the machines that have claimed each address, and whether they have answered a probe.
+type Claims = BTreeMap<Place, BTreeMap<String, bool>>;
+
+/// Questions by what they ask for, and in whose name.
+type Questions<'a> = BTreeMap<(Place, IpAddr), &'a Question>;
 
 /// Asks for all these addresses at once. Returns those that answer, or cannot be asked.
 pub(super) async fn refusals(vips: &[&VirtualIp]) -> BTreeMap<IpAddr, Refusal> {
@@ -59,12 +66,18 @@ async fn ask(vips: &[&VirtualIp]) -> Result<BTreeMap<IpAddr, Refusal>, Error> {
     let ways: Vec<_> = Netlink::open()?.look(ways).await?;
     let mut questions = BTreeMap::new();
     for way in &ways {
-        if let Ok(Way::Neighbours { question, control }) = way {
+        if let Ok(Way::Neighbours {
+            question,
+            control,
+            named,
+        }) = way
+        {
             questions.extend(
                 control
                     .iter()
                     .chain([question])
-                    .map(|one| (one.place(), one)),
+                    .chain(named)
+                    .map(|one| ((one.place(), one.source), one)),
             );
         }
     }
@@ -106,16 +119,26 @@ fn way(tables: &Tables, vip: &VirtualIp) -> Result<Way, Refusal> {
         })
     };
     let mut own = own_addresses(tables, link.index).map(|own| own.address);
+    let own = own.find(|own| own.is_ipv4() == address.is_ipv4());
+    let named = [address].into_iter().chain(far_from(address));
+    let named = named.filter_map(|address| {
+        Some(Question {
+            source: own.filter(IpAddr::is_ipv4)?,
+            ..question(address)?
+        })
+    });
     Ok(Way::Neighbours {
+        named: named.collect(),
         question: question(address).ok_or_else(|| cannot("the interface has no IPv6 address"))?,
-        control: own
-            .find(|own| own.is_ipv4() == address.is_ipv4())
-            .and_then(question),
+        control: own.and_then(question),
     })
 }
 
-async fn claims(questions: &BTreeMap<Place, &Question>) -> Result<Claims, Error> {
-    let mut claims = Claims::new();
+async fn claims(questions: &Questions<'_>) -> Result<Claims, Error> {
+    let mut claims: Claims = questions
+        .keys()
+        .map(|(place, _)| (*place, BTreeMap::new()))
+        .collect();
     if questions.is_empty() {
         return Ok(claims);
     }
@@ -129,16 +152,13 @@ async fn claims(questions: &BTreeMap<Place, &Question>) -> Result<Claims, Error>
             heard = ndp.next() => heard?,
         };
         let place = (interface, claim.address);
-        if questions.contains_key(&place) {
-            claims
-                .entry(place)
-                .or_default()
-                .insert(claim.mac.to_string());
+        if let Some(machines) = claims.get_mut(&place) {
+            *machines.entry(claim.mac.to_string()).or_default() |= claim.is_answer;
         }
     }
 }
 
-async fn send(questions: &BTreeMap<Place, &Question>) -> Result<(), Error> {
+async fn send(questions: &Questions<'_>) -> Result<(), Error> {
     let announcer = Announcer::open()?;
     for _ in 0..TRIES {
         for question in questions.values() {
@@ -152,10 +172,25 @@ async fn send(questions: &BTreeMap<Place, &Question>) -> Result<(), Error> {
 
 async fn judge(address: IpAddr, way: &Way, claims: &Claims) -> Option<Refusal> {
     let place = match way {
-        Way::Neighbours { question, control } => {
-            let gateways = control.as_ref().and_then(|it| claims.get(&it.place()));
-            let mut machines = claims.get(&question.place())?.iter();
-            let mac = machines.find(|mac| gateways.is_none_or(|all| !all.contains(*mac)))?;
+        Way::Neighbours {
+            question,
+            control,
+            named,
+        } => {
+            let answers = |it: &Question, mac| {
+                claims
+                    .get(&it.place())
+                    .is_some_and(|all| all.contains_key(mac))
+            };
+            let (mac, _) = claims
+                .get(&question.place())?
+                .iter()
+                .find(|(mac, to_probe)| {
+                    let is_proxy = !**to_probe
+                        && !named.is_empty()
+                        && named.iter().all(|it| answers(it, *mac));
+                    !is_proxy && !control.iter().any(|it| answers(it, *mac))
+                })?;
             format!("on the machine with the MAC {mac}")
         }
         Way::Routed => match datagrams::is_reached(address).await {
