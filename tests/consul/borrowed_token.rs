@@ -30,7 +30,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         ("the_key", format!("{READS}\n{SESSIONS}")),
     ] {
         let name = format!("vip_managers_token_is_left_out_if_it_is_refused_{lacks}");
-        trials.push(trial(&name, move || left_out(rules)));
+        trials.push(trial(&name, || async { left_out(rules) }));
     }
     trials
 }
@@ -54,7 +54,7 @@ fn site(agent: &Agent, token: &str) -> Site {
         .more(&format!("consul-token: \"{token}\"\n"))
 }
 
-async fn left_out(rules: String) {
+fn left_out(rules: String) {
     let (agent, root) = acl_agent();
     set_default(&agent, &root, &root);
     let weak = token(&agent, &root, "weak", &rules);

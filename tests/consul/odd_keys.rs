@@ -11,19 +11,20 @@ use crate::trial;
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
-        trial("a_trigger_key_may_have_a_colon_and_an_at_sign", || {
+        trial("a_trigger_key_may_have_a_colon_and_an_at_sign", || async {
             works("vip/db:5432/web@dc1")
         }),
-        trial("a_trigger_key_may_have_what_urls_and_shells_escape", || {
-            works("größe/a b+c%41#2?;*[x]~$y'")
-        }),
-        trial("a_trigger_key_may_have_what_policies_escape", || {
+        trial(
+            "a_trigger_key_may_have_what_urls_and_shells_escape",
+            || async { works("größe/a b+c%41#2?;*[x]~$y'") },
+        ),
+        trial("a_trigger_key_may_have_what_policies_escape", || async {
             works(r#"a"b\n/{c}`"#)
         }),
     ]
 }
 
-async fn works(key: &str) {
+fn works(key: &str) {
     let (agent, root) = acl_agent();
     let site = |name| {
         Site::new(&json!(key).to_string(), name)
