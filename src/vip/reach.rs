@@ -106,7 +106,8 @@ impl Reach {
         within: Duration,
     ) -> Option<Neighbours> {
         let link = self.netlink.link(interface).await.ok()??;
-        let mut others = self.netlink.gateways(&link).await;
+        let gateways = self.netlink.gateways(&link).await;
+        let mut others = gateways.clone();
         for neighbour in self.netlink.neighbours(&link).await.ok()? {
             if !others.contains(&neighbour) {
                 others.push(neighbour);
@@ -125,8 +126,9 @@ impl Reach {
         };
         // The leader's host gets the whole time, because only then is it known not to answer.
         let (others, leader) = tokio::join!(others, leader);
-        let leader =
-            leader.filter(|leader| !others.is_some_and(|other| leader.is_by_proxy(&other)));
+        // Any other neighbour with the leader's MAC may be a second address of its host.
+        let gateway = others.filter(|other| gateways.contains(&other.address));
+        let leader = leader.filter(|leader| !gateway.is_some_and(|it| leader.is_by_proxy(&it)));
         debug!(interface, ?others, ?leader, "asked who is on the network");
         match (leader, others) {
             (Some(_), _) => Some(Neighbours::LeaderHost),
