@@ -104,7 +104,8 @@ impl Operator<'_> {
             }
         }
         // Who ends the wait for a lost leader does not mean to force a mistyped key as well.
-        if waits.iter().any(|(_, wait)| wait.occupied.is_none()) {
+        let occupied = waits.iter().filter(|(_, wait)| wait.occupied.is_some());
+        if occupied.count() < groups.len() {
             let first = waits.extract_if(.., |(_, wait)| wait.occupied.is_some());
             failed.extend(first.map(|(key, _)| refused(key, &Refusal::NotNamed)));
         }

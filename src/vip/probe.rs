@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout_at};
-use tracing::debug;
+use tracing::warn;
 use vip_netlink::{Error, Link, Mac, Tables};
 
 use crate::clock;
@@ -99,8 +99,10 @@ impl Prober {
         let asking = group.vips.iter().map(|vip| async move {
             let address = vip.address;
             let found = self.holder(kernel, pace, vip).await;
-            let log = |error: &Error| debug!(%address, error = %Chain(error), "asking for the address failed");
-            let Mac(mac) = found.inspect_err(log).ok()??;
+            if let Err(error) = &found && !matches!(error, Error::NotEthernet { .. }) {
+                warn!(%address, error = %Chain(error), "asking whether the address is in use failed, going on as if it were not");
+            }
+            let Mac(mac) = found.ok()??;
             Some(Occupant { address, mac })
         });
         join_all(asking).await.into_iter().flatten().next()
@@ -146,8 +148,8 @@ impl Prober {
             }
         };
         let [first, second] = far_from(vip.address);
-        let (for_own, first, second) =
-            tokio::try_join!(for_own, for_other(first), for_other(second))?;
+        let (for_own, first, second) = tokio::join!(for_own, for_other(first), for_other(second));
+        let [for_own, first, second] = [for_own, first, second].map(Result::unwrap_or_default);
         machines
             .retain(|mac| !(for_own.contains(mac) || first.contains(mac) && second.contains(mac)));
         Ok(machines.first().copied())

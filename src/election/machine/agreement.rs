@@ -29,6 +29,10 @@ impl Core {
         }
     }
 
+    pub(super) fn differs_from(&self, candidate: &SessionId) -> bool {
+        differ(&self.group.vips_of(candidate), &self.params.options.vips)
+    }
+
     /// Returns whether this host differs from the last leader.
     pub(super) fn differs_from_leader(&self) -> bool {
         let theirs = self.group.leader_vips.as_deref();

@@ -30,6 +30,8 @@ pub(super) struct FirstLeader {
     unused_at: Option<Timestamp>,
     /// The last machine that has answered.
     occupant: Option<Occupant>,
+    /// When a machine has first answered, and when last.
+    answered: Option<(Timestamp, Timestamp)>,
 }
 
 impl Core {
@@ -90,6 +92,7 @@ impl Core {
         own.due = Some(now.max(asked_at + interval));
         if found.is_some() {
             (own.occupant, own.silent_since, own.unused_at) = (found, None, None);
+            own.answered.get_or_insert((now, now)).1 = now;
         } else if asked_at >= *own.silent_since.get_or_insert(asked_at) + needed {
             own.unused_at.get_or_insert(now);
         }
@@ -104,11 +107,15 @@ impl Core {
     }
 
     /// Returns how long a failover may take in a group with this host's settings. Once that group is known to be there,
-    /// it is the slowest one: the store ends a session after twice its TTL.
+    /// that is at least until the store ends a session, after twice its TTL. The longer it has been there, the less likely
+    /// it has gone for good: its hosts may wait for a service to be promoted, or for a leader whose voters are lost.
     fn needed_silence(&self) -> Duration {
         let usual = self.probe_interval() * (PROBES - 1);
-        match self.first_leader.occupant {
-            Some(_) => usual + self.params.terms.ttl() * 2,
+        let terms = &self.params.terms;
+        match self.first_leader.answered {
+            Some((first, last)) => {
+                usual + terms.ttl() * 2 + last.since(first).min(terms.unlisted_wait())
+            }
             None => usual,
         }
     }

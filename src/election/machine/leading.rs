@@ -133,7 +133,7 @@ impl Leading {
         core.group
             .challengers(own, options.priority)
             .filter(|(candidate, since)| {
-                now >= *since + after && !core.has_other_addresses(candidate)
+                now >= *since + after && !core.differs_from(&candidate.session)
             })
             .filter(|(candidate, since)| !core.has_fallen_silent(&candidate.value, Some(*since)))
             .max_by_key(|(candidate, _)| candidate.priority)
@@ -148,7 +148,7 @@ impl Leading {
         let since = core
             .group
             .challengers(own, options.priority)
-            .filter(|(candidate, _)| !core.has_other_addresses(candidate))
+            .filter(|(candidate, _)| !core.differs_from(&candidate.session))
             .map(|(_, since)| since);
         Some((since.min()? + after).max(self.tenure.since + NEWS_DELAY))
     }

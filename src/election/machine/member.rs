@@ -188,12 +188,14 @@ impl Member {
         session: &Session,
     ) -> Option<State> {
         let registered = session.candidacy.registered;
+        let led_since = self.leading().map(|leading| leading.tenure.since);
         let give_up = |plan: HandoverPlan| {
             State::Resigning(Resigning::holding_the_lock(
                 &session.name,
                 &session.id,
                 registered,
                 plan,
+                led_since,
                 now,
             ))
         };

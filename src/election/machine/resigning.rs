@@ -52,6 +52,8 @@ pub(super) struct Resigning {
     registered: bool,
     /// Who should get the lock.
     plan: HandoverPlan,
+    /// Since when this host has led, if it has.
+    led_since: Option<Timestamp>,
     step: Step,
     backoff: Backoff,
     /// How often the session could not be destroyed. Counted anew when the process begins to stop.
@@ -100,6 +102,7 @@ impl Resigning {
         session: &SessionId,
         registered: bool,
         plan: HandoverPlan,
+        led_since: Option<Timestamp>,
         now: Timestamp,
     ) -> Self {
         Self {
@@ -107,6 +110,7 @@ impl Resigning {
             registered,
             heard_until: Some(now + MANY_TIMEOUT),
             plan,
+            led_since,
             step: Step::AddressOff {
                 name: name.to_owned(),
             },
@@ -124,6 +128,7 @@ impl Resigning {
             session,
             registered: false,
             plan: HandoverPlan::default(),
+            led_since: None,
             step,
             backoff: Backoff::default(),
             tries: 0,
@@ -326,7 +331,7 @@ impl Resigning {
         }
         let is_beside_manager = core.params.options.probes && !core.params.terms.is_managed();
         self.step = match (kept, is_beside_manager) {
-            (true, true) => Step::Vacate(Vacating::new(now)),
+            (true, true) => Step::Vacate(Vacating::new(now, self.led_since.unwrap_or(now))),
             (true, false) => self.give_away(core, now),
             (false, _) => Step::Destroy(Attempt::Due(now)),
         };

@@ -16,6 +16,9 @@ use crate::election::time::Timestamp;
 /// The pause between two looks at this host's addresses.
 const LOOK_PAUSE: Duration = Duration::from_millis(25);
 
+/// How long vip-manager needs to add the address if it sees the key change. An earlier look would find nothing.
+const ADDING: Duration = Duration::from_millis(100);
+
 #[derive(Debug)]
 pub(super) struct Vacating {
     step: Step,
@@ -33,9 +36,10 @@ enum Step {
 }
 
 impl Vacating {
-    pub(super) const fn new(now: Timestamp) -> Self {
+    /// Begins for a host that has known since `named_at` that the key names it.
+    pub(super) fn new(now: Timestamp, named_at: Timestamp) -> Self {
         Self {
-            step: Step::Look(now),
+            step: Step::Look(named_at + ADDING),
             written_at: None,
             renewal: Attempt::Due(now),
         }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use super::takeover::{candidate, confirmed_for, options};
 use super::vouching::{NUMBER, left, listing, vouching};
 use super::*;
-use crate::election::candidate::{AddressesId, Candidate, GroupRead};
+use crate::election::candidate::{Candidate, GroupRead};
 
 /// A host, and the last bytes of its addresses.
 type Host<'a> = (&'a str, &'a [u8]);
@@ -58,7 +58,8 @@ fn after(leader: Option<&[u8]>, others: &[Host], lock: LockRead) -> Bench {
 
 #[test]
 fn only_a_host_without_an_address_of_the_last_leader_lets_others_go_first() {
-    let cases: [(Option<&[u8]>, &[Host], bool); 9] = [
+    type Case<'a> = (Option<&'a [u8]>, &'a [Host<'a>], bool);
+    let cases: [Case; 9] = [
         (Some(&[9]), &[("web3", &[9])], true),
         (Some(&[9]), &[("web3", &[9]), ("web4", &[1])], true),
         (Some(&[9]), &[("earlier", &[])], true),
@@ -103,16 +104,16 @@ fn a_voter_learns_the_addresses_from_the_list_and_frees_the_lock_for_a_host_that
 
 #[test]
 fn a_host_with_other_addresses_preempts_nobody() {
-    let options = Options {
-        addresses: Some(AddressesId(1)),
-        preempt_after: Some(ms(100)),
-        ..options()
-    };
-    let better = Candidate {
-        addresses: Some(AddressesId(2)),
-        ..candidate("web2", 9)
-    };
-    let mut bench = Bench::leading(options, vec![better]);
-    confirmed_for(&mut bench, 3_000);
-    assert!(bench.leads());
+    for (theirs, stays) in [([8, 9], true), ([1, 9], false)] {
+        let options = Options {
+            vips: vips(&[1]),
+            priority: -1,
+            preempt_after: Some(ms(100)),
+            ..options()
+        };
+        let mut bench = Bench::leading(options, vec![]);
+        show(&mut bench, group(10, &[("web2", &theirs)]));
+        confirmed_for(&mut bench, 3_000);
+        assert_eq!(bench.leads(), stays);
+    }
 }

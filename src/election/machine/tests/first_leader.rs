@@ -44,14 +44,14 @@ fn a_free_address_is_taken_when_a_failover_would_be_over() {
 
 #[test]
 fn an_address_that_has_answered_must_be_silent_for_the_slowest_failover() {
-    let mut bench = first();
-    for _ in 0..3 {
-        assert!(!asks_within(&mut bench, 10_000, true));
-        assert!(!asks_within(&mut bench, 23_500, false));
+    for (answers, silent) in [(1, 24), (61, 84), (1_001, 624)] {
+        let mut bench = first();
+        assert!(!asks_within(&mut bench, answers * 1_000, true));
+        assert!(!asks_within(&mut bench, silent * 1_000, false));
+        assert!(bench.machine.status().occupant.is_some());
+        assert!(asks_within(&mut bench, 2_000, false));
+        assert_eq!(bench.machine.status().occupant, None);
     }
-    assert!(bench.machine.status().occupant.is_some());
-    assert!(asks_within(&mut bench, 3_000, false));
-    assert_eq!(bench.machine.status().occupant, None);
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn a_time_without_the_store_is_no_silence() {
     bench.answer("RenewSession", Err(failure(FailureKind::Unavailable)));
     assert!(!asks_within(&mut bench, 60_000, false));
     bench.answer("RenewSession", Ok(Answer::Done));
-    assert!(!asks_within(&mut bench, 20_000, false));
+    assert!(!asks_within(&mut bench, 25_000, false));
     assert!(asks_within(&mut bench, 5_000, false));
 }
 

@@ -12,6 +12,8 @@ fn stopped() -> Bench {
     };
     let mut bench = Bench::leading_by(LeaseTerms::companion(D, T), options, others());
     bench.step(Event::Stop);
+    bench.pass(ms(90));
+    assert_eq!(bench.probe, None, "vip-manager may be adding the address");
     bench
 }
 
