@@ -170,7 +170,7 @@ async fn supervise(
     descriptors::raise();
     let is_judged = is_judged(&config);
     let systemd = Systemd::find(|name| std::env::var_os(name));
-    let variable = std::env::var("RUNTIME_DIRECTORY").ok();
+    let variable = RuntimeDirectory::variable();
     let directory = RuntimeDirectory::of(variable.as_deref());
     let presence = presence();
     let _directory_lock = match &presence {

@@ -217,7 +217,7 @@ pub fn run(
             what: "preparing the runtime",
             source,
         })?;
-    let variable = std::env::var("RUNTIME_DIRECTORY").ok();
+    let variable = RuntimeDirectory::variable();
     let directories = RuntimeDirectory::all(variable.as_deref());
     let names: Vec<&str> = config.groups.iter().map(|group| group.name()).collect();
     let reports = local::reports(&directories, &names);

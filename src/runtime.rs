@@ -47,6 +47,13 @@ pub struct RuntimeDirectory {
 }
 
 impl RuntimeDirectory {
+    /// Returns `$RUNTIME_DIRECTORY`. systemd sets that only from 240 on, so the template also names its directory in a
+    /// variable of ours. If it set systemd's, that would win over a `RuntimeDirectory=` in a drop-in.
+    pub(crate) fn variable() -> Option<String> {
+        let names = ["RUNTIME_DIRECTORY", "UNIT_RUNTIME_DIRECTORY"];
+        names.into_iter().find_map(|name| std::env::var(name).ok())
+    }
+
     /// Returns the first directory of `$RUNTIME_DIRECTORY`, or the default if the variable names
     /// none. Does not access the directory.
     pub fn of(variable: Option<&str>) -> Self {

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use nix::sys::socket::{getsockopt, sockopt};
 
-use crate::config::process_environment;
 use crate::runtime::{RuntimeDirectory, control};
 
 /// The longest answer that is read, in bytes: 10,000 files of 6 KiB.
@@ -63,7 +62,7 @@ impl Control {
 
 /// Returns the directories in which daemons are looked for.
 pub(super) fn directories() -> Vec<RuntimeDirectory> {
-    RuntimeDirectory::all(process_environment("RUNTIME_DIRECTORY").as_deref())
+    RuntimeDirectory::all(RuntimeDirectory::variable().as_deref())
 }
 
 /// Returns the process and the user at the other end.

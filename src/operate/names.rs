@@ -5,7 +5,6 @@ use std::ffi::OsStr;
 use std::time::Duration;
 
 use super::daemons::running;
-use crate::config::process_environment;
 use crate::runtime::RuntimeDirectory;
 
 /// How long a daemon may take: somebody has pressed the tabulator key.
@@ -14,7 +13,7 @@ const PATIENCE: Duration = Duration::from_millis(300);
 /// Returns the names of `hosts` or `groups`, one on each line. There are none where no daemon runs, where
 /// this user may not ask it, and of anything else.
 pub fn known_names(what: &OsStr) -> String {
-    let variable = process_environment("RUNTIME_DIRECTORY");
+    let variable = RuntimeDirectory::variable();
     let daemons = running(&RuntimeDirectory::all(variable.as_deref())).seen;
     let reports = daemons.iter().flat_map(|daemon| daemon.reports(PATIENCE));
     let names: BTreeSet<String> = match what.to_str() {

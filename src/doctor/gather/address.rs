@@ -226,7 +226,7 @@ fn records(group: &Group, vip: &Vip) -> Vec<Evidence> {
     if marks_addresses() {
         return Vec::new();
     }
-    let variable = std::env::var("RUNTIME_DIRECTORY").ok();
+    let variable = RuntimeDirectory::variable();
     let directories = RuntimeDirectory::all(variable.as_deref());
     directories
         .iter()

@@ -156,7 +156,7 @@ pub(super) async fn group(
         };
         read.entries.into_iter().filter_map(candidate).collect()
     });
-    let variable = std::env::var("RUNTIME_DIRECTORY").ok();
+    let variable = RuntimeDirectory::variable();
     group::Facts {
         key: key.clone(),
         value: group.trigger_value.clone(),

@@ -59,7 +59,7 @@ pub(in crate::doctor) fn look(
 
 /// Returns whether the running daemon answers at all.
 fn answers(config: &Config) -> bool {
-    let variable = std::env::var("RUNTIME_DIRECTORY").ok();
+    let variable = RuntimeDirectory::variable();
     let directories = RuntimeDirectory::all(variable.as_deref());
     let first = config.groups.first();
     first.is_none_or(|group| ask_daemon(&directories, group.name()).is_some())
@@ -68,7 +68,7 @@ fn answers(config: &Config) -> bool {
 /// Returns what the running daemon reports about this host's health. In a group in which this host is
 /// drained, it reports only that.
 fn said(config: &Config) -> Option<(bool, String)> {
-    let variable = std::env::var("RUNTIME_DIRECTORY").ok();
+    let variable = RuntimeDirectory::variable();
     let directories = RuntimeDirectory::all(variable.as_deref());
     let mut groups = config.groups.iter();
     let report = groups.find_map(|group| {

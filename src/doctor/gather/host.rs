@@ -26,7 +26,7 @@ use crate::vip::kernel::{is_at_least, marks_addresses};
 
 /// Collects the facts about this host.
 pub(super) fn look(config: &Config) -> Facts {
-    let variable = std::env::var("RUNTIME_DIRECTORY").ok();
+    let variable = RuntimeDirectory::variable();
     let directory = RuntimeDirectory::of(variable.as_deref());
     let directories = RuntimeDirectory::all(variable.as_deref());
     let locked = locked_files();
