@@ -25,6 +25,7 @@
 //! does so for a shorter time than other hosts wait before they consider a leader silent.
 
 mod audiences;
+mod confirms;
 mod counts;
 mod inbox;
 mod inboxes;
@@ -34,17 +35,19 @@ mod vouching;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::os::fd::AsRawFd;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use std::{fmt, io};
 
-use nix::sys::socket::setsockopt;
 use nix::sys::socket::sockopt::{RcvBuf, RcvBufForce};
+use nix::sys::socket::{SockaddrStorage, sendto, setsockopt};
 use thiserror::Error;
 use tokio::net::UdpSocket;
 use tokio::time::sleep;
 use tracing::trace;
 
+use self::confirms::Confirms;
 pub use self::counts::Counts;
 use self::counts::count;
 pub use self::inbox::Inbox;
@@ -124,6 +127,7 @@ pub struct PeerSocket {
     answered: Arc<Mutex<VecDeque<(Route, u64)>>>,
     /// The groups for which this process has ever sent a heartbeat.
     led: Arc<Mutex<BTreeSet<GroupId>>>,
+    confirms: Arc<Confirms>,
     counts: Arc<Counts>,
     vouching: Arc<Vouching>,
     reading: Arc<Mutex<Reading>>,
@@ -216,6 +220,7 @@ impl PeerSocket {
             questions: Arc::default(),
             answered: Arc::default(),
             led: Arc::default(),
+            confirms: Arc::default(),
             counts: Arc::default(),
             vouching: Arc::default(),
             reading: Arc::default(),
@@ -345,6 +350,7 @@ impl PeerSocket {
         if let Some(sealed) = vouch::Sealed::parse(bytes) {
             return match self.vouching.open(&sealed) {
                 Some((by, said)) => {
+                    self.confirms.answered(from.ip());
                     count(&self.counts.heard, 1);
                     for slot in slots.values() {
                         vouching::deliver(slot, by, &said);
@@ -439,7 +445,13 @@ impl PeerSocket {
             return count(&self.counts.unsent, 1);
         }
         let address = as_seen_from(self.listen.is_ipv6(), to);
-        match self.socket.try_send_to(bytes, address) {
+        let flags = self.confirms.take_flags(to.ip());
+        match sendto(
+            self.socket.as_raw_fd(),
+            bytes,
+            &SockaddrStorage::from(address),
+            flags,
+        ) {
             Ok(_) => count(&self.counts.sent, 1),
             Err(error) => {
                 count(&self.counts.unsent, 1);

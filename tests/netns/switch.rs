@@ -52,13 +52,17 @@ pub(crate) fn trials() -> Vec<Trial> {
             })?)
         },
     );
+    let kernel = Trial::test(
+        "a_leaders_kernel_does_not_ask_for_standbys_that_answer",
+        move || Ok(setup().servers(1).consul_apart().run(confirmed)?),
+    );
     let lacks_nft = Command::new("nft").arg("--version").output().is_err();
     let with_nft = |trial: Trial| {
         trial
             .with_kind("needs nftables")
             .with_ignored_flag(lacks_nft)
     };
-    vec![rate, with_nft(probes), with_nft(forced)]
+    vec![rate, kernel, with_nft(probes), with_nft(forced)]
 }
 
 fn rate(cluster: &mut Cluster, leader: &str) -> Tried<()> {
@@ -95,6 +99,20 @@ fn rate(cluster: &mut Cluster, leader: &str) -> Tried<()> {
         Some(1..=10) => Ok(()),
         _ => Err(format!("frames of each host in each second: {sent:?}").into()),
     }
+}
+
+fn confirmed(cluster: &mut Cluster, leader: &str) -> Tried<()> {
+    until_all_stand(cluster, leader)?;
+    let namespace = cluster.host(leader)?.namespace();
+    // An entry that nothing confirms is in doubt after 1 to 3 s, and is asked for 5 s later.
+    namespace.sysctl("net/ipv4/neigh/eth0/base_reachable_time_ms", "2000")?;
+    namespace.ip(&["neighbour", "flush", "dev", "eth0"])?;
+    sleep(Duration::from_millis(4500));
+    for standby in cluster.others(leader) {
+        let entry = namespace.ip(&["neighbour", "show", &standby.address().to_string()])?;
+        assert!(entry.contains("REACHABLE"), "{entry}");
+    }
+    Ok(())
 }
 
 /// Only one standby is left, and Consul is on another network: nothing but ARP tells it who is there.
