@@ -328,8 +328,8 @@ fn judge_answer(facts: &Facts, findings: &mut Findings) {
             "address",
             format!("nobody leads, and somebody on the network has {address}"),
             format!(
-                "see who: ip neighbour show {address}; where it is that machine's own, choose another virtual IP, else \
-                 stop what adds it there"
+                "see who: ip neighbour show {address}; if it is a host of this group, compare trigger-key; where it is that \
+                 machine's own, choose another virtual IP, else stop what adds it there"
             ),
         ),
     }

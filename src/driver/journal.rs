@@ -150,6 +150,13 @@ fn log_takeover(group: &str, before: &Status, after: &Status) {
         (Some(_), None) => info!(group, "no other host has this trigger value any more"),
         (None, None) | (Some(_), Some(_)) => {}
     }
+    if after.is_address_left {
+        warn!(
+            group,
+            "vip-manager was not seen to take the address off this host, handing over all the same; see that it runs and that \
+             `ip` is in its file, and remove the address if it is still here"
+        );
+    }
     if let Some(to) = &after.handed_to {
         info!(group, to, "lock handed over");
     }

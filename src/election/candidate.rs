@@ -95,6 +95,19 @@ pub struct NamedVips {
     pub(crate) of_list: Arc<[IpAddr]>,
 }
 
+impl NamedVips {
+    /// Returns those of the candidate with this session.
+    pub(crate) fn of(&self, session: &SessionId) -> Arc<[IpAddr]> {
+        let named = self.of_candidates.iter().find(|(of, _)| of == session);
+        named.map(|(_, vips)| Arc::clone(vips)).unwrap_or_default()
+    }
+}
+
+/// Returns whether two hosts both name their virtual IPs, and have none in common.
+pub(crate) fn differ(one: &[IpAddr], other: &[IpAddr]) -> bool {
+    !one.is_empty() && !other.is_empty() && !one.iter().any(|address| other.contains(address))
+}
+
 /// A request that another host should lead: the key `<trigger key>/switchover`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {

@@ -148,6 +148,7 @@ impl Machine {
         self.core.handed_to = None;
         self.core.refused_request = None;
         self.core.deposed = None;
+        self.core.is_address_left = false;
         match event {
             Event::DeadlineReached => {}
             Event::Completed { op, result } => self.completed(now, op, result),
@@ -176,7 +177,7 @@ impl Machine {
             Event::Probed(found) => self.core.probed(now, found),
             Event::Looked { stays_for } => {
                 if let State::Resigning(resigning) = &mut self.state {
-                    resigning.looked(&self.core, now, stays_for);
+                    resigning.looked(&mut self.core, now, stays_for);
                 }
             }
             Event::Reachability { leader, found } => {

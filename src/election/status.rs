@@ -51,6 +51,8 @@ pub struct Status {
     pub lost: BTreeMap<Feature, String>,
     /// The trigger value of the host to which we handed the lock over in the last step.
     pub handed_to: Option<String>,
+    /// Whether vip-manager's time has run out in the last step, and the address was not seen to go.
+    pub is_address_left: bool,
     /// The session of an earlier process that was found by its candidate entry, to be ended.
     pub predecessor: Option<SessionId>,
     /// The address of another host that has lately used our trigger value.

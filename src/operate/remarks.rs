@@ -81,12 +81,9 @@ fn other_addresses(below: &GroupRead) -> Option<String> {
         .filter(|one| one.addresses.is_some());
     let first = hosts.next()?;
     let others = hosts.filter(|one| one.addresses != first.addresses);
-    let name = |host: &Candidate| {
-        let mut named = below.vips.of_candidates.iter();
-        match named.find(|(of, _)| *of == host.session) {
-            Some((_, vips)) => format!("{} ({})", host.value, list(vips)),
-            None => host.value.clone(),
-        }
+    let name = |host: &Candidate| match &*below.vips.of(&host.session) {
+        [] => host.value.clone(),
+        vips => format!("{} ({})", host.value, list(vips)),
     };
     let others: Vec<String> = others.map(name).collect();
     (!others.is_empty()).then(|| {

@@ -9,11 +9,11 @@ use super::text::{moment, named, one_line, sentence, since_when, with};
 use super::view::{GroupView, HostRole, HostView, Lock, Note};
 use crate::consul::agent::CheckState;
 use crate::consul::rule::Rule;
-use crate::election::candidate::{Candidate, GroupRead};
+use crate::election::candidate::{Candidate, GroupRead, differ};
 use crate::election::lock::{LockState, VACANT};
 use crate::election::session::SessionId;
 use crate::election::voters::{ListNumber, Voters};
-use crate::status::{GroupReport, Role as Own};
+use crate::status::{GroupReport, Role as Own, mistakes};
 
 /// Combines the data about a group into one view. `own` is this host's trigger value.
 pub fn survey(group: &str, own: &str, check_id: Option<&str>, seen: GroupData) -> GroupView {
@@ -66,6 +66,9 @@ pub fn survey(group: &str, own: &str, check_id: Option<&str>, seen: GroupData) -
         hosts.push(unknown_leader(leader));
         hosts.sort_by(|a, b| a.host.cmp(&b.host));
     }
+    if let Some(holder) = &holder {
+        mark_other_addresses(&mut hosts, holder, &seen.below);
+    }
     let list = leader.as_ref().and_then(|_| list_in_force(&state, &seen));
     let voters = list.map_or_else(Vec::new, |list| voters(list, leader.as_deref()));
     let lock_delay = list.map(|list| list.lock_delay);
@@ -103,6 +106,24 @@ pub fn survey(group: &str, own: &str, check_id: Option<&str>, seen: GroupData) -
     let here = why_not_here(&view, own);
     view.remarks = view.faults.iter().cloned().chain(here).collect();
     view
+}
+
+/// Keeps commands from counting on candidates that would hold none of the leader's addresses.
+fn mark_other_addresses(hosts: &mut [HostView], holder: &SessionId, below: &GroupRead) {
+    for candidate in &below.candidates {
+        let vips = below.vips.of(&candidate.session);
+        if differ(&vips, &below.vips.of(holder))
+            && let Some(host) = hosts
+                .iter_mut()
+                .find(|it| it.fit && it.host == candidate.value)
+        {
+            host.fit = false;
+            host.health = format!(
+                "has other virtual IPs ({}), and leads with them only if all hosts with the leader's are drained or lost",
+                mistakes::list(&vips)
+            );
+        }
+    }
 }
 
 /// Adds the hosts that are drained in all their groups to the groups that do not show them. Several groups

@@ -82,6 +82,8 @@ fn wrong_address(cluster: &mut Cluster, [leader, wrong, right]: [&str; 3]) -> Ou
     die(cluster, leader)?;
     cluster.wait_for_successor(began, leader, LIMIT)?;
     assert!(!has_added(cluster, wrong, began)?);
+    let (is_done, said) = run(cluster, right, &["drain", "--unless-last"])?;
+    assert!(!is_done && said.contains("has other virtual IPs"), "{said}");
     cluster.stop_daemon(right)?;
     wait_until_added(cluster, wrong, began)
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Core;
+use crate::election::candidate::differ;
 use crate::election::session::SessionId;
 use crate::election::status::Mismatch;
 
@@ -15,22 +16,18 @@ use crate::election::status::Mismatch;
 /// different last leaders would wait for each other.
 pub(super) const GIVES_WAY_FOR: Duration = Duration::from_secs(10);
 
-fn differ(one: &[IpAddr], other: &[IpAddr]) -> bool {
-    !one.is_empty() && !other.is_empty() && !one.iter().any(|address| other.contains(address))
-}
-
 impl Core {
     /// Remembers the addresses of the host that was last seen to hold the lock: its entry goes with its session.
     pub(super) fn record_leader_vips(&mut self, holder: &SessionId) {
         if self.has_had(holder) {
             self.group.leader_vips = Some(Arc::clone(&self.params.options.vips));
         } else if self.group.by_session(holder).is_some() {
-            self.group.leader_vips = Some(self.group.vips_of(holder));
+            self.group.leader_vips = Some(self.group.vips.of(holder));
         }
     }
 
     pub(super) fn differs_from(&self, candidate: &SessionId) -> bool {
-        differ(&self.group.vips_of(candidate), &self.params.options.vips)
+        differ(&self.group.vips.of(candidate), &self.params.options.vips)
     }
 
     /// Returns whether this host differs from the last leader.
@@ -72,6 +69,6 @@ impl Core {
 
     fn others_vips(&self) -> impl Iterator<Item = Arc<[IpAddr]>> {
         let others = self.group.fit().filter(|it| it.value != self.params.value);
-        others.map(|it| self.group.vips_of(&it.session))
+        others.map(|it| self.group.vips.of(&it.session))
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use super::Core;
 use crate::election::call::{Failure, FailureKind, Successor};
-use crate::election::candidate::{Candidate, GroupRead, Member, Request};
+use crate::election::candidate::{Candidate, GroupRead, Member, NamedVips, Request};
 use crate::election::health::Health;
 use crate::election::peer::GroupId;
 use crate::election::session::SessionId;
@@ -54,7 +54,7 @@ pub(super) struct Group {
     /// The trigger values of the hosts that must not lead.
     drained: BTreeSet<String>,
     voters: Option<VotersRead>,
-    vips: Vec<(SessionId, Arc<[IpAddr]>)>,
+    pub(super) vips: NamedVips,
     /// The virtual IPs of the last leader, if one is known. Empty if it has named none.
     pub(super) leader_vips: Option<Arc<[IpAddr]>>,
     pub(super) drain: Drain,
@@ -108,9 +108,9 @@ impl Group {
         self.candidates = candidates;
         self.request = request;
         self.drained = drained.into_iter().collect();
-        self.vips = vips.of_candidates;
+        self.vips = vips;
         if voters.is_some() && voters != self.voters {
-            self.leader_vips = Some(vips.of_list);
+            self.leader_vips = Some(Arc::clone(&self.vips.of_list));
         }
         self.voters = voters;
         self.witnesses = witnesses;
@@ -219,12 +219,6 @@ impl Group {
     fn fit_others(&self, own: &SessionId) -> impl Iterator<Item = &Candidate> {
         self.fit()
             .filter(move |candidate| candidate.session != *own)
-    }
-
-    /// Returns the virtual IPs that a candidate names.
-    pub(super) fn vips_of(&self, session: &SessionId) -> Arc<[IpAddr]> {
-        let named = self.vips.iter().find(|(of, _)| of == session);
-        named.map(|(_, vips)| Arc::clone(vips)).unwrap_or_default()
     }
 
     pub(super) fn by_session(&self, session: &SessionId) -> Option<&Candidate> {

@@ -61,6 +61,7 @@ impl Machine {
             candidate: session.is_some_and(|session| session.candidacy.registered)
                 && !self.core.params.options.witness,
             lost: self.core.lost.clone(),
+            is_address_left: self.core.is_address_left,
             handed_to: self.core.handed_to.clone(),
             predecessor: self.core.predecessor.clone(),
             twin: self.core.twin.map(|(address, _)| address),

@@ -337,10 +337,11 @@ impl Resigning {
         };
     }
 
-    pub(super) fn looked(&mut self, core: &Core, now: Timestamp, stays_for: Option<Duration>) {
+    pub(super) fn looked(&mut self, core: &mut Core, now: Timestamp, stays_for: Option<Duration>) {
         if let Step::Vacate(vacating) = &mut self.step
             && vacating.looked(now, stays_for)
         {
+            core.is_address_left = stays_for.is_some();
             self.heard_until = Some(now + MANY_TIMEOUT);
             self.step = self.give_away(core, now);
         }

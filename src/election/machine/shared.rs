@@ -88,6 +88,7 @@ pub(super) struct Core {
     pub(super) without: BTreeSet<Feature>,
     /// The features that any session has done without, each with the reason.
     pub(super) lost: BTreeMap<Feature, String>,
+    pub(super) is_address_left: bool,
     pub(super) handed_to: Option<String>,
     pub(super) refused_request: Option<String>,
     pub(super) deposed: Option<(Holder, Duration)>,
@@ -154,6 +155,7 @@ impl Core {
             shown_backing: None,
             without: BTreeSet::new(),
             lost: BTreeMap::new(),
+            is_address_left: false,
             handed_to: None,
             refused_request: None,
             deposed: None,

@@ -61,6 +61,7 @@ fn the_session_is_kept_alive_until_vip_manager_has_had_its_time() {
         look(&mut bench, true);
     }
     assert!(bench.asks("HandOver"));
+    assert!(bench.machine.status().is_address_left);
     assert!(
         passed >= 8 && bench.sent.len() >= 200,
         "{passed} {}",
