@@ -56,11 +56,16 @@ pub(crate) fn start(host: &Host, arguments: &[&str]) -> Result<Daemon, Box<dyn E
     Ok(Daemon { process, log })
 }
 
-/// Starts a daemon and waits until it has the address. The lock is free at once, as after a clean
-/// stop, so that the daemon does not have to wait for a lock-delay.
-pub(crate) fn lead(host: &Host, arguments: &[&str]) -> Result<Daemon, Box<dyn Error>> {
+/// Leaves the lock as a clean stop does, so that the next leader waits for nothing.
+pub(crate) fn release_lock(host: &Host) -> Result<(), Box<dyn Error>> {
     let free = format!("/v1/kv/service/demo/leader?flags={LOCK_FLAG}");
     host.agent().put(&free, "")?;
+    Ok(())
+}
+
+/// Starts a daemon on a released lock, and waits until it has the address.
+pub(crate) fn lead(host: &Host, arguments: &[&str]) -> Result<Daemon, Box<dyn Error>> {
+    release_lock(host)?;
     let daemon = start(host, &[&["--manage-vip"], arguments].concat())?;
     until_up(host, true)?;
     // The kernel shows the address before the log does, and tests count log lines from here on.

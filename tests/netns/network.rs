@@ -15,7 +15,7 @@ use vip_lab::time::until;
 use vip_netlink::{Announcer, Link, Mac, NodeKind};
 
 use crate::DAEMON;
-use crate::alone::{Daemon, LIMIT, Test, run};
+use crate::alone::{Daemon, LIMIT, Test, release_lock, run};
 use crate::answers::curl;
 
 type Tried<T> = Result<T, Box<dyn Error>>;
@@ -321,6 +321,7 @@ fn answers_for_all(cluster: &Cluster, host: &Host) -> Tried<()> {
 }
 
 fn answered(cluster: &Cluster, host: &Host) -> Tried<()> {
+    release_lock(host)?;
     let cable = Cable::lay(cluster, host)?;
     cable.neighbour_takes("add", V4)?;
     let daemon = cable.start(V4, "eth9", &["--probe-before-takeover=1s"])?;
@@ -335,8 +336,11 @@ fn answered(cluster: &Cluster, host: &Host) -> Tried<()> {
 }
 
 fn detected(cluster: &Cluster, host: &Host) -> Tried<()> {
+    release_lock(host)?;
     let cable = Cable::lay(cluster, host)?;
     cable.neighbour_takes("add", V6)?;
+    // The kernel may take a second until it answers by NDP on a new cable.
+    cable.until_answered("2001:db8::1")?;
     let daemon = cable.start(V6, "eth9", &["--ipv6-dad=on", "--log-level=debug"])?;
     daemon
         .log
