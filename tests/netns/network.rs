@@ -339,8 +339,16 @@ fn detected(cluster: &Cluster, host: &Host) -> Tried<()> {
     release_lock(host)?;
     let cable = Cable::lay(cluster, host)?;
     cable.neighbour_takes("add", V6)?;
-    // The kernel may take a second until it answers by NDP on a new cable.
-    cable.until_answered("2001:db8::1")?;
+    // While its own detection runs, the neighbour would give the address up instead of defending it.
+    until("the neighbour to use the address", LIMIT, || {
+        match cable
+            .neighbour
+            .ip(&["address", "show", "dev", "eth8", "tentative"])
+        {
+            Ok(shown) if shown.trim().is_empty() => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })?;
     let daemon = cable.start(V6, "eth9", &["--ipv6-dad=on", "--log-level=debug"])?;
     daemon
         .log
