@@ -128,7 +128,19 @@ impl Reach {
         let (others, leader) = tokio::join!(others, leader);
         // Any other neighbour with the leader's MAC may be a second address of its host.
         let gateway = others.filter(|other| gateways.contains(&other.address));
-        let leader = leader.filter(|leader| !gateway.is_some_and(|it| leader.is_by_proxy(&it)));
+        let mut leader = leader.filter(|leader| !gateway.is_some_and(|it| leader.is_by_proxy(&it)));
+        // Where probes get through, a host that answers none is dead, whoever answers in its name. This comes last,
+        // because the reply to an ordinary request would be taken for that to the probe.
+        if let Some((reply, other)) = leader.zip(others)
+            && !reply.to_probe
+            && reply.address.is_ipv4() == other.address.is_ipv4()
+            && self
+                .answer(&link, other.address, &[None], within / 4)
+                .await
+                .is_some()
+        {
+            leader = None;
+        }
         debug!(interface, ?others, ?leader, "asked who is on the network");
         match (leader, others) {
             (Some(_), _) => Some(Neighbours::LeaderHost),

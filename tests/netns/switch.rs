@@ -56,13 +56,16 @@ pub(crate) fn trials() -> Vec<Trial> {
         "a_leaders_kernel_does_not_ask_for_standbys_that_answer",
         move || Ok(setup().servers(1).consul_apart().run(confirmed)?),
     );
+    let proxy = Trial::test("proxy_arp_does_not_keep_a_dead_leader_alive", move || {
+        Ok(setup().consul_apart().run(proxy_arp)?)
+    });
     let lacks_nft = Command::new("nft").arg("--version").output().is_err();
     let with_nft = |trial: Trial| {
         trial
             .with_kind("needs nftables")
             .with_ignored_flag(lacks_nft)
     };
-    vec![rate, kernel, with_nft(probes), with_nft(forced)]
+    vec![rate, kernel, proxy, with_nft(probes), with_nft(forced)]
 }
 
 fn rate(cluster: &mut Cluster, leader: &str) -> Tried<()> {
@@ -112,6 +115,23 @@ fn confirmed(cluster: &mut Cluster, leader: &str) -> Tried<()> {
         let entry = namespace.ip(&["neighbour", "show", &standby.address().to_string()])?;
         assert!(entry.contains("REACHABLE"), "{entry}");
     }
+    Ok(())
+}
+
+/// The proxy is not the gateway, and no third host can say that the leader is silent.
+fn proxy_arp(cluster: &mut Cluster, leader: &str) -> Tried<()> {
+    until_all_stand(cluster, leader)?;
+    let others = Vec::from_iter(cluster.others(leader).map(|host| host.name().to_owned()));
+    cluster.stop_daemon(&others[1])?;
+    sleep(Duration::from_secs(1));
+    let proxy = cluster.host(&others[1])?.namespace();
+    proxy.sysctl("net/ipv4/neigh/eth0/proxy_delay", "1")?;
+    for setting in ["forwarding", "proxy_arp_pvlan"] {
+        proxy.sysctl(&format!("net/ipv4/conf/eth0/{setting}"), "1")?;
+    }
+    cluster.kill_daemon(leader)?;
+    cluster.take_carrier(leader)?;
+    cluster.host(&others[0])?.log().wait_for(SILENT, 0, LIMIT)?;
     Ok(())
 }
 
