@@ -209,7 +209,7 @@ impl driver::Probes for GroupProbes {
         Box::pin(async move { prober.occupant(&group, is_urgent).await })
     }
 
-    fn stays_for(&self) -> Option<Duration> {
-        self.prober.stays_for(&self.group)
+    fn look_for_address(&self) -> (Option<Duration>, bool) {
+        self.prober.look_for_address(&self.group)
     }
 }

@@ -53,8 +53,8 @@ pub(crate) trait Probes: Send {
     /// Carries out [`Action::Probe`].
     fn occupant(&self, is_urgent: bool) -> BoxFuture<'static, Option<Occupant>>;
 
-    /// Carries out [`Action::LookForAddress`].
-    fn stays_for(&self) -> Option<Duration>;
+    /// Carries out [`Action::LookForAddress`]. Returns the fields of [`Event::Looked`].
+    fn look_for_address(&self) -> (Option<Duration>, bool);
 }
 
 /// The id of a call that needed no request, and its result.
@@ -149,8 +149,9 @@ impl<S: Store, M: Memory, O: Peers> ActionRunner<S, M, O> {
                     self.probe = asking.map(|it| it.map(Event::Probed).map(Some).boxed());
                 }
                 Action::LookForAddress => {
-                    let stays_for = self.probes.as_ref().and_then(|it| it.stays_for());
-                    self.probe = Some(ready(Some(Event::Looked { stays_for })).boxed());
+                    let found = self.probes.as_ref().map(|it| it.look_for_address());
+                    let (stays_for, is_seen) = found.unwrap_or_default();
+                    self.probe = Some(ready(Some(Event::Looked { stays_for, is_seen })).boxed());
                 }
                 Action::Remember { op, note } => {
                     // If another group had already created the session, its name need not be written.

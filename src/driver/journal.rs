@@ -153,8 +153,8 @@ fn log_takeover(group: &str, before: &Status, after: &Status) {
     if after.is_address_left {
         warn!(
             group,
-            "vip-manager was not seen to take the address off this host, handing over all the same; see that it runs and that \
-             `ip` is in its file, and remove the address if it is still here"
+            "vip-manager has not taken the address off this host, handing over all the same; see that it runs, and \
+             remove the address if it is still here"
         );
     }
     if let Some(to) = &after.handed_to {

@@ -175,9 +175,9 @@ impl Machine {
             Event::Vouched(answers) => self.vouched(now, &answers),
             Event::Neighbours(neighbours) => self.core.record_neighbours(now, neighbours),
             Event::Probed(found) => self.core.probed(now, found),
-            Event::Looked { stays_for } => {
+            Event::Looked { stays_for, is_seen } => {
                 if let State::Resigning(resigning) = &mut self.state {
-                    resigning.looked(&mut self.core, now, stays_for);
+                    resigning.looked(&mut self.core, now, stays_for, is_seen);
                 }
             }
             Event::Reachability { leader, found } => {

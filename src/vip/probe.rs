@@ -69,14 +69,17 @@ impl Prober {
         *lock(&self.managers) = managers.collect();
     }
 
-    /// Returns how long vip-manager may need to take the address off, unless this host certainly does not have it.
-    pub(crate) fn stays_for(&self, group: &Group) -> Option<Duration> {
+    /// Returns how long vip-manager may need to take the address off, unless this host certainly does not have it;
+    /// and whether the address was seen here.
+    pub(crate) fn look_for_address(&self, group: &Group) -> (Option<Duration>, bool) {
         // vip-manager may still run with what the file said when the group began.
         let newest = lock(&self.managers).get(group.name()).copied();
         let both = manager(group).into_iter().chain(newest);
-        both.filter(|(address, _)| !address.is_some_and(lacks_address))
-            .map(|(_, time)| time)
-            .max()
+        let left: Vec<_> = both
+            .filter(|(address, _)| !address.is_some_and(lacks_address))
+            .collect();
+        let is_seen = left.iter().any(|(address, _)| address.is_some());
+        (left.into_iter().map(|(_, time)| time).max(), is_seen)
     }
 
     /// Returns the longest time that any vip-manager may need for that.

@@ -54,6 +54,8 @@ pub enum Event {
     Looked {
         /// How long vip-manager may need to take the address off; `None` if it is not on this host.
         stays_for: Option<Duration>,
+        /// Whether it was seen there. If the file names no address, there is nothing to look for.
+        is_seen: bool,
     },
     /// Whether the address of another leader answers this host.
     Reachability {

@@ -337,11 +337,17 @@ impl Resigning {
         };
     }
 
-    pub(super) fn looked(&mut self, core: &mut Core, now: Timestamp, stays_for: Option<Duration>) {
+    pub(super) fn looked(
+        &mut self,
+        core: &mut Core,
+        now: Timestamp,
+        stays_for: Option<Duration>,
+        is_seen: bool,
+    ) {
         if let Step::Vacate(vacating) = &mut self.step
             && vacating.looked(now, stays_for)
         {
-            core.is_address_left = stays_for.is_some();
+            core.is_address_left = is_seen;
             self.heard_until = Some(now + MANY_TIMEOUT);
             self.step = self.give_away(core, now);
         }

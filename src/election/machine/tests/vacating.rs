@@ -22,6 +22,7 @@ fn look(bench: &mut Bench, is_here: bool) {
     assert_eq!(bench.probe.take(), Some(Action::LookForAddress));
     bench.step(Event::Looked {
         stays_for: is_here.then_some(T),
+        is_seen: is_here,
     });
 }
 
