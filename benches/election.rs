@@ -3,18 +3,18 @@
 use std::time::Duration;
 
 use divan::Bencher;
-use vip_elector::config::Announcing;
-use vip_elector::consul::kv::{Entry, KeyRead};
-use vip_elector::consul::lock::LOCK_FLAG;
-use vip_elector::election::call::{Answer, OpId};
-use vip_elector::election::lease::{Lease, LeaseTerms};
-use vip_elector::election::machine::{Action, Event, Machine, Options, Params};
-use vip_elector::election::note::PreviousSession;
-use vip_elector::election::peer::GroupId;
-use vip_elector::election::session::SessionId;
-use vip_elector::election::target::{VipOrder, VipTarget};
-use vip_elector::election::time::Timestamp;
-use vip_elector::vip::reconcile::{Observed, ObservedLink, Reconciler};
+use vip_core::election::call::{Answer, OpId};
+use vip_core::election::lease::{Lease, LeaseTerms};
+use vip_core::election::machine::{Action, Event, Machine, Options, Params};
+use vip_core::election::note::PreviousSession;
+use vip_core::election::peer::GroupId;
+use vip_core::election::session::SessionId;
+use vip_core::election::target::{VipOrder, VipTarget};
+use vip_core::election::time::Timestamp;
+use vip_core::vip::announce::Announcing;
+use vip_core::vip::reconcile::{Observed, ObservedLink, Reconciler};
+use vip_store::consul::kv::{Entry, KeyRead};
+use vip_store::consul::lock::LOCK_FLAG;
 
 const TERMS: LeaseTerms = LeaseTerms::companion(Duration::from_secs(1), Duration::from_secs(10));
 const NOW: Timestamp = Timestamp::from_boot(Duration::from_secs(1000));

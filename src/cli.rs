@@ -4,6 +4,9 @@
 
 mod command;
 mod help;
+pub mod output;
+pub(crate) mod similar;
+pub mod style;
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;

@@ -26,11 +26,11 @@ use std::thread;
 
 use tokio::sync::{oneshot, watch};
 use tracing::warn;
+use vip_base::error_chain::Chain;
+use vip_core::election::peer::GroupId;
 use vip_netlink::{Connections, Netlink};
 
 use self::worker::Worker;
-use crate::election::peer::GroupId;
-use crate::error_chain::Chain;
 use crate::peers::socket::Listeners;
 use crate::peers::wire::list::Part;
 use crate::status::snapshot::Snapshot;

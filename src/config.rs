@@ -11,7 +11,6 @@ mod address_options;
 mod announce;
 pub mod change;
 mod choices;
-pub mod consul;
 mod credentials;
 mod describe;
 pub mod duration;
@@ -29,9 +28,8 @@ mod relations;
 mod report;
 mod scale;
 mod session;
-pub(crate) mod text;
+mod text;
 mod texts;
-pub(crate) mod token;
 mod usable;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -42,9 +40,12 @@ use std::{fmt, io};
 
 use nix::ifaddrs::getifaddrs;
 use tracing::Level;
+use vip_store::access::Access;
+use vip_store::consul::{BuildError, Transport};
+#[doc(hidden)]
+pub use {vip_core::vip::announce::Announcing, vip_store::access as consul};
 
 pub use self::address_options::AddressOptions;
-pub use self::announce::Announcing;
 pub use self::choices::CHOICES;
 use self::describe::Lines;
 pub use self::hooks::{HookKind, Hooks};
@@ -59,7 +60,6 @@ pub use self::scale::{LongTimes, MANY_GROUPS, MOST_GROUPS, most_quick_hosts, qui
 pub(crate) use self::texts::Texts;
 pub use self::usable::load_usable;
 use crate::cli::Cli;
-use crate::config::consul::Access;
 
 /// How many groups of a process hear and answer every heartbeat of another host. For more, that would
 /// cost too much.
@@ -360,6 +360,12 @@ fn with_unknown_keys(mut problems: Vec<Problem>, warnings: Vec<Warning>) -> Vec<
 }
 
 impl Config {
+    /// Prepares what requests to the store need, without connecting.
+    pub(crate) fn transport(&self) -> Result<Transport, BuildError> {
+        let keys = self.groups.iter().map(|group| group.trigger_key.clone());
+        Transport::of(&self.access, self.borrows_token().then(|| keys.collect()))
+    }
+
     /// Returns whether the token is `consul-token` of a file, which is meant for vip-manager.
     pub(crate) const fn borrows_token(&self) -> bool {
         self.borrows_token

@@ -27,6 +27,13 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tracing::{error, info, warn};
+use vip_base::clock::BootClock;
+use vip_base::runtime_thread::RuntimeThread;
+use vip_core::election::health::Health;
+use vip_core::election::voters::MachineId;
+use vip_store::consul::owner::SharedLooks;
+use vip_store::consul::{BuildError, Client, ConsulBackend, token};
+use vip_store::hub::Hub;
 
 use self::common::Common;
 pub(crate) use self::common::terms;
@@ -43,24 +50,17 @@ use self::stop::{Stop, stalled};
 use self::supervisor::FailurePolicy;
 use self::threads::CrowdThreads;
 pub use self::threads::set_up_heap;
-use crate::clock::BootClock;
 use crate::config::{Config, KernelLease};
-use crate::consul::owner::SharedLooks;
-use crate::consul::{BuildError, Client, ConsulBackend, token};
-use crate::election::health::Health;
-use crate::election::voters::MachineId;
 use crate::health;
 use crate::logging::Logging;
-use crate::orphans;
 use crate::peers::own;
+use crate::process::orphans;
 use crate::runtime::RuntimeDirectory;
 use crate::runtime::disk::Disk;
 use crate::runtime::lock;
-use crate::runtime_thread::RuntimeThread;
 use crate::status::board::{Board, GroupSnapshots};
 use crate::status::serve;
 use crate::status::socket::StatusSocket;
-use crate::store::hub::Hub;
 use crate::systemd::{Notification, Systemd};
 use crate::vip::kernel::marks_addresses;
 use crate::vip::probe::Prober;
@@ -177,7 +177,7 @@ async fn supervise(
         Some(presence) => presence.lock_directory(&config, &directory).await?,
         None => None,
     };
-    let client = Client::of(&config, network.clone())?;
+    let client = Client::of(config.transport()?, network.clone());
     let (health_tx, health) = watch::channel(Health::Unknown);
     let checks = health::GroupChecks::default();
     let (hooks_tx, hooks) = watch::channel(config.hooks.clone());

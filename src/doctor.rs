@@ -4,6 +4,7 @@
 //! facts about one subject, and [`report`] writes out the findings. The doctor works with and
 //! without a running daemon.
 
+pub mod acl;
 pub mod address;
 pub mod agent;
 mod arrange;
@@ -23,12 +24,12 @@ use std::thread;
 use std::time::Duration;
 
 use thiserror::Error;
+use vip_store::access::Endpoint;
+use vip_store::consul::{BuildError, Client, GOES_WITHOUT_TOKEN};
 
 use self::consul::Wanted;
 use self::report::{Findings, Report};
-use crate::config::consul::Endpoint;
 use crate::config::{Config, ProbeTarget, Problems};
-use crate::consul::{BuildError, Client, GOES_WITHOUT_TOKEN};
 use crate::daemon::{OpenFiles, terms};
 use crate::status::GroupReport;
 
@@ -74,7 +75,7 @@ pub fn run(
         .enable_all()
         .build()
         .map_err(Error::Runtime)?;
-    let client = Client::of(config, None)?;
+    let client = Client::of(config.transport()?, None);
     let facts = runtime.block_on(gather::look(config, &client, host_name));
     runtime.shutdown_background();
     let health = gather::health::look(config, &facts.host, user).map_err(Error::Runtime)?;

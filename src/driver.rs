@@ -17,21 +17,21 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, oneshot, watch};
+use vip_base::clock::Clock;
+use vip_core::election::health::Health;
+use vip_core::election::machine::{DeadlineReason, Event, Machine, Params};
+use vip_core::election::status::{Outcome, Phase, Status};
+use vip_core::election::target::{VipOrder, VipReport};
+use vip_core::election::time::Timestamp;
+use vip_store::Store;
 
 pub use self::actions::Memory;
 pub(crate) use self::actions::Probes;
 use self::actions::{ActionRunner, next_answer, next_known};
-use crate::clock::Clock;
-use crate::election::health::Health;
-use crate::election::machine::{DeadlineReason, Event, Machine, Params};
-use crate::election::status::{Outcome, Phase, Status};
-use crate::election::target::{VipOrder, VipReport};
-use crate::election::time::Timestamp;
 use crate::peers::{Heard, News, Peers};
 use crate::status::snapshot::{
     EventSummary, MAX_LOOP_INTERVAL, MAX_LOOP_INTERVAL_IN_CROWD, Snapshot,
 };
-use crate::store::Store;
 
 /// How late the status of one of many groups may be if only heartbeats and their answers have come since: there are
 /// thousands of them a second, and they rarely change anything that can be seen.

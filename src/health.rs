@@ -26,6 +26,10 @@ use std::future;
 
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
+use vip_core::election::call::Failure;
+use vip_core::election::check::GRACE;
+use vip_core::election::health::Health;
+use vip_store::consul::Client;
 
 use self::command::CommandProbe;
 use self::judge::Wanted;
@@ -34,10 +38,6 @@ pub use self::probe::ProbeResult;
 use self::probe::{Ask, report_change};
 use self::url::UrlProbe;
 use crate::config::{CheckMode, Config, Probe, ProbeTarget};
-use crate::consul::Client;
-use crate::election::call::Failure;
-use crate::election::check::GRACE;
-use crate::election::health::Health;
 use crate::logging::TRANSITION;
 
 /// The configured sources of this host's health.

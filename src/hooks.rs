@@ -19,9 +19,9 @@ use tracing::{info, warn};
 
 use self::output::Output;
 use self::state::{Follower, HookState};
-use crate::command::{Running, check_exit_status};
 use crate::config::duration::Go;
 use crate::config::{HookKind, Hooks};
+use crate::process::command::{Running, check_exit_status};
 use crate::status::counters::HookRuns;
 use crate::status::snapshot::Snapshot;
 

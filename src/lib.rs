@@ -1,38 +1,38 @@
 //! Decides through Consul which Linux host holds a virtual IP, and moves the address there.
 //!
-//! Each file belongs to one of three kinds of code, which `ARCHITECTURE.md` explains: **pure** (the
-//! module [`election`], parts of [`vip`] and [`config`]), **driver** ([`driver`]) and **applier**
-//! ([`vip::task`]).
+//! This crate is the daemon and its commands. [`vip_core`] decides, [`vip_store`] talks to the store, and
+//! [`vip_netlink`] to the kernel. `ARCHITECTURE.md` is the map.
 #![forbid(unsafe_code)]
 
-pub mod acl;
-pub mod calendar;
 pub mod cli;
 pub mod clients;
-pub mod clock;
-mod command;
 pub mod config;
-pub mod consul;
-pub mod crash;
 pub mod daemon;
 pub mod doctor;
 pub mod driver;
-pub mod election;
-mod error_chain;
 pub mod health;
 pub mod hooks;
-mod lock;
 pub mod logging;
 pub mod operate;
-pub mod orphans;
-pub mod output;
 pub mod peers;
-pub mod privileges;
+pub mod process;
 pub mod runtime;
-pub mod runtime_thread;
-mod similar;
 pub mod status;
-pub mod store;
-pub mod style;
 pub mod systemd;
 pub mod vip;
+
+// The paths that released versions have exported. Nothing in this workspace uses them.
+#[doc(hidden)]
+pub use {
+    self::cli::{output, style},
+    self::doctor::acl,
+    self::process::{crash, orphans, privileges},
+    vip_base::{calendar, clock, runtime_thread},
+    vip_core::election,
+    vip_store::consul,
+};
+#[doc(hidden)]
+pub mod store {
+    pub use vip_core::sharing;
+    pub use vip_store::{Backend, Group, Outcome, Store, hub};
+}

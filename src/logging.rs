@@ -16,13 +16,13 @@ use tracing_subscriber::registry::Registry;
 use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, fmt};
+use vip_base::calendar::rfc3339;
 
 use self::go::Go;
 pub use self::go::cannot_start as cannot_start_in_go;
 use self::journald::Journald;
 pub use self::repeats::Repeats;
 use self::standard::{Standard, Writer};
-use crate::calendar::rfc3339;
 use crate::config::{Log, LogFormat};
 
 /// The target of warnings that report a transition, or tell an administrator why a change was
@@ -145,7 +145,9 @@ fn wanted(format: LogFormat, log: &Log) -> Targets {
     // written.
     Targets::new()
         .with_default(level.min(LevelFilter::WARN))
+        .with_target("vip_base", level)
         .with_target("vip_elector", level)
+        .with_target("vip_store", level)
         .with_target("vip_netlink", level)
 }
 

@@ -10,17 +10,23 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use nix::net::if_::if_nametoindex;
+use vip_core::election::candidate::GroupRead;
+use vip_elector::cli::output;
+use vip_elector::cli::style::Style;
 use vip_elector::cli::{self, Cli, Command};
 use vip_elector::config::{self, Config, Problems, Sources};
+use vip_elector::daemon;
+use vip_elector::doctor;
+use vip_elector::doctor::acl;
 use vip_elector::doctor::report::Level;
-use vip_elector::election::candidate::GroupRead;
+use vip_elector::logging;
 use vip_elector::operate::{
     self, CommandContext, Consent, OperatorCommand, Settings, SettingsError, StatusOptions,
 };
+use vip_elector::process::crash;
+use vip_elector::process::privileges;
 use vip_elector::status::takeover;
-use vip_elector::style::Style;
 use vip_elector::systemd::Systemd;
-use vip_elector::{acl, crash, daemon, doctor, logging, output, privileges};
 
 fn main() -> ExitCode {
     // SIGHUP, which asks for a reload, may arrive as soon as the process exists, and would end it.

@@ -50,6 +50,8 @@ use std::time::Duration;
 
 use thiserror::Error;
 use tokio::signal::ctrl_c;
+use vip_core::election::call::{Failure, FailureKind};
+use vip_store::consul::{BuildError, Client};
 
 pub use self::consent::Consent;
 pub use self::daemon_files::configuration_in_force;
@@ -73,12 +75,10 @@ pub use self::survey::survey;
 pub use self::table::show;
 pub(crate) use self::text::seconds;
 pub use self::view::{GroupView, HostRole, HostView, Lock, Note, Survey};
+use crate::cli::output;
+use crate::cli::style::Style;
 use crate::config::{Config, Group, Problems};
-use crate::consul::{BuildError, Client};
-use crate::election::call::{Failure, FailureKind};
-use crate::output;
 use crate::runtime::RuntimeDirectory;
-use crate::style::Style;
 
 /// How long to wait between two reads if nothing else determines when to read again.
 const PACE: Duration = Duration::from_millis(200);
@@ -232,7 +232,7 @@ pub fn run(
     }
     let operator = Operator {
         inspector: Inspector {
-            client: Client::of(config, None)?,
+            client: Client::of(config.transport()?, None),
             directories,
         },
         groups: &groups,

@@ -13,10 +13,10 @@ use std::future::{Future, pending};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use crate::election::candidate::Contact;
-use crate::election::peer::{Datagram, Neighbours, Reachability, VoterAnswer};
-use crate::election::session::SessionId;
-use crate::election::time::Timestamp;
+use vip_core::election::candidate::Contact;
+use vip_core::election::peer::{Datagram, Neighbours, Reachability, VoterAnswer};
+use vip_core::election::session::SessionId;
+use vip_core::election::time::Timestamp;
 
 /// A datagram from another host. Its sender knows this host's secret, but it may be old: whether it
 /// has been received before is not checked.

@@ -30,8 +30,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-
-use crate::election::lease::MAX_LOCK_DELAY;
+use vip_core::election::lease::MAX_LOCK_DELAY;
 
 /// How many transitions of a group are reported; older ones are forgotten.
 pub const TRANSITIONS: usize = 16;

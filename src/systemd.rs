@@ -20,9 +20,9 @@ use futures_util::stream::FuturesUnordered;
 use nix::time::{ClockId, clock_gettime};
 use tokio::sync::watch;
 use tracing::{debug, warn};
+use vip_base::clock;
+use vip_core::election::time::Timestamp;
 
-use crate::clock;
-use crate::election::time::Timestamp;
 use crate::status::board::{Board, GroupSnapshots};
 use crate::status::snapshot::Snapshot;
 use crate::status::{GroupReport, Role};

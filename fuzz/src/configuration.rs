@@ -9,12 +9,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use vip_core::election::lease::LeaseTerms;
 use vip_elector::cli::{self, Cli};
-use vip_elector::config::consul::Endpoint;
 use vip_elector::config::{Config, Group, Problems, Sources, load};
-use vip_elector::consul::Client;
-use vip_elector::election::lease::LeaseTerms;
 use vip_netlink::Label;
+use vip_store::access::Endpoint;
+use vip_store::consul::Client;
 
 const END: &str = "\n===\n";
 

@@ -11,12 +11,12 @@ pub(crate) mod agent;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use vip_elector::consul::{Binding, BindingSettings};
-use vip_elector::election::call::{
+use vip_core::election::call::{
     Answer, Call, Change, Failure, FailureKind, Successor, VotersChange,
 };
-use vip_elector::election::candidate::{Contact, GroupRead, Secret};
-use vip_elector::election::session::SessionId;
+use vip_core::election::candidate::{Contact, GroupRead, Secret};
+use vip_core::election::session::SessionId;
+use vip_store::consul::{Binding, BindingSettings};
 
 use self::agent::{Agent, TIMEOUT};
 use crate::text::{assert_line, assert_name};

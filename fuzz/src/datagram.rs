@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use ring::hmac;
-use vip_elector::election::candidate::Secret;
-use vip_elector::election::peer::{Datagram, Message};
-use vip_elector::election::session::SessionId;
+use vip_core::election::candidate::Secret;
+use vip_core::election::peer::{Datagram, Message};
+use vip_core::election::session::SessionId;
 use vip_elector::peers::wire::inquiry::Inquiry;
 use vip_elector::peers::wire::{Key, LENGTH, Sealed, list, vouch};
 

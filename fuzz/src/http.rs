@@ -1,7 +1,7 @@
 //! The bytes that come back over the connection to Consul: heads, chunks and everything else that
 //! HTTP allows. The input is the answer to the read of a key, after which the connection is closed.
 
-use vip_elector::consul::kv::Consistency;
+use vip_store::consul::kv::Consistency;
 
 use crate::consul::agent::{Agent, TIMEOUT};
 use crate::text::assert_line;

@@ -9,11 +9,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use vip_core::election::call::Failure;
+use vip_elector::cli::style::Style;
 use vip_elector::config::{Group, Session};
-use vip_elector::election::call::Failure;
 use vip_elector::operate::{GroupView, Inspector, Survey, report_in, show, survey};
 use vip_elector::runtime::RuntimeDirectory;
-use vip_elector::style::Style;
 
 use crate::consul::agent::{self, Agent, TIMEOUT};
 use crate::text::{assert_line, assert_name};

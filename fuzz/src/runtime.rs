@@ -4,8 +4,8 @@ use std::cell::RefCell;
 use std::fs;
 use std::net::IpAddr;
 
-use vip_elector::election::note::{Note, PreviousSession};
-use vip_elector::election::session::SessionId;
+use vip_core::election::note::{Note, PreviousSession};
+use vip_core::election::session::SessionId;
 use vip_elector::runtime::RuntimeDirectory;
 use vip_elector::runtime::address::AddressFile;
 use vip_elector::runtime::session::SessionFile;

@@ -24,14 +24,14 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use tokio::time::sleep;
-
-use crate::error::{Error, Operation};
-use crate::link::Link;
 use commit::{Commits, Refusal};
 use message::Message;
 use renewal::Renewals;
+use tokio::time::sleep;
 use watch::{Change, Watch};
+
+use crate::error::{Error, Operation};
+use crate::link::Link;
 
 /// How often a change is tried when elements end while it is being made.
 const TRIES: usize = 4;

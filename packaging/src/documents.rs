@@ -1,11 +1,12 @@
 //! Applier: the documents as they are installed: the README, and the pages that it links to.
 
-use crate::files;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::Context;
+
+use crate::files;
 
 /// Where the files for monitoring are installed. In the source, they are next to the pages.
 const MONITORING: &str = "examples/monitoring";

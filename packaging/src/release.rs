@@ -1,10 +1,10 @@
 //! The release that is packed: its version, its time and its maintainer.
 
-use crate::files;
 use std::process::Command;
 
 use anyhow::Context;
 
+use crate::files;
 use crate::tool;
 
 /// One version of the program.

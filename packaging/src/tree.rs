@@ -1,11 +1,6 @@
 //! Applier: lays out the files of a package below a directory, as they will be below `/`. Each
 //! package format adds the files that only it has.
 
-use crate::files::files;
-use crate::files::put;
-use crate::files::put_compressed;
-use crate::files::read;
-use crate::files::root;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -13,6 +8,11 @@ use std::path::Path;
 use anyhow::Context;
 use clap_complete::Shell;
 
+use crate::files::files;
+use crate::files::put;
+use crate::files::put_compressed;
+use crate::files::read;
+use crate::files::root;
 use crate::release::Release;
 use crate::{completions, documents, man};
 

@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::election::time::Timestamp;
+use vip_core::election::time::Timestamp;
+
 use crate::peers::wire::list::{self, Connection, Head, Part};
 
 /// The pause before a client is reset a second time. It doubles after each further reset. A client

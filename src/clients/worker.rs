@@ -11,14 +11,14 @@ use std::thread;
 use std::time::Duration;
 
 use tracing::{debug, info, warn};
+use vip_base::clock;
+use vip_base::error_chain::Chain;
+use vip_core::election::call::FailureKind;
+use vip_core::election::time::Timestamp;
 use vip_netlink::{Connections, Error, Netlink, Resets, Tables};
 
 use super::address::{Address, Stage};
 use super::{Command, Group};
-use crate::clock;
-use crate::election::call::FailureKind;
-use crate::election::time::Timestamp;
-use crate::error_chain::Chain;
 use crate::peers::wire::list::{self, Connection, Head};
 
 /// The time between two lists, if making them is cheap. A client that has been connected for 2 s

@@ -10,6 +10,8 @@ mod tls;
 use std::path::{Path, PathBuf};
 
 use secrecy::{ExposeSecret, SecretString};
+use vip_store::access::{Access, Endpoint};
+use vip_store::secret::{self, TokenFileError};
 
 use super::credentials;
 use super::describe::{Lines, MASK};
@@ -18,8 +20,6 @@ use super::layers::{ConfigLayers, filled_flag};
 use super::option::boolean;
 use super::origin::{Origin, Sourced, Written};
 use super::report::{Caution, Fault, Findings};
-use crate::config::consul::{Access, Endpoint};
-use crate::config::token::{self, TokenFileError};
 
 /// Resolves everything that is needed to talk to Consul. Returns `None` only if a problem was
 /// reported.
@@ -99,11 +99,11 @@ fn token(
 ) -> (Option<Sourced<SecretString>>, Option<PathBuf>) {
     match written_token(layers, findings) {
         Some(Source::Value(token)) => {
-            let fits = token::check(&token.value);
+            let fits = secret::check(&token.value);
             (secret(&token, "token", fits, findings), None)
         }
         Some(Source::File(file)) => {
-            let token = secret_file(layers, &file, "token-file", token::parse, findings);
+            let token = secret_file(layers, &file, "token-file", secret::parse, findings);
             (token, Some(PathBuf::from(file.value)))
         }
         None => (None, None),
@@ -157,7 +157,7 @@ fn token_file_differs(layers: &ConfigLayers<'_>, token: &str) -> bool {
         return false;
     };
     let bytes = (layers.sources.read)(Path::new(&file.value)).ok();
-    let other = bytes.and_then(|bytes| token::parse(&bytes).ok());
+    let other = bytes.and_then(|bytes| secret::parse(&bytes).ok());
     other.is_some_and(|other| other.expose_secret() != token.trim())
 }
 
@@ -168,11 +168,11 @@ fn http_auth(layers: &ConfigLayers<'_>, findings: &mut Findings) -> Option<Sourc
     if file.is_none()
         && let Some(auth) = layers.environment("CONSUL_HTTP_AUTH")
     {
-        let fits = token::check_http_auth(&auth.value);
+        let fits = secret::check_http_auth(&auth.value);
         return secret(&auth, "http-auth", fits, findings);
     }
     let file = layers.option(file, "http-auth-file", findings)?;
-    let parse = token::parse_http_auth;
+    let parse = secret::parse_http_auth;
     secret_file(layers, &file, "http-auth-file", parse, findings)
 }
 

@@ -4,6 +4,8 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use vip_core::vip::announce::Announcing;
+
 use super::describe::Lines;
 use super::duration::Go;
 use super::file::{ANNOUNCE_COUNT, ANNOUNCE_INTERVAL, ANNOUNCE_REFRESH};
@@ -16,50 +18,6 @@ const INTERVALS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration
 /// The allowed values, in addition to 0, which turns refreshes off.
 const REFRESHES: RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_secs(24 * 60 * 60);
-
-/// The time between two announcements of a burst. Linux neighbours ignore a second change within
-/// their `locktime` of 1 s, and RFC 4861 section 10 asks for a `RetransTimer` of 1 s between
-/// advertisements.
-const DEFAULT_INTERVAL: Duration = Duration::from_millis(1100);
-
-/// The number of gratuitous ARPs in a burst: each may be lost, and a switch may need a second
-/// before it forwards.
-const ARP_BURST: u32 = 5;
-
-/// The number of unsolicited neighbour advertisements in a burst: `MAX_NEIGHBOR_ADVERTISEMENT` of
-/// RFC 4861 section 10.
-const NA_BURST: u32 = 3;
-
-/// The time between two refreshes, well below the 300 s after which switches forget a port.
-const DEFAULT_REFRESH: Duration = Duration::from_secs(60);
-
-/// How often an address is announced.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Announcing {
-    /// The number of announcements in a burst; at least 1. A burst is sent when the address is
-    /// added, and when earlier announcements are no longer true, for example because the interface
-    /// has another MAC address.
-    pub count: u32,
-    /// The time between two announcements of a burst.
-    pub interval: Duration,
-    /// The time between two announcements after the burst; `None` for no further announcements.
-    pub refresh: Option<Duration>,
-}
-
-impl Announcing {
-    /// Returns the defaults for this address.
-    pub fn of(address: IpAddr) -> Self {
-        let count = match address {
-            IpAddr::V4(_) => ARP_BURST,
-            IpAddr::V6(_) => NA_BURST,
-        };
-        Self {
-            count,
-            interval: DEFAULT_INTERVAL,
-            refresh: Some(DEFAULT_REFRESH),
-        }
-    }
-}
 
 /// The settings as they were written.
 #[derive(Clone)]

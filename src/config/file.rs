@@ -5,16 +5,17 @@ mod addresses;
 mod conversion;
 mod yaml;
 
-use crate::config::text::is_template;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+
+use vip_base::encoding::decode;
 
 pub(super) use self::addresses::AddressEntry;
 use self::yaml::{Content, Node};
 use super::origin::{Origin, Written};
 use super::report::{Caution, Fault, Findings};
-use super::text::decode;
-use crate::similar::similar;
+use crate::cli::similar::similar;
+use crate::config::text::is_template;
 
 pub(super) const ANNOUNCE_COUNT: &str = "announce-count";
 pub(super) const ANNOUNCE_INTERVAL: &str = "announce-interval";

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use url::Host;
+use vip_core::election::lease::{self, MAX_LOCK_DELAY, STRICT_LOCK_DELAY};
 
 use super::duration::Go;
 use super::group::Draft;
@@ -17,7 +18,6 @@ use super::report::{Caution, Fault, Findings};
 use super::scale::{LongTimes, MANY_GROUPS, MANY_IPV6_ADDRESSES};
 use super::session::SessionOptions;
 use super::{KernelLease, Probe, ProbeTarget};
-use crate::election::lease::{self, MAX_LOCK_DELAY, STRICT_LOCK_DELAY};
 
 // Consul's limits: <https://developer.hashicorp.com/consul/api-docs/session>.
 const MIN_TTL: Duration = Duration::from_secs(10);

@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use vip_core::election::lease::MAX_LOCK_DELAY;
+
 use super::describe::Lines;
 use super::duration::Go;
 use super::layers::{ConfigLayers, filled_flag, flag};
@@ -10,7 +12,6 @@ use super::option::{Resolver, Time, boolean, number_within, time_within};
 use super::origin::{Origin, Sourced};
 use super::report::{Caution, Findings};
 use super::{CheckMode, LongTimes, Session};
-use crate::election::lease::MAX_LOCK_DELAY;
 
 /// The options as they were read. A field is `None` only if a problem was reported, except for
 /// `check_id`, which is optional.

@@ -6,28 +6,30 @@ use std::sync::{Arc, Mutex};
 
 use tokio::sync::{Semaphore, watch};
 use tracing::info;
+use vip_base::clock::BootClock;
+use vip_base::lock::lock;
+use vip_core::election::candidate::AddressesId;
+use vip_core::election::health::Health;
+use vip_core::election::lease::LeaseTerms;
+use vip_core::election::machine::Options;
+use vip_core::election::note::PreviousSession;
+use vip_core::election::voters::MachineId;
+use vip_core::sharing::{CHANGES, OPERATIONS};
+use vip_store::consul::head_start::ProvenLock;
+use vip_store::consul::owner::{Guarded, SharedLooks};
+use vip_store::consul::{Binding, BindingSettings, Client, ConsulBackend};
+use vip_store::hub::Hub;
 
 use super::group_runtime::GroupRuntime;
 use super::host::HostLocks;
 use super::peer_network::PeerNetwork;
 use super::reservations::{AddressReservation, AddressReservations};
 use super::{Error, setup};
-use crate::clock::BootClock;
 use crate::config::{
     CheckMode, Config, Group, Hooks, KernelLease, LongTimes, MOST_PROMPT_GROUPS,
     MOST_VOUCHING_GROUPS, Session, most_quick_hosts,
 };
-use crate::consul::head_start::ProvenLock;
-use crate::consul::owner::{Guarded, SharedLooks};
-use crate::consul::{Binding, BindingSettings, Client, ConsulBackend};
-use crate::election::candidate::AddressesId;
-use crate::election::health::Health;
-use crate::election::lease::LeaseTerms;
-use crate::election::machine::Options;
-use crate::election::note::PreviousSession;
-use crate::election::voters::MachineId;
 use crate::health::GroupChecks;
-use crate::lock::lock;
 use crate::runtime::disk::Disk;
 use crate::runtime::secret::SecretFile;
 use crate::runtime::session::{LastRecord, SessionFile, SessionWriter};
@@ -35,8 +37,6 @@ use crate::runtime::{RuntimeDirectory, checksum};
 use crate::status::snapshot::Snapshot;
 use crate::status::socket::StatusSocket;
 use crate::status::takeover;
-use crate::store::hub::Hub;
-use crate::store::sharing::{CHANGES, OPERATIONS};
 use crate::vip::probe::Prober;
 use crate::vip::shared_kernel::SharedKernel;
 

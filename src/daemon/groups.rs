@@ -8,14 +8,14 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::{JoinSet, consume_budget};
 use tokio::time::timeout;
 use tracing::{info, warn};
+use vip_base::clock;
+use vip_store::consul::head_start::{self, ProvenLock};
 
 use super::common::Common;
 use super::stop::Stop;
 use super::supervisor::{FailurePolicy, GroupSupervisor, about};
 use super::{Error, stop};
-use crate::clock;
 use crate::config::{Group, Hooks};
-use crate::consul::head_start::{self, ProvenLock};
 use crate::hooks::{self, FirstReport};
 use crate::status::Role;
 use crate::status::board::GroupSnapshots;

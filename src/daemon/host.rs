@@ -30,8 +30,8 @@ use thiserror::Error;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::time::{sleep, timeout};
 use tracing::warn;
+use vip_store::access::Access;
 
-use crate::config::consul::Access;
 use crate::config::{Config, Group, MANY_GROUPS, Vip};
 use crate::runtime::{RuntimeDirectory, checksum, lock};
 

@@ -8,10 +8,10 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use tracing::warn;
+use vip_base::error_chain::Chain;
 
 use super::Error;
 use super::common::Common;
-use crate::error_chain::Chain;
 use crate::runtime::lock::{self, GroupLock};
 use crate::runtime::session::LastRecord;
 use crate::status::socket::SocketPath;

@@ -11,17 +11,17 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
+use vip_base::clock;
+use vip_base::error_chain::Chain;
+use vip_base::lock::lock;
+use vip_core::election::candidate::{Contact, Secret};
+use vip_core::election::peer::{self, Datagram};
+use vip_core::election::session::SessionId;
+use vip_core::election::time::Timestamp;
 use vip_netlink::Netlink;
+use vip_store::consul::Client;
 
-use crate::clock;
 use crate::config::{Config, Group, Vip};
-use crate::consul::Client;
-use crate::election::candidate::{Contact, Secret};
-use crate::election::peer::{self, Datagram};
-use crate::election::session::SessionId;
-use crate::election::time::Timestamp;
-use crate::error_chain::Chain;
-use crate::lock::lock;
 use crate::peers::contact::{self, OwnAddress};
 use crate::peers::own;
 use crate::peers::socket::{Inbox, Listeners, PeerSocket};

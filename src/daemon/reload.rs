@@ -12,12 +12,12 @@ use std::time::SystemTime;
 use tokio::signal::unix::Signal;
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::{error, info, warn};
+use vip_base::calendar::rfc3339;
+use vip_base::error_chain::Chain;
+use vip_store::consul::{BuildError, Client, Transport};
 
 use super::descriptors::OpenFiles;
-use crate::calendar::rfc3339;
 use crate::config::{Config, Group, Hooks, MetricsDetail, Texts};
-use crate::consul::{BuildError, Client, Transport};
-use crate::error_chain::Chain;
 use crate::health;
 use crate::logging::{Logging, TRANSITION};
 use crate::status::RefusedReload;
@@ -149,6 +149,6 @@ impl Refused {
 
 fn read(reread: &Reread) -> Result<(Config, Transport), Refused> {
     let config = reread().map_err(Refused::Problems)?;
-    let way = Transport::of(&config).map_err(Refused::Way)?;
+    let way = config.transport().map_err(Refused::Way)?;
     Ok((config, way))
 }

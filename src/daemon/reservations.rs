@@ -7,11 +7,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use tokio::sync::watch;
+use vip_store::access::Access;
 
 use super::Error;
 use super::host::{HostLockGuard, HostLocks};
 use crate::config::Group;
-use crate::config::consul::Access;
 
 /// All reserved addresses. Clones share them.
 #[derive(Clone, Debug)]

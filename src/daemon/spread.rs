@@ -10,9 +10,9 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info};
+use vip_core::election::balance::{self, Move, Placement};
+use vip_store::consul::Client;
 
-use crate::consul::Client;
-use crate::election::balance::{self, Move, Placement};
 use crate::status::Role;
 use crate::status::board::Board;
 use crate::status::snapshot::Snapshot;

@@ -13,12 +13,12 @@ use std::time::Duration;
 
 use nix::errno::Errno;
 use tokio::runtime::{Builder, Runtime};
+use vip_base::clock;
+use vip_base::runtime_thread::RuntimeThread;
 use vip_netlink::heap;
 
-use crate::clock;
 use crate::config::{Config, MOST_PROMPT_GROUPS};
-use crate::privileges;
-use crate::runtime_thread::RuntimeThread;
+use crate::process::privileges;
 
 /// The number of threads. Each kind of work that may hang has its share, so that nothing else waits
 /// for it: four for name lookups (`consul/names.rs`), one to start commands (`command.rs`), one for

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tracing::debug;
+use vip_store::consul::service::Instance;
+use vip_store::consul::{Client, LIVENESS_SERVICE};
 
-use crate::consul::service::Instance;
-use crate::consul::{Client, LIVENESS_SERVICE};
 use crate::status::words::{HostWord, Words};
 
 /// How long it waits after each read, and how much longer for each service that it has read: to read

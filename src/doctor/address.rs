@@ -2,10 +2,11 @@
 
 use std::net::IpAddr;
 
+use vip_core::election::target::Blocker;
+
 use super::report::Findings;
 use super::{AS_ROOT, DaemonProcess};
 use crate::config::Vip;
-use crate::election::target::Blocker;
 
 /// What is known about one virtual IP, mostly from the kernel.
 #[derive(Clone, Debug)]

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use vip_core::election::call::Failure;
+use vip_core::election::health::Health;
+use vip_store::consul::agent::{Check, CheckState};
+use vip_store::consul::probe::{AgentSettings, CheckSettings, Token, Verdict};
+
 use super::report::Findings;
 use crate::config::duration::{self, Go};
-use crate::consul::agent::{Check, CheckState};
-use crate::consul::probe::{AgentSettings, CheckSettings, Token, Verdict};
-use crate::election::call::Failure;
-use crate::election::health::Health;
 
 /// What Consul answered.
 #[derive(Clone, Debug)]

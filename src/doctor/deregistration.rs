@@ -1,8 +1,9 @@
 //! Pure: says what the agent's own token needs to remove the service of the liveness check.
 
+use vip_store::consul::rule::Rule;
+
 use super::consul::Facts;
 use super::report::Findings;
-use crate::consul::rule::Rule;
 
 /// Adds a finding where Consul has ACLs and may be new enough. No request shows the rights of that token.
 pub(super) fn judge(facts: &Facts, findings: &mut Findings) {

@@ -12,9 +12,9 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
+use vip_store::consul::Client;
 
 use crate::config::Config;
-use crate::consul::Client;
 use crate::doctor::group::Vouching;
 use crate::doctor::{self, DaemonProcess, group};
 use crate::peers::own;

@@ -1,13 +1,14 @@
 //! Pure: judges one group's keys in Consul: the lock and the candidates.
 
+use vip_core::election::call::{Failure, FailureKind};
+use vip_core::election::lock::LockState;
+use vip_core::election::status::Unbacked;
+use vip_store::consul::kv::Entry;
+use vip_store::consul::lock::{self, LOCK_FLAG, is_lock};
+use vip_store::consul::rule::Rule;
+
 use super::consul::GIVE_TOKEN;
 use super::report::Findings;
-use crate::consul::kv::Entry;
-use crate::consul::lock::{self, LOCK_FLAG, is_lock};
-use crate::consul::rule::Rule;
-use crate::election::call::{Failure, FailureKind};
-use crate::election::lock::LockState;
-use crate::election::status::Unbacked;
 use crate::operate::{bring_back, lost_leader, seconds, way_out};
 use crate::status::mistakes::{IF_MISMATCHED, IF_OCCUPIED};
 use crate::status::{GroupReport, Role, twin_words};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::report::Findings;
 use super::{AS_ROOT, DaemonProcess};
-use crate::privileges::DROP_IN;
+use crate::process::privileges::DROP_IN;
 
 /// What is known about this host.
 #[derive(Clone, Debug)]

@@ -1,8 +1,9 @@
 //! Pure: judges whether a trigger key belongs to another program.
 
+use vip_store::consul::owner::{Owner, patroni_siblings};
+use vip_store::consul::rule::Rule;
+
 use super::report::Findings;
-use crate::consul::owner::{Owner, patroni_siblings};
-use crate::consul::rule::Rule;
 
 /// Whose a trigger key is.
 #[derive(Clone, Debug)]

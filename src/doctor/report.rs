@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::arrange::{Section, one_by_one, summarized};
 pub use super::finding::{Finding, Findings, Level};
-use crate::style::Style;
+use crate::cli::style::Style;
 
 /// All findings, in the order in which they are shown.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]

@@ -10,16 +10,16 @@ use futures_util::future::{BoxFuture, Shared};
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, timeout};
 use tracing::trace;
+use vip_core::election::call::{Answer, Call, Failure, FailureKind, OpId};
+use vip_core::election::machine::{Action, Event};
+use vip_core::election::note::Note;
+use vip_core::election::peer::Neighbours;
+use vip_core::election::status::Occupant;
+use vip_store::Store;
 
 use super::journal;
-use crate::election::call::{Answer, Call, Failure, FailureKind, OpId};
-use crate::election::machine::{Action, Event};
-use crate::election::note::Note;
-use crate::election::peer::Neighbours;
-use crate::election::status::Occupant;
 use crate::peers::Peers;
 use crate::status::counters::Timed;
-use crate::store::Store;
 
 /// How long a request waits until a note has been written. That takes microseconds, except when the
 /// disk hangs.

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use tracing::{error, info, warn};
-
-use crate::election::call::FailureKind;
-use crate::election::status::{
+use vip_core::election::call::FailureKind;
+use vip_core::election::status::{
     Backing, Doing, Ending, Feature, LockDelay, Phase, Status, Trouble, Unanswered, Unbacked,
 };
-use crate::election::time::Timestamp;
+use vip_core::election::time::Timestamp;
+
 use crate::logging::{REPEATED, TRANSITION};
 use crate::status::mistakes::{IF_MISMATCHED, IF_OCCUPIED, list};
 

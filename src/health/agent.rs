@@ -11,10 +11,9 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::debug;
-
-use crate::consul::Client;
-use crate::consul::agent::AgentChecks;
-use crate::election::call::{Failure, FailureKind};
+use vip_core::election::call::{Failure, FailureKind};
+use vip_store::consul::Client;
+use vip_store::consul::agent::AgentChecks;
 
 /// While the servers are silent, an agent with ACLs waits 7 s for them (`rpc_hold_timeout`) before it
 /// goes by what it remembers of the token.

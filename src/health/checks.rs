@@ -8,14 +8,14 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, warn};
+use vip_core::election::call::{Failure, FailureKind};
+use vip_core::election::health::Health;
+use vip_store::consul::Client;
+use vip_store::consul::agent::Check;
 
 use super::judge::{self, Listed, Wanted};
 use super::probe::report_change;
 use crate::config::CheckMode;
-use crate::consul::Client;
-use crate::consul::agent::Check;
-use crate::election::call::{Failure, FailureKind};
-use crate::election::health::Health;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const WATCH_WAIT: Duration = Duration::from_secs(20);

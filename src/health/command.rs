@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::probe::{Ask, ProbeResult, too_late};
-use crate::command::{Running, check_exit_status};
+use crate::process::command::{Running, check_exit_status};
 
 /// A command that exits with status 0 if this host is healthy.
 pub(super) struct CommandProbe {

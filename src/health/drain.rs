@@ -9,13 +9,13 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, info};
+use vip_core::election::call::Failure;
+use vip_core::election::health::Health;
+use vip_store::consul::Client;
+use vip_store::consul::kv::Consistency;
+use vip_store::entries::{HOST_DRAINS, host_drain_key};
 
 use super::probe::report_change;
-use crate::consul::Client;
-use crate::consul::kv::Consistency;
-use crate::election::call::Failure;
-use crate::election::health::Health;
-use crate::store::entries::{HOST_DRAINS, host_drain_key};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const WATCH_WAIT: Duration = Duration::from_secs(20);

@@ -1,10 +1,11 @@
 //! Pure: derives this host's health from its checks in Consul.
 
+use vip_core::election::check::Seen;
+use vip_core::election::health::Health;
+use vip_store::consul::agent::{Check, CheckState};
+use vip_store::consul::rule::Rule;
+
 use crate::config::CheckMode;
-use crate::consul::agent::{Check, CheckState};
-use crate::consul::rule::Rule;
-use crate::election::check::Seen;
-use crate::election::health::Health;
 
 /// Which checks matter.
 #[derive(Debug, PartialEq, Eq)]

@@ -6,16 +6,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
+use vip_base::clock;
+use vip_core::election::check::POLL_INTERVAL;
+use vip_core::election::health::Health;
+use vip_store::consul::Client;
 
 use super::agent::{Answer, OwnAgent};
 use super::judge::{Listed, Wanted};
 use super::polled::PolledCheck;
 use super::probe::report_change;
-use crate::clock;
 use crate::config::CheckMode;
-use crate::consul::Client;
-use crate::election::check::POLL_INTERVAL;
-use crate::election::health::Health;
 
 /// The checks that groups depend on, by ID. Each has a channel for the health of these groups.
 #[derive(Clone, Default)]

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use vip_core::election::check::{CheckJudge, Seen, Verdict};
+use vip_core::election::health::Health;
+use vip_core::election::time::Timestamp;
+use vip_store::consul::agent::AgentChecks;
+
 use super::judge::{self, Listed};
 use crate::config::CheckMode;
-use crate::consul::agent::AgentChecks;
-use crate::election::check::{CheckJudge, Seen, Verdict};
-use crate::election::health::Health;
-use crate::election::time::Timestamp;
 
 /// How long a check that passed may be missing, or critical without output, before that counts. An
 /// agent that reloads removes its checks and adds them again, and answers meanwhile.
@@ -96,9 +97,10 @@ impl PolledCheck {
 
 #[cfg(test)]
 mod tests {
+    use vip_core::election::check::POLL_INTERVAL;
+    use vip_store::consul::agent::{Check, CheckState};
+
     use super::*;
-    use crate::consul::agent::{Check, CheckState};
-    use crate::election::check::POLL_INTERVAL;
 
     /// Plays one answer for each poll, and returns the health after each. Answers: `p`assing,
     /// `s`ilently critical, `m`issing, missing after a `r`estart, missing with another `t`oken.

@@ -6,11 +6,11 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tracing::warn;
+use vip_core::election::health::Health;
 
 use super::rise::HealthCounter;
 use crate::config::Probe;
 use crate::config::duration::Go;
-use crate::election::health::Health;
 
 /// How long the last answer stays valid while the probe cannot be started. A healthy host may be
 /// out of processes for a moment; one that can start none for this long is not healthy.

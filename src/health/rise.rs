@@ -1,6 +1,6 @@
 //! Pure: how many equal answers in a row change this host's health.
 
-use crate::election::health::Health;
+use vip_core::election::health::Health;
 
 /// Counts the answers that contradict the current health.
 #[derive(Debug)]

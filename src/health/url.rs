@@ -7,9 +7,9 @@ use std::time::Duration;
 use reqwest::redirect;
 use tokio::task::spawn_blocking;
 use url::{Host, Url};
+use vip_store::consul::NamedHost;
 
 use super::probe::{Ask, ProbeResult, too_late};
-use crate::consul::NamedHost;
 
 /// How much of an answer's body is read, in bytes. A connection is reused for the next try if its
 /// answer was read to the end.

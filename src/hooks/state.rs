@@ -1,8 +1,9 @@
 //! Pure: this host's state in a group, as hooks see it.
 
+use vip_core::election::health::Health;
+use vip_core::election::status::{Doing, Outcome, Phase, Status};
+
 use crate::config::HookKind;
-use crate::election::health::Health;
-use crate::election::status::{Doing, Outcome, Phase, Status};
 use crate::status::snapshot::Snapshot;
 
 /// This host's state in a group.

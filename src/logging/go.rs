@@ -16,14 +16,14 @@ use serde_json::Value;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
+use vip_base::calendar::rfc3339;
+use vip_base::error_chain::Chain;
 
 use self::words::{BEGINNING, Said, fatal, refused, to_go_lines};
 use super::fields::Fields;
 use super::standard::{Standard, Writer};
 use super::{FATAL, LOST};
-use crate::calendar::rfc3339;
 use crate::config::Problems;
-use crate::error_chain::Chain;
 
 /// Fields, in the order in which they are written.
 type Named = Vec<(&'static str, Value)>;

@@ -15,11 +15,10 @@ use tokio::sync::Notify;
 use tracing::{Event, Level, Subscriber, error, info, warn};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
+use vip_base::lock::lock;
 
 use super::fields::Fields;
 use super::{REPEATED, TRANSITION};
-
-use crate::lock::lock;
 
 /// How long warnings of a kind are counted together.
 const WINDOW: Duration = Duration::from_secs(60);

@@ -17,7 +17,7 @@ use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::unistd::write;
 
-use crate::privileges;
+use crate::process::privileges;
 
 /// The size of the queue, in bytes.
 const QUEUE_SIZE: usize = 1024 * 1024;

@@ -1,8 +1,9 @@
 //! Pure: how evenly groups are spread over their hosts, and which ones have to move.
 
+use vip_core::election::balance::{Move, Placement, plan};
+
 use super::text;
 use super::view::GroupView;
-use crate::election::balance::{Move, Placement, plan};
 
 /// The groups are spread unevenly if more than one in this many would have to move.
 const UNEVEN: usize = 5;

@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use vip_core::election::candidate::{Candidate, GroupRead};
+use vip_core::election::lock::LockState;
+use vip_core::election::session::SessionId;
+use vip_store::consul::agent::Check;
+use vip_store::consul::service::Instance;
+use vip_store::consul::session::Session;
+use vip_store::reason::NotLeadingReason;
+use vip_store::session_name::value_of;
+
 use super::view::Note;
-use crate::consul::agent::Check;
-use crate::consul::service::Instance;
-use crate::consul::session::Session;
-use crate::election::candidate::{Candidate, GroupRead};
-use crate::election::lock::LockState;
-use crate::election::session::SessionId;
 use crate::status::GroupReport;
-use crate::status::why::NotLeadingReason;
-use crate::store::session_name::value_of;
 
 /// Everything that was read about one group.
 #[derive(Clone, Debug)]

@@ -3,17 +3,17 @@
 use std::time::{Duration, SystemTime};
 
 use tokio::time::{Instant, timeout};
+use vip_base::calendar::rfc3339;
+use vip_core::election::candidate::GroupRead;
+use vip_store::consul::kv::Consistency;
+use vip_store::entries;
 
 use super::handover_timer::HandoverTimer;
 use super::inspect::PATIENCE;
 use super::text::one_line;
 use super::view::{GroupView, HostRole, Note};
 use super::{Error, Operator, refuse};
-use crate::calendar::rfc3339;
 use crate::config::Group;
-use crate::consul::kv::Consistency;
-use crate::election::candidate::GroupRead;
-use crate::store::entries;
 
 /// How long it may take until a running host has followed the request, and until the next host
 /// leads.

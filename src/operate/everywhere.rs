@@ -7,6 +7,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use vip_core::election::call::FailureKind;
+use vip_core::election::candidate::GroupRead;
+use vip_core::election::lock::LockState;
 
 use super::handovers::{pause, state};
 use super::inspect::PATIENCE;
@@ -15,9 +18,6 @@ use super::reasons::Reasons;
 use super::text::one_line;
 use super::view::{GroupView, HostView};
 use super::{Error, NAMED, Operator, refuse, text};
-use crate::election::call::FailureKind;
-use crate::election::candidate::GroupRead;
-use crate::election::lock::LockState;
 
 /// How long no daemon has to follow the key that drains a host in all groups, before each group gets a key
 /// of its own, which every version knows.

@@ -13,6 +13,8 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use tokio::time::{Instant, sleep};
+use vip_core::election::call::FailureKind;
+use vip_core::election::lock::LockState;
 
 use self::plan::{Refusal, Wait};
 use super::inspect::PATIENCE;
@@ -20,8 +22,6 @@ use super::reasons::Reasons;
 use super::text::one_line;
 use super::{Error, Operator, PACE, local};
 use crate::config::Group;
-use crate::election::call::FailureKind;
-use crate::election::lock::LockState;
 use crate::peers::own::has_address;
 
 /// How often each question is asked, because it may be lost.

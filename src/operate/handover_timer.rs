@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use crate::election::lock::LockState;
-use crate::election::session::SessionId;
+use vip_core::election::lock::LockState;
+use vip_core::election::session::SessionId;
 
 /// Follows the lock from one holder to the next.
 #[derive(Clone, Debug)]

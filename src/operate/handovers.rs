@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
+use vip_core::election::call::{Failure, FailureKind};
+use vip_core::election::candidate::GroupRead;
+use vip_core::election::lock::LockState;
+use vip_core::election::session::SessionId;
+use vip_store::consul::txn::GroupKeys;
 
 use super::inspect::PATIENCE;
 use super::text::one_line;
 use super::view::GroupView;
 use super::{Error, Operator};
-use crate::consul::txn::GroupKeys;
-use crate::election::call::{Failure, FailureKind};
-use crate::election::candidate::GroupRead;
-use crate::election::lock::LockState;
-use crate::election::session::SessionId;
 
 /// How many leaders are asked at once. Each has given its address up until the next one leads, and a process
 /// hands so many groups over in a fifth of a second.
@@ -216,8 +216,9 @@ fn why_not_asked(failure: Failure) -> String {
 
 #[cfg(test)]
 mod tests {
+    use vip_core::election::candidate;
+
     use super::*;
-    use crate::election::candidate;
 
     #[test]
     fn a_handover_is_judged_by_who_has_the_lock_and_whether_the_request_is_there() {

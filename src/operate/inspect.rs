@@ -7,23 +7,23 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream;
 use serde::Deserialize;
+use vip_core::election::call::Failure;
+use vip_store::consul::agent::Check;
+use vip_store::consul::kv::{Consistency, PrefixRead};
+use vip_store::consul::service::Instance;
+use vip_store::consul::session::Session;
+use vip_store::consul::txn::GroupKeys;
+use vip_store::consul::{Client, LIVENESS_SERVICE};
+use vip_store::entries::{self, HOST_DRAINS, is_trigger_value};
+use vip_store::session_name::value_of;
 
 use super::data::GroupData;
 use super::local;
 use super::survey::{show_host_drains, survey};
 use super::view::{GroupView, Note};
 use crate::config::Group;
-use crate::consul::agent::Check;
-use crate::consul::kv::{Consistency, PrefixRead};
-use crate::consul::service::Instance;
-use crate::consul::session::Session;
-use crate::consul::txn::GroupKeys;
-use crate::consul::{Client, LIVENESS_SERVICE};
-use crate::election::call::Failure;
 use crate::runtime::RuntimeDirectory;
 use crate::status::GroupReport;
-use crate::store::entries::{self, HOST_DRAINS, is_trigger_value};
-use crate::store::session_name::value_of;
 
 /// The timeout of each request.
 pub(super) const PATIENCE: Duration = Duration::from_secs(5);

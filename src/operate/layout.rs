@@ -2,8 +2,9 @@
 
 use std::time::SystemTime;
 
-use crate::calendar;
-use crate::style::Style;
+use vip_base::calendar;
+
+use crate::cli::style::Style;
 
 /// The narrowest column that text is broken into. On a narrower terminal, the text goes on to the
 /// terminal's next line by itself.

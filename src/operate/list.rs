@@ -3,7 +3,7 @@
 use super::layout::Layout;
 use super::table::{aligned, refused_reloads, unseen};
 use super::view::{GroupView, Lock};
-use crate::style::Colour;
+use crate::cli::style::Colour;
 
 const HEADINGS: [&str; 5] = ["GROUP", "ADDRESS", "LEADER", "SINCE", ""];
 

@@ -7,10 +7,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use url::form_urlencoded;
+use vip_store::entries::is_trigger_value;
 
 use crate::runtime::RuntimeDirectory;
 use crate::status::{GroupReport, Report};
-use crate::store::entries::is_trigger_value;
 
 /// How long to wait for the report. A healthy daemon needs a hundredth of this.
 pub(super) const PATIENCE: Duration = Duration::from_secs(2);

@@ -1,7 +1,7 @@
 //! Pure: finds the groups that an operator names.
 
 use super::text::one_line;
-use crate::similar;
+use crate::cli::similar;
 
 /// How many groups are listed at most if none has the name.
 const LISTED: usize = 10;

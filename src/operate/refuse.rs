@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use vip_store::entries::{drain_key, host_drain_key};
+use vip_store::text::shell_word;
+
 use super::view::{GroupView, HostRole, HostView, Lock};
-use crate::store::entries::{drain_key, host_drain_key};
-use crate::store::text::shell_word;
 
 /// Checks whether a switchover can work. `to` is the trigger value of the next leader, or `None`
 /// for the best candidate.

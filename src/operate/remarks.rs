@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use vip_core::election::candidate::{Candidate, GroupRead};
+use vip_core::election::lock::{FORCED, LockState, VACANT};
+
 use super::data::HostData;
 use super::text::{one_line, seconds, sentence, since_when};
 use super::view::{GroupView, HostRole, Lock};
-use crate::election::candidate::{Candidate, GroupRead};
-use crate::election::lock::{FORCED, LockState, VACANT};
 use crate::status::mistakes::{IF_OCCUPIED, list};
 use crate::status::{GroupReport, twin_words};
 

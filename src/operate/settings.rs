@@ -25,7 +25,7 @@ use super::pick;
 use super::text::one_line;
 use crate::cli::{self, Cli, Command};
 use crate::config::process_environment;
-use crate::privileges::{self, FileRights};
+use crate::process::privileges::{self, FileRights};
 use crate::status::GroupReport;
 
 /// How many daemons are listed at most.

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
+use vip_core::election::call::Failure;
+
 use super::find::{Found, find};
 use super::inspect::HostDrains;
 use super::layout::Layout;
@@ -11,10 +13,9 @@ use super::table::{refused_reloads, show, show_daemon};
 use super::text::one_line;
 use super::view::{GroupView, Survey};
 use super::{CommandContext, Error, Operator, PACE, alone, local, pick, write};
-use crate::election::call::Failure;
-use crate::output;
+use crate::cli::output;
+use crate::cli::style;
 use crate::status::GroupReport;
-use crate::style;
 
 /// How long `--watch` waits between two reads. While a lock-delay is waited out, it waits for
 /// [`PACE`].

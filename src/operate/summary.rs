@@ -10,7 +10,7 @@ use super::survey::drained;
 use super::table::{aligned, refused_reloads, unseen};
 use super::text::sentence;
 use super::view::{GroupView, HostRole, HostView, Lock, Note};
-use crate::style::Colour;
+use crate::cli::style::Colour;
 
 /// How many groups are shown one by one. If there are more, they are summarized.
 pub(crate) const FEW: usize = 8;

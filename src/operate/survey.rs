@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use vip_core::election::candidate::{Candidate, GroupRead, differ};
+use vip_core::election::lock::{LockState, VACANT};
+use vip_core::election::session::SessionId;
+use vip_core::election::voters::{ListNumber, Voters};
+use vip_store::consul::agent::CheckState;
+use vip_store::consul::rule::Rule;
+
 use super::data::{GroupData, HostData, parts};
 use super::remarks::{faults, why_not_here};
 use super::text::{moment, named, one_line, sentence, since_when, with};
 use super::view::{GroupView, HostRole, HostView, Lock, Note};
-use crate::consul::agent::CheckState;
-use crate::consul::rule::Rule;
-use crate::election::candidate::{Candidate, GroupRead, differ};
-use crate::election::lock::{LockState, VACANT};
-use crate::election::session::SessionId;
-use crate::election::voters::{ListNumber, Voters};
 use crate::status::{GroupReport, Role as Own, mistakes};
 
 /// Combines the data about a group into one view. `own` is this host's trigger value.

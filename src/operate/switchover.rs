@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
+use vip_core::election::call::FailureKind;
+use vip_store::consul::kv::{Consistency, KeyRead};
 
 use super::handover_timer::{Handover, HandoverTimer};
 use super::inspect::PATIENCE;
 use super::view::GroupView;
 use super::{Error, Operator, refuse};
 use crate::config::Group;
-use crate::consul::kv::{Consistency, KeyRead};
-use crate::election::call::FailureKind;
 
 /// How long a leader may take to hand over. It learns of the request at once, and removes its
 /// address within moments.

@@ -7,9 +7,9 @@ use super::layout::Layout;
 use super::survey::vouching;
 use super::text::{named, one_line, seconds, sentence};
 use super::view::{GroupView, HostRole, HostView, Lock, Survey};
+use crate::cli::style::Colour;
 use crate::status::problems::KEEP_RUNNING;
 use crate::status::{GroupReport, RefusedReload, Role as Own, Transition};
-use crate::style::Colour;
 
 /// How many of a daemon's latest transitions are shown.
 const TRANSITIONS: usize = 5;

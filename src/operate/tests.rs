@@ -6,18 +6,19 @@ mod takeover;
 use std::collections::BTreeMap;
 use std::num::NonZero;
 
+use vip_core::election::candidate::{Candidate, GroupRead, Request};
+use vip_core::election::lock::{LockState, VACANT};
+use vip_core::election::session::SessionId;
+use vip_core::election::voters::{Host, ListNumber, MachineId, Voters, VotersRead};
+use vip_store::consul::agent::{Check, CheckState};
+use vip_store::consul::kv::{Entry, KeyRead};
+use vip_store::consul::lock::LOCK_FLAG;
+use vip_store::consul::service::Instance;
+use vip_store::consul::session::Session;
+use vip_store::reason::NotLeadingReason;
+
 use super::status::{WATCH_PACE, leads, pace};
 use super::*;
-use crate::consul::agent::{Check, CheckState};
-use crate::consul::kv::{Entry, KeyRead};
-use crate::consul::lock::LOCK_FLAG;
-use crate::consul::service::Instance;
-use crate::consul::session::Session;
-use crate::election::candidate::{Candidate, GroupRead, Request};
-use crate::election::lock::{LockState, VACANT};
-use crate::election::session::SessionId;
-use crate::election::voters::{Host, ListNumber, MachineId, Voters, VotersRead};
-use crate::status::why::NotLeadingReason;
 use crate::status::{
     AddressConflict, GroupReport, RefusedReload, Role as Own, Transition, UnansweredAddress,
 };
@@ -230,7 +231,7 @@ fn a_terminal_shows_ages_and_whole_sentences() {
     let layout = Layout {
         style: Style::Plain,
         width: Some(80),
-        now: crate::calendar::parse("2026-11-22T12:08:11Z"),
+        now: vip_base::calendar::parse("2026-11-22T12:08:11Z"),
     };
     let groups = vec![seen("web2", data)];
     let text = layout.fit(&layout.with_ages(&show(&Survey { groups }, layout)));

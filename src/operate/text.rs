@@ -1,6 +1,6 @@
 //! Pure: texts from outside, each as one short line.
 
-use crate::calendar::whole_seconds;
+use vip_base::calendar::whole_seconds;
 
 /// How many characters of a text from outside are shown at most in a table.
 const SHOWN: usize = 120;

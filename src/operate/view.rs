@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use vip_core::election::session::SessionId;
 
-use crate::election::session::SessionId;
 use crate::status::GroupReport;
 
 /// Who has drained a host, and when.

@@ -6,9 +6,8 @@ use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use ring::digest;
 use ring::rand::{SecureRandom, SystemRandom};
 use thiserror::Error;
-
-use crate::election::candidate::Secret;
-use crate::election::voters::MachineId;
+use vip_core::election::candidate::Secret;
+use vip_core::election::voters::MachineId;
 
 /// The kernel provided no random numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]

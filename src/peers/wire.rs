@@ -24,10 +24,9 @@ use std::fmt;
 use std::time::Duration;
 
 use ring::{digest, hmac};
-
-use crate::election::candidate::Secret;
-use crate::election::peer::{Datagram, GroupId, Message};
-use crate::election::session::SessionId;
+use vip_core::election::candidate::Secret;
+use vip_core::election::peer::{Datagram, GroupId, Message};
+use vip_core::election::session::SessionId;
 
 /// The length of every datagram in bytes, except those of a list.
 pub const LENGTH: usize = SIGNED + SIGNATURE;

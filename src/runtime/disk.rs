@@ -11,7 +11,7 @@ use std::thread;
 
 use tokio::sync::oneshot;
 
-use crate::privileges;
+use crate::process::privileges;
 
 type Work = Box<dyn FnOnce() + Send>;
 

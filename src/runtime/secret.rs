@@ -6,9 +6,9 @@
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
+use vip_core::election::candidate::Secret;
 
 use super::RuntimeDirectory;
-use crate::election::candidate::Secret;
 use crate::peers::own;
 
 /// A group's file with the secret.

@@ -4,12 +4,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+use vip_core::election::note::{Note, PreviousSession};
+use vip_core::election::session::SessionId;
 
 use super::RuntimeDirectory;
 use super::disk::Disk;
 use crate::driver;
-use crate::election::note::{Note, PreviousSession};
-use crate::election::session::SessionId;
 
 /// The end of the file's name.
 const KIND: &str = "session";

@@ -4,11 +4,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
 
 use tokio::sync::watch;
+use vip_base::calendar::rfc3339;
+use vip_base::clock;
+use vip_core::election::time::Timestamp;
 
-use crate::calendar::rfc3339;
-use crate::clock;
 use crate::config::MetricsDetail;
-use crate::election::time::Timestamp;
 use crate::status::overview::{LastSummary, Overview};
 use crate::status::snapshot::Snapshot;
 use crate::status::totals::Totals;

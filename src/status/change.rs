@@ -2,8 +2,9 @@
 
 use std::time::SystemTime;
 
-use crate::calendar::rfc3339;
-use crate::election::status::{Ending, Outcome, Phase, Status};
+use vip_base::calendar::rfc3339;
+use vip_core::election::status::{Ending, Outcome, Phase, Status};
+
 use crate::status::{Role, Transition};
 
 /// A change of the role.

@@ -6,9 +6,10 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
+use vip_core::election::call::{Call, Change, FailureKind};
+use vip_core::election::time::Timestamp;
+
 use crate::config::HookKind;
-use crate::election::call::{Call, Change, FailureKind};
-use crate::election::time::Timestamp;
 use crate::status::Role;
 use crate::status::change::Cause;
 

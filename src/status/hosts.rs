@@ -7,8 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use serde::Serialize;
-
-use crate::election::candidate::GroupRead;
+use vip_core::election::candidate::GroupRead;
 
 /// How many changes of a group are kept; older ones are forgotten.
 pub const CHANGES: usize = 20;

@@ -11,10 +11,11 @@ mod summary;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use vip_core::election::target::Blocker;
+use vip_core::election::time::Timestamp;
+
 use self::page::Page;
 use crate::config::MetricsDetail;
-use crate::election::target::Blocker;
-use crate::election::time::Timestamp;
 use crate::status::board::View;
 
 /// The format of the metrics.

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use crate::election::status::Mismatch;
+use vip_core::election::status::Mismatch;
 
 /// What to do if the address of a key without a leader is in use.
 pub(crate) const IF_OCCUPIED: &str = "compare trigger-key and ip with the other hosts; if both are right, take the address off \

@@ -7,9 +7,9 @@ use std::time::{Duration, SystemTime};
 
 use serde::{Serialize, Serializer};
 use tokio::sync::watch;
+use vip_base::calendar::rfc3339;
+use vip_core::election::time::Timestamp;
 
-use crate::calendar::rfc3339;
-use crate::election::time::Timestamp;
 use crate::status::hosts::Part;
 use crate::status::problems::{Now, Problem, all_hosts, problems, why_out};
 use crate::status::snapshot::Snapshot;

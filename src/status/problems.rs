@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use serde::Serialize;
+use vip_core::election::status::Feature;
+use vip_core::election::time::Timestamp;
 
-use crate::election::status::Feature;
-use crate::election::time::Timestamp;
 use crate::status::hosts::{Host, Part};
 use crate::status::mistakes::{self, IF_MISMATCHED};
 use crate::status::snapshot::Snapshot;

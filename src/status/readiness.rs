@@ -1,7 +1,8 @@
 //! Pure: whether this host leads a group, or could lead it next.
 
-use crate::election::health::Health;
-use crate::election::status::Feature;
+use vip_core::election::health::Health;
+use vip_core::election::status::Feature;
+
 use crate::status::Role;
 use crate::status::snapshot::Snapshot;
 

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::election::time::Timestamp;
+use vip_core::election::time::Timestamp;
+
 use crate::status::Role;
 use crate::status::board::View;
 use crate::status::http::{JSON, Request, Response, Status};

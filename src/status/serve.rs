@@ -18,8 +18,8 @@ use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 use tracing::{info, warn};
+use vip_base::clock;
 
-use crate::clock;
 use crate::status::board::Board;
 use crate::status::http::{self, MAX_HEAD, Request, Response};
 use crate::status::{page, routes};

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use crate::calendar::rfc3339;
-use crate::election::candidate::GroupRead;
-use crate::election::lock::LockState;
-use crate::election::voters::ListNumber;
+use vip_base::calendar::rfc3339;
+use vip_core::election::candidate::GroupRead;
+use vip_core::election::lock::LockState;
+use vip_core::election::voters::ListNumber;
+
 use crate::status::hosts::Hosts;
 
 /// What is seen of the hosts of a group. Copies share the hosts.

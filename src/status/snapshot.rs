@@ -10,23 +10,24 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use crate::calendar::rfc3339;
+use vip_base::calendar::rfc3339;
+use vip_core::election::call::{Answer, Failure, FailureKind};
+use vip_core::election::candidate::GroupRead;
+use vip_core::election::lease::{Lease, LeaseTerms};
+use vip_core::election::lock::LockState;
+use vip_core::election::machine::Event;
+use vip_core::election::session::SessionId;
+use vip_core::election::status::{Backing, LockDelay, Phase, Status};
+use vip_core::election::target::VipReport;
+use vip_core::election::time::Timestamp;
+use vip_store::reason::NotLeadingReason;
+
 use crate::config::Vip;
-use crate::election::call::{Answer, Failure, FailureKind};
-use crate::election::candidate::GroupRead;
-use crate::election::lease::{Lease, LeaseTerms};
-use crate::election::lock::LockState;
-use crate::election::machine::Event;
-use crate::election::session::SessionId;
-use crate::election::status::{Backing, LockDelay, Phase, Status};
-use crate::election::target::VipReport;
-use crate::election::time::Timestamp;
 use crate::status::change::{self, Change};
 use crate::status::counters::{AddressCounters, Counters, HookRuns, Timed};
 use crate::status::sight::Sight;
 use crate::status::takeover::{self, Obstacles, Takeover};
 use crate::status::why::NotLeading;
-use crate::status::why::NotLeadingReason;
 use crate::status::{Address, Role, TRANSITIONS};
 
 /// What is known about a group before it runs.

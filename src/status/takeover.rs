@@ -6,10 +6,10 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use tokio::sync::watch;
+use vip_core::election::lease::{LeaseTerms, QUICK_LOCK_DELAY};
+use vip_core::election::status::{Backing, Caution, Phase, Status};
 
 use crate::config::{Config, Group, KernelLease, quick_limit};
-use crate::election::lease::{LeaseTerms, QUICK_LOCK_DELAY};
-use crate::election::status::{Backing, Caution, Phase, Status};
 
 /// Voters answer once for each heartbeat. With a longer interval, a short lease would end between two answers.
 const LONGEST_QUICK_INTERVAL: Duration = Duration::from_millis(300);
@@ -162,10 +162,11 @@ fn explain(caution: Caution) -> String {
 
 #[cfg(test)]
 mod tests {
+    use vip_core::election::lease::Lease;
+    use vip_core::election::status::Unbacked;
+    use vip_core::election::time::Timestamp;
+
     use super::*;
-    use crate::election::lease::Lease;
-    use crate::election::status::Unbacked;
-    use crate::election::time::Timestamp;
 
     const TTL: Duration = Duration::from_secs(10);
 

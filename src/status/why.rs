@@ -3,21 +3,15 @@
 use std::fmt;
 use std::mem::discriminant;
 
-use crate::election::call::FailureKind;
-use crate::election::health::Health;
-use crate::election::lock::NotALock;
-use crate::election::status::{Ending, LockDelay, Occupant, Outcome, Phase, Status, Trouble};
-use crate::election::target::Blocker;
-use crate::status::change::stopped;
+use vip_core::election::call::FailureKind;
+use vip_core::election::health::Health;
+use vip_core::election::lock::NotALock;
+use vip_core::election::status::{Ending, LockDelay, Occupant, Outcome, Phase, Status, Trouble};
+use vip_core::election::target::Blocker;
+#[doc(hidden)]
+pub use vip_store::reason::NotLeadingReason;
 
-/// Why a host would not lead, as it tells the other hosts.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NotLeadingReason {
-    /// The reason as a single line; if it is too long for Consul, it is cut off when it is written.
-    pub why: String,
-    /// Since when the reason applies, even if its wording has changed since; in RFC 3339.
-    pub since: String,
-}
+use crate::status::change::stopped;
 
 /// Why a host does not lead; its `Display` text is a sentence.
 #[derive(Clone, Copy, Debug)]

@@ -15,15 +15,15 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tracing::warn;
+use vip_base::clock;
+use vip_base::error_chain::Chain;
+use vip_base::lock::lock;
+use vip_core::election::time::Timestamp;
+use vip_core::vip::pace::Pace;
 use vip_netlink::{Announcer, Error, Link, Mac, Netlink, NodeKind, ipv6_forwarding};
 
 use crate::clients::Clients;
-use crate::clock;
-use crate::election::time::Timestamp;
-use crate::error_chain::Chain;
-use crate::lock::lock;
 use crate::vip::answers::{Answers, ExpectedAnswers};
-use crate::vip::pace::Pace;
 
 /// The rate limit for announcements: a switch handles broadcast frames on one slow processor, and
 /// drops frames that arrive in a burst.

@@ -12,19 +12,19 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::debug;
+use vip_base::clock;
+use vip_base::lock::lock;
+use vip_core::election::peer::{Neighbours, Reachability};
+use vip_core::election::session::SessionId;
+use vip_core::election::time::Timestamp;
+use vip_core::vip::answer::{AnswerCount, Outcome};
+use vip_core::vip::timetable::{self, ARP_SLOT, NDP_SLOT, ROUND, Seat};
 use vip_netlink::Netlink;
 
-use crate::clock;
 use crate::config::{Group, Vip};
-use crate::election::peer::{Neighbours, Reachability};
-use crate::election::session::SessionId;
-use crate::election::time::Timestamp;
-use crate::lock::lock;
 use crate::vip::announcement_queue::AnnouncementQueue;
-use crate::vip::answer::{AnswerCount, Outcome};
 use crate::vip::answer_question::{WITHIN, connect, find};
 use crate::vip::reach::Reach;
-use crate::vip::timetable::{self, ARP_SLOT, NDP_SLOT, ROUND, Seat};
 
 /// The shortest time between two ARP requests outside the timetable: all addresses may fall silent at once.
 const REPEAT_GAP: Duration = Duration::from_millis(200);

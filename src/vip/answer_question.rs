@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+use vip_core::vip::answer::Outcome;
 use vip_netlink::{Link, Netlink, Tables};
 
 use crate::config::Vip;
 use crate::peers::contact::{OwnAddress, same_network};
 use crate::vip::announcement_queue::AnnouncementQueue;
-use crate::vip::answer::Outcome;
 
 /// How long to wait for each answer: to ARP or NDP, and of the service.
 pub(super) const WITHIN: Duration = Duration::from_millis(300);

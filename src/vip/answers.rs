@@ -13,10 +13,9 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::debug;
+use vip_base::error_chain::Chain;
+use vip_base::lock::lock;
 use vip_netlink::{Error, Interest, Listener, Mac};
-
-use crate::error_chain::Chain;
-use crate::lock::lock;
 
 /// The pause after a failed read.
 const PAUSE: Duration = Duration::from_millis(100);

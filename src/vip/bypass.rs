@@ -11,11 +11,11 @@ use std::cell::OnceCell;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use vip_core::election::time::Timestamp;
 use vip_netlink::sysctl::answers_arp_for_others;
 use vip_netlink::{Link, Tables, Vip, covers, is_covered};
 
 use crate::config;
-use crate::election::time::Timestamp;
 
 /// For how long one look at the interfaces serves all addresses. The kernel does not report a change
 /// of `arp_ignore`, but a leader asks here whenever its lease is prolonged.

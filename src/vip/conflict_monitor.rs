@@ -13,14 +13,14 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tracing::{debug, warn};
+use vip_base::clock;
+use vip_base::error_chain::Chain;
+use vip_base::lock::lock;
+use vip_core::vip::conflict::{Guard, Verdict};
 use vip_netlink::{Claim, Interest, Listener, Netlink, Tables};
 
-use crate::clock;
-use crate::error_chain::Chain;
-use crate::lock::lock;
 use crate::status::counters::{AddressCounters, Conflict};
 use crate::vip::announcement_queue::{AnnouncementQueue, Urgency};
-use crate::vip::conflict::{Guard, Verdict};
 use crate::vip::conflict_questions::{ConflictQuestions, Place};
 
 /// The pause after a failed read.

@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tracing::{debug, warn};
+use vip_base::error_chain::Chain;
+use vip_base::lock::lock;
 use vip_netlink::{Address, Error, Link, Mac, Netlink, Tables};
 
-use crate::error_chain::Chain;
-use crate::lock::lock;
 use crate::vip::announcement_queue::{ARP_GAP, AnnouncementQueue};
 
 /// In which time every address is asked for once. With many addresses, it takes longer.

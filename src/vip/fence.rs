@@ -15,12 +15,12 @@ use tokio::runtime::Builder;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{info, warn};
+use vip_base::clock;
+use vip_base::error_chain::Chain;
+use vip_core::election::time::Timestamp;
 use vip_netlink::{Error, Fence, Link, Operation};
 
-use crate::clock;
-use crate::election::time::Timestamp;
-use crate::error_chain::Chain;
-use crate::privileges;
+use crate::process::privileges;
 
 /// The pause before the fence is put back again, if that has not worked.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);

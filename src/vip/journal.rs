@@ -4,11 +4,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use tracing::{debug, error, info, warn};
+use vip_core::election::lease::KernelLifetime;
+use vip_core::election::target::{Blocker, VipTarget};
+use vip_core::vip::reconcile::{Observed, Step};
 
-use crate::election::lease::KernelLifetime;
-use crate::election::target::{Blocker, VipTarget};
 use crate::logging::TRANSITION;
-use crate::vip::reconcile::{Observed, Step};
 
 /// What was last logged about an address.
 #[derive(Debug)]

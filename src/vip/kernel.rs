@@ -5,22 +5,22 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tracing::warn;
+use vip_base::clock;
+use vip_base::error_chain::Chain;
+use vip_core::election::lease::KernelLifetime;
+use vip_core::election::time::Timestamp;
+use vip_core::vip::announce::is_routine;
+use vip_core::vip::carrier::Carrier;
+use vip_core::vip::reconcile::{Observed, ObservedLink, ObservedVip, Step, VipState};
 use vip_netlink::{
     Address, Changes, Error, Ipv6Options, Label, Lifetime, Link, Tables, Vip, ipv6_disabled,
     is_covered,
 };
 
-use crate::clock;
 use crate::config;
-use crate::election::lease::KernelLifetime;
-use crate::election::time::Timestamp;
-use crate::error_chain::Chain;
 use crate::runtime::address::AddressFile;
-use crate::vip::announce::is_routine;
 use crate::vip::announcement_queue::Urgency;
-use crate::vip::carrier::Carrier;
 use crate::vip::conflict_monitor::MonitoredGroup;
-use crate::vip::reconcile::{Observed, ObservedLink, ObservedVip, Step, VipState};
 use crate::vip::route::needs_route;
 use crate::vip::shared_kernel::SharedKernel;
 use crate::vip::task::Kernel;

@@ -9,16 +9,16 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::warn;
+use vip_base::clock;
+use vip_base::error_chain::Chain;
+use vip_base::lock::lock;
+use vip_core::election::status::Occupant;
+use vip_core::vip::pace::Pace;
 use vip_netlink::{Error, Link, Mac, Tables};
 
-use crate::clock;
 use crate::config::{Group, Vip};
-use crate::election::status::Occupant;
-use crate::error_chain::Chain;
-use crate::lock::lock;
 use crate::peers::own::lacks_address;
 use crate::vip::conflict_questions::{own_addresses, source};
-use crate::vip::pace::Pace;
 use crate::vip::shared_kernel::SharedKernel;
 
 /// How long a machine may take to answer for an address that it has.

@@ -17,12 +17,12 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::sleep;
 use tracing::debug;
+use vip_base::clock;
+use vip_base::lock::lock;
+use vip_core::election::peer::Neighbours;
+use vip_core::election::time::Timestamp;
 use vip_netlink::{Link, Mac, Netlink, Tables, is_covered};
 
-use crate::clock;
-use crate::election::peer::Neighbours;
-use crate::election::time::Timestamp;
-use crate::lock::lock;
 use crate::vip::announcement_queue::AnnouncementQueue;
 
 /// How many machines are asked: the gateways, and the machines that were seen last.

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tracing::info;
+use vip_base::clock::BootClock;
 use vip_netlink::{Error, Netlink};
 
 use crate::clients::Clients;
-use crate::clock::BootClock;
 use crate::config::{AddressOptions, KernelLease};
 use crate::vip::add_turns::AddTurns;
 use crate::vip::announcement_queue::AnnouncementQueue;

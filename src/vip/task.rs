@@ -15,16 +15,16 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::select_all;
 use tokio::sync::watch;
+use vip_base::clock::Clock;
+use vip_core::election::target::{VipOrder, VipReport, VipTarget};
+use vip_core::election::time::Timestamp;
+use vip_core::vip::aggregate;
+use vip_core::vip::announce::Announcing;
+use vip_core::vip::reconcile::{Next, Observed, Reconciler, Step};
 
-use crate::clock::Clock;
-use crate::config::Announcing;
-use crate::election::target::{VipOrder, VipReport, VipTarget};
-use crate::election::time::Timestamp;
 use crate::status::counters::AddressCounters;
 use crate::vip::add_turns::{AddTurn, AddTurns};
-use crate::vip::aggregate;
 use crate::vip::journal::Journal;
-use crate::vip::reconcile::{Next, Observed, Reconciler, Step};
 
 /// How many looks and steps may follow each other without a wait. This limits the work if the
 /// reconciler and the kernel disagree.

@@ -10,10 +10,10 @@ use std::time::SystemTime;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tracing::warn;
+use vip_base::lock::lock;
 use vip_netlink::{Address, Tables, is_covered};
 
 use crate::config::Vip;
-use crate::lock::lock;
 use crate::runtime::address::{AddressFile, AddressRecord};
 
 /// What another process of this boot has recorded of an address.

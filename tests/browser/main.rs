@@ -11,8 +11,8 @@ use std::net::{SocketAddr, TcpListener};
 use std::time::{Duration, SystemTime};
 
 use tokio::sync::watch;
+use vip_core::election::health::Health;
 use vip_elector::config::MetricsDetail;
-use vip_elector::election::health::Health;
 use vip_elector::status::board::{Board, GroupSnapshots};
 use vip_elector::status::serve::serve_tcp;
 use vip_elector::status::words::HostWord;

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
-use vip_elector::config::consul::Access;
-use vip_elector::election::call::{Call, FailureKind};
+use vip_core::election::call::{Call, FailureKind};
+use vip_store::access::Access;
 
 use self::daemon::{Way, goes, refused};
 use self::pki::Pki;

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use libtest_mimic::Trial;
 use tokio::sync::watch;
-use vip_elector::config::consul::Access;
-use vip_elector::consul::kv::Entry;
-use vip_elector::consul::lock::LOCK_FLAG;
-use vip_elector::consul::{BindingSettings, WATCH_TIMEOUT};
-use vip_elector::election::call::{Answer, Call, Change, FailureKind, Successor};
-use vip_elector::election::candidate::{Candidate, Contact, GroupRead, Secret};
-use vip_elector::election::session::SessionId;
-use vip_elector::election::voters::{ListNumber, MachineId, Voters};
+use vip_core::election::call::{Answer, Call, Change, FailureKind, Successor};
+use vip_core::election::candidate::{Candidate, Contact, GroupRead, Secret};
+use vip_core::election::session::SessionId;
+use vip_core::election::voters::{ListNumber, MachineId, Voters};
+use vip_store::access::Access;
+use vip_store::consul::kv::Entry;
+use vip_store::consul::lock::LOCK_FLAG;
+use vip_store::consul::{BindingSettings, WATCH_TIMEOUT};
 
 use crate::agent::Agent;
 use crate::{Host, KEY, access, trial};

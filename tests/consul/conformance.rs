@@ -14,13 +14,13 @@ mod random;
 mod real;
 mod servers;
 
-use libtest_mimic::Trial;
-
-use crate::trial;
 use behaviours::Behaviour;
 use broken::{Broken, Flaw};
+use libtest_mimic::Trial;
 use model::Model;
 use real::Real;
+
+use crate::trial;
 
 pub(crate) fn trials() -> Vec<Trial> {
     let behaviours = Behaviour::ALL.iter().copied().map(|behaviour| {

@@ -1,16 +1,16 @@
 //! Tests of every call, every answer to it, and every failure that Consul itself decides.
 
 use std::time::{Duration, Instant};
-use vip_elector::consul::session::KeysAtEnd;
 
 use libtest_mimic::Trial;
 use serde_json::json;
-use vip_elector::consul::WATCH_TIMEOUT;
-use vip_elector::consul::kv::Entry;
-use vip_elector::consul::lock::LOCK_FLAG;
-use vip_elector::election::call::{Answer, Call, Change, FailureKind, VotersChange};
-use vip_elector::election::lock::LockState;
-use vip_elector::election::session::SessionId;
+use vip_core::election::call::{Answer, Call, Change, FailureKind, VotersChange};
+use vip_core::election::lock::LockState;
+use vip_core::election::session::SessionId;
+use vip_store::consul::WATCH_TIMEOUT;
+use vip_store::consul::kv::Entry;
+use vip_store::consul::lock::LOCK_FLAG;
+use vip_store::consul::session::KeysAtEnd;
 
 use crate::agent::{Agent, GENEROUS, eventually};
 use crate::{Host, KEY, access, trial};
@@ -172,8 +172,8 @@ async fn a_session_depends_on_its_check() {
 async fn a_session_is_refused_for_good() {
     let agent = Agent::server();
     let access = access(&[agent.url()]);
-    let client = vip_elector::consul::Client::new(&access).unwrap();
-    let new = vip_elector::consul::session::NewSession {
+    let client = vip_store::consul::Client::new(&access).unwrap();
+    let new = vip_store::consul::session::NewSession {
         name: "a",
         ttl: Duration::from_secs(5),
         lock_delay: Duration::from_secs(1),
@@ -189,7 +189,7 @@ async fn a_session_is_refused_for_good() {
         failure.message
     );
 
-    let elsewhere = vip_elector::consul::session::NewSession {
+    let elsewhere = vip_store::consul::session::NewSession {
         ttl: Duration::from_secs(10),
         node: Some("nobody"),
         ..new

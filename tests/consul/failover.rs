@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use libtest_mimic::Trial;
 use serde_json::json;
-use vip_elector::consul::WATCH_TIMEOUT;
-use vip_elector::election::call::{Answer, Call, FailureKind};
+use vip_core::election::call::{Answer, Call, FailureKind};
+use vip_store::consul::WATCH_TIMEOUT;
 
 use crate::agent::{Agent, GENEROUS, Ports, eventually};
 use crate::{Host, access, trial};

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
-use vip_elector::config::consul::Access;
-use vip_elector::consul::{BindingSettings, WATCH_TIMEOUT};
-use vip_elector::election::call::{Answer, Call, FailureKind};
-use vip_elector::election::lock::LockState;
-use vip_elector::election::session::SessionId;
+use vip_core::election::call::{Answer, Call, FailureKind};
+use vip_core::election::lock::LockState;
+use vip_core::election::session::SessionId;
+use vip_store::access::Access;
+use vip_store::consul::{BindingSettings, WATCH_TIMEOUT};
 
 use crate::agent::{Agent, GENEROUS, Ports, eventually};
 use crate::{Host, access, trial};

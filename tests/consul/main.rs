@@ -33,13 +33,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use libtest_mimic::Trial;
-use vip_elector::config::consul::{Access, Endpoint};
-use vip_elector::consul::kv::{Consistency, Entry, KeyRead};
-use vip_elector::consul::{Binding, BindingSettings, Client};
-use vip_elector::election::call::{Answer, Call, Change, Failure, FailureKind, VotersChange};
-use vip_elector::election::lock::LockRead;
-use vip_elector::election::session::SessionId;
+use vip_core::election::call::{Answer, Call, Change, Failure, FailureKind, VotersChange};
+use vip_core::election::lock::LockRead;
+use vip_core::election::session::SessionId;
 use vip_lab::parts::Part;
+use vip_store::access::{Access, Endpoint};
+use vip_store::consul::kv::{Consistency, Entry, KeyRead};
+use vip_store::consul::{Binding, BindingSettings, Client};
 
 use crate::agent::GENEROUS;
 

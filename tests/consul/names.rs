@@ -7,8 +7,8 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use libtest_mimic::Trial;
-use vip_elector::election::call::{Answer, Call, Failure, FailureKind};
-use vip_elector::election::lock::LockState;
+use vip_core::election::call::{Answer, Call, Failure, FailureKind};
+use vip_core::election::lock::LockState;
 
 use self::places::{Answering, HEALTH, Hanging};
 use self::server::{NAME, NameServers};

@@ -5,9 +5,9 @@ use std::time::Duration;
 use libtest_mimic::Trial;
 use secrecy::SecretString;
 use serde_json::json;
-use vip_elector::consul::{BindingSettings, Client, Transport, WATCH_TIMEOUT};
-use vip_elector::election::call::{Answer, Call, Change, FailureKind, Successor, VotersChange};
-use vip_elector::election::session::SessionId;
+use vip_core::election::call::{Answer, Call, Change, FailureKind, Successor, VotersChange};
+use vip_core::election::session::SessionId;
+use vip_store::consul::{BindingSettings, Client, Transport, WATCH_TIMEOUT};
 
 use crate::agent::{Agent, GENEROUS, Ports, eventually};
 use crate::{Host, KEY, access, trial};

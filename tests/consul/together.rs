@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use libtest_mimic::Trial;
 use serde_json::Value;
-use vip_elector::consul::head_start::{self, ProvenLock};
-use vip_elector::consul::txn::KeyLookup;
-use vip_elector::consul::{Binding, BindingSettings, Client, ConsulBackend};
-use vip_elector::election::call::{Answer, Call, Change, FailureKind, Successor, VotersChange};
-use vip_elector::election::candidate::GroupRead;
-use vip_elector::election::lock::{LockRead, LockState, VACANT};
-use vip_elector::election::note::PreviousSession;
-use vip_elector::election::session::SessionId;
-use vip_elector::store::Store;
-use vip_elector::store::hub::{GroupClient, Hub};
+use vip_core::election::call::{Answer, Call, Change, FailureKind, Successor, VotersChange};
+use vip_core::election::candidate::GroupRead;
+use vip_core::election::lock::{LockRead, LockState, VACANT};
+use vip_core::election::note::PreviousSession;
+use vip_core::election::session::SessionId;
+use vip_store::Store;
+use vip_store::consul::head_start::{self, ProvenLock};
+use vip_store::consul::txn::KeyLookup;
+use vip_store::consul::{Binding, BindingSettings, Client, ConsulBackend};
+use vip_store::hub::{GroupClient, Hub};
 
 use crate::agent::{Agent, GENEROUS};
 use crate::{access, terms, trial};

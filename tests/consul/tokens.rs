@@ -6,10 +6,10 @@ use libtest_mimic::Trial;
 use nix::sys::signal::Signal;
 use secrecy::SecretString;
 use serde_json::{Value, json};
-use vip_elector::config::consul::Access;
-use vip_elector::consul::{BindingSettings, Transport};
-use vip_elector::election::call::{Answer, Call, Change, FailureKind};
-use vip_elector::election::session::SessionId;
+use vip_core::election::call::{Answer, Call, Change, FailureKind};
+use vip_core::election::session::SessionId;
+use vip_store::access::Access;
+use vip_store::consul::{BindingSettings, Transport};
 
 use crate::agent::{Agent, Ports, eventually};
 use crate::daemon::Site;

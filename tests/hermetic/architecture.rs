@@ -5,6 +5,17 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+/// The code of the program that is shipped.
+const PRODUCT: &str = "src base/src core/src netlink/src store/src";
+
+fn has_product_code(folder: &Path) -> bool {
+    let mut names = fs::read_dir(folder)
+        .unwrap()
+        .map(|it| it.unwrap().file_name());
+    !folder.ends_with("tests")
+        && names.any(|it| it != "tests.rs" && it.to_string_lossy().ends_with(".rs"))
+}
+
 fn sources(under: &str) -> Vec<(PathBuf, String)> {
     fn walk(path: &Path, into: &mut Vec<(PathBuf, String)>) {
         if path.is_dir() {
@@ -27,55 +38,41 @@ fn sources(under: &str) -> Vec<(PathBuf, String)> {
     found
 }
 
-/// Returns what a file imports: the paths after `use`.
-fn imports(text: &str) -> Vec<&str> {
-    text.lines()
-        .map(str::trim)
-        .filter_map(|line| {
-            line.strip_prefix("pub ")
-                .unwrap_or(line)
-                .strip_prefix("use ")
-        })
-        .collect()
+/// Returns the packages that a package of this workspace is built from, directly or not.
+fn dependencies(package: &str) -> BTreeSet<String> {
+    let asked = Command::new(env!("CARGO"))
+        .args(["tree", "--offline", "--edges=normal", "--prefix=none"])
+        .args(["--package", package, "--manifest-path"])
+        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml"))
+        .output()
+        .unwrap();
+    let said = String::from_utf8_lossy(&asked.stderr);
+    assert!(asked.status.success(), "{said}");
+    let tree = String::from_utf8(asked.stdout).unwrap();
+    let names = tree.lines().skip(1).filter_map(|it| it.split(' ').next());
+    names.map(str::to_owned).collect()
+}
+
+/// Without the standard library and other crates, the compiler keeps out everything that acts.
+#[test]
+fn the_pure_core_imports_nothing_that_acts() {
+    assert_eq!(Vec::from_iter(dependencies("vip-core")), ["fastrand"]);
+    let (_, root) = &sources("core/src/lib.rs")[0];
+    assert!(root.contains("#![cfg_attr(not(test), no_std)]"));
+    for (path, text) in sources("core/src") {
+        for word in ["extern crate std", "async fn", ".await"] {
+            assert!(!text.contains(word), "{} has {word}", path.display());
+        }
+    }
 }
 
 #[test]
-fn the_pure_core_imports_nothing_that_acts() {
-    let allowed = [
-        "crate::config::Announcing;",
-        "crate::election::",
-        "crate::vip::announce",
-        "crate::vip::pace",
-        "crate::vip::reconcile",
-        "self::",
-        "super::",
-        "std::cmp",
-        "std::collections::",
-        "std::fmt",
-        "std::net::",
-        "std::num::",
-        "std::ops::",
-        "std::sync::Arc;",
-        "std::time::Duration;",
-    ];
-    for (path, text) in sources(
-        "src/election.rs src/election src/vip/reconcile.rs src/vip/reconcile src/vip/announce.rs src/vip/pace.rs \
-             src/vip/carrier.rs src/vip/conflict.rs src/vip/answer.rs",
-    ) {
-        for import in imports(&text) {
-            let pure = allowed.iter().any(|allowed| import.starts_with(allowed));
-            assert!(pure, "{} imports {import}", path.display());
-        }
-        for word in [
-            "tokio",
-            "reqwest",
-            "Instant::now",
-            "async fn",
-            ".await",
-            "tracing::",
-        ] {
-            assert!(!text.contains(word), "{} speaks of {word}", path.display());
-        }
+fn neither_the_store_nor_the_simulator_knows_the_daemon() {
+    for package in ["vip-store", "vip-sim"] {
+        let needs = dependencies(package);
+        assert!(needs.contains("vip-core"), "{package}: {needs:?}");
+        assert!(!needs.contains("vip-elector"), "{package}");
+        assert!(!needs.contains("vip-netlink"), "{package}");
     }
 }
 
@@ -144,16 +141,15 @@ fn circles(mut modules: BTreeMap<String, BTreeSet<String>>) -> BTreeMap<String, 
 #[test]
 fn no_modules_import_each_other_in_a_circle() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut folders = vec![
-        (root.join("src"), "crate::".to_owned()),
-        (root.join("netlink/src"), "crate::".to_owned()),
-        (root.join("packaging/src"), "crate::".to_owned()),
-    ];
-    for entry in fs::read_dir(root.join("src")).unwrap() {
-        let folder = entry.unwrap().path();
-        if folder.is_dir() {
-            let name = folder.file_name().unwrap().to_string_lossy().into_owned();
-            folders.push((folder, format!("crate::{name}::")));
+    let mut folders = Vec::new();
+    for package in PRODUCT.split(' ').chain(["packaging/src"]) {
+        folders.push((root.join(package), "crate::".to_owned()));
+        for entry in fs::read_dir(root.join(package)).unwrap() {
+            let folder = entry.unwrap().path();
+            if folder.is_dir() && has_product_code(&folder) {
+                let name = folder.file_name().unwrap().to_string_lossy().into_owned();
+                folders.push((folder, format!("crate::{name}::")));
+            }
         }
     }
     assert!(folders.len() > 15, "{folders:?}");
@@ -188,7 +184,7 @@ fn a_circle_is_seen() {
 
 /// Checks that only these files name the library.
 fn only(library: &str, homes: &[&str]) {
-    for (path, text) in sources("src") {
+    for (path, text) in sources("src base/src core/src store/src") {
         let at_home = homes
             .iter()
             .any(|home| path.to_string_lossy().contains(home));
@@ -230,7 +226,7 @@ fn every_library_has_one_home() {
     only("reqwest", &["src/consul", "src/health/url.rs"]);
     only("anyhow", &["src/main.rs"]);
     only("httparse", &["src/status/http.rs"]);
-    only("caps", &["src/privileges.rs"]);
+    only("caps", &["src/process/privileges.rs"]);
     only("serde_yaml", &["src/config"]);
     only("clap", &["src/cli", "src/main.rs"]);
 }
@@ -272,7 +268,7 @@ fn only_one_package_has_a_program_to_install() {
 
 #[test]
 fn product_code_has_no_way_to_panic_on_purpose() {
-    for (path, text) in sources("src netlink/src") {
+    for (path, text) in sources(PRODUCT) {
         let product = text
             .split("#[cfg(test)]\nmod tests {")
             .next()

@@ -3,7 +3,7 @@
 use std::os::unix::process::ExitStatusExt;
 
 use nix::sys::signal::Signal;
-use vip_elector::crash;
+use vip_elector::process::crash;
 
 /// Set in the process that panics.
 const CHILD: &str = "VIP_ELECTOR_TEST_PANICS";

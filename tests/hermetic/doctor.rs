@@ -9,9 +9,9 @@ use std::process::Command;
 
 use nix::unistd::Uid;
 use vip_elector::cli;
+use vip_elector::cli::style::Style;
 use vip_elector::config::{Sources, load};
 use vip_elector::doctor::report::{Findings, Level, Report};
-use vip_elector::style::Style;
 
 fn report() -> Report {
     let mut findings = Findings::of(None);

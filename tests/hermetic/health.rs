@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
+use vip_core::election::health::Health;
 use vip_elector::config::{CheckMode, Probe, ProbeTarget};
-use vip_elector::consul::Client;
-use vip_elector::election::health::Health;
 use vip_elector::health::{self, Sources};
+use vip_store::consul::Client;
 
 use self::server::{Server, check};
 use crate::lines::{Lines, capture};

@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio::task::JoinHandle;
-use vip_elector::clock;
-use vip_elector::election::candidate::Contact;
-use vip_elector::election::peer::{Datagram, GroupId, Message, VoterAnswer};
-use vip_elector::election::session::SessionId;
-use vip_elector::election::voters::VoterKind;
+use vip_base::clock;
+use vip_core::election::candidate::Contact;
+use vip_core::election::peer::{Datagram, GroupId, Message, VoterAnswer};
+use vip_core::election::session::SessionId;
+use vip_core::election::voters::VoterKind;
 use vip_elector::peers::socket::{Counts, Inbox, PeerSocket};
 use vip_elector::peers::wire::Key;
 use vip_elector::peers::{Heard, News, own};

@@ -13,14 +13,13 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tokio::sync::watch;
+use vip_core::election::call::{Call, Change};
+use vip_core::election::candidate::{Candidate, Contact, Request, Secret};
+use vip_core::election::note::{Note, PreviousSession};
+use vip_core::election::peer::{Datagram, GroupId, Message};
+use vip_core::election::session::SessionId;
 use vip_elector::config::HookKind as HookRole;
 use vip_elector::config::{Group, Hooks};
-use vip_elector::consul::{Binding, BindingSettings};
-use vip_elector::election::call::{Call, Change};
-use vip_elector::election::candidate::{Candidate, Contact, Request, Secret};
-use vip_elector::election::note::{Note, PreviousSession};
-use vip_elector::election::peer::{Datagram, GroupId, Message};
-use vip_elector::election::session::SessionId;
 use vip_elector::hooks::state::HookState;
 use vip_elector::hooks::{self, About};
 use vip_elector::operate::{self, HostRole, Inspector, report_in, survey};
@@ -28,6 +27,7 @@ use vip_elector::peers::wire::{Key, Sealed, group_id};
 use vip_elector::runtime::RuntimeDirectory;
 use vip_elector::runtime::session::SessionFile;
 use vip_elector::status;
+use vip_store::consul::{Binding, BindingSettings};
 
 use self::consul::Consul;
 use crate::config::Host;

@@ -6,7 +6,7 @@
 use std::io::Write;
 use std::ops::Range;
 
-use vip_elector::election::rules::Rule;
+use vip_core::election::rules::Rule;
 use vip_sim::fault::Fault;
 use vip_sim::replay;
 use vip_sim::schedule::{Schedule, TTL};

@@ -10,25 +10,25 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
-use vip_elector::config::Announcing;
+use vip_core::election::call::{Answer, Failure, FailureKind, OpId};
+use vip_core::election::health::Health;
+use vip_core::election::lease::{Lease, LeaseTerms};
+use vip_core::election::machine::Event;
+use vip_core::election::session::SessionId;
+use vip_core::election::status::{Feature, Holder, Phase, Status};
+use vip_core::election::target::VipReport;
+use vip_core::election::time::Timestamp;
+use vip_core::vip::announce::Announcing;
 use vip_elector::config::HookKind;
 use vip_elector::config::MetricsDetail;
 use vip_elector::config::Vip;
-use vip_elector::consul::kv::{Entry, KeyRead};
-use vip_elector::consul::lock::LOCK_FLAG;
-use vip_elector::election::call::{Answer, Failure, FailureKind, OpId};
-use vip_elector::election::health::Health;
-use vip_elector::election::lease::{Lease, LeaseTerms};
-use vip_elector::election::machine::Event;
-use vip_elector::election::session::SessionId;
-use vip_elector::election::status::{Feature, Holder, Phase, Status};
-use vip_elector::election::target::VipReport;
-use vip_elector::election::time::Timestamp;
 use vip_elector::status::board::View;
 use vip_elector::status::counters::Timed;
 use vip_elector::status::http::{self, Response};
 use vip_elector::status::snapshot::{About, EventSummary, Snapshot};
 use vip_elector::status::takeover::Obstacles;
+use vip_store::consul::kv::{Entry, KeyRead};
+use vip_store::consul::lock::LOCK_FLAG;
 
 pub(crate) const NOW: Timestamp = Timestamp::from_boot(Duration::from_secs(3600));
 

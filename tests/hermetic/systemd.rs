@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use tokio::sync::watch;
+use vip_core::election::lease::LeaseTerms;
+use vip_core::election::time::Timestamp;
 use vip_elector::config::MetricsDetail;
-use vip_elector::election::lease::LeaseTerms;
-use vip_elector::election::time::Timestamp;
 use vip_elector::status::board::{Board, GroupSnapshots};
 use vip_elector::status::snapshot::{About, Snapshot};
 use vip_elector::status::takeover::Obstacles;

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
-use vip_elector::clock::Clock;
-use vip_elector::config::Announcing;
-use vip_elector::election::lease::{Lease, LeaseTerms};
-use vip_elector::election::target::{Blocker, VipOrder, VipReport, VipTarget};
+use vip_base::clock::Clock;
+use vip_core::election::lease::{Lease, LeaseTerms};
+use vip_core::election::target::{Blocker, VipOrder, VipReport, VipTarget};
+use vip_core::vip::announce::Announcing;
+use vip_core::vip::reconcile::{Observed, ObservedLink, ObservedVip, Step, VipState};
 use vip_elector::vip::add_turns::AddTurns;
-use vip_elector::vip::reconcile::{Observed, ObservedLink, ObservedVip, Step, VipState};
 use vip_elector::vip::task::{self, Kernel};
 
 use crate::driver::memory::PausedClock;

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use vip_elector::config::Announcing;
-use vip_elector::election::target::{VipOrder, VipReport, VipTarget};
+use vip_core::election::target::{VipOrder, VipReport, VipTarget};
+use vip_core::vip::announce::Announcing;
+use vip_core::vip::reconcile::{Observed, Step};
 use vip_elector::status::counters::AddressCounters;
 use vip_elector::vip::add_turns::{AT_ONCE, AddTurns};
-use vip_elector::vip::reconcile::{Observed, Step};
 use vip_elector::vip::task::{self, Kernel};
 
 use crate::driver::memory::{self, MemoryKernel, PausedClock};

@@ -12,8 +12,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::Instant;
-use vip_elector::config::consul::{Access, Endpoint};
-use vip_elector::consul::Client;
+use vip_store::access::{Access, Endpoint};
+use vip_store::consul::Client;
 
 /// Timeout of a call.
 pub(crate) const TIMEOUT: Duration = Duration::from_millis(500);

@@ -7,12 +7,12 @@ use std::net::{IpAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
 use caps::{CapSet, Capability};
+use nftables::{change, nftables};
 use tokio::time::timeout;
+use traffic::{Frames, Lease, Traffic, assert_ends, millis};
 use vip_netlink::{Announcer, Error, Fence, Lifetime, Link, Netlink, NodeKind, Vip};
 
 use crate::world::{Anything, Outcome, PATIENCE, World, host, link};
-use nftables::{change, nftables};
-use traffic::{Frames, Lease, Traffic, assert_ends, millis};
 
 const ADDRESSES: [&str; 2] = ["192.0.2.9", "2001:db8::9"];
 

@@ -1,7 +1,8 @@
+use vip_core::election::candidate::Secret;
+use vip_core::election::peer::GroupId;
+use vip_core::election::session::SessionId;
+
 use super::*;
-use crate::election::candidate::Secret;
-use crate::election::peer::GroupId;
-use crate::election::session::SessionId;
 use crate::peers::wire::Key;
 use crate::peers::wire::list::{self, Head, Sealed};
 

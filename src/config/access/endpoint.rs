@@ -5,13 +5,13 @@ use std::num::NonZeroU16;
 
 use rustls::pki_types::DnsName;
 use url::{Host, ParseError, Url};
+use vip_store::access::Endpoint;
 
 use super::super::file::Entry;
 use super::super::layers::{ConfigLayers, filled_flag};
 use super::super::origin::{Origin, Sourced, Written};
 use super::super::report::{Caution, Fault, Findings};
 use super::switch;
-use crate::config::consul::Endpoint;
 
 /// The default of Consul's own tools.
 const LOCAL_AGENT: &str = "http://127.0.0.1:8500";

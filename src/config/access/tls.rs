@@ -8,6 +8,7 @@ use std::path::Path;
 
 use rustls::pki_types::DnsName;
 use url::Host;
+use vip_store::access::{Identity, Tls};
 
 use super::super::credentials;
 use super::super::describe::Lines;
@@ -15,7 +16,6 @@ use super::super::layers::{ConfigLayers, filled_flag, flag};
 use super::super::option::boolean;
 use super::super::origin::{Sourced, Written};
 use super::super::report::{Fault, Findings};
-use crate::config::consul::{Identity, Tls};
 
 /// The TLS settings, as far as they could be read.
 pub(super) struct Resolved {

@@ -3,11 +3,11 @@
 use std::io;
 
 use thiserror::Error;
+use vip_store::secret::TokenFileError;
 
 use super::super::duration::{self, Go};
 use super::super::origin::Origin;
-use crate::config::token::TokenFileError;
-use crate::similar::similar;
+use crate::cli::similar::similar;
 
 /// What is wrong with a value, and how to correct it.
 #[derive(Debug, Error)]

@@ -1,11 +1,12 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use vip_core::election::lease::{Lease, LeaseTerms};
+use vip_core::election::session::SessionId;
+use vip_core::election::status::{Holder, Phase};
+use vip_core::election::time::Timestamp;
+
 use super::*;
-use crate::election::lease::{Lease, LeaseTerms};
-use crate::election::session::SessionId;
-use crate::election::status::{Holder, Phase};
-use crate::election::time::Timestamp;
 use crate::status::snapshot::About;
 use crate::status::takeover::Obstacles;
 

@@ -1,5 +1,6 @@
+use vip_core::vip::announce::Announcing;
+
 use super::*;
-use crate::config::Announcing;
 use crate::doctor::report::Level;
 use crate::doctor::tests::{self, Bad, assert_alone};
 

@@ -1,7 +1,8 @@
+use vip_core::election::call::FailureKind;
+
 use super::*;
 use crate::doctor::report::Level;
 use crate::doctor::tests::{self, Bad, assert_alone};
-use crate::election::call::FailureKind;
 
 fn failure(kind: FailureKind, message: &str) -> Failure {
     Failure {

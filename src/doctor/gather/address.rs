@@ -9,18 +9,18 @@ use std::{fs, iter};
 use nix::net::if_::if_nametoindex;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
+use vip_base::error_chain::Chain;
+use vip_core::election::target::Blocker;
+use vip_core::vip::reconcile::{Observed, ObservedLink, ObservedVip, VipState};
 use vip_netlink::{Address, Link, Netlink, Tables, ipv6_disabled, is_covered};
 
 use crate::config::{Group, Vip};
 use crate::daemon::claimed_by;
 use crate::doctor::DaemonProcess;
 use crate::doctor::address::{Facts, OwnAddress, VipCopy};
-use crate::election::target::Blocker;
-use crate::error_chain::Chain;
 use crate::runtime::RuntimeDirectory;
 use crate::runtime::address::AddressFile;
 use crate::vip::kernel::marks_addresses;
-use crate::vip::reconcile::{Observed, ObservedLink, ObservedVip, VipState};
 use crate::vip::route::{goes_by_gateway, needs_route};
 use crate::vip::unmarked::Evidence;
 

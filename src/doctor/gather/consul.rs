@@ -4,24 +4,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-use crate::acl::{self, Need};
-use crate::config::consul;
+use vip_core::election::call::{Failure, FailureKind};
+use vip_store::access;
+use vip_store::consul::Client;
+use vip_store::consul::agent::Check;
+use vip_store::consul::kv::Consistency;
+use vip_store::consul::kv::Entry;
+use vip_store::consul::lock;
+use vip_store::consul::owner::patroni_siblings;
+use vip_store::consul::probe::Verdict;
+use vip_store::entries;
+
 use crate::config::{Config, Group};
-use crate::consul::Client;
-use crate::consul::agent::Check;
-use crate::consul::kv::Consistency;
-use crate::consul::kv::Entry;
-use crate::consul::lock;
-use crate::consul::owner::patroni_siblings;
-use crate::consul::probe::Verdict;
+use crate::doctor::acl::{self, Need};
 use crate::doctor::consul::{Endpoint, Facts, Right};
 use crate::doctor::group::{self, Candidate, Vouching};
 use crate::doctor::owner;
-use crate::election::call::{Failure, FailureKind};
 use crate::health::look_for_maintenance;
 use crate::operate::ask_daemon;
 use crate::runtime::RuntimeDirectory;
-use crate::store::entries;
 
 /// The timeout of one request: longer than a leading daemon would wait.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -308,12 +309,12 @@ fn seen(count: Result<usize, Failure>) -> Verdict {
 
 /// Returns whether an endpoint is on this host. `None` for a host name that would have to be
 /// resolved, and where this host's own addresses are not known.
-fn is_local(endpoint: &consul::Endpoint, own: Option<&[IpAddr]>) -> Option<bool> {
+fn is_local(endpoint: &access::Endpoint, own: Option<&[IpAddr]>) -> Option<bool> {
     match (endpoint, endpoint.ip()) {
-        (consul::Endpoint::Unix(_), _) => Some(true),
-        (consul::Endpoint::Http(_), Some(ip)) if ip.is_loopback() => Some(true),
-        (consul::Endpoint::Http(_), Some(ip)) => own.map(|own| own.contains(&ip)),
-        (consul::Endpoint::Http(url), None) => {
+        (access::Endpoint::Unix(_), _) => Some(true),
+        (access::Endpoint::Http(_), Some(ip)) if ip.is_loopback() => Some(true),
+        (access::Endpoint::Http(_), Some(ip)) => own.map(|own| own.contains(&ip)),
+        (access::Endpoint::Http(url), None) => {
             (url.host_str() == Some("localhost")).then_some(true)
         }
     }

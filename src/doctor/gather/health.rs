@@ -12,7 +12,7 @@ use crate::doctor::health::Facts;
 use crate::doctor::host;
 use crate::health::try_once;
 use crate::operate::ask_daemon;
-use crate::privileges;
+use crate::process::privileges;
 use crate::runtime::RuntimeDirectory;
 
 /// Runs the probe and asks the daemon.

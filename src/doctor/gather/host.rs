@@ -13,13 +13,13 @@ use std::{fs, iter};
 use nix::sys::statvfs::statvfs;
 use nix::time::{ClockId, clock_gettime};
 use nix::unistd::{AccessFlags, Uid, access};
+use vip_base::error_chain::Chain;
 use vip_netlink::{Error, Fence};
 
 use crate::config::{Config, Group, KernelLease, MOST_PROMPT_GROUPS};
 use crate::doctor::DaemonProcess;
 use crate::doctor::host::{Facts, Process, Takeover, is_rival};
-use crate::error_chain::Chain;
-use crate::privileges;
+use crate::process::privileges;
 use crate::runtime::RuntimeDirectory;
 use crate::status::takeover;
 use crate::vip::kernel::{is_at_least, marks_addresses};

@@ -1,11 +1,12 @@
 use std::num::NonZero;
 
+use vip_core::election::session::SessionId;
+use vip_core::election::voters::ListNumber;
+use vip_store::consul::lock::guard_flags;
+
 use super::*;
-use crate::consul::lock::guard_flags;
 use crate::doctor::report::{Finding, Level};
 use crate::doctor::tests::{self, Bad};
-use crate::election::session::SessionId;
-use crate::election::voters::ListNumber;
 
 fn facts(lock: Option<(u64, &str, Option<&str>)>, candidates: &[(&str, Option<&str>)]) -> Facts {
     let lock = lock.map(|(flags, value, node)| {

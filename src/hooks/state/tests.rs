@@ -1,13 +1,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use vip_core::election::call::FailureKind;
+use vip_core::election::lease::{Lease, LeaseTerms};
+use vip_core::election::session::SessionId;
+use vip_core::election::status::{Ending, Holder, Trouble};
+use vip_core::election::target::Blocker;
+use vip_core::election::time::Timestamp;
+
 use super::*;
-use crate::election::call::FailureKind;
-use crate::election::lease::{Lease, LeaseTerms};
-use crate::election::session::SessionId;
-use crate::election::status::{Ending, Holder, Trouble};
-use crate::election::target::Blocker;
-use crate::election::time::Timestamp;
 
 const OWN: &str = "web1";
 

@@ -9,10 +9,10 @@ use std::str::FromStr;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use tracing::Level;
+use vip_base::error_chain::Chain;
 
 use super::{Line, Named};
 use crate::config::{Origin, Problem, duration};
-use crate::error_chain::Chain;
 
 /// Our message when a group starts.
 pub(super) const BEGINNING: &str = "taking part in the election";

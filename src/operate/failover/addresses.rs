@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::time::sleep;
+use vip_base::error_chain::Chain;
 use vip_netlink::{Announcer, Error, Interest, Link, Listener, Netlink, Tables, is_covered};
 
 use super::plan::{Refusal, VirtualIp};
 use super::{PAUSE, TRIES, datagrams};
-use crate::error_chain::Chain;
 use crate::vip::conflict_questions::{Place, own_addresses, source};
 use crate::vip::probe::far_from;
 

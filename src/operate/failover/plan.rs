@@ -3,9 +3,9 @@
 use std::net::{IpAddr, SocketAddr};
 
 use thiserror::Error;
+use vip_core::election::lock::LockState;
+use vip_core::election::voters::{Host, Voters};
 
-use crate::election::lock::LockState;
-use crate::election::voters::{Host, Voters};
 use crate::operate::remarks::lost_leader;
 use crate::operate::text::{one_line, sentence};
 use crate::status::GroupReport;

@@ -1,10 +1,11 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::num::NonZero;
 
+use vip_core::election::lock::{FORCED, VACANT};
+use vip_core::election::session::SessionId;
+use vip_core::election::voters::{Host, ListNumber, MachineId, UNLISTED_WAIT, Voters};
+
 use super::*;
-use crate::election::lock::{FORCED, VACANT};
-use crate::election::session::SessionId;
-use crate::election::voters::{Host, ListNumber, MachineId, UNLISTED_WAIT, Voters};
 use crate::status::{Address, GroupReport, Role};
 
 const VIP: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 10));

@@ -1,10 +1,10 @@
 use std::sync::Arc;
 
 use super::*;
+use crate::cli::style::Style;
 use crate::operate::tests::daemon;
 use crate::operate::view::GroupView;
 use crate::status::{RefusedReload, Role};
-use crate::style::Style;
 
 fn host(name: &str, role: HostRole, health: &str) -> HostView {
     let drained = health.starts_with("drained");

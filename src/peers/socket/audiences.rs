@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::election::session::SessionId;
+use vip_core::election::session::SessionId;
 
 /// The listeners of each leader, by their numbers.
 #[derive(Debug)]

@@ -9,9 +9,8 @@ use std::sync::Mutex;
 
 use nix::libc::MSG_CONFIRM;
 use nix::sys::socket::MsgFlags;
-
-use crate::election::candidate::GroupRead;
-use crate::lock::lock;
+use vip_base::lock::lock;
+use vip_core::election::candidate::GroupRead;
 
 /// The hosts that have answered a heartbeat since the last datagram to them.
 #[derive(Debug, Default)]

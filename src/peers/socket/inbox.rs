@@ -5,16 +5,17 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use vip_base::clock;
+use vip_base::lock::lock;
+use vip_core::election::candidate::{Contact, GroupRead};
+use vip_core::election::peer::{Datagram, Message};
+use vip_core::election::session::SessionId;
+use vip_core::election::time::Timestamp;
+
 use super::audiences::Audiences;
 use super::inboxes::{InboxState, LatestHeartbeat};
 use super::listeners::Listeners;
 use super::{LONGEST_CROWD_BEAT, PeerSocket, Question, REMEMBERED, Repeat};
-use crate::clock;
-use crate::election::candidate::{Contact, GroupRead};
-use crate::election::peer::{Datagram, Message};
-use crate::election::session::SessionId;
-use crate::election::time::Timestamp;
-use crate::lock::lock;
 use crate::peers::wire::Key;
 use crate::peers::{Heard, News};
 

@@ -6,15 +6,15 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use tokio::sync::Notify;
+use vip_base::lock::lock;
+use vip_core::election::candidate::Secret;
+use vip_core::election::machine::doubted_at;
+use vip_core::election::peer::{GroupId, Message, VoterAnswer};
+use vip_core::election::session::SessionId;
+use vip_core::election::time::Timestamp;
 
 use super::audiences::Audiences;
 use super::proxy::Proxy;
-use crate::election::candidate::Secret;
-use crate::election::machine::doubted_at;
-use crate::election::peer::{GroupId, Message, VoterAnswer};
-use crate::election::session::SessionId;
-use crate::election::time::Timestamp;
-use crate::lock::lock;
 use crate::peers::Heard;
 use crate::peers::wire::Key;
 
@@ -280,9 +280,9 @@ impl InboxState {
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
+    use vip_core::election::peer::Datagram;
 
     use super::*;
-    use crate::election::peer::Datagram;
     use crate::peers::own::fresh_secret;
 
     fn leader(number: u64) -> SessionId {

@@ -5,11 +5,12 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use vip_base::lock::lock;
+use vip_core::election::candidate::{Contact, Secret};
+use vip_core::election::session::SessionId;
+use vip_core::election::time::Timestamp;
+
 use super::PeerSocket;
-use crate::election::candidate::{Contact, Secret};
-use crate::election::session::SessionId;
-use crate::election::time::Timestamp;
-use crate::lock::lock;
 use crate::peers::wire::Key;
 use crate::peers::wire::list::UnsignedPart;
 

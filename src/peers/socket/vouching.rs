@@ -11,14 +11,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use vip_base::clock;
+use vip_base::lock::lock;
+use vip_core::election::candidate::Secret;
+use vip_core::election::peer::{Datagram, GroupId, Message, VoterAnswer};
+use vip_core::election::time::Timestamp;
+use vip_core::election::voters::VoterKind;
+
 use super::inboxes::SharedInboxes;
 use super::{Inbox, PeerSocket};
-use crate::clock;
-use crate::election::candidate::Secret;
-use crate::election::peer::{Datagram, GroupId, Message, VoterAnswer};
-use crate::election::time::Timestamp;
-use crate::election::voters::VoterKind;
-use crate::lock::lock;
 use crate::peers::wire::vouch::{MAX_GROUPS, Sealed, Vouch};
 use crate::peers::wire::{Key, SecretId};
 

@@ -9,8 +9,9 @@
 //! They are not signed, because that leader's secret went from the store with its session. A forged answer only makes
 //! the command refuse. An answer is as long as its question and is never answered, so nobody can amplify traffic by it.
 
+use vip_core::election::peer::GroupId;
+
 use super::{MAGIC, VERSION, put, take};
-use crate::election::peer::GroupId;
 
 /// The length of a question and of an answer, in bytes.
 pub const LENGTH: usize = 22;

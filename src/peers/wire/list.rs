@@ -17,9 +17,10 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use vip_core::election::peer::GroupId;
+use vip_core::election::session::SessionId;
+
 use super::{ID, Key, MAGIC, SIGNATURE, SecretId, VERSION, hmac, take, uuid};
-use crate::election::peer::GroupId;
-use crate::election::session::SessionId;
 
 /// The maximum length of a part in bytes. Every network can carry it without fragmentation.
 pub const LONGEST: usize = 1200;

@@ -11,9 +11,10 @@
 //! of its *sender*, which the leader knows because it has sent the heartbeat with it. So a host can
 //! vouch that has just been restarted, and does not know the leader's secret.
 
+use vip_core::election::peer::GroupId;
+use vip_core::election::voters::VoterKind;
+
 use super::{ID, Key, MAGIC, SIGNATURE, SecretId, VERSION, hmac, take};
-use crate::election::peer::GroupId;
-use crate::election::voters::VoterKind;
 
 /// How many groups a datagram can name. Every network can carry it without fragmentation.
 pub const MAX_GROUPS: usize = 128;
@@ -109,8 +110,9 @@ impl<'a> Sealed<'a> {
 
 #[cfg(test)]
 mod tests {
+    use vip_core::election::candidate::Secret;
+
     use super::*;
-    use crate::election::candidate::Secret;
 
     #[test]
     fn what_is_sealed_is_opened_with_the_same_secret_only() {

@@ -1,7 +1,7 @@
 //! Tests of what is remembered of the hosts of a group.
 
-use crate::election::candidate::Candidate;
-use crate::election::session::SessionId;
+use vip_core::election::candidate::Candidate;
+use vip_core::election::session::SessionId;
 
 use super::*;
 

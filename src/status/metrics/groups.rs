@@ -1,10 +1,11 @@
 //! Pure: the metrics of each group.
 
+use vip_core::election::health::Health;
+use vip_core::election::time::Timestamp;
+
 use super::counters::{self, Row};
 use super::page::Page;
 use super::{BLOCKERS, blocker_name};
-use crate::election::health::Health;
-use crate::election::time::Timestamp;
 use crate::status::Role;
 use crate::status::snapshot::Snapshot;
 

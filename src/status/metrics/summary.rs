@@ -1,10 +1,11 @@
 //! Pure: the metrics summed up over all groups. They are as long for thousands of groups as for one.
 
+use vip_core::election::health::Health;
+use vip_core::election::time::Timestamp;
+
 use super::counters::{self, Row};
 use super::page::Page;
 use super::{BLOCKERS, blocker_name};
-use crate::election::health::Health;
-use crate::election::time::Timestamp;
 use crate::status::Role;
 use crate::status::board::View;
 use crate::status::readiness::readiness;

@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use vip_base::calendar::rfc3339;
+use vip_base::lock::lock;
+use vip_core::election::health::Health;
+use vip_core::election::session::SessionId;
+use vip_core::election::status::{Backing, Feature};
+use vip_core::election::time::Timestamp;
+
 use super::{About, Snapshot};
-use crate::calendar::rfc3339;
-use crate::election::health::Health;
-use crate::election::session::SessionId;
-use crate::election::status::{Backing, Feature};
-use crate::election::time::Timestamp;
-use crate::lock::lock;
 use crate::status::change::Change;
 use crate::status::why::NotLeading;
 use crate::status::{AddressConflict, GroupReport, UnansweredAddress, mistakes};

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use libtest_mimic::Trial;
 use serde_json::json;
-use vip_elector::config::consul::{Access, Identity};
-use vip_elector::election::call::{Call, FailureKind};
+use vip_core::election::call::{Call, FailureKind};
+use vip_store::access::{Access, Identity};
 
 use super::pki::{FIXTURES, agent_with};
 use crate::agent::Agent;
@@ -132,7 +132,7 @@ fn good(agent: &Agent) -> Access {
     access
 }
 
-fn at(scheme: &str, address: &str, port: u16) -> Vec<vip_elector::config::consul::Endpoint> {
+fn at(scheme: &str, address: &str, port: u16) -> Vec<vip_store::access::Endpoint> {
     access(&[format!("{scheme}://{address}:{port}")]).endpoints
 }
 

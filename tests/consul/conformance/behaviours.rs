@@ -10,10 +10,10 @@ mod transactions;
 use std::fmt::Debug;
 use std::time::Duration;
 
-use vip_elector::consul::kv::Entry;
-use vip_elector::election::call::FailureKind;
-use vip_elector::election::session::SessionId;
+use vip_core::election::call::FailureKind;
+use vip_core::election::session::SessionId;
 use vip_sim::store::{Command, Op, Reply, Session, Write};
+use vip_store::consul::kv::Entry;
 
 use super::interface::{Consul, NODE};
 

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use vip_elector::consul::kv::KeyRead;
-use vip_elector::election::call::FailureKind;
-use vip_elector::election::session::SessionId;
+use vip_core::election::call::FailureKind;
+use vip_core::election::session::SessionId;
 use vip_sim::store::{Command, Op, Reply, Session, Write};
+use vip_store::consul::kv::KeyRead;
 
 use super::behaviours::Behaviour;
 use super::interface::{Consul, NODE};

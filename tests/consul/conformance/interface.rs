@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use vip_elector::consul::kv::KeyRead;
-use vip_elector::election::call::FailureKind;
-use vip_elector::election::session::SessionId;
+use vip_core::election::call::FailureKind;
+use vip_core::election::session::SessionId;
 use vip_sim::store::{Command, Reply, Session};
+use vip_store::consul::kv::KeyRead;
 
 /// The node that exists from the beginning, with a `serfHealth` check that passes.
 pub(crate) const NODE: &str = "n1";

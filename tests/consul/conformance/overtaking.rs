@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
-use vip_elector::election::call::FailureKind;
-use vip_elector::election::session::SessionId;
+use vip_core::election::call::FailureKind;
+use vip_core::election::session::SessionId;
 use vip_sim::store::{Command, Health, Op, Session, Store, Write};
 
 use super::interface::{Consul, NODE};

@@ -11,12 +11,12 @@ use std::fmt::Write as _;
 use std::ops::Range;
 
 use fastrand::Rng;
-use vip_elector::election::call::FailureKind;
+use step::{Side, Step};
+use vip_core::election::call::FailureKind;
 
 use super::interface::Consul;
 use super::model::Model;
 use super::real::Real;
-use step::{Side, Step};
 
 /// The seeds that every run uses.
 pub(crate) const SEEDS: Range<u64> = 0..100;

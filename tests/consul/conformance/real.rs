@@ -3,14 +3,14 @@
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-use vip_elector::consul::Client;
-use vip_elector::consul::kv::Consistency;
-use vip_elector::consul::kv::KeyRead;
-use vip_elector::consul::session::{KeysAtEnd, NewSession};
-use vip_elector::consul::txn;
-use vip_elector::election::call::FailureKind;
-use vip_elector::election::session::SessionId;
+use vip_core::election::call::FailureKind;
+use vip_core::election::session::SessionId;
 use vip_sim::store::{Command, Health, Op, Reply, Session, Write};
+use vip_store::consul::Client;
+use vip_store::consul::kv::Consistency;
+use vip_store::consul::kv::KeyRead;
+use vip_store::consul::session::{KeysAtEnd, NewSession};
+use vip_store::consul::txn;
 
 use super::interface::Consul;
 use crate::access;

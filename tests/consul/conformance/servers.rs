@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 
 use libtest_mimic::Trial;
 use serde_json::json;
-use vip_elector::consul::Client;
-use vip_elector::consul::kv::Consistency;
-use vip_elector::consul::session::{KeysAtEnd, NewSession};
-use vip_elector::consul::txn::{Op, Write};
-use vip_elector::election::call::{Failure, FailureKind};
-use vip_elector::election::session::SessionId;
+use vip_core::election::call::{Failure, FailureKind};
+use vip_core::election::session::SessionId;
+use vip_store::consul::Client;
+use vip_store::consul::kv::Consistency;
+use vip_store::consul::session::{KeysAtEnd, NewSession};
+use vip_store::consul::txn::{Op, Write};
 
 use crate::agent::{Agent, GENEROUS, Ports, eventually};
 use crate::{access, trial};

@@ -1,6 +1,6 @@
 //! Tests of the ACL policy that a configuration needs.
 
-use vip_elector::acl;
+use vip_elector::doctor::acl;
 
 use super::Host;
 

@@ -4,9 +4,9 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use proptest::prelude::*;
-use vip_elector::config::Announcing;
+use vip_core::vip::announce::Announcing;
 use vip_elector::config::Vip;
-use vip_elector::config::consul::Endpoint;
+use vip_store::access::Endpoint;
 
 use super::{FILE, Host, MINIMAL, warnings};
 

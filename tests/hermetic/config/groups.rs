@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use vip_elector::config::Announcing;
+use vip_core::vip::announce::Announcing;
 
 use super::{Host, warnings};
 

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 use proptest::test_runner::{Config as Runs, TestRng, TestRunner};
 use vip_elector::config::{Config, Hooks, ProbeTarget};
-use vip_elector::consul::Transport;
+use vip_store::consul::Transport;
 
 use super::Host;
 

@@ -2,7 +2,7 @@
 //! refused.
 
 use secrecy::{ExposeSecret, SecretString};
-use vip_elector::config::consul::Access;
+use vip_store::access::Access;
 
 use super::Host;
 

@@ -2,8 +2,8 @@
 
 use secrecy::ExposeSecret;
 use vip_elector::cli;
-use vip_elector::config::consul::Access;
 use vip_elector::config::{Sources, list_directory, load};
+use vip_store::access::Access;
 
 use super::{Host, PEM_CA, PEM_CERTIFICATE, PEM_KEY, PEM_STRANGER, PEM_STRANGERS_KEY, warnings};
 

@@ -8,21 +8,21 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
-use vip_elector::clock::Clock;
-use vip_elector::consul::kv::{Entry, KeyRead};
-use vip_elector::consul::lock::LOCK_FLAG;
+use vip_base::clock::Clock;
+use vip_core::election::call::{Answer, Call, Change, Failure, FailureKind};
+use vip_core::election::candidate::Contact;
+use vip_core::election::lease::{Lease, LeaseTerms};
+use vip_core::election::note::Note;
+use vip_core::election::peer::{Datagram, Neighbours};
+use vip_core::election::session::SessionId;
+use vip_core::election::time::Timestamp;
+use vip_core::vip::reconcile::{Observed, ObservedLink, ObservedVip, Step, VipState};
 use vip_elector::driver::Memory;
-use vip_elector::election::call::{Answer, Call, Change, Failure, FailureKind};
-use vip_elector::election::candidate::Contact;
-use vip_elector::election::lease::{Lease, LeaseTerms};
-use vip_elector::election::note::Note;
-use vip_elector::election::peer::{Datagram, Neighbours};
-use vip_elector::election::session::SessionId;
-use vip_elector::election::time::Timestamp;
 use vip_elector::peers::{Heard, News, Peers};
-use vip_elector::store::Store;
-use vip_elector::vip::reconcile::{Observed, ObservedLink, ObservedVip, Step, VipState};
 use vip_elector::vip::task::Kernel;
+use vip_store::Store;
+use vip_store::consul::kv::{Entry, KeyRead};
+use vip_store::consul::lock::LOCK_FLAG;
 
 /// How long a call to Consul takes.
 const LATENCY: Duration = Duration::from_millis(1);

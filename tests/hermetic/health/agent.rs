@@ -1,6 +1,6 @@
 //! Tests of a check as the agent has it, beside a catalog that always has it passing.
 
-use vip_elector::config::consul::{Access, Endpoint};
+use vip_store::access::{Access, Endpoint};
 
 use super::*;
 

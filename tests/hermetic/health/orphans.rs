@@ -5,8 +5,8 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use nix::sys::prctl;
-use vip_elector::election::health::Health;
-use vip_elector::orphans;
+use vip_core::election::health::Health;
+use vip_elector::process::orphans;
 
 use super::server::Server;
 use super::{GENEROUS, Host, command};

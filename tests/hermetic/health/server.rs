@@ -9,8 +9,8 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
-use vip_elector::config::consul::{Access, Endpoint};
-use vip_elector::consul::Client;
+use vip_store::access::{Access, Endpoint};
+use vip_store::consul::Client;
 
 /// The first byte that a client sends when it uses TLS.
 const TLS_HANDSHAKE: u8 = 0x16;

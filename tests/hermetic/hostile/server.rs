@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
-use vip_elector::consul::lock::LOCK_FLAG;
+use vip_store::consul::lock::LOCK_FLAG;
 
 /// How the server answers when a key is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
-use vip_elector::consul::lock::LOCK_FLAG;
+use vip_store::consul::lock::LOCK_FLAG;
 
 use crate::http::read_request;
 

@@ -7,21 +7,21 @@ use std::time::{Duration, SystemTime};
 
 use serde_json::Value;
 use tokio::sync::watch;
+use vip_core::election::call::{Call, Change};
+use vip_core::election::candidate::{AddressesId, Candidate, Secret};
+use vip_core::election::lock::LockState;
+use vip_core::election::peer::{Datagram, Message};
+use vip_core::election::session::SessionId;
+use vip_core::election::voters::{MachineId, VoterKind};
 use vip_elector::config::{HookKind, MetricsDetail};
-use vip_elector::consul::{Binding, BindingSettings};
-use vip_elector::election::call::{Call, Change};
-use vip_elector::election::candidate::{AddressesId, Candidate, Secret};
-use vip_elector::election::lock::LockState;
-use vip_elector::election::peer::{Datagram, Message};
-use vip_elector::election::session::SessionId;
-use vip_elector::election::voters::{MachineId, VoterKind};
 use vip_elector::operate::{GroupData, Inspector, survey};
 use vip_elector::peers::wire::{Key, Sealed, group_id, list, vouch};
 use vip_elector::runtime::RuntimeDirectory;
 use vip_elector::runtime::address::{AddressFile, AddressRecord};
 use vip_elector::runtime::secret::SecretFile;
 use vip_elector::status::Role;
-use vip_elector::status::why::NotLeadingReason;
+use vip_store::consul::{Binding, BindingSettings};
+use vip_store::reason::NotLeadingReason;
 
 use super::consul::Consul;
 use super::{

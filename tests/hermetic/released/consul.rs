@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
-use vip_elector::config::consul::{Access, Endpoint};
-use vip_elector::consul::Client;
+use vip_store::access::{Access, Endpoint};
+use vip_store::consul::Client;
 
 use super::KEY;
 use crate::http::read_request;

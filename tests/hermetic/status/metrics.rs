@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use vip_core::election::lease::{Lease, LeaseTerms, QUICK_LOCK_DELAY};
+use vip_core::election::status::Phase;
 use vip_elector::config::MetricsDetail;
-use vip_elector::election::lease::{Lease, LeaseTerms, QUICK_LOCK_DELAY};
-use vip_elector::election::status::Phase;
 use vip_elector::status::board::View;
 use vip_elector::status::snapshot::Snapshot;
 use vip_elector::status::totals::Totals;

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use vip_elector::election::call::FailureKind;
-use vip_elector::election::health::Health;
-use vip_elector::election::status::{Doing, Ending, Holder, LockDelay, Phase, Status, Trouble};
-use vip_elector::election::target::Blocker;
-use vip_elector::status::{Report, Role, TRANSITIONS};
-
-use vip_elector::election::session::SessionId;
+use vip_core::election::call::FailureKind;
+use vip_core::election::health::Health;
+use vip_core::election::session::SessionId;
+use vip_core::election::status::{Doing, Ending, Holder, LockDelay, Phase, Status, Trouble};
+use vip_core::election::target::Blocker;
 use vip_elector::status::snapshot::{EventSummary, Snapshot};
+use vip_elector::status::{Report, Role, TRANSITIONS};
 
 use super::{NOW, ask, begin, group, leader, standby, then, view};
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use vip_elector::election::status::{Ending, Feature, Phase};
-use vip_elector::election::time::Timestamp;
+use vip_core::election::status::{Ending, Feature, Phase};
+use vip_core::election::time::Timestamp;
 use vip_elector::status::Role;
 use vip_elector::status::board::View;
 use vip_elector::status::http::Status;

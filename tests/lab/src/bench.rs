@@ -22,14 +22,14 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::ValueEnum;
-use vip_lab::{chain, parts, sandbox};
-
-use crate::compile::{self, Profile};
-use crate::screen::Screen;
 use fault::Fault;
 use record::{Report, StackReport};
 use series::Plan;
 use stack::{Programs, Stack};
+use vip_lab::{chain, parts, sandbox};
+
+use crate::compile::{self, Profile};
+use crate::screen::Screen;
 
 /// The arguments of `cargo lab bench`.
 #[derive(Debug, clap::Args)]

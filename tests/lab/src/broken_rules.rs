@@ -4,7 +4,7 @@
 use std::io::{self, Write};
 use std::ops::Range;
 
-use vip_elector::election::rules::Rule;
+use vip_core::election::rules::Rule;
 use vip_sim::many;
 use vip_sim::sweep::sweep;
 use vip_sim::world::{CountedViolations, RunOptions};

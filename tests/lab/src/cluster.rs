@@ -27,12 +27,6 @@ use std::net::IpAddr;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use self::order::OperatorCommand;
-use crate::netns::{self, Namespace};
-use crate::observer::measure::{self, Span};
-use crate::observer::{self, Addresses, Answer, Change, Probe, RollCall};
-use crate::time::{Timeout, until};
-
 pub use agent::{Agent, Key, Session};
 pub use cable::Network;
 pub use faults::Fault;
@@ -45,6 +39,12 @@ pub(crate) use setup::AGENT_PORT;
 pub use setup::{CHECK_ID, Program, Setup, VIP};
 pub(crate) use trial::AGAIN;
 pub use unit::Unit;
+
+use self::order::OperatorCommand;
+use crate::netns::{self, Namespace};
+use crate::observer::measure::{self, Span};
+use crate::observer::{self, Addresses, Answer, Change, Probe, RollCall};
+use crate::time::{Timeout, until};
 
 /// How long a cluster may take to recover completely. A server that comes back is not a voter for
 /// 10 s, and gossip may need half a minute to find every node. A node that rejoins while Consul is

@@ -7,13 +7,13 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use view::View;
 use vip_lab::cluster::{Cluster, Fault, LOCAL_URL, Program, SETTLE_LIMIT, Setup};
 use vip_lab::drill::{self, Outcome, Step};
 use vip_lab::sandbox::Sandbox;
 
 use crate::screen::Screen;
 use crate::table::milliseconds;
-use view::View;
 
 /// How long to wait after a failover before a leader is silenced. A host that has ended a silent
 /// leader's session, or lost its own, suspects no leader for ten seconds.

@@ -15,11 +15,10 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
 
+pub use line::Losses;
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
-
-pub use line::Losses;
 pub(crate) use switch::configure;
 pub use switch::{Bridge, LossyLine, Port, Switch};
 

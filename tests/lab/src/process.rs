@@ -11,14 +11,13 @@ use std::process::{Child, Command, ExitStatus};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+pub use disk::Disk;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 
 use crate::history::History;
 use crate::time::{Timeout, since_start, until};
-
-pub use disk::Disk;
 
 /// How long to wait for the end of a program's log after the program has ended.
 const LOG_END_TIMEOUT: Duration = Duration::from_secs(2);

@@ -17,7 +17,6 @@ use vip_lab::process::Disk;
 use vip_lab::random::Random;
 
 use self::results::Results;
-
 use crate::logs;
 use crate::screen::Screen;
 use crate::table::milliseconds;

@@ -17,7 +17,6 @@ use nix::errno::Errno;
 use nix::fcntl::OFlag;
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
-
 use nix::unistd::{ForkResult, Pid, getgid, getuid};
 
 /// A failure to build the sandbox.

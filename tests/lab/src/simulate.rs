@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use clap::Args;
-use vip_elector::election::rules::Rule;
+use vip_core::election::rules::Rule;
 use vip_sim::many;
 use vip_sim::replay;
 use vip_sim::schedule::Schedule;

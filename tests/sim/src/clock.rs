@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use vip_elector::election::time::Timestamp;
+use vip_core::election::time::Timestamp;
 
 /// Converts between the clock of one host and true time, which only the simulation knows.
 #[derive(Clone, Copy, Debug)]

@@ -3,12 +3,12 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use vip_elector::consul::kv::Entry;
-use vip_elector::election::candidate::{
+use vip_core::election::candidate::{
     Candidate, Contact, GroupRead, Member, Request as Wish, Secret,
 };
-use vip_elector::election::session::SessionId;
-use vip_elector::election::voters::{Host, ListNumber, MachineId, Voters, VotersRead};
+use vip_core::election::session::SessionId;
+use vip_core::election::voters::{Host, ListNumber, MachineId, Voters, VotersRead};
+use vip_store::consul::kv::Entry;
 
 use crate::store::{Listing, Store};
 
@@ -301,7 +301,7 @@ pub fn contact(host: usize, number: u64) -> Contact {
 
 #[cfg(test)]
 mod tests {
-    use vip_elector::consul::lock::LOCK_FLAG;
+    use vip_store::consul::lock::LOCK_FLAG;
 
     use super::*;
 

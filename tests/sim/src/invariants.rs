@@ -52,8 +52,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use vip_elector::election::lease::{KERNEL_LATENESS, STRICT_LOCK_DELAY};
-use vip_elector::election::session::SessionId;
+use vip_core::election::lease::{KERNEL_LATENESS, STRICT_LOCK_DELAY};
+use vip_core::election::session::SessionId;
 
 pub use self::bounds::{TIDYING, recovery_bound, takeover_bound};
 pub use self::death::Cause;

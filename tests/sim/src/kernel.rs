@@ -17,8 +17,8 @@
 use std::time::Duration;
 
 use fastrand::Rng;
-use vip_elector::election::lease::KernelLifetime;
-use vip_elector::vip::reconcile::{Observed, ObservedLink, ObservedVip, VipState};
+use vip_core::election::lease::KernelLifetime;
+use vip_core::vip::reconcile::{Observed, ObservedLink, ObservedVip, VipState};
 
 use crate::clock::Clock;
 

@@ -1,6 +1,6 @@
 //! Pure: several groups in one process of each host. The simulation runs the shipped machines, one
 //! for each group. Their calls go through the shipped
-//! [`Sharing`](vip_elector::store::sharing::Sharing) of their process to the model of one Consul
+//! [`Sharing`](vip_core::sharing::Sharing) of their process to the model of one Consul
 //! server.
 //!
 //! The simulation in [`world`](crate::world) covers what concerns a single group: Consul's servers,
@@ -34,9 +34,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use fastrand::Rng;
-use vip_elector::election::note::Note;
-use vip_elector::election::rules::Rule;
-use vip_elector::election::session::SessionId;
+use vip_core::election::note::Note;
+use vip_core::election::rules::Rule;
+use vip_core::election::session::SessionId;
 
 use self::consul::Watch;
 use self::event::{Coming, Event, ProcessEvent};

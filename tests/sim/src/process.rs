@@ -5,17 +5,17 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
-use vip_elector::election::call::{Answer, Failure, OpId};
-use vip_elector::election::candidate::Secret;
-use vip_elector::election::check::CheckJudge;
-use vip_elector::election::health::Health;
-use vip_elector::election::machine::Machine;
-use vip_elector::election::peer::{Datagram, Neighbours};
-use vip_elector::election::session::SessionId;
-use vip_elector::election::target::{VipOrder, VipReport};
-use vip_elector::election::time::Timestamp;
-use vip_elector::election::voters::VoterKind;
-use vip_elector::vip::reconcile::{Observed, Reconciler, Step};
+use vip_core::election::call::{Answer, Failure, OpId};
+use vip_core::election::candidate::Secret;
+use vip_core::election::check::CheckJudge;
+use vip_core::election::health::Health;
+use vip_core::election::machine::Machine;
+use vip_core::election::peer::{Datagram, Neighbours};
+use vip_core::election::session::SessionId;
+use vip_core::election::target::{VipOrder, VipReport};
+use vip_core::election::time::Timestamp;
+use vip_core::election::voters::VoterKind;
+use vip_core::vip::reconcile::{Observed, Reconciler, Step};
 
 use crate::request::Request;
 use crate::schedule::HostPlan;

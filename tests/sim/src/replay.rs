@@ -1,6 +1,6 @@
 //! Pure: the commands that run a failing schedule again.
 
-use vip_elector::election::rules::Rule;
+use vip_core::election::rules::Rule;
 
 /// Returns the command that runs this seed again and prints its trace.
 pub fn line(seed: u64, without: &[usize], broken: Option<Rule>) -> String {

@@ -4,12 +4,12 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use vip_elector::consul::kv::{Entry, KeyRead};
-use vip_elector::consul::lock::{LOCK_FLAG, guard_flags};
-use vip_elector::election::call::{Answer, Call, Change, Failure, FailureKind, OpId, VotersChange};
-use vip_elector::election::lock::{LockRead, LockState, VACANT};
-use vip_elector::election::session::SessionId;
-use vip_elector::election::voters::ListNumber;
+use vip_core::election::call::{Answer, Call, Change, Failure, FailureKind, OpId, VotersChange};
+use vip_core::election::lock::{LockRead, LockState, VACANT};
+use vip_core::election::session::SessionId;
+use vip_core::election::voters::ListNumber;
+use vip_store::consul::kv::{Entry, KeyRead};
+use vip_store::consul::lock::{LOCK_FLAG, guard_flags};
 
 use crate::group::{self, Standing};
 use crate::schedule::HostPlan;

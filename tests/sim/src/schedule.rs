@@ -9,9 +9,9 @@ use std::fmt;
 use std::time::Duration;
 
 use fastrand::Rng;
-use vip_elector::election::lease::{KERNEL_LATENESS, LeaseTerms, MISSED_HEARTBEATS};
-use vip_elector::election::status::Feature;
-use vip_elector::election::voters;
+use vip_core::election::lease::{KERNEL_LATENESS, LeaseTerms, MISSED_HEARTBEATS};
+use vip_core::election::status::Feature;
+use vip_core::election::voters;
 
 use crate::fault::{Fault, Record, Target};
 use crate::group::Identity;

@@ -73,7 +73,7 @@ fn fails(schedule: &Schedule, game: RunOptions) -> Option<Violation> {
 
 #[cfg(test)]
 mod tests {
-    use vip_elector::election::rules::Rule;
+    use vip_core::election::rules::Rule;
 
     use super::*;
 

@@ -17,17 +17,15 @@ mod txn;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use vip_elector::consul::kv::{Entry, KeyRead};
-use vip_elector::election::call::FailureKind;
-use vip_elector::election::session::SessionId;
-
 use catalog::Catalog;
-use keys::Keys;
-
 pub use catalog::Health;
+use keys::Keys;
 pub use keys::Listing;
 pub use timers::Timers;
 pub use txn::{Op, Write};
+use vip_core::election::call::FailureKind;
+use vip_core::election::session::SessionId;
+use vip_store::consul::kv::{Entry, KeyRead};
 
 /// The longest lock-delay. Consul shortens a longer one that a session asks for.
 pub const MAX_LOCK_DELAY: Duration = Duration::from_secs(60);

@@ -26,9 +26,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use fastrand::Rng;
-use vip_elector::election::lock::LockProof;
-use vip_elector::election::note::Note;
-use vip_elector::election::rules::Rule;
+use vip_core::election::lock::LockProof;
+use vip_core::election::note::Note;
+use vip_core::election::rules::Rule;
 
 use self::agent::Service;
 use self::check::Check;

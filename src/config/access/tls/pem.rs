@@ -10,10 +10,10 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use secrecy::zeroize::Zeroizing;
 use secrecy::{ExposeSecret, SecretString};
+use vip_base::encoding::decode;
+use vip_store::access::Identity;
 
 use crate::config::Fault;
-use crate::config::consul::Identity;
-use crate::config::text::decode;
 
 /// The first line of a certificate's block.
 const CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----";

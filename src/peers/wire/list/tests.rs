@@ -1,7 +1,7 @@
 use proptest::prelude::*;
+use vip_core::election::candidate::Secret;
 
 use super::*;
-use crate::election::candidate::Secret;
 
 const FROM: &str = "01234567-89ab-cdef-0123-456789abcdef";
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use vip_elector::election::call::FailureKind;
+use vip_core::election::call::FailureKind;
 use vip_sim::store::{Command, Health};
 
 use super::{Deeds, LONG, Verdict, bound_to, holds, same};

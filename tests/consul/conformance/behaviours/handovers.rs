@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use vip_elector::consul::kv::KeyRead;
-use vip_elector::election::call::FailureKind;
-use vip_elector::election::session::SessionId;
+use vip_core::election::call::FailureKind;
+use vip_core::election::session::SessionId;
 use vip_sim::store::Op;
+use vip_store::consul::kv::KeyRead;
 
 use super::{Deeds, LONG, Verdict, same, write};
 use crate::conformance::interface::Consul;

@@ -1,7 +1,7 @@
 //! Which changes the index of a read shows, and which it does not.
 
-use vip_elector::consul::kv::Entry;
 use vip_sim::store::Op;
+use vip_store::consul::kv::Entry;
 
 use super::{Deeds, LONG, Verdict, same, write};
 use crate::conformance::interface::Consul;

@@ -1,6 +1,6 @@
 //! Who gets a lock, who keeps it, and what happens to the key.
 
-use vip_elector::election::call::FailureKind;
+use vip_core::election::call::FailureKind;
 use vip_sim::store::{Command, Write};
 
 use super::{Deeds, LONG, Verdict, same, write};

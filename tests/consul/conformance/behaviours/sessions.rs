@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use vip_elector::election::call::FailureKind;
-use vip_elector::election::session::SessionId;
+use vip_core::election::call::FailureKind;
+use vip_core::election::session::SessionId;
 use vip_sim::store::{Command, Health, Session};
 
 use super::{Deeds, LONG, TTL, Verdict, bound_to, holds, same};

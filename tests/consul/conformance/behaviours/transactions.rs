@@ -1,6 +1,6 @@
 //! Transactions with several operations.
 
-use vip_elector::election::call::FailureKind;
+use vip_core::election::call::FailureKind;
 use vip_sim::store::Op;
 
 use super::{Deeds, LONG, Verdict, same, write};

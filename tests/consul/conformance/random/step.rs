@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use fastrand::Rng;
-use vip_elector::consul::kv::Entry;
-use vip_elector::election::call::FailureKind;
-use vip_elector::election::session::SessionId;
+use vip_core::election::call::FailureKind;
+use vip_core::election::session::SessionId;
 use vip_sim::store::{Command, Health, Op, Session, Write};
+use vip_store::consul::kv::Entry;
 
 use crate::conformance::interface::{Consul, NODE};
 

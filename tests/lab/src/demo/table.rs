@@ -54,8 +54,9 @@ fn row(outcome: &Outcome) -> [String; 7] {
 mod tests {
     use std::time::Duration;
 
-    use super::*;
     use vip_lab::cluster::Fault;
+
+    use super::*;
 
     #[test]
     fn columns_are_aligned_and_nothing_is_rounded_to_zero() {

@@ -10,11 +10,11 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::{AddressEvent, Answer, Change};
-
 pub(super) use answering::{Series, answering, mute, note, note_unasked};
 pub use following::{Following, connected, following};
 pub use silence::{IN_FLIGHT, NOTICED, Silence, longest, silences, unavailable};
+
+use super::{AddressEvent, Answer, Change};
 
 /// A time during which a host was in a certain state: it had an address, or was down.
 #[derive(Clone, Debug, Eq, PartialEq)]

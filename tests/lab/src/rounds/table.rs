@@ -69,8 +69,9 @@ fn cells(row: &Row) -> [String; 10] {
 mod tests {
     use std::time::Duration;
 
-    use super::*;
     use vip_lab::chaos::Kind;
+
+    use super::*;
 
     #[test]
     fn figures_say_what_they_are_of() {

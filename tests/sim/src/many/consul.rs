@@ -4,9 +4,9 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use vip_elector::election::call::{Answer, Call, Change, FailureKind, OpId};
-use vip_elector::election::session::SessionId;
-use vip_elector::store::sharing::{Batch, BatchId, BatchKind, LocalGroupId};
+use vip_core::election::call::{Answer, Call, Change, FailureKind, OpId};
+use vip_core::election::session::SessionId;
+use vip_core::sharing::{Batch, BatchId, BatchKind, LocalGroupId};
 
 use super::event::{Event, ProcessEvent};
 use super::process::Outcome;

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use vip_elector::election::call::{Answer, Call};
-use vip_elector::election::machine::{Action, Event as Input};
-use vip_elector::election::peer::Neighbours;
-use vip_elector::election::rules::Rule;
-use vip_elector::election::status::Phase;
-use vip_elector::election::target::VipTarget;
-use vip_elector::store::sharing::LocalGroupId;
+use vip_core::election::call::{Answer, Call};
+use vip_core::election::machine::{Action, Event as Input};
+use vip_core::election::peer::Neighbours;
+use vip_core::election::rules::Rule;
+use vip_core::election::status::Phase;
+use vip_core::election::target::VipTarget;
+use vip_core::sharing::LocalGroupId;
 
 use super::consul::Watch;
 use super::event::ProcessEvent;

@@ -4,10 +4,10 @@ use std::cmp::Ordering;
 use std::rc::Rc;
 use std::time::Duration;
 
-use vip_elector::election::call::{Answer, OpId};
-use vip_elector::election::candidate::Secret;
-use vip_elector::election::peer::Datagram;
-use vip_elector::store::sharing::LocalGroupId;
+use vip_core::election::call::{Answer, OpId};
+use vip_core::election::candidate::Secret;
+use vip_core::election::peer::Datagram;
+use vip_core::sharing::LocalGroupId;
 
 use super::consul::{Request, Watch};
 use super::process::Outcome;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use vip_elector::election::session::SessionId;
+use vip_core::election::session::SessionId;
 
 use crate::schedule::UNLISTED_WAIT;
 

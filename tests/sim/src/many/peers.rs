@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-use vip_elector::election::candidate::Contact;
-use vip_elector::election::peer::Datagram;
+use vip_core::election::candidate::Contact;
+use vip_core::election::peer::Datagram;
 
 use super::World;
 use super::event::ProcessEvent;

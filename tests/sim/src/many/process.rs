@@ -4,17 +4,17 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use vip_elector::election::call::{Answer, Call, Change, Failure, FailureKind, OpId};
-use vip_elector::election::health::Health;
-use vip_elector::election::lease::LeaseTerms;
-use vip_elector::election::machine::{Event as Input, Machine, Options, Params};
-use vip_elector::election::note::{Note, PreviousSession};
-use vip_elector::election::peer::{GroupId, VoterAnswer};
-use vip_elector::election::session::SessionId;
-use vip_elector::election::target::{VipOrder, VipReport, VipTarget};
-use vip_elector::election::time::Timestamp;
-use vip_elector::election::voters::VoterKind;
-use vip_elector::store::sharing::{BatchId, LocalGroupId, SessionClass, Sharing, Ticket};
+use vip_core::election::call::{Answer, Call, Change, Failure, FailureKind, OpId};
+use vip_core::election::health::Health;
+use vip_core::election::lease::LeaseTerms;
+use vip_core::election::machine::{Event as Input, Machine, Options, Params};
+use vip_core::election::note::{Note, PreviousSession};
+use vip_core::election::peer::{GroupId, VoterAnswer};
+use vip_core::election::session::SessionId;
+use vip_core::election::target::{VipOrder, VipReport, VipTarget};
+use vip_core::election::time::Timestamp;
+use vip_core::election::voters::VoterKind;
+use vip_core::sharing::{BatchId, LocalGroupId, SessionClass, Sharing, Ticket};
 
 use super::consul::Request;
 use super::event::{Event, ProcessEvent};

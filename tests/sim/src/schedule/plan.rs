@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use fastrand::Rng;
-use vip_elector::election::lease::{LeaseTerms, STRICT_LOCK_DELAY};
-use vip_elector::election::status::Feature;
+use vip_core::election::lease::{LeaseTerms, STRICT_LOCK_DELAY};
+use vip_core::election::status::Feature;
 
 use super::{HostPlan, lock_delay, millis};
 use crate::group::Identity;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use vip_elector::election::call::FailureKind;
+use vip_core::election::call::FailureKind;
 
 /// The state of a check. For sessions, a warning is the same as passing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use vip_elector::consul::kv::{Entry, KeyRead};
-use vip_elector::election::session::SessionId;
+use vip_core::election::session::SessionId;
+use vip_store::consul::kv::{Entry, KeyRead};
 
 use super::txn::Write;
 

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fastrand::Rng;
-use vip_elector::election::call::FailureKind;
-use vip_elector::election::session::SessionId;
+use vip_core::election::call::FailureKind;
+use vip_core::election::session::SessionId;
 
 use super::Store;
 

@@ -1,14 +1,14 @@
 //! Pure: transactions, which carry out all of their operations or none, and return a reason if they
 //! carry out none.
 
-use vip_elector::consul::kv::Entry;
-use vip_elector::election::call::FailureKind;
-use vip_elector::election::session::SessionId;
+use vip_core::election::call::FailureKind;
+use vip_core::election::session::SessionId;
+use vip_store::consul::kv::Entry;
 
 use super::Reply;
 use super::keys::Keys;
 
-/// One operation of a transaction. These are the operations of [`vip_elector::consul::txn::Op`]
+/// One operation of a transaction. These are the operations of [`vip_store::consul::txn::Op`]
 /// that an election needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Op {

@@ -4,9 +4,9 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use vip_elector::election::call::{Call, Change, VotersChange};
-use vip_elector::election::lease::LeaseTerms;
-use vip_elector::election::session::SessionId;
+use vip_core::election::call::{Call, Change, VotersChange};
+use vip_core::election::lease::LeaseTerms;
+use vip_core::election::session::SessionId;
 
 use super::{Event, World};
 use crate::invariants::{Cause, Violation};

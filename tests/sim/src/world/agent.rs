@@ -7,8 +7,8 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use vip_elector::election::call::{Answer, Call, Change, FailureKind};
-use vip_elector::election::status::Feature;
+use vip_core::election::call::{Answer, Call, Change, FailureKind};
+use vip_core::election::status::Feature;
 
 use super::{Event, World};
 use crate::request::{Request, failure};

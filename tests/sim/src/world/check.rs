@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use vip_elector::election::check::{CheckJudge, POLL_INTERVAL, Seen, Verdict};
-use vip_elector::election::health::Health;
+use vip_core::election::check::{CheckJudge, POLL_INTERVAL, Seen, Verdict};
+use vip_core::election::health::Health;
 
 use super::{Event, World};
 use crate::fault::Symptom;

@@ -4,9 +4,9 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use vip_elector::election::call::{Answer, Call, Change, Failure, FailureKind, OpId};
-use vip_elector::election::session::SessionId;
-use vip_elector::election::status::Phase;
+use vip_core::election::call::{Answer, Call, Change, Failure, FailureKind, OpId};
+use vip_core::election::session::SessionId;
+use vip_core::election::status::Phase;
 
 use super::{Event, World};
 use crate::network::LATEST;

@@ -5,19 +5,19 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::rc::Rc;
 use std::time::Duration;
 
-use vip_elector::config::Announcing;
-use vip_elector::election::call::Call;
-use vip_elector::election::health::Health;
-use vip_elector::election::lock::{LockProof, LockState};
-use vip_elector::election::machine::{
+use vip_core::election::call::Call;
+use vip_core::election::health::Health;
+use vip_core::election::lock::{LockProof, LockState};
+use vip_core::election::machine::{
     Action, DeadlineReason, Event as Input, Machine, Options, Params,
 };
-use vip_elector::election::note::PreviousSession;
-use vip_elector::election::peer::{GroupId, VoterAnswer};
-use vip_elector::election::rules::Rule;
-use vip_elector::election::status::{Outcome, Phase};
-use vip_elector::election::target::{VipOrder, VipTarget};
-use vip_elector::vip::reconcile::Reconciler;
+use vip_core::election::note::PreviousSession;
+use vip_core::election::peer::{GroupId, VoterAnswer};
+use vip_core::election::rules::Rule;
+use vip_core::election::status::{Outcome, Phase};
+use vip_core::election::target::{VipOrder, VipTarget};
+use vip_core::vip::announce::Announcing;
+use vip_core::vip::reconcile::Reconciler;
 
 use super::{Event, World};
 use crate::group;
@@ -255,9 +255,7 @@ impl World<'_> {
             process.pending.remove(&op);
             let timeout = (
                 op,
-                Err(failure(
-                    vip_elector::election::call::FailureKind::Unavailable,
-                )),
+                Err(failure(vip_core::election::call::FailureKind::Unavailable)),
             );
             if answers_first {
                 process.inbox.push_back(timeout);

@@ -3,10 +3,10 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use vip_elector::election::call::{Answer, Failure};
-use vip_elector::election::candidate::Secret;
-use vip_elector::election::peer::{Datagram, Neighbours};
-use vip_elector::election::voters::VoterKind;
+use vip_core::election::call::{Answer, Failure};
+use vip_core::election::candidate::Secret;
+use vip_core::election::peer::{Datagram, Neighbours};
+use vip_core::election::voters::VoterKind;
 
 use crate::raft::Proposal;
 use crate::request::Request;

@@ -6,10 +6,10 @@
 
 use std::time::Duration;
 
-use vip_elector::election::call::{Call, Change};
-use vip_elector::election::rules::Rule;
-use vip_elector::election::target::VipTarget;
-use vip_elector::election::voters::Voters;
+use vip_core::election::call::{Call, Change};
+use vip_core::election::rules::Rule;
+use vip_core::election::target::VipTarget;
+use vip_core::election::voters::Voters;
 
 use super::World;
 use crate::group::{self, Identity};

@@ -1,6 +1,6 @@
 //! Pure: the notes that daemons leave in the runtime directories of their hosts.
 
-use vip_elector::election::note::{Note, PreviousSession};
+use vip_core::election::note::{Note, PreviousSession};
 
 use super::World;
 use crate::fault::Record;

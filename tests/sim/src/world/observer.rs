@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use vip_elector::election::status::Feature;
+use vip_core::election::status::Feature;
 
 use super::World;
 use crate::invariants::{Excused, Seen, Violation};

@@ -6,10 +6,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::time::Duration;
 
-use vip_elector::election::candidate::{Contact, Secret};
-use vip_elector::election::peer::{Datagram, Message, Neighbours};
-use vip_elector::election::time::Timestamp;
-use vip_elector::election::voters::VoterKind;
+use vip_core::election::candidate::{Contact, Secret};
+use vip_core::election::peer::{Datagram, Message, Neighbours};
+use vip_core::election::time::Timestamp;
+use vip_core::election::voters::VoterKind;
 
 use super::{Event, World};
 use crate::group;

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use vip_elector::consul::lock::LOCK_FLAG;
-use vip_elector::election::lock::FORCED;
-use vip_elector::election::status::LockDelay;
-use vip_elector::election::voters::{Host, Voters};
+use vip_core::election::lock::FORCED;
+use vip_core::election::status::LockDelay;
+use vip_core::election::voters::{Host, Voters};
+use vip_store::consul::lock::LOCK_FLAG;
 
 use super::World;
 use super::check::CHECK_INTERVAL;

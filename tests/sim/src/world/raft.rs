@@ -3,9 +3,9 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use vip_elector::election::call::FailureKind;
-use vip_elector::election::session::SessionId;
-use vip_elector::election::time::Timestamp;
+use vip_core::election::call::FailureKind;
+use vip_core::election::session::SessionId;
+use vip_core::election::time::Timestamp;
 
 use super::catalog::set_check;
 use super::{Event, World};

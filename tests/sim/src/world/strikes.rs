@@ -3,9 +3,9 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use vip_elector::consul::kv::{Entry, KeyRead};
-use vip_elector::consul::lock::LOCK_FLAG;
-use vip_elector::election::lock::LockState;
+use vip_core::election::lock::LockState;
+use vip_store::consul::kv::{Entry, KeyRead};
+use vip_store::consul::lock::LOCK_FLAG;
 
 use super::{Event, World};
 use crate::fault::{Fault, Symptom, Target};

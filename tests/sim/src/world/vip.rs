@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
-use vip_elector::election::target::VipReport;
-use vip_elector::election::time::Timestamp;
-use vip_elector::vip::reconcile::{Next, Step};
+use vip_core::election::target::VipReport;
+use vip_core::election::time::Timestamp;
+use vip_core::vip::reconcile::{Next, Step};
 
 use super::{Event, World};
 use crate::process::Stage;

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use vip_elector::election::call::{Answer, Call};
+use vip_core::election::call::{Answer, Call};
 
 use super::{Event, World};
 use crate::group;

@@ -1,0 +1,184 @@
+//! Applier: one `timerfd` for all waits.
+//!
+//! Each wait has an entry in a map that is sorted by instant, and the timer is set to the first
+//! one. A single task, which [`Timer::open`] spawns, waits for the timer and wakes those whose
+//! instant has come. It ends when the last clone of the timer is dropped. A wait that is dropped is
+//! removed from the map, so the timer may fire without waking a task.
+
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, RawFd};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::{Context, Poll, Waker};
+
+use nix::sys::time::TimeSpec;
+use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
+use tokio::io::unix::AsyncFd;
+use tokio::task::AbortHandle;
+use vip_core::election::time::Timestamp;
+
+use super::now;
+use crate::lock::lock;
+
+/// The timer. Clones share it.
+#[derive(Clone, Debug)]
+pub(super) struct Timer {
+    shared: Arc<Shared>,
+    _task: Arc<Task>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    timer: AsyncFd<Descriptor>,
+    waiting: Mutex<Waiting>,
+}
+
+/// All current waits.
+#[derive(Debug, Default)]
+struct Waiting {
+    /// The wakers by instant, and by a number that distinguishes waits for the same instant.
+    wakers: BTreeMap<(Timestamp, u64), Waker>,
+    /// How many waits there have been, for numbering them.
+    count: u64,
+    /// The instant that the timer is set to.
+    set_to: Option<Timestamp>,
+}
+
+impl Timer {
+    /// Opens the timer, and spawns its task on the current runtime.
+    pub(super) fn open() -> io::Result<Self> {
+        let flags = TimerFlags::TFD_NONBLOCK | TimerFlags::TFD_CLOEXEC;
+        let timer = TimerFd::new(ClockId::CLOCK_BOOTTIME, flags)?;
+        #[expect(
+            deprecated,
+            reason = "the replacement is unsafe because a type may lie about its descriptor; \
+                      `Descriptor` owns the one it names"
+        )]
+        let timer = AsyncFd::new(Descriptor(timer))?;
+        let shared = Arc::new(Shared {
+            timer,
+            waiting: Mutex::default(),
+        });
+        let task = tokio::spawn(Arc::clone(&shared).run()).abort_handle();
+        Ok(Self {
+            shared,
+            _task: Arc::new(Task(task)),
+        })
+    }
+
+    /// Waits until `at`.
+    pub(super) fn until(&self, at: Timestamp) -> impl Future<Output = ()> + Send + '_ {
+        Until {
+            shared: &self.shared,
+            at,
+            number: None,
+        }
+    }
+}
+
+impl Shared {
+    async fn run(self: Arc<Self>) {
+        // Waiting for the descriptor cannot fail while it is open.
+        while let Ok(mut fired) = self.timer.readable().await {
+            fired.clear_ready();
+            self.wake();
+        }
+    }
+
+    fn wake(&self) {
+        let mut waiting = self.waiting();
+        waiting.set_to = None;
+        let later = waiting.wakers.split_off(&(now(), u64::MAX));
+        let due = std::mem::replace(&mut waiting.wakers, later);
+        self.set(&mut waiting);
+        drop(waiting);
+        due.into_values().for_each(Waker::wake);
+    }
+
+    /// Sets the timer to the first wait, and returns whether the kernel has accepted that. The
+    /// timer does not have to be read, because setting it clears the old expiration.
+    fn set(&self, waiting: &mut Waiting) -> bool {
+        let first = waiting.wakers.first_key_value();
+        let Some(first) = first.map(|((at, _), _)| *at) else {
+            return true;
+        };
+        if waiting.set_to.is_some_and(|set_to| set_to <= first) {
+            return true;
+        }
+        let Descriptor(timer) = self.timer.get_ref();
+        let at = Expiration::OneShot(TimeSpec::from_duration(first.since_boot()));
+        let set = timer.set(at, TimerSetTimeFlags::TFD_TIMER_ABSTIME).is_ok();
+        waiting.set_to = set.then_some(first);
+        set
+    }
+
+    fn waiting(&self) -> MutexGuard<'_, Waiting> {
+        lock(&self.waiting)
+    }
+}
+
+/// One wait.
+struct Until<'a> {
+    shared: &'a Shared,
+    at: Timestamp,
+    /// Its number in the map, once it has an entry.
+    number: Option<u64>,
+}
+
+impl Future for Until<'_> {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        if self.at <= now() {
+            return Poll::Ready(());
+        }
+        let shared = self.shared;
+        let mut waiting = shared.waiting();
+        let number = *self.number.get_or_insert_with(|| {
+            waiting.count += 1;
+            waiting.count
+        });
+        waiting
+            .wakers
+            .insert((self.at, number), context.waker().clone());
+        if shared.set(&mut waiting) {
+            Poll::Pending
+        } else {
+            // The timer could not be set. A caller that is woken too early looks at the clock, and
+            // waits again.
+            Poll::Ready(())
+        }
+    }
+}
+
+impl Drop for Until<'_> {
+    fn drop(&mut self) {
+        if let Some(number) = self.number {
+            self.shared.waiting().wakers.remove(&(self.at, number));
+        }
+    }
+}
+
+/// The timer's task, which is aborted when this value is dropped.
+#[derive(Debug)]
+struct Task(AbortHandle);
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+#[derive(Debug)]
+struct Descriptor(TimerFd);
+
+impl AsRawFd for Descriptor {
+    fn as_raw_fd(&self) -> RawFd {
+        self.0.as_fd().as_raw_fd()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,23 @@
+//! Pure: the election of one group. No clock, no I/O, no async, and no randomness except from a
+//! seed.
+//!
+//! The *store* is the service that keeps the group's lock: Consul.
+
+pub mod backoff;
+pub mod balance;
+pub mod call;
+pub mod candidate;
+pub mod check;
+pub mod health;
+
+pub mod lease;
+pub mod lock;
+pub mod machine;
+pub mod note;
+pub mod peer;
+pub mod rules;
+pub mod session;
+pub mod status;
+pub mod target;
+pub mod time;
+pub mod voters;

@@ -1,0 +1,483 @@
+//! Pure: the election machine of one group. `step(now, event)` takes an event and returns actions.
+//!
+//! ```text
+//! Adopting ──────────────────────────────┐
+//!    │                                   ▼
+//!    └► Clearing ─► Preflight ─► Joining ─► Standby ◄──► Leading
+//!                                   ▲          │            │
+//!                                   └──────────┴─ Resigning ┘─► Stopped
+//! ```
+//!
+//! That is the life of the session. Beside it, the host is a member of its group, with a session or without.
+//!
+//! Each event changes what the machine knows. Then `settle` makes every transition that follows
+//! from it, and sends every request that is due. At most one request of a kind is under way, except
+//! for those that are repeated without waiting for an answer. An answer to a request that is no
+//! longer waited for is dropped.
+
+mod adopting;
+mod agreement;
+mod attempt;
+mod backing;
+mod candidacy;
+mod exchange;
+mod first_leader;
+mod group;
+mod group_watch;
+mod guard;
+mod heartbeat_monitor;
+mod history;
+mod joining;
+mod leading;
+mod liveness;
+mod member;
+mod member_entry;
+mod notice;
+mod params;
+mod peers;
+mod predecessor;
+mod preflight;
+mod question;
+mod reachability;
+mod report;
+mod resigning;
+mod session;
+mod setback;
+mod shared;
+mod standby;
+mod tenure;
+#[cfg(test)]
+mod tests;
+mod troubles;
+mod vacating;
+mod vouching;
+mod watch;
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use self::adopting::Adopting;
+pub use self::exchange::{Action, DeadlineReason, Event};
+pub use self::heartbeat_monitor::doubted_at;
+use self::joining::Joining;
+use self::member::{Member, Position};
+pub use self::params::{Options, Params};
+pub use self::peers::LONGEST_CROWD_BEAT;
+use self::preflight::Preflight;
+use self::resigning::Resigning;
+use self::session::Session;
+use self::shared::{Core, Leftover};
+use self::standby::Standby;
+use self::vouching::RECOVERY;
+use crate::election::call::{Answer, Failure, OpId};
+use crate::election::note::PreviousSession;
+use crate::election::peer::{Datagram, Message, VoterAnswer};
+use crate::election::rules::Rule;
+use crate::election::session::SessionId;
+use crate::election::status::Outcome;
+use crate::election::target::VipOrder;
+use crate::election::time::Timestamp;
+use crate::election::voters::LOYALTY;
+
+/// The timeout of most requests. Confirms, renewals, watches and a few others have their own.
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long less urgent requests wait when the lock goes to another leader. They would delay the
+/// read with which that leader proves the lock: a read that meets another request on its way takes
+/// several times as long.
+const LOW_PRIORITY_DELAY: Duration = Duration::from_millis(50);
+
+/// The election of one group.
+#[derive(Debug)]
+pub struct Machine {
+    core: Core,
+    state: State,
+    member: Box<Member>,
+    /// The time of the last step.
+    now: Timestamp,
+}
+
+#[derive(Debug)]
+enum State {
+    Adopting(Adopting),
+    Clearing,
+    Preflight(Preflight),
+    Joining(Joining),
+    InSession(Session),
+    Resigning(Resigning),
+    Stopped(Outcome),
+}
+
+impl State {
+    const fn live_session(&self) -> Option<&Session> {
+        if let Self::InSession(session) = self {
+            Some(session)
+        } else {
+            None
+        }
+    }
+}
+
+impl Machine {
+    /// Starts a machine, and returns it with its first actions. If there is a session to adopt, the
+    /// machine looks for that first. Otherwise, if this daemon manages the address, it sends
+    /// nothing before a report says that no address of ours is up.
+    pub fn start(params: Params, now: Timestamp, seed: u64) -> (Self, Vec<Action>) {
+        let (role, leftover) = match params.previous_session.clone() {
+            PreviousSession::Nothing => (State::Clearing, None),
+            PreviousSession::Leftover { name, session } => (State::Clearing, Some((name, session))),
+            PreviousSession::Adoptable { name, session } => {
+                (State::Adopting(Adopting::new(name, session, now)), None)
+            }
+        };
+        let mut core = Core::new(params, now, seed, leftover);
+        let member = Box::new(Member::new(&mut core, now));
+        let mut machine = Self {
+            core,
+            state: role,
+            member,
+            now,
+        };
+        machine.settle(now);
+        let actions = machine.core.take_actions();
+        (machine, actions)
+    }
+
+    /// Applies one event and returns everything the driver must do because of it.
+    pub fn step(&mut self, now: Timestamp, event: Event) -> Vec<Action> {
+        self.core.handed_to = None;
+        self.core.refused_request = None;
+        self.core.deposed = None;
+        self.core.is_address_left = false;
+        match event {
+            Event::DeadlineReached => {}
+            Event::Completed { op, result } => self.completed(now, op, result),
+            Event::Vip(report) => {
+                if let Some(vip) = &mut self.core.vip {
+                    vip.report = Some(report);
+                }
+            }
+            Event::Remembered { op, kept } => self.remembered(now, op, kept),
+            Event::Heard { at, from, said } => {
+                // A promise must not count from before its question.
+                self.vouch(now.max(at), from, &said);
+                let own = self.session();
+                if let State::Resigning(resigning) = &mut self.state {
+                    resigning.heard(&self.core, now, &said);
+                }
+                if self.core.accept_notice(own.as_ref(), &said) {
+                    self.member.look_again(now);
+                } else {
+                    self.core
+                        .heard(now, (at.min(now), from), own.as_ref(), said);
+                }
+            }
+            Event::Vouched(answers) => self.vouched(now, &answers),
+            Event::Neighbours(neighbours) => self.core.record_neighbours(now, neighbours),
+            Event::Probed(found) => self.core.probed(now, found),
+            Event::Looked { stays_for, is_seen } => {
+                if let State::Resigning(resigning) = &mut self.state {
+                    resigning.looked(&mut self.core, now, stays_for, is_seen);
+                }
+            }
+            Event::Reachability { leader, found } => {
+                self.core.record_reachability(now, leader, found);
+            }
+            Event::Moved(contact) => {
+                self.core.moved(now, contact);
+                if let State::InSession(session) = &mut self.state {
+                    session.candidacy.rewrite(now);
+                }
+            }
+            Event::Health(health) => self.core.health = health,
+            Event::Withdraw => self.core.has_withdrawn = true,
+            Event::Stop => {
+                self.core.has_withdrawn = true;
+                self.core.stopping = true;
+                self.core.leave_members(now);
+            }
+            Event::Turn => self.core.has_turn = true,
+        }
+        self.settle(now);
+        self.core.has_turn = false;
+        self.core.take_actions()
+    }
+
+    /// Returns the session of the leader whose heartbeats the machine waits for, if there is one.
+    pub fn listens_to(&self) -> Option<&SessionId> {
+        self.core.listens_to().or_else(|| self.core.last_followed())
+    }
+
+    /// Returns when, and why, [`step`](Self::step) must be called with [`Event::DeadlineReached`].
+    pub fn deadline(&self) -> Option<(Timestamp, DeadlineReason)> {
+        self.deadlines().into_iter().min()
+    }
+
+    /// Does the same for a caller that makes sure itself that the leader is not silent, and calls
+    /// [`was_running`](Self::was_running) before the next step.
+    pub fn deadline_while_heard(&self) -> Option<(Timestamp, DeadlineReason)> {
+        let mut deadlines = self.deadlines();
+        deadlines.retain(|(_, reason)| *reason != DeadlineReason::Silence);
+        deadlines.into_iter().min()
+    }
+
+    /// Records that this process has run all the time since the last step. Only then does the silence of a
+    /// leader mean anything.
+    pub fn was_running(&mut self, now: Timestamp) {
+        self.core.was_running(now);
+    }
+
+    /// Returns whether the leader's heartbeats would change nothing until the next step, except that this host
+    /// vouches. The caller may then do that instead, and calls [`has_vouched`](Self::has_vouched) before that step.
+    pub fn only_vouches(&self) -> bool {
+        self.is_voter()
+            && self.sees_leader()
+            && self.core.hears_leader()
+            && self.core.vouching.suspended.is_none()
+    }
+
+    /// Returns whether the leader's short lease rests on the answers of this host.
+    pub fn backs_quick_leader(&self) -> bool {
+        let Some(voters) = self.core.last_list_with_us() else {
+            return false;
+        };
+        // A heartbeat is newer than the list, but a host that is no candidate keeps none.
+        let is_quick = self.core.hears_quick_leader();
+        let is_quick = is_quick.unwrap_or(voters.lock_delay < self.core.params.terms.lock_delay());
+        let stands_by =
+            self.takes_part() && (self.core.listens_to().is_some() || self.sees_leader());
+        self.is_voter() && stands_by && is_quick
+    }
+
+    /// Records that the caller has vouched in the name of this machine, at the latest `now`.
+    pub fn has_vouched(&mut self, now: Timestamp) {
+        self.core.vouching.promise(now);
+    }
+
+    fn deadlines(&self) -> Vec<(Timestamp, DeadlineReason)> {
+        let mut deadlines = Vec::new();
+        if let Some(carried) = &self.core.carried {
+            deadlines.push((carried.tenure.lease.end(), DeadlineReason::LeaseEnd));
+            deadlines.extend(self.core.beat_deadline());
+        }
+        if self.takes_part() {
+            self.member
+                .deadlines(&self.core, self.state.live_session(), &mut deadlines);
+        }
+        match &self.state {
+            State::Clearing | State::InSession(_) | State::Stopped(_) => {}
+            State::Adopting(adopting) => deadlines.extend(adopting.deadline(&self.core)),
+            State::Preflight(preflight) => deadlines.extend(preflight.deadline()),
+            State::Joining(joining) => deadlines.extend(joining.deadline()),
+            State::Resigning(resigning) => deadlines.extend(resigning.deadline(&self.core)),
+        }
+        deadlines
+    }
+
+    /// Returns what the VIP task should make true now, or `None` if this daemon does not manage the
+    /// address.
+    pub fn vip_order(&self) -> Option<VipOrder> {
+        self.core.vip.as_ref().map(|vip| vip.order)
+    }
+
+    /// Returns whether this host wants to give up the lock or its candidacy, and waits for [`Event::Turn`].
+    /// It keeps both until then.
+    pub const fn wants_turn(&self) -> bool {
+        self.core.wants_turn
+    }
+
+    /// Returns whether this host is still doing what it has waited for its turn for.
+    pub fn uses_turn(&self) -> bool {
+        matches!(&self.state, State::Resigning(resigning) if resigning.uses_turn())
+    }
+
+    fn session(&self) -> Option<SessionId> {
+        match &self.state {
+            State::InSession(session) => Some(session.id.clone()),
+            State::Resigning(resigning) => Some(resigning.session.clone()),
+            State::Adopting(adopting) => Some(adopting.session.clone()),
+            State::Clearing | State::Preflight(_) | State::Joining(_) | State::Stopped(_) => None,
+        }
+    }
+
+    fn completed(&mut self, now: Timestamp, op: OpId, result: Result<Answer, Failure>) {
+        let core = &mut self.core;
+        if core.question_completed(now, op, &result)
+            || core.liveness_completed(op, &result)
+            || core.voters_written(op, &result)
+        {
+            return;
+        }
+        if let Some(gone) = core.deposed(now, op, &result) {
+            if gone {
+                self.member.look_again(now);
+            }
+            return;
+        }
+        if core.lacks_session {
+            self.member.completed(core, now, op, None, result.clone());
+        }
+        let next = match &mut self.state {
+            State::Clearing | State::Stopped(_) => None,
+            State::Adopting(adopting) => adopting.completed(core, now, op, result),
+            State::Preflight(preflight) => preflight.completed(core, now, op, result),
+            State::Joining(joining) => joining.completed(core, now, op, result),
+            State::InSession(session) => {
+                self.member.completed(core, now, op, Some(session), result)
+            }
+            State::Resigning(resigning) => resigning.completed(core, now, op, result),
+        };
+        if let Some(role) = next {
+            self.enter(now, role);
+        }
+    }
+
+    fn enter(&mut self, now: Timestamp, state: State) {
+        let begins = state.live_session();
+        let is_adopted = begins.is_some_and(|session| session.is_adopted);
+        let has_lacked = begins.is_some() && core::mem::take(&mut self.core.lacks_session);
+        if self.state.live_session().is_some() || is_adopted || has_lacked {
+            self.member.change_session(&self.core, now, is_adopted);
+        }
+        self.state = state;
+    }
+
+    /// Returns whether this host watches its group. It only pauses for the moment that it takes to get another
+    /// session if nothing goes wrong: its requests would delay the next leader's.
+    fn takes_part(&self) -> bool {
+        let Core {
+            lacks_session,
+            stopping,
+            params,
+            ..
+        } = &self.core;
+        self.state.live_session().is_some()
+            || *lacks_session && !stopping && params.terms.keeps(Rule::MemberNeedsNoSession)
+    }
+
+    fn sees_leader(&self) -> bool {
+        self.member.standby().is_some_and(Standby::sees_leader)
+    }
+
+    fn vouched(&mut self, now: Timestamp, answers: &[VoterAnswer]) {
+        let mut is_answered = false;
+        for answer in answers {
+            // A question that was not asked yet is forged.
+            let asked_at = Timestamp::from_sequence(answer.question);
+            if asked_at <= now {
+                self.core.vouched(asked_at, &answer.by, answer.voter);
+                is_answered = true;
+            }
+        }
+        if !is_answered {
+            return;
+        }
+        if self.core.carried.is_none() && self.member.leading().is_none() {
+            self.core.decline_vouching(now);
+        } else {
+            self.core.prolong_by_voters(now, self.member.tenure());
+        }
+    }
+
+    fn remembered(&mut self, now: Timestamp, op: OpId, kept: bool) {
+        if let State::Resigning(resigning) = &mut self.state {
+            resigning.remembered(&self.core, now, op, kept);
+        }
+    }
+
+    /// Makes every transition that follows from what is known, then sends the requests that are
+    /// due.
+    fn settle(&mut self, now: Timestamp) {
+        self.now = now;
+        self.core.wants_turn = false;
+        self.core.look_at_setbacks(now);
+        self.core.forget_old_answers(now);
+        self.core.check_carried(now);
+        self.order();
+        while let Some(role) = self.next_state(now) {
+            self.enter(now, role);
+            self.order();
+        }
+        self.order();
+        if self.core.lacks_session && self.takes_part() {
+            self.member.send(&mut self.core, now, None);
+        }
+        let core = &mut self.core;
+        match &mut self.state {
+            State::Clearing | State::Stopped(_) => {}
+            State::Adopting(adopting) => adopting.send(core, now),
+            State::Preflight(preflight) => preflight.send(core, now),
+            State::Joining(joining) => joining.send(core, now),
+            State::InSession(session) => self.member.send(core, now, Some(session)),
+            State::Resigning(resigning) => resigning.send(core, now),
+        }
+        if let Some(carried) = &core.carried {
+            let session = carried.session.clone();
+            core.beat(now, &session);
+        }
+        // A leader may just have shortened its lease.
+        self.order();
+        self.show_backing(now);
+    }
+
+    fn order(&mut self) {
+        self.core.order(&self.state, &self.member.position);
+    }
+
+    const fn is_voter(&self) -> bool {
+        self.core.params.options.machine.is_some() && self.core.carried.is_none()
+    }
+
+    /// Vouches for a leader that asks for it, or finds out that this has to end.
+    fn vouch(&mut self, now: Timestamp, to: SocketAddr, said: &Datagram) {
+        if !self.is_voter() || matches!(self.state, State::Stopped(_)) {
+            return;
+        }
+        let (core, Position::Standby(standby)) = (&mut self.core, &mut self.member.position) else {
+            return;
+        };
+        let group = core.params.group;
+        if said.message == (Message::GivingWay { group }) {
+            core.review_leader(now, standby, &said.leader, RECOVERY);
+            let session = self.state.live_session();
+            if session.is_some_and(|session| session.reaches_store_for(core, now, RECOVERY)) {
+                core.suspend_holder(now, standby, &said.leader);
+            }
+        } else if let Message::Heartbeat {
+            question: question @ 1..,
+            ..
+        } = said.message
+        {
+            core.review_leader(now, standby, &said.leader, LOYALTY);
+            if core.vouching.is_for(&said.leader) {
+                core.vouching.promise(now);
+                core.actions.push(Action::Vouch { to, question });
+            }
+        }
+    }
+
+    fn next_state(&mut self, now: Timestamp) -> Option<State> {
+        let core = &mut self.core;
+        match &mut self.state {
+            State::Stopped(_) => None,
+            State::Adopting(adopting) => adopting.next_state(core),
+            State::Clearing if !core.vip_is_off() => None,
+            State::Clearing | State::Preflight(_) if core.stopping => {
+                Some(State::Stopped(match &core.leftover {
+                    Some(_) => Outcome::SessionLeft,
+                    None => Outcome::Stopped,
+                }))
+            }
+            State::Clearing if core.params.proven.is_some() => {
+                Some(State::Joining(Joining::new(core, now)))
+            }
+            State::Clearing => Some(State::Preflight(Preflight::new(now))),
+            State::Preflight(_) => None,
+            State::Joining(joining) => joining.next_state(core),
+            State::InSession(session) => self.member.next_state(core, now, session),
+            State::Resigning(resigning) => resigning.next_state(core, now),
+        }
+    }
+}

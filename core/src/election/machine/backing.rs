@@ -1,0 +1,357 @@
+//! Pure: the hosts that vouch for this one while it leads, and the list of them beside the lock.
+//! [`voters`](crate::election::voters) has the argument.
+
+mod hosts;
+mod quick;
+
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::net::{Ipv4Addr, SocketAddr};
+use core::num::NonZero;
+use core::time::Duration;
+
+use self::hosts::KnownHost;
+use super::{CALL_TIMEOUT, Core, Options};
+use crate::election::call::{Answer, Call, Change, Failure, OpId, Pending};
+use crate::election::candidate::Contact;
+use crate::election::lock::LockState;
+use crate::election::rules::Rule;
+use crate::election::session::SessionId;
+use crate::election::status::{Backing as Shown, Caution, Doing, Feature, Unbacked};
+use crate::election::time::Timestamp;
+use crate::election::voters::{Host, ListNumber, Voters};
+
+/// How long a host may be silent before it is taken off the list. A daemon that is restarted
+/// answers again before that.
+const SILENT_FOR: Duration = Duration::from_secs(2);
+
+/// The shortest time between two changes of the list.
+const LIST_PACE: Duration = Duration::from_secs(1);
+
+/// How much longer both times are in a crowd, whose voters answer more rarely.
+const CROWD_FACTOR: u32 = 4;
+
+#[derive(Debug, Default)]
+pub(super) struct Backing {
+    /// The other hosts of the group that can vouch.
+    known: Vec<KnownHost>,
+    /// The lists that may be in force: one that a proof has shown, and those that were sent since.
+    lists: Vec<SentList>,
+    /// The number of the list that the last proof has shown to be in force.
+    in_force: Option<ListNumber>,
+    /// The index of the lock at the last proof. A new list is written only over that.
+    lock_index: Option<u64>,
+    /// When the last proof came.
+    proof_came_at: Timestamp,
+    /// The request that writes a list.
+    writing: Option<Pending>,
+    /// Whether the first list has just been written, and counts as soon as a proof shows it.
+    wants_proof: bool,
+    /// When the list may be changed next.
+    change_at: Timestamp,
+    /// Whether a list with a short lock-delay may be in force, or is about to be sent.
+    is_quick: bool,
+    /// Since when the lease could have been short, if the leader waits for a calm time.
+    calm_since: Option<Timestamp>,
+    /// Whether the last tenure has ended because a short lease ran out.
+    has_lapsed: bool,
+    /// Until when the lease stays long, because a short one has cost a healthy leader its address.
+    wary_until: Timestamp,
+    /// Why the lease is to be long even if the voters and the store allow a short one.
+    caution: Option<Caution>,
+    /// Whether the last proof came late, and the last two of them.
+    late: [bool; 2],
+}
+
+/// A list that was sent to the store. Without a number, the request takes the guard off.
+#[derive(Debug)]
+struct SentList {
+    number: Option<ListNumber>,
+    /// The address of this leader in it.
+    address: Option<SocketAddr>,
+    others: Vec<Host>,
+    /// Their trigger values, which the status shows after each heartbeat.
+    names: Arc<[String]>,
+    /// How long a voter waits before it takes the lock.
+    lock_delay: Duration,
+    /// The index of the lock that the request checks.
+    index: u64,
+}
+
+impl SentList {
+    fn has_exactly(&self, voters: &[&KnownHost]) -> bool {
+        let is_listed = |voter: &&KnownHost| self.others.contains(&voter.host);
+        self.others.len() == voters.len() && voters.iter().all(is_listed)
+    }
+}
+
+impl Backing {
+    fn known(&self, host: &Host) -> Option<&KnownHost> {
+        self.known.iter().find(|known| known.host == *host)
+    }
+
+    /// Returns whether the store's own leader runs on the host with this trigger value, as far as that
+    /// host has said.
+    pub(super) fn is_beside_store_leader(&self, value: &str) -> bool {
+        let mut known = self.known.iter();
+        known.any(|known| known.host.value == value && !known.is_apart())
+    }
+
+    /// Returns when the newest question was sent that a host with this trigger value has answered.
+    pub(super) fn last_answer_of(&self, value: &str) -> Option<Timestamp> {
+        let named = self.known.iter().filter(|known| known.host.value == value);
+        named.filter_map(|known| known.answered).max()
+    }
+
+    /// Records that a proof has shown the lock as ours. Requests that check an older index are void.
+    fn observe(&mut self, index: u64, number: Option<ListNumber>) {
+        self.lists
+            .retain(|list| list.index == index || number.is_some() && list.number == number);
+        self.in_force = number;
+        self.lock_index = Some(index);
+    }
+
+    /// Returns whether a proof is wanted, and resets that.
+    pub(super) fn wants_proof(&mut self) -> bool {
+        core::mem::take(&mut self.wants_proof)
+    }
+
+    pub(super) fn contacts(&self) -> impl Iterator<Item = Contact> {
+        self.known.iter().map(|known| known.contact)
+    }
+
+    /// Returns whether this leader has written the list with this number.
+    pub(super) fn wrote(&self, number: Option<ListNumber>) -> bool {
+        number.is_some() && self.lists.iter().any(|list| list.number == number)
+    }
+}
+
+impl Options {
+    const fn crowd_factor(&self) -> u32 {
+        if self.in_crowd { CROWD_FACTOR } else { 1 }
+    }
+}
+
+impl Core {
+    /// Returns when the oldest question was sent that the voters have answered, if all of them have:
+    /// those on the list that is in force, and those on every list that may be.
+    pub(super) fn backed(&self) -> Option<Timestamp> {
+        let backing = &self.backing;
+        let terms = &self.params.terms;
+        let in_force = backing.in_force?;
+        if !backing.wrote(Some(in_force)) {
+            // The process before this one wrote it. Another list of that process may still be on its
+            // way to the store, so none counts before this process has written one.
+            return None;
+        }
+        let each = terms.keeps(Rule::EveryListCounts);
+        let lists = backing
+            .lists
+            .iter()
+            .filter(|list| each || list.number == Some(in_force));
+        // A clone may get the address that this leader has left, and would take itself for listed.
+        let address = self.contact.map(|own| own.address);
+        let has_moved = |list: &SentList| list.address.is_some() && list.address != address;
+        if lists
+            .clone()
+            .any(|list| list.number.is_none() || has_moved(list))
+        {
+            return None;
+        }
+        let voters = lists.flat_map(|list| &list.others);
+        let answers = voters.map(|host| backing.known(host)?.answered);
+        match terms.keeps(Rule::EveryVoterVouches) {
+            true => answers.min().flatten(),
+            false => answers.max().flatten(),
+        }
+    }
+
+    /// Returns whether a proof shows an older lock than one that came while it was under way. By its index, the
+    /// lists that were sent since would be taken for void. An older lock in a later proof comes from a snapshot.
+    pub(super) fn is_overtaken(&self, sent: Pending, state: &LockState) -> bool {
+        let backing = &self.backing;
+        state
+            .index()
+            .is_some_and(|index| Some(index) < backing.lock_index)
+            && sent.issued_at <= backing.proof_came_at
+            && self.params.terms.keeps(Rule::OvertakenProofIsIgnored)
+    }
+
+    /// Records that a proof has shown the lock as ours.
+    pub(super) fn observe_lock(&mut self, now: Timestamp, index: u64, list: Option<ListNumber>) {
+        let backing = &mut self.backing;
+        if backing.in_force.is_none() && list.is_some() && !self.params.options.waits_for_calm {
+            // The first list is long, and a short one follows at once.
+            backing.change_at = now;
+        }
+        backing.proof_came_at = now;
+        backing.observe(index, list);
+    }
+
+    /// Records that this host has just got the lock. Which list is in force is known after the next
+    /// proof. If the lock is guarded, the process before this one has written that list, and its
+    /// lock-delay may be short.
+    pub(super) fn forget_list(&mut self, is_guarded: bool) {
+        self.backing.in_force = None;
+        self.backing.is_quick = is_guarded;
+        self.backing.calm_since = None;
+        self.forget_lock_index();
+    }
+
+    /// Records that this host has taken its lock again, beside the same list as before.
+    pub(super) fn forget_lock_index(&mut self) {
+        self.backing.lock_index = None;
+    }
+
+    /// Returns whether the lock is free, and nobody has had it since this host led: it says our
+    /// trigger value, and is guarded by a list of ours.
+    pub(super) fn is_left_to_us(&mut self, state: &LockState) -> bool {
+        let LockState::Abandoned { index, value, list } = state else {
+            return false;
+        };
+        let ours = *value == self.params.value && self.backing.wrote(*list);
+        if ours {
+            self.backing.observe(*index, *list);
+        }
+        ours
+    }
+
+    /// Returns the hosts that should vouch for this leader, or why none can. The host of the store's
+    /// own leader is left out if another one answers: if that host is lost, the store is silent until
+    /// it has another leader. It stays if it is the only one that is ready, because the others may not reach the
+    /// store to free the lock for it.
+    fn wanted_voters(&self, now: Timestamp, own: &SessionId) -> Result<Vec<&KnownHost>, Unbacked> {
+        if self.params.options.machine.is_none() {
+            return Err(Unbacked::Off);
+        }
+        if !self.has(Feature::Voters) || !self.has_candidates() {
+            return Err(Unbacked::NotAllowed);
+        }
+        let value = &self.params.value;
+        let others = self.group.others(own);
+        let mut mute = others.filter(|other| other.machine.is_none() || other.contact.is_none());
+        if let Some(other) = mute.find(|other| other.value != *value) {
+            return Err(Unbacked::CannotVouch(other.value.clone()));
+        }
+        let silent_for = SILENT_FOR * self.params.options.crowd_factor();
+        let answering = |known: &&KnownHost| known.answered.is_some_and(|at| now < at + silent_for);
+        let mut voters: Vec<&KnownHost> = self.backing.known.iter().collect();
+        voters.retain(answering);
+        // A list has one host of each name. Its twin waits as a host that is no voter.
+        voters.dedup_by(|one, other| one.host.value == other.host.value);
+        let is_any_ready = voters.iter().any(|voter| voter.is_ready);
+        if voters
+            .iter()
+            .any(|voter| voter.is_apart() && voter.is_ready == is_any_ready)
+        {
+            voters.retain(|voter| voter.is_apart());
+        }
+        match voters.is_empty() {
+            true => Err(Unbacked::NobodyAnswers),
+            false => Ok(voters),
+        }
+    }
+
+    /// Returns who keeps this leader leading if the store is silent. `needed` says whether it has been
+    /// silent for so long that the leader stands on their word now.
+    pub(super) fn shown_backing(&self, now: Timestamp, own: &SessionId, needed: bool) -> Shown {
+        let backing = &self.backing;
+        let lists = &mut backing.lists.iter();
+        let list = lists.find(|list| list.number.is_some() && list.number == backing.in_force);
+        match (list, self.wanted_voters(now, own)) {
+            (Some(list), Ok(_)) => Shown::Voters {
+                hosts: Arc::clone(&list.names),
+                needed,
+            },
+            (_, Err(why)) => Shown::Nobody(why),
+            (None, Ok(_)) => Shown::Nobody(Unbacked::NotYet),
+        }
+    }
+
+    /// Writes another list if that is due. `answers` says whether the store has answered lately.
+    pub(super) fn write_voters(&mut self, now: Timestamp, own: &SessionId, answers: bool) {
+        let Some(index) = self.backing.lock_index else {
+            return;
+        };
+        if !answers || self.backing.writing.is_some() || now < self.backing.change_at {
+            return;
+        }
+        let wanted = self.wanted_voters(now, own).unwrap_or_default();
+        let usual = self.params.terms;
+        let is_known = self.vip_is_fenced(&usual.quick()) || !usual.keeps(Rule::LeaseFollowsList);
+        let is_wanted = self.backing.is_quick && self.backing.caution.is_none();
+        // The next process takes a long lease if it finds no list, and this one may still be on its way then.
+        let follows_list =
+            self.backing.in_force.is_some() || !usual.keeps(Rule::ShortListFollowsList);
+        let is_quick = is_wanted && is_known && follows_list && self.can_be_quick(now, own);
+        let terms = if is_quick { usual.quick() } else { usual };
+        let lock_delay = terms.lock_delay();
+        let in_force = self.backing.in_force;
+        let address = self.contact.map(|own| own.address);
+        let is_as_wanted = |list: &SentList| {
+            list.has_exactly(&wanted) && list.lock_delay == lock_delay && list.address == address
+        };
+        // A list that was lost on its way counts until the lock changes, so it is written over as well.
+        let is_right = match self.backing.wrote(in_force) {
+            true => self.backing.lists.iter().all(is_as_wanted),
+            false => in_force.is_none() && wanted.is_empty(),
+        };
+        if is_right {
+            return;
+        }
+        let mut others: Vec<Host> = wanted.iter().map(|voter| voter.host.clone()).collect();
+        others.sort();
+        let number = NonZero::new(self.rng.u32(1..)).filter(|_| !others.is_empty());
+        let number = number.map(ListNumber);
+        let host = |machine| Host {
+            value: self.params.value.clone(),
+            machine,
+            // No host has this address, so no clone takes itself for a leader that has none.
+            address: address.or(Some((Ipv4Addr::UNSPECIFIED, 0).into())),
+        };
+        let leader = self.params.options.machine.map(host);
+        let voters = number.map(|number| Voters {
+            number,
+            lock_delay,
+            unlisted_wait: usual.unlisted_wait(),
+            hosts: leader.into_iter().chain(others.iter().cloned()).collect(),
+        });
+        // From now on, this list may be in force.
+        self.backing.lists.push(SentList {
+            number,
+            address,
+            names: others.iter().map(|host| host.value.clone()).collect(),
+            others,
+            lock_delay,
+            index,
+        });
+        let change = Change::SetVoters {
+            session: own.clone(),
+            index,
+            voters,
+        };
+        let pending = self.call(now, CALL_TIMEOUT, Call::Change(change));
+        self.backing.writing = Some(pending);
+        self.backing.change_at = now + LIST_PACE * self.params.options.crowd_factor();
+    }
+
+    /// Handles an answer. Returns whether `op` is the id of the request that writes the list.
+    pub(super) fn voters_written(&mut self, op: OpId, result: &Result<Answer, Failure>) -> bool {
+        let writing = &mut self.backing.writing;
+        if writing.take_if(|pending| pending.op == op).is_none() {
+            return false;
+        }
+        self.note(Doing::Locking, result);
+        // A command ends when it sees the list, and the operator may stop the store then.
+        self.backing.wants_proof = result.is_ok() && self.backing.in_force.is_none();
+        // A list that was refused still counts until the next proof. The request may have been sent
+        // twice, through two endpoints, and refused only because it had been carried out already.
+        if let Err(failure) = result
+            && failure.is_final()
+        {
+            self.disable_feature(Feature::Voters, failure);
+        }
+        true
+    }
+}

@@ -1,0 +1,145 @@
+//! Pure: the other hosts that can vouch for this one, and when each has last done so.
+
+use alloc::borrow::ToOwned;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use super::{Backing, SILENT_FOR};
+use crate::election::candidate::{Contact, Secret};
+use crate::election::machine::Core;
+use crate::election::rules::Rule;
+use crate::election::time::Timestamp;
+use crate::election::voters::{Host, MachineId, VoterKind};
+
+/// How many heartbeats a host must have missed that another one has answered, before a handover avoids it. The
+/// voters of a crowd answer only some, so there it is a time.
+const MISSED_BEATS: u32 = 4;
+const MISSED_IN_CROWD: Duration = Duration::from_secs(1);
+
+/// A host that is still a candidate after so long a silence is alive: only its datagrams are lost.
+const PRESUMED_DEAD_FOR: Duration = Duration::from_secs(30);
+
+#[derive(Debug)]
+pub(super) struct KnownHost {
+    pub(super) host: Host,
+    pub(super) contact: Contact,
+    /// Whether a session holds its entry. Then it reaches the store, and takes or frees the lock at once.
+    pub(super) is_ready: bool,
+    /// When the newest question was sent that this host has answered.
+    pub(super) answered: Option<Timestamp>,
+    /// What it said when it last vouched. Before that, nothing is expected of it.
+    pub(super) voter: VoterKind,
+}
+
+impl KnownHost {
+    /// Returns the host of an entry, if it can vouch.
+    fn new(
+        value: &str,
+        machine: Option<MachineId>,
+        contact: Contact,
+        is_ready: bool,
+    ) -> Option<Self> {
+        let host = Host {
+            machine: machine?,
+            value: value.to_owned(),
+            address: Some(contact.address),
+        };
+        Some(Self {
+            host,
+            contact,
+            is_ready,
+            answered: None,
+            voter: VoterKind::Seldom,
+        })
+    }
+
+    fn rank(&self) -> impl Ord {
+        (&self.host.value, !self.is_ready, self.host.address)
+    }
+
+    /// Returns whether the store's own leader runs elsewhere, as far as this host has said.
+    pub(super) fn is_apart(&self) -> bool {
+        self.voter != VoterKind::BesideStoreLeader
+    }
+}
+
+impl Core {
+    /// Returns whether the host with this trigger value has vouched after `since`, and then stopped while another
+    /// one went on. It is probably dead, which the store notices only seconds later.
+    pub(in crate::election::machine) fn has_fallen_silent(
+        &self,
+        value: &str,
+        since: Option<Timestamp>,
+    ) -> bool {
+        let (known, options) = (&self.backing.known, &self.params.options);
+        let missed = options.peer_interval.unwrap_or_default() * MISSED_BEATS;
+        let missed = match options.in_crowd {
+            true => missed.max(MISSED_IN_CROWD),
+            false => missed,
+        };
+        let newest = known.iter().filter_map(|known| known.answered).max();
+        let last = self.backing.last_answer_of(value);
+        let silence = newest.zip(last).map(|(newest, last)| newest.since(last));
+        last >= since && silence.is_some_and(|it| missed < it && it < PRESUMED_DEAD_FOR)
+    }
+
+    /// Updates how the other hosts are reached, after their entries have been read. A host without an entry is
+    /// remembered for as long as it answers or is listed, unless it has come back under another name or address.
+    pub(in crate::election::machine) fn meet_voters(&mut self, now: Timestamp) {
+        let held = self.group.held_entries();
+        let held = held.filter_map(|it| KnownHost::new(&it.value, it.machine, it.contact?, true));
+        let mut entered: Vec<KnownHost> = held.collect();
+        for it in &self.group.members {
+            let member = KnownHost::new(&it.value, it.machine, it.contact, false);
+            let is_entered = |member: &KnownHost| {
+                entered.iter().any(|one| {
+                    one.host == member.host
+                        || one.is_ready && one.contact.secret == member.contact.secret
+                })
+            };
+            let member = member.filter(|member| !is_entered(member));
+            entered.extend(member);
+        }
+        entered.retain(|known| known.host.value != self.params.value);
+        let silent_for = SILENT_FOR * self.params.options.crowd_factor();
+        let keeps_rule = self.params.terms.keeps(Rule::SecretHasOneHost);
+        let Backing { known, lists, .. } = &mut self.backing;
+        for old in known.drain(..) {
+            let listed = lists.iter().any(|list| list.others.contains(&old.host));
+            let answers = old.answered.is_some_and(|at| now < at + silent_for);
+            let same = entered.iter().position(|new| new.host == old.host);
+            let changed = || {
+                entered
+                    .iter()
+                    .position(|new| new.contact.secret == old.contact.secret)
+            };
+            match same.or_else(changed).and_then(|at| entered.get_mut(at)) {
+                Some(new) if !keeps_rule && new.host != old.host => *new = old,
+                Some(new) => (new.answered, new.voter) = (old.answered, old.voter),
+                None if listed || answers => entered.push(KnownHost {
+                    is_ready: false,
+                    ..old
+                }),
+                None => {}
+            }
+        }
+        // Twins stand side by side, in an order that does not depend on which of them has written last.
+        entered.sort_by(|one, other| one.rank().cmp(&other.rank()));
+        *known = entered;
+    }
+
+    /// Records that the host with this secret has answered a question that was sent at `asked_at`. If it was renamed,
+    /// it may have an entry under both names for a while.
+    pub(in crate::election::machine) fn vouched(
+        &mut self,
+        asked_at: Timestamp,
+        by: &Secret,
+        voter: VoterKind,
+    ) {
+        let known = self.backing.known.iter_mut();
+        for known in known.filter(|known| known.contact.secret == *by) {
+            known.answered = known.answered.max(Some(asked_at));
+            known.voter = voter;
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! Pure: this host's own candidate entry.
+
+use alloc::format;
+use core::time::Duration;
+
+use super::attempt::Attempt;
+use super::{CALL_TIMEOUT, Core, DeadlineReason};
+use crate::election::backoff::{Backoff, jitter};
+use crate::election::call::{Answer, Call, Change, Failure, FailureKind, OpId};
+use crate::election::candidate::GroupRead;
+use crate::election::session::SessionId;
+use crate::election::status::{Doing, Feature};
+use crate::election::time::Timestamp;
+
+/// The pause before trying again to write our entry, if another session still holds it.
+const ENTRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// How long the request for an entry may take in a crowd, whose entries are all written at once.
+const TIMEOUT_IN_CROWD: Duration = Duration::from_secs(5);
+
+/// The candidate entry of one session.
+#[derive(Debug)]
+pub(super) struct Candidacy {
+    entry: Attempt,
+    /// What the request for the entry that is under way asks for: `true` to write it, `false` to
+    /// delete it.
+    asked: Option<bool>,
+    entry_backoff: Backoff,
+    /// Whether the session holds its entry, as far as we know.
+    pub(super) registered: bool,
+    /// Whether another session was in the way when the entry was last written.
+    pub(super) is_taken: bool,
+    /// Whether the entry says something that is no longer true.
+    outdated: bool,
+    /// Whether there are so many other candidates that nobody would see this one.
+    left_out: bool,
+}
+
+impl Candidacy {
+    pub(super) fn new(now: Timestamp) -> Self {
+        Self {
+            entry: Attempt::Due(now),
+            asked: None,
+            entry_backoff: Backoff::default(),
+            registered: false,
+            is_taken: false,
+            outdated: false,
+            left_out: false,
+        }
+    }
+
+    pub(super) fn deadline(&self, core: &Core) -> Option<(Timestamp, DeadlineReason)> {
+        let due = self.entry.deadline(DeadlineReason::Retry);
+        due.filter(|_| core.has_candidates() && self.is_wrong(core))
+    }
+
+    pub(super) fn send(&mut self, core: &mut Core, now: Timestamp, own: &SessionId) {
+        if !core.has_candidates() {
+            return;
+        }
+        let stands = self.stands(core);
+        if self.is_wrong(core)
+            && let Attempt::Due(_) = self.entry
+        {
+            let timeout = match core.params.options.in_crowd {
+                true => core.queued_timeout(TIMEOUT_IN_CROWD),
+                false => CALL_TIMEOUT,
+            };
+            self.entry.send_if_due(core, now, timeout, || {
+                if stands {
+                    Call::Change(Change::RegisterCandidate(own.clone()))
+                } else {
+                    Call::Change(Change::UnregisterCandidate(own.clone()))
+                }
+            });
+            if let Attempt::Sent(_) = self.entry {
+                self.asked = Some(stands);
+                self.outdated = false;
+            }
+        }
+    }
+
+    /// Has the entry written again, because its content has changed.
+    pub(super) fn rewrite(&mut self, now: Timestamp) {
+        self.outdated = true;
+        if let Attempt::Due(_) = self.entry {
+            self.entry = Attempt::Due(now);
+        }
+    }
+
+    fn stands(&self, core: &Core) -> bool {
+        core.stands() && !self.left_out
+    }
+
+    /// Returns whether the entry must be written or deleted. A group that waits for its turn deletes it then:
+    /// if all did so now, the first handovers would wait behind them, with their addresses on no host.
+    fn is_wrong(&self, core: &Core) -> bool {
+        let differs = self.stands(core) != self.registered || self.outdated && self.registered;
+        differs && !core.wants_turn
+    }
+
+    /// Handles an answer. Returns whether `op` is the id of the request for the entry.
+    pub(super) fn completed(
+        &mut self,
+        core: &mut Core,
+        now: Timestamp,
+        op: OpId,
+        own: &SessionId,
+        result: &Result<Answer, Failure>,
+    ) -> bool {
+        if self.entry.answered_by(op).is_none() {
+            return false;
+        }
+        if !self.left_out {
+            core.note(Doing::Standing, result);
+        }
+        self.entry_changed(core, now, result);
+        self.is_taken = matches!(result, Err(failure) if failure.kind == FailureKind::Held);
+        if self.is_taken {
+            core.end_restored_candidate(now, own);
+        }
+        true
+    }
+
+    /// Compares what is believed of the entry with what a read of the group has just shown.
+    pub(super) fn compare(&mut self, core: &mut Core, now: Timestamp, own: &SessionId) {
+        let is_full = core.group.is_full(core.params.options.witness);
+        let is_listed = core.group.by_session(own).is_some();
+        let left_out = is_full && !is_listed;
+        if core::mem::replace(&mut self.left_out, left_out) != left_out {
+            core.note(Doing::Standing, &self.room());
+        }
+        if is_listed {
+            self.entry_backoff.reset();
+        } else if self.registered && !self.left_out {
+            // Somebody has deleted the entry, or this read is older than the entry. Writing it
+            // again does no harm. It may also be that the entry is never listed, so the pauses
+            // grow.
+            self.registered = false;
+            if let Attempt::Due(_) = self.entry {
+                self.entry = Attempt::Due(now + self.entry_backoff.next(&mut core.rng));
+            }
+        }
+    }
+
+    /// Returns why this host does not stand, if there is no room for it. It then deletes its entry, and
+    /// stands again when another host has gone.
+    fn room(&self) -> Result<Answer, Failure> {
+        let most = GroupRead::MAX_CANDIDATES;
+        match self.left_out {
+            false => Ok(Answer::Done),
+            true => Err(Failure {
+                kind: FailureKind::Refused,
+                message: format!(
+                    "{most} other hosts take part in this group, and no more can; take hosts out of it"
+                ),
+            }),
+        }
+    }
+
+    fn entry_changed(&mut self, core: &mut Core, now: Timestamp, result: &Result<Answer, Failure>) {
+        let asked = self.asked.take().unwrap_or_default();
+        self.outdated |= asked && result.is_err();
+        let pause = match result {
+            Ok(_) => {
+                self.registered = asked;
+                Duration::ZERO
+            }
+            Err(failure) => match failure.kind {
+                FailureKind::Denied | FailureKind::Refused => {
+                    core.disable_feature(Feature::Candidates, failure);
+                    Duration::ZERO
+                }
+                // There is no entry, which is what we asked for. Or another session holds it, until
+                // that session dies.
+                FailureKind::Changed if !asked => {
+                    self.registered = false;
+                    Duration::ZERO
+                }
+                FailureKind::Held | FailureKind::LockDelayed | FailureKind::Changed => {
+                    jitter(ENTRY_PAUSE, &mut core.rng)
+                }
+                FailureKind::SessionGone
+                | FailureKind::CheckMissing
+                | FailureKind::CheckCritical
+                | FailureKind::CheckPending
+                | FailureKind::Unavailable => self.entry_backoff.next(&mut core.rng),
+            },
+        };
+        self.entry = Attempt::Due(now + pause);
+    }
+}

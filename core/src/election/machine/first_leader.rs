@@ -1,0 +1,126 @@
+//! Pure: a host that would be the first leader of its key asks whether the address is in use.
+//!
+//! A lock keeps apart only the hosts that use the same key. One with a mistyped key is alone in an election of its own, and
+//! only the network can tell it so. The group that has the address may be in a failover just then, so one question is not
+//! enough: nobody must have answered for longer than a failover takes.
+
+use core::time::Duration;
+
+use super::{Action, Core, DeadlineReason};
+use crate::election::status::{Doing, Occupant};
+use crate::election::time::Timestamp;
+
+/// How much longer than its lock-delay a failover takes, if heartbeats show that the leader is dead.
+const DETECTION: Duration = Duration::from_secs(1);
+
+/// How often a free address is asked for, as in RFC 5227.
+const PROBES: u32 = 3;
+
+#[derive(Debug, Default)]
+pub(super) struct FirstLeader {
+    /// When the next probe is due; `None` before the first one.
+    due: Option<Timestamp>,
+    /// When the probe was asked for that is under way.
+    asked_at: Option<Timestamp>,
+    /// How many probes were made in a row.
+    probes: u32,
+    /// When the first probe was asked for since which nobody has answered.
+    silent_since: Option<Timestamp>,
+    /// Since when that has lasted for long enough.
+    unused_at: Option<Timestamp>,
+    /// The last machine that has answered.
+    occupant: Option<Occupant>,
+    /// When a machine has first answered, and when last.
+    answered: Option<(Timestamp, Timestamp)>,
+}
+
+impl Core {
+    /// Returns whether this host has to ask before it takes the lock.
+    pub(super) fn would_lead_first(&self) -> bool {
+        self.params.options.probes && self.params.terms.is_managed() && !self.has_trace_of_leader()
+    }
+
+    /// Returns from when on the network allows this host to take the lock, if that is known.
+    pub(super) fn unused_at(&self) -> Option<Timestamp> {
+        match self.would_lead_first() {
+            true => self.first_leader.unused_at,
+            false => Some(Timestamp::ZERO),
+        }
+    }
+
+    /// Returns when that will be if nobody answers any more.
+    pub(super) fn probably_unused_at(&self) -> Option<Timestamp> {
+        let since = self.first_leader.silent_since;
+        self.unused_at()
+            .or(since.map(|it| it + self.needed_silence()))
+    }
+
+    /// Returns the machine because of which this host waits.
+    pub(super) fn occupant(&self) -> Option<Occupant> {
+        self.first_leader
+            .occupant
+            .filter(|_| self.unused_at().is_none())
+    }
+
+    pub(super) fn probe_deadline(&self) -> Option<(Timestamp, DeadlineReason)> {
+        let due = self.first_leader.due.filter(|_| self.may_probe())?;
+        Some((due, DeadlineReason::Retry))
+    }
+
+    /// Asks for the addresses if that is due.
+    pub(super) fn probe(&mut self, now: Timestamp) {
+        let (interval, may_probe) = (self.probe_interval(), self.may_probe());
+        let own = &mut self.first_leader;
+        if own.asked_at.is_none() && own.due.is_some_and(|due| now > due + interval) {
+            // Nobody knows who would have answered in a time without questions.
+            (own.probes, own.silent_since, own.unused_at) = (0, None, None);
+        }
+        if may_probe && own.due <= Some(now) {
+            own.asked_at = Some(now);
+            let is_urgent = own.probes < PROBES && own.occupant.is_none();
+            self.actions.push(Action::Probe { is_urgent });
+        }
+    }
+
+    pub(super) fn probed(&mut self, now: Timestamp, found: Option<Occupant>) {
+        let (interval, needed) = (self.probe_interval(), self.needed_silence());
+        let own = &mut self.first_leader;
+        let Some(asked_at) = own.asked_at.take() else {
+            return;
+        };
+        own.probes = own.probes.saturating_add(1);
+        own.due = Some(now.max(asked_at + interval));
+        if found.is_some() {
+            (own.occupant, own.silent_since, own.unused_at) = (found, None, None);
+            own.answered.get_or_insert((now, now)).1 = now;
+        } else if asked_at >= *own.silent_since.get_or_insert(asked_at) + needed {
+            own.unused_at.get_or_insert(now);
+        }
+    }
+
+    /// The other group cannot fail over while the store is silent, so that time must not count.
+    fn may_probe(&self) -> bool {
+        self.would_lead_first()
+            && self.may_lead()
+            && self.first_leader.asked_at.is_none()
+            && !self.troubles.contains_key(&Doing::Renewing)
+    }
+
+    /// Returns how long a failover may take in a group with this host's settings. Once that group is known to be there,
+    /// that is at least until the store ends a session, after twice its TTL. The longer it has been there, the less likely
+    /// it has gone for good: its hosts may wait for a service to be promoted, or for a leader whose voters are lost.
+    fn needed_silence(&self) -> Duration {
+        let usual = self.probe_interval() * (PROBES - 1);
+        let terms = &self.params.terms;
+        match self.first_leader.answered {
+            Some((first, last)) => {
+                usual + terms.ttl() * 2 + last.since(first).min(terms.unlisted_wait())
+            }
+            None => usual,
+        }
+    }
+
+    fn probe_interval(&self) -> Duration {
+        (self.params.terms.lock_delay() + DETECTION) / (PROBES - 1)
+    }
+}

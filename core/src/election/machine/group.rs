@@ -1,0 +1,435 @@
+//! Pure: what is known of the candidates, and whether this host may be one.
+//!
+//! What is known of the candidates is only a hint. A handover checks its successor in the same
+//! transaction, and a host that gets the lock proves that it holds it before it leads.
+
+use alloc::borrow::ToOwned;
+use alloc::collections::BTreeSet;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::cmp::Reverse;
+use core::net::IpAddr;
+use core::time::Duration;
+
+use super::Core;
+use crate::election::call::{Failure, FailureKind, Successor};
+use crate::election::candidate::{Candidate, GroupRead, Member, NamedVips, Request};
+use crate::election::health::Health;
+use crate::election::peer::GroupId;
+use crate::election::session::SessionId;
+use crate::election::status::Feature;
+use crate::election::time::Timestamp;
+use crate::election::voters::VotersRead;
+
+/// For how long a candidate still gets datagrams after its entry is gone.
+const GONE_CANDIDATE_GRACE: Duration = Duration::from_secs(5);
+
+/// How long it takes until a host that has come and gone counts as settled again.
+const SETTLING: Duration = Duration::from_secs(10 * 60);
+
+/// How often a host must have become a candidate in that time to count as one that comes and goes.
+const RESTLESS: usize = 3;
+
+/// How soon a host is back that has only changed its session, as after a handover or a reload.
+const SESSION_CHANGE: Duration = Duration::from_secs(1);
+
+/// Why a drained host is not fit to lead.
+const DRAINED: &str = "drained";
+
+/// What the last read below the trigger key has shown.
+#[derive(Debug, Default)]
+pub(super) struct Group {
+    candidates: Vec<Candidate>,
+    /// The hosts that vouch and never lead.
+    witnesses: Vec<Candidate>,
+    /// The hosts that are neither, and since when they have been the same. `None` before the first read.
+    pub(super) members: Vec<Member>,
+    pub(super) members_since: Option<Timestamp>,
+    /// When each candidate was first seen, by its session.
+    since: Vec<(SessionId, Timestamp)>,
+    /// Which hosts have become candidates lately, and when. A host that comes and goes is there
+    /// [`RESTLESS`] times.
+    arrivals: Vec<(String, Timestamp)>,
+    /// The candidates whose entry is gone, and since when. They still get datagrams for a while.
+    gone: Vec<(Candidate, Timestamp)>,
+    request: Option<Request>,
+    /// The trigger values of the hosts that must not lead.
+    drained: BTreeSet<String>,
+    voters: Option<VotersRead>,
+    pub(super) vips: NamedVips,
+    /// The virtual IPs of the last leader, if one is known. Empty if it has named none.
+    pub(super) leader_vips: Option<Arc<[IpAddr]>>,
+    pub(super) drain: Drain,
+}
+
+/// Whether somebody has drained this host.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Drain {
+    /// This session has not read that yet.
+    #[default]
+    Unknown,
+    Off,
+    On,
+}
+
+impl Group {
+    pub(super) fn update(&mut self, now: Timestamp, read: GroupRead) {
+        let GroupRead {
+            candidates,
+            witnesses,
+            request,
+            drained,
+            voters,
+            members,
+            vips,
+            index: _,
+        } = read;
+        self.arrivals.retain(|(_, at)| now < *at + SETTLING);
+        if !self.since.is_empty() {
+            let new = candidates
+                .iter()
+                .filter(|candidate| self.since_of(&candidate.session).is_none())
+                .filter(|candidate| !self.has_only_changed_session(now, candidate));
+            let new: Vec<_> = new.map(|one| &one.value).collect();
+            for value in new {
+                self.record_arrival(now, value);
+            }
+        }
+        let since = |candidate: &Candidate| {
+            let session = candidate.session.clone();
+            let since = self.since_of(&session).unwrap_or(now);
+            (session, since)
+        };
+        self.since = candidates.iter().map(since).collect();
+        let listed = |other: &Candidate| candidates.iter().any(|one| one.session == other.session);
+        self.gone
+            .retain(|(one, left)| now < *left + GONE_CANDIDATE_GRACE && !listed(one));
+        let leaving = core::mem::take(&mut self.candidates);
+        let leaving = leaving.into_iter().filter(|one| !listed(one));
+        self.gone.extend(leaving.map(|one| (one, now)));
+        self.candidates = candidates;
+        self.request = request;
+        self.drained = drained.into_iter().collect();
+        self.vips = vips;
+        if voters.is_some() && voters != self.voters {
+            self.leader_vips = Some(Arc::clone(&self.vips.of_list));
+        }
+        self.voters = voters;
+        self.witnesses = witnesses;
+        if self.members_since.is_none() || self.members != members {
+            self.members_since = Some(now);
+            self.members = members;
+        }
+    }
+
+    /// Returns whether there is no room for another candidate, or for another witness.
+    pub(super) fn is_full(&self, of_witnesses: bool) -> bool {
+        let listed = match of_witnesses {
+            true => &self.witnesses,
+            false => &self.candidates,
+        };
+        listed.len() >= GroupRead::MAX_CANDIDATES
+    }
+
+    /// Returns the trigger values of the candidates and the other members.
+    pub(super) fn host_values(&self) -> impl Iterator<Item = &str> {
+        let candidates = self.candidates.iter().map(|one| one.value.as_str());
+        candidates.chain(self.members.iter().map(|one| one.value.as_str()))
+    }
+
+    /// Returns the entries that a session holds: those of the candidates and the witnesses.
+    pub(super) fn held_entries(&self) -> impl Iterator<Item = &Candidate> {
+        self.candidates.iter().chain(&self.witnesses)
+    }
+
+    /// Returns whether a host is fit to lead that has none of these trigger values.
+    pub(super) fn has_candidate_except(&self, values: [&str; 2]) -> bool {
+        self.fit().any(|one| !values.contains(&one.value.as_str()))
+    }
+
+    /// Returns whether a new candidate was one a moment ago, with another session. If that counted as coming and
+    /// going, a few switchovers would make every host look as bad as one that flaps.
+    fn has_only_changed_session(&self, now: Timestamp, new: &Candidate) -> bool {
+        let gone = self.gone.iter();
+        let just_gone = gone.filter(|(_, left)| now < *left + SESSION_CHANGE);
+        let mut known = self.candidates.iter().chain(just_gone.map(|(one, _)| one));
+        known.any(|one| one.value == new.value && one.session != new.session)
+    }
+
+    fn record_arrival(&mut self, now: Timestamp, value: &str) {
+        let oldest = self.arrivals.iter().position(|(host, _)| host == value);
+        if let Some(oldest) = oldest.filter(|_| self.is_restless(value)) {
+            self.arrivals.remove(oldest);
+        }
+        self.arrivals.push((value.to_owned(), now));
+    }
+
+    pub(super) fn since_of(&self, session: &SessionId) -> Option<Timestamp> {
+        let mut since = self.since.iter();
+        since.find(|(of, _)| of == session).map(|(_, since)| *since)
+    }
+
+    pub(super) fn voters(&self) -> Option<&VotersRead> {
+        self.voters.as_ref()
+    }
+
+    pub(super) fn request(&self) -> Option<&Request> {
+        self.request.as_ref()
+    }
+
+    /// Returns all candidates except the one with this session.
+    pub(super) fn others(&self, own: &SessionId) -> impl Iterator<Item = &Candidate> {
+        self.candidates
+            .iter()
+            .filter(move |candidate| candidate.session != *own)
+    }
+
+    /// Returns the candidates that get our datagrams. These include candidates whose entry has just
+    /// gone: they may not know that yet, and would take our silence for our death.
+    pub(super) fn datagram_receivers(
+        &self,
+        now: Timestamp,
+        own: &SessionId,
+    ) -> impl Iterator<Item = &Candidate> {
+        let gone = self
+            .gone
+            .iter()
+            .filter(move |(one, left)| now < *left + GONE_CANDIDATE_GRACE && one.session != *own);
+        let witnesses = self.witnesses.iter().filter(|one| one.session != *own);
+        self.others(own)
+            .chain(gone.map(|(one, _)| one))
+            .chain(witnesses)
+    }
+
+    /// Returns the other hosts that may vouch.
+    pub(super) fn other_voters(&self, own: &SessionId) -> impl Iterator<Item = &Candidate> {
+        self.held_entries().filter(move |one| one.session != *own)
+    }
+
+    pub(super) fn is_drained(&self, value: &str) -> bool {
+        self.drained.contains(value)
+    }
+
+    /// Returns the candidates that may lead. A drained host may still have an entry, until it
+    /// learns that it is drained.
+    pub(super) fn fit(&self) -> impl Iterator<Item = &Candidate> {
+        self.candidates
+            .iter()
+            .filter(|candidate| !self.is_drained(&candidate.value))
+    }
+
+    fn fit_others(&self, own: &SessionId) -> impl Iterator<Item = &Candidate> {
+        self.fit()
+            .filter(move |candidate| candidate.session != *own)
+    }
+
+    pub(super) fn by_session(&self, session: &SessionId) -> Option<&Candidate> {
+        self.held_entries()
+            .find(|candidate| candidate.session == *session)
+    }
+
+    /// Returns whether a host has become a candidate again and again lately. A host that was set up a moment
+    /// ago, and then restarted once, has not.
+    fn is_restless(&self, value: &str) -> bool {
+        let arrivals = self.arrivals.iter().filter(|(host, _)| host == value);
+        arrivals.count() >= RESTLESS
+    }
+
+    /// Returns how many other candidates have a higher priority than `priority`.
+    pub(super) fn better(&self, own: &SessionId, priority: i32) -> u32 {
+        let better = self
+            .fit_others(own)
+            .filter(|candidate| candidate.priority > priority);
+        better.count().try_into().unwrap_or(u32::MAX)
+    }
+
+    /// Returns how many other candidates with this priority go first in this group. The order is another one
+    /// in each group, and the same on all hosts.
+    pub(super) fn ahead(&self, own: &SessionId, value: &str, priority: i32, group: GroupId) -> u32 {
+        let turn = draw(group, value);
+        let ahead = self.fit_others(own).filter(|candidate| {
+            candidate.priority == priority && draw(group, &candidate.value) < turn
+        });
+        ahead.count().try_into().unwrap_or(u32::MAX)
+    }
+
+    /// Returns the other candidates with a higher priority than `priority`, and since when each has
+    /// been there.
+    pub(super) fn challengers(
+        &self,
+        own: &SessionId,
+        priority: i32,
+    ) -> impl Iterator<Item = (&Candidate, Timestamp)> {
+        self.fit_others(own)
+            .filter(move |candidate| candidate.priority > priority)
+            .filter_map(|candidate| Some((candidate, self.since_of(&candidate.session)?)))
+    }
+}
+
+/// Returns a number that is as good as random for each pair of a group and a host.
+fn draw(group: GroupId, value: &str) -> u64 {
+    let mix = |sum: u64| (sum ^ (sum >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    let add = |sum, byte| mix(sum ^ u64::from(byte));
+    mix(value.bytes().fold(group.0, add))
+}
+
+impl Core {
+    pub(super) fn has_candidates(&self) -> bool {
+        self.params.options.candidates && self.has(Feature::Candidates)
+    }
+
+    /// Returns the candidate that should get the lock from `own`: the one with the trigger value
+    /// `to`, or else the best. One that has fallen silent is the worst.
+    ///
+    /// Of equally good candidates, it is the one that came last: if all hosts are restarted one after
+    /// the other, that one has had its turn, and the address moves once or twice instead of each time.
+    /// A host that comes and goes gets the lock only if there is no settled one. Nor does the host of
+    /// the store's own leader: if both were lost together, nobody could take the lock before the store
+    /// has elected another one.
+    pub(super) fn successor(&self, own: &SessionId, to: Option<&str>) -> Option<Successor> {
+        let group = &self.group;
+        let best = group
+            .fit_others(own)
+            .filter(|candidate| !self.has_other_addresses(candidate))
+            .filter(|candidate| to.is_none_or(|to| candidate.value == to))
+            .min_by_key(|candidate| {
+                let since = group.since_of(&candidate.session);
+                (
+                    self.has_fallen_silent(&candidate.value, since),
+                    Reverse(candidate.priority),
+                    group.is_restless(&candidate.value),
+                    self.backing.is_beside_store_leader(&candidate.value),
+                    Reverse(since),
+                    &candidate.value,
+                )
+            })?;
+        Some(Successor {
+            session: best.session.clone(),
+            value: best.value.clone(),
+        })
+    }
+
+    /// Returns whether a host is configured with other virtual IPs than this one. If it led, these would be
+    /// nowhere.
+    pub(super) fn has_other_addresses(&self, candidate: &Candidate) -> bool {
+        let own = self.params.options.addresses;
+        own.is_some() && candidate.addresses.is_some() && candidate.addresses != own
+    }
+
+    /// Returns whether the candidate with this trigger value has other virtual IPs.
+    pub(super) fn knows_other_addresses_of(&self, value: &str) -> bool {
+        let mut all = self.group.candidates.iter();
+        all.any(|one| one.value == value && self.has_other_addresses(one))
+    }
+
+    /// Returns whether this host is fit to lead, and nothing prevents it from holding the address.
+    pub(super) fn may_lead(&self) -> bool {
+        !self.params.options.witness
+            && !self.has_withdrawn
+            && self.fitness() == Health::Good
+            && self.blocker().is_none()
+    }
+
+    /// Returns how fit this host is, including whether it is drained. A drain counts as bad health.
+    /// Whether there is one is unknown until this session has looked. For a host that may not look,
+    /// there is none.
+    pub(super) fn fitness(&self) -> Health {
+        let drain = match self.has_candidates() {
+            true => self.group.drain,
+            false => Drain::Off,
+        };
+        match (drain, &self.health) {
+            (Drain::On, _) | (_, Health::Drained) => Health::Bad(DRAINED.to_owned()),
+            (Drain::Unknown, Health::Good) => Health::Unknown,
+            (Drain::Unknown | Drain::Off, health) => health.clone(),
+        }
+    }
+
+    pub(super) fn is_drained(&self) -> bool {
+        self.health == Health::Drained || self.has_candidates() && self.group.drain == Drain::On
+    }
+
+    /// Makes it unknown again whether this host is drained. A new session does not know what
+    /// happened while there was none.
+    pub(super) fn recheck_drain(&mut self) {
+        if self.group.drain == Drain::Off {
+            self.group.drain = Drain::Unknown;
+        }
+    }
+
+    pub(super) fn assume_not_drained(&mut self) {
+        if self.group.drain == Drain::Unknown {
+            self.group.drain = Drain::Off;
+        }
+    }
+
+    /// Returns whether this host should be registered as a candidate, or as a witness. A host that seems to be cut
+    /// off should not be, so that nobody hands it the lock. It may still acquire a free lock,
+    /// because it may be wrong about being cut off.
+    pub(super) fn stands(&self) -> bool {
+        let can_lead = self.may_lead() && self.setback().is_none() && !self.is_cut_off();
+        !self.stopping && (can_lead || self.params.options.witness)
+    }
+
+    /// Does without a feature for as long as this session lives. The next session tries it again,
+    /// because people may have changed the rights by then.
+    pub(super) fn disable_feature(&mut self, feature: Feature, failure: &Failure) {
+        self.without.insert(feature);
+        self.troubles.remove(&feature.doing());
+        self.lost
+            .entry(feature)
+            .or_insert_with(|| failure.message.clone());
+    }
+
+    pub(super) fn has(&self, feature: Feature) -> bool {
+        !self.without.contains(&feature)
+    }
+}
+
+impl GroupRead {
+    /// How many candidates of a group are read at most, and how many witnesses.
+    pub const MAX_CANDIDATES: usize = 256;
+}
+
+impl Failure {
+    /// Returns whether it is of no use to ask again.
+    pub fn is_final(&self) -> bool {
+        matches!(self.kind, FailureKind::Denied | FailureKind::Refused)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    #[test]
+    fn of_a_host_that_comes_and_goes_only_the_last_arrivals_are_kept() {
+        let mut group = Group::default();
+        let at = |second| Timestamp::from_boot(Duration::from_secs(second));
+        group.record_arrival(at(0), "db1");
+        for second in 1..=100 {
+            group.record_arrival(at(second), "db2");
+        }
+        let kept = group.arrivals.iter().map(|(_, at)| *at);
+        assert_eq!(Vec::from_iter(kept), [0, 98, 99, 100].map(at));
+    }
+
+    #[test]
+    fn each_host_goes_first_in_its_share_of_the_groups() {
+        let mut first: BTreeMap<&str, u32> = BTreeMap::new();
+        for group in 0..3_000 {
+            let hosts = ["db1", "db2", "db3"];
+            let host = hosts
+                .into_iter()
+                .min_by_key(|host| draw(GroupId(group), host));
+            *first.entry(host.unwrap()).or_default() += 1;
+        }
+        assert!(
+            first.values().all(|count| (900..1_100).contains(count)),
+            "{first:?}"
+        );
+    }
+}

@@ -1,0 +1,455 @@
+//! Pure: what was seen of the key, and whether Consul has gone back in time.
+//!
+//! A Consul that was restored from a snapshot shows the key as it once was. A host that has got the
+//! lock since then goes on acting until its lease ends, as after any other loss. So nothing that
+//! such a Consul shows is acted on before a lock-delay is over: neither that the last leader
+//! released the lock after its address was off, nor that the lock is ours. The list of voters that it
+//! shows may be an old one, too. A leader may go on for much longer if its own list has not this host
+//! on it, so a host that was on an older list only waits for as long as one that is on none.
+//!
+//! A Consul that has lost everything counts from zero. What it writes from then on has lower indexes
+//! than were seen before, but belongs to a key that was created anew.
+
+use alloc::collections::VecDeque;
+
+use super::standby::WAIT_EXTRA;
+use super::{CALL_TIMEOUT, Core};
+use crate::election::call::Call;
+use crate::election::lease::MAX_LOCK_DELAY;
+use crate::election::lock::{FORCED, LockRead, LockState, VACANT};
+use crate::election::rules::Rule;
+use crate::election::session::SessionId;
+use crate::election::time::Timestamp;
+use crate::election::voters::ListNumber;
+
+/// A state of the key, by the indexes of when the key was created and when it was last changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Version {
+    created: u64,
+    changed: u64,
+}
+
+impl Version {
+    fn of(read: &LockRead) -> Option<Self> {
+        let created = read.created;
+        let changed = read.state.index()?;
+        Some(Self { created, changed })
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct History {
+    /// The state of the key that counts as the newest, and since when it is known.
+    newest: Option<(Version, Timestamp)>,
+    /// The highest version that was ever seen of the key, for each time that it was created.
+    highest: VecDeque<Version>,
+    /// The state that Consul has gone back to, until a leader that it has forgotten is over.
+    restored: Option<Restored>,
+    /// The number of the list of voters that guarded the lock in that newest state.
+    guarded_by: Option<ListNumber>,
+    /// The list of voters beside which the last leader was seen to hold the lock.
+    held_beside: Option<ListNumber>,
+    /// The index of the lock then.
+    held_at: u64,
+    /// The last lists of voters that named this host.
+    voter_on: VecDeque<ListNumber>,
+    /// The last sessions of this process.
+    sessions: VecDeque<SessionId>,
+    /// What the key was in that newest state, if it was a lock.
+    lock: Option<SeenLock>,
+    /// The session that last held the key after somebody had written over it.
+    overwritten: Option<SessionId>,
+    /// The index at which another host was last seen to hold the lock.
+    led_elsewhere_at: u64,
+    /// Whether the key has ever been another lock than the one that a host writes in place of a missing key.
+    has_trace: bool,
+}
+
+/// How many keys, lists and sessions are remembered. A snapshot that is older than that costs some time.
+const REMEMBERED: usize = 16;
+
+/// Consul shows an older state of the key again.
+#[derive(Debug)]
+struct Restored {
+    /// The highest index of the key that it shows.
+    index: u64,
+    /// Until when a leader that Consul has forgotten may still act.
+    until: Timestamp,
+    /// When that was noticed.
+    since: Timestamp,
+    /// Whether that leader had voters, and this host was none of them.
+    is_unlisted: bool,
+}
+
+/// A lock that this process has seen. Somebody may have written over it since.
+#[derive(Debug)]
+struct SeenLock {
+    holder: Option<SessionId>,
+}
+
+pub(super) fn remember<T: PartialEq>(all: &mut VecDeque<T>, one: T) {
+    if !all.contains(&one) {
+        all.truncate(REMEMBERED - 1);
+        all.push_front(one);
+    }
+}
+
+impl History {
+    /// Records a state of the key. Returns the highest index that was seen of that key.
+    fn remember_version(&mut self, shown: Version) -> u64 {
+        let known = |seen: &&mut Version| seen.created == shown.created;
+        if let Some(seen) = self.highest.iter_mut().find(known) {
+            seen.changed = seen.changed.max(shown.changed);
+            return seen.changed;
+        }
+        remember(&mut self.highest, shown);
+        shown.changed
+    }
+
+    /// Returns whether another session holds the key than before, and somebody wrote over it. Consul
+    /// may have gone back to that session, which then shows only in who holds the key.
+    fn is_brought_back(&self, state: &LockState) -> bool {
+        let before = self.lock.as_ref().and_then(|lock| lock.holder.as_ref());
+        match (before, state) {
+            (
+                Some(before),
+                LockState::Held {
+                    by,
+                    is_marked: false,
+                    ..
+                },
+            ) => by != before,
+            (_, _) => false,
+        }
+    }
+
+    /// Records what the newest state of the key says.
+    fn note(&mut self, state: &LockState) {
+        self.has_trace |= match state {
+            LockState::Held { .. } | LockState::Released { .. } => true,
+            LockState::Abandoned { value, list, .. } => value != VACANT || list.is_some(),
+            LockState::Missing | LockState::NotALock { .. } => false,
+        };
+        if let LockState::Held { by, index, .. } = state
+            && !self.sessions.contains(by)
+        {
+            self.led_elsewhere_at = *index;
+        }
+        match state {
+            // A plain write takes the mark off, and with it the guard. Its holder goes on.
+            LockState::Held {
+                by,
+                is_marked: false,
+                ..
+            } => {
+                self.lock.take_if(|lock| lock.holder.as_ref() != Some(by));
+                self.overwritten = Some(by.clone());
+            }
+            LockState::Held {
+                by, list, index, ..
+            } => {
+                self.held_at = *index;
+                self.guarded_by = *list;
+                self.held_beside = *list;
+                self.lock = Some(SeenLock {
+                    holder: Some(by.clone()),
+                });
+            }
+            LockState::Abandoned { list, value, .. } => {
+                self.guarded_by = *list;
+                // Somebody had written over the lock or deleted it. Its leader may not know the list.
+                self.held_beside.take_if(|_| value == VACANT);
+                self.lock = Some(SeenLock { holder: None });
+            }
+            LockState::Released { .. } => {
+                self.guarded_by = None;
+                self.held_beside = None;
+                self.lock = Some(SeenLock { holder: None });
+            }
+            LockState::Missing | LockState::NotALock { .. } => {}
+        }
+    }
+}
+
+impl Core {
+    /// Records the state of the key, as a watch or a consistent read has shown it.
+    pub(super) fn record_lock_state(&mut self, now: Timestamp, read: &LockRead) {
+        let newest = self.history.newest.map(|(newest, _)| newest);
+        let Some(shown) = Version::of(read).filter(|shown| newest != Some(*shown)) else {
+            return;
+        };
+        if !self.is_old(read) {
+            let highest = self.history.remember_version(shown);
+            self.history.newest = Some((shown, now));
+            if self.history.is_brought_back(&read.state) {
+                self.wait_for_forgotten_leader(now, highest);
+            }
+            self.history.note(&read.state);
+            self.recognise_lock();
+        }
+    }
+
+    /// Takes a key that somebody wrote over for a lock if a candidate holds it. A host that started
+    /// after that has never seen the mark of the lock. The holder's entry also says which addresses it has.
+    fn recognise_lock(&mut self) {
+        let history = &mut self.history;
+        let holder = history.overwritten.as_ref();
+        if history.lock.is_none()
+            && let Some(holder) = holder.filter(|by| self.group.by_session(by).is_some())
+        {
+            let holder = Some(holder.clone());
+            history.lock = Some(SeenLock { holder });
+        }
+        if let Some(holder) = history.lock.as_ref().and_then(|lock| lock.holder.clone()) {
+            self.record_leader_vips(&holder);
+        }
+    }
+
+    /// Records the candidates and the list of voters, as a read of the group has shown them.
+    pub(super) fn record_group(&mut self) {
+        self.recognise_lock();
+        let Some(read) = self.group.voters() else {
+            return;
+        };
+        let number = read.voters.number;
+        if self.voters_of(Some(number)).is_some() {
+            remember(&mut self.history.voter_on, number);
+        }
+    }
+
+    /// Returns whether this host has seen the last leader hold the lock beside this list. If not, the
+    /// list may come from a snapshot, and say nothing about that leader.
+    pub(super) fn was_held_beside(&self, list: Option<ListNumber>) -> bool {
+        list.is_some() && self.history.held_beside == list
+    }
+
+    /// Returns whether this host has last seen the leader hold the lock beside a list that does not
+    /// name this host, and no list was written since.
+    pub(super) fn was_led_without_us(&self) -> bool {
+        let History {
+            held_beside,
+            held_at,
+            ..
+        } = self.history;
+        let is_replaced = self.group.voters().is_some_and(|it| it.index > held_at);
+        !is_replaced && held_beside.is_some_and(|list| !self.was_voter_on(list))
+    }
+
+    fn was_voter_on(&self, list: ListNumber) -> bool {
+        self.history.voter_on.contains(&list)
+    }
+
+    /// Records a session of this host.
+    pub(super) fn record_session(&mut self, session: &SessionId) {
+        remember(&mut self.history.sessions, session.clone());
+    }
+
+    /// Returns whether this process has used a session.
+    pub(super) fn has_had(&self, session: &SessionId) -> bool {
+        self.history.sessions.contains(session)
+    }
+
+    /// Ends a session of this host that Consul has brought back, if it holds the lock again. Nobody
+    /// uses it any more, and everybody would wait for its TTL.
+    pub(super) fn end_restored_session(
+        &mut self,
+        now: Timestamp,
+        own: Option<&SessionId>,
+        by: &SessionId,
+    ) {
+        if Some(by) != own && self.was_ours(by) {
+            self.call(now, CALL_TIMEOUT, Call::DestroySession(by.clone()));
+        }
+    }
+
+    /// Ends a session of this host that Consul has brought back, if it holds this host's candidate
+    /// entry again.
+    pub(super) fn end_restored_candidate(&mut self, now: Timestamp, own: &SessionId) {
+        let restored = self
+            .group
+            .other_voters(own)
+            .map(|other| &other.session)
+            .find(|session| self.was_ours(session))
+            .cloned();
+        if let Some(session) = restored {
+            self.end_restored_session(now, Some(own), &session);
+        }
+    }
+
+    /// Returns whether a session was this host's. If Consul was restored, it may be that of an earlier
+    /// process, whose candidate entry names this host.
+    fn was_ours(&self, session: &SessionId) -> bool {
+        let names_us = || {
+            let machine = self.params.options.machine;
+            self.group.by_session(session).is_some_and(|entry| {
+                // Clones would end each other's sessions for ever.
+                let [theirs, ours] = [entry.contact, self.contact].map(|it| Some(it?.address.ip()));
+                machine.is_some()
+                    && entry.machine == machine
+                    && entry.value == self.params.value
+                    && theirs == ours
+            })
+        };
+        self.has_had(session)
+            || self.predecessor.as_ref() == Some(session)
+            || self.history.restored.is_some() && names_us()
+    }
+
+    pub(super) const fn has_seen_other_leader(&self) -> bool {
+        self.history.led_elsewhere_at > 0
+    }
+
+    /// Returns whether anything shows that the key has had a leader, or an operator has said that it may have one.
+    pub(super) const fn has_trace_of_leader(&self) -> bool {
+        self.history.has_trace
+    }
+
+    /// Returns whether the key was a lock before somebody wrote over it.
+    pub(super) fn was_lock(&self) -> bool {
+        self.history.lock.is_some() && self.params.terms.keeps(Rule::GuardIsRestored)
+    }
+
+    /// Records a consistent read that was sent at `asked_at`. Returns whether it shows an older
+    /// state than was known at that time.
+    pub(super) fn has_gone_back(
+        &mut self,
+        now: Timestamp,
+        asked_at: Timestamp,
+        read: &LockRead,
+    ) -> bool {
+        let newest = self.history.newest;
+        let was_known = newest.is_some_and(|(_, known)| known <= asked_at);
+        let older = |_: &Version| was_known && self.is_old(read);
+        let Some(shown) = Version::of(read).filter(older) else {
+            self.record_lock_state(now, read);
+            if self.is_over(&read.state) {
+                self.end_wait_for_forgotten_leader(now, &read.state);
+            }
+            return false;
+        };
+        if !self.params.terms.keeps(Rule::RestoredStateIsWaitedOut) {
+            return false;
+        }
+        let highest = self.history.remember_version(shown);
+        self.wait_for_forgotten_leader(now, highest);
+        self.history.newest = Some((shown, now));
+        self.history.led_elsewhere_at = 0;
+        self.history.note(&read.state);
+        self.recognise_lock();
+        true
+    }
+
+    /// Returns whether this is another state than the newest one, and no newer than any that was ever
+    /// seen. Consul goes on counting after it was restored, so what is written then is newer.
+    ///
+    /// A key that was not seen before is old if it was created before something that was. If it is
+    /// newer, an operator has deleted the last one, and its lock has been waited for since. That
+    /// shows in its first state, unless it comes from a snapshot of another Consul.
+    pub(super) fn is_old(&self, read: &LockRead) -> bool {
+        let history = &self.history;
+        let (Some(shown), Some((newest, _))) = (Version::of(read), history.newest) else {
+            return false;
+        };
+        if shown == newest {
+            return false;
+        }
+        let of_this_key = |seen: &&Version| seen.created == shown.created;
+        match history.highest.iter().find(of_this_key) {
+            Some(seen) => shown.changed <= seen.changed,
+            None => {
+                let is_older = |seen: &Version| shown.created <= seen.changed;
+                matches!(read.state, LockState::Released { .. })
+                    || history.highest.iter().any(is_older)
+            }
+        }
+    }
+
+    /// Waits for a leader that Consul has forgotten.
+    fn wait_for_forgotten_leader(&mut self, now: Timestamp, index: u64) {
+        let mut wait = self.longest_wait();
+        if self.question.is_open() {
+            // A holder was seen, and its lock-delay may be any. The restored Consul does not know it.
+            wait = wait.max(MAX_LOCK_DELAY + WAIT_EXTRA);
+        }
+        let list = self.history.guarded_by;
+        // That list may itself come from an earlier restore, which this host has not noticed.
+        let is_unlisted =
+            list.is_some_and(|list| !self.was_voter_on(list)) || self.was_led_without_us();
+        if is_unlisted {
+            wait = wait.max(self.params.terms.unlisted_wait());
+        }
+        let until = self.forgotten_until().max(now + wait);
+        self.history.restored = Some(Restored {
+            index,
+            until,
+            since: now,
+            is_unlisted: is_unlisted || self.forgotten_unlisted_until() > Some(now),
+        });
+    }
+
+    /// Ends that wait. A voter that has never seen the forgotten leader may have freed the lock, so a released
+    /// lock cuts the wait only down to a lock-delay.
+    fn end_wait_for_forgotten_leader(&mut self, now: Timestamp, state: &LockState) {
+        let wait = self.longest_wait();
+        let is_released = matches!(state, LockState::Released { .. });
+        match &mut self.history.restored {
+            Some(restored) if is_released && now < restored.since + wait => {
+                restored.until = restored.since + wait;
+                restored.is_unlisted = false;
+            }
+            restored => *restored = None,
+        }
+    }
+
+    /// Checks an acquire of this host that was carried out, and that was only to be carried out if the
+    /// key was still as it was at `index`. If another host has led since, Consul has gone back to that
+    /// state in between, and that host may still act.
+    pub(super) fn record_acquire(&mut self, now: Timestamp, index: u64) {
+        self.history.has_trace = true;
+        let terms = &self.params.terms;
+        if self.history.led_elsewhere_at > index && terms.keeps(Rule::RestoredStateIsWaitedOut) {
+            self.history.led_elsewhere_at = 0;
+            // No state of the key shows that this wait is over: the lock is ours.
+            self.wait_for_forgotten_leader(now, u64::MAX);
+        }
+    }
+
+    /// Returns the instant before which this host must neither acquire a released lock, nor lead
+    /// because the lock seems to be its own. Until then, another leader may still act.
+    pub(super) fn forgotten_until(&self) -> Timestamp {
+        let restored = self.history.restored.as_ref();
+        restored.map_or(Timestamp::ZERO, |restored| restored.until)
+    }
+
+    /// Returns that instant if it is so late because this host was no voter of the forgotten leader.
+    pub(super) fn forgotten_unlisted_until(&self) -> Option<Timestamp> {
+        let restored = self.history.restored.as_ref()?;
+        restored.is_unlisted.then_some(restored.until)
+    }
+
+    /// Returns whether this state of the key shows that no forgotten leader acts any more. Another
+    /// host has got the lock since Consul went back, and has waited for that leader itself. Or an
+    /// operator has ended the wait.
+    pub(super) fn is_over(&self, state: &LockState) -> bool {
+        let Some(restored) = &self.history.restored else {
+            return false;
+        };
+        match state {
+            LockState::Missing => true,
+            // The snapshot itself may show an earlier declaration.
+            LockState::Abandoned { value, .. } if value == FORCED => self
+                .history
+                .newest
+                .is_some_and(|(_, known)| known > restored.since),
+            LockState::Held {
+                index,
+                is_marked: true,
+                ..
+            }
+            | LockState::Released { index } => *index > restored.index,
+            LockState::Held { .. } | LockState::Abandoned { .. } | LockState::NotALock { .. } => {
+                false
+            }
+        }
+    }
+}

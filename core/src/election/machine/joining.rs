@@ -1,0 +1,264 @@
+//! Pure: getting a session, and never a second one that would be renewed as well.
+
+use alloc::format;
+use alloc::string::String;
+use core::time::Duration;
+
+use super::attempt::Attempt;
+use super::resigning::{DEREGISTER_TIMEOUT, Resigning};
+use super::session::Session;
+use super::{CALL_TIMEOUT, Core, DeadlineReason, Leftover, State};
+use crate::election::backoff::{Backoff, jitter};
+use crate::election::call::{Answer, Call, Failure, FailureKind, OpId};
+use crate::election::note::Note;
+use crate::election::session::SessionId;
+use crate::election::status::{Doing, Ending, Feature, Outcome};
+use crate::election::time::Timestamp;
+
+/// How often to retry if a check is missing or critical. Consul itself runs no check more often
+/// than once a second.
+const CHECK_PAUSE: Duration = Duration::from_secs(1);
+
+/// How many times to search for the session of an earlier process if only its name is known.
+const SEARCHES: u32 = 5;
+
+#[derive(Debug)]
+pub(super) struct Joining {
+    attempt: Attempt,
+    backoff: Backoff,
+    /// Whether the last request to create a session was never answered. There may be a session with
+    /// our name then, which is looked for before another one is created.
+    unanswered: bool,
+    /// The session of an earlier process, which is found and destroyed before another one is
+    /// created.
+    leftover: Option<Leftover>,
+    /// How many searches for it were not answered.
+    searches: u32,
+    /// Whether the last request registers the liveness check. It may still be under way.
+    registering: bool,
+    /// Whether the process is stopping, and removes its liveness check.
+    deregistering: bool,
+}
+
+impl Joining {
+    pub(super) fn new(core: &mut Core, now: Timestamp) -> Self {
+        // The token may have been given more rights since the last session was created.
+        core.without.clear();
+        core.recheck_drain();
+        Self {
+            attempt: Attempt::Due(now),
+            backoff: Backoff::default(),
+            unanswered: false,
+            leftover: core.leftover.take(),
+            searches: 0,
+            registering: false,
+            deregistering: false,
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<(Timestamp, DeadlineReason)> {
+        self.attempt.deadline(DeadlineReason::Retry)
+    }
+
+    pub(super) fn send(&mut self, core: &mut Core, now: Timestamp) {
+        if let Attempt::Due(_) = self.attempt
+            && core.stopping
+            && core.liveness.may_exist()
+        {
+            self.deregistering = true;
+            self.attempt = Attempt::Due(now);
+            self.attempt.send_if_due(core, now, DEREGISTER_TIMEOUT, || {
+                Call::DeregisterLivenessCheck
+            });
+            return;
+        }
+        let find = match &self.leftover {
+            Some((name, id)) => Some((name.clone(), id.clone())),
+            None => self.unanswered.then(|| (our_name(core), None)),
+        };
+        match self.attempt {
+            Attempt::Due(at) if at <= now => {}
+            Attempt::Due(_) | Attempt::Sent(_) => return,
+        }
+        let liveness = core.liveness_ttl().is_some();
+        self.registering = find.is_none() && liveness && !core.liveness.is_registered();
+        let call = match find {
+            Some((name, id)) => Call::FindSession { name, id },
+            None if self.registering => Call::RegisterLivenessCheck { leads: false },
+            None => {
+                let name = our_name(core);
+                core.remember(Note::Creating { name: name.clone() });
+                Call::CreateSession { name, liveness }
+            }
+        };
+        // Registering the liveness check takes several requests, one after the other.
+        let timeout = match self.registering {
+            true => self.backoff.patience(CALL_TIMEOUT),
+            false => CALL_TIMEOUT,
+        };
+        self.attempt.send_if_due(core, now, timeout, || call);
+        if core.liveness.is_registered() {
+            core.feed(now, false);
+        }
+    }
+
+    /// Returns the next state if the process is stopping. A creation that is under way is waited
+    /// for, so that its session can be destroyed.
+    pub(super) fn next_state(&self, core: &Core) -> Option<State> {
+        match &self.attempt {
+            Attempt::Due(_) if core.stopping && core.liveness.may_exist() => None,
+            Attempt::Due(_) if core.stopping && (self.unanswered || self.leftover.is_some()) => {
+                Some(State::Stopped(Outcome::SessionLeft))
+            }
+            Attempt::Due(_) if core.stopping => Some(State::Stopped(Outcome::Stopped)),
+            Attempt::Due(_) | Attempt::Sent(_) => None,
+        }
+    }
+
+    pub(super) fn completed(
+        &mut self,
+        core: &mut Core,
+        now: Timestamp,
+        op: OpId,
+        result: Result<Answer, Failure>,
+    ) -> Option<State> {
+        let sent = self.attempt.answered_by(op)?;
+        if self.deregistering {
+            // Consul removes the check by itself after a while.
+            core.liveness.removed();
+            self.attempt = Attempt::Due(now);
+            return None;
+        }
+        core.lacks_session |= result.is_err();
+        if result.is_ok() {
+            // Creating a session takes several requests, and its check must pass until the session
+            // exists.
+            core.record_sign_of_life();
+        }
+        if self.registering {
+            core.note(Doing::Living, &result);
+            self.attempt =
+                Attempt::Due(self.service_registered(core, now, sent.issued_at, &result));
+            return None;
+        }
+        core.note(Doing::Joining, &result);
+        self.attempt = match result {
+            Ok(Answer::Created(session)) => {
+                return Some(joined(core, now, session, Some(sent.issued_at)));
+            }
+            Ok(Answer::Found(Some(session))) if self.leftover.is_some() => {
+                return Some(State::Resigning(Resigning::holding_nothing(session, now)));
+            }
+            // Nobody knows when this session was created.
+            Ok(Answer::Found(Some(session))) => return Some(joined(core, now, session, None)),
+            Ok(Answer::Found(None)) => {
+                self.give_up_searching(core);
+                Attempt::Due(now)
+            }
+            Ok(Answer::Lock(_) | Answer::Group(_) | Answer::LockDelay(_) | Answer::Done) => {
+                Attempt::Due(now + self.backoff.next(&mut core.rng))
+            }
+            Err(failure) => match failure.kind {
+                FailureKind::CheckMissing
+                | FailureKind::CheckCritical
+                | FailureKind::CheckPending => {
+                    if failure.kind == FailureKind::CheckCritical {
+                        // The service behind the address is ill.
+                        core.drop_carried(now, Ending::Unhealthy(failure.message));
+                    }
+                    if failure.kind == FailureKind::CheckMissing {
+                        // The missing check may be ours: an agent that was restarted does not know
+                        // it any more.
+                        core.liveness.forget();
+                    }
+                    Attempt::Due(now + jitter(CHECK_PAUSE, &mut core.rng))
+                }
+                FailureKind::Unavailable => {
+                    self.search(core);
+                    Attempt::Due(now + self.backoff.next(&mut core.rng))
+                }
+                // If we may not look for sessions, one that was left dies when its own TTL is over.
+                FailureKind::Denied
+                | FailureKind::Refused
+                | FailureKind::SessionGone
+                | FailureKind::Held
+                | FailureKind::LockDelayed
+                | FailureKind::Changed => {
+                    self.give_up_searching(core);
+                    Attempt::Due(now + self.backoff.next(&mut core.rng))
+                }
+            },
+        };
+        None
+    }
+}
+
+impl Joining {
+    /// Handles the answer to the registration of the liveness check. Returns when to go on.
+    fn service_registered(
+        &mut self,
+        core: &mut Core,
+        now: Timestamp,
+        sent_at: Timestamp,
+        result: &Result<Answer, Failure>,
+    ) -> Timestamp {
+        match result {
+            Ok(_) => {
+                core.liveness.registered(sent_at);
+                now
+            }
+            Err(failure) if failure.is_final() => {
+                core.disable_feature(Feature::Liveness, failure);
+                now
+            }
+            Err(_) => now + self.backoff.next(&mut core.rng),
+        }
+    }
+
+    /// Searches for a session before another one is created. In a large cluster, a search among all
+    /// sessions may never be answered. So the search for an earlier process's session is given up
+    /// after a while: that session dies when its own TTL is over.
+    fn search(&mut self, core: &mut Core) {
+        match &self.leftover {
+            Some((_, None)) if self.searches >= SEARCHES => self.give_up_searching(core),
+            Some(_) => self.searches += 1,
+            None => self.unanswered = true,
+        }
+    }
+
+    /// Gives up searching. An unanswered creation may still be carried out later. That makes a
+    /// session that nobody renews, so the next session gets another name and is not taken for that
+    /// one.
+    fn give_up_searching(&mut self, core: &mut Core) {
+        core.sessions += u64::from(self.unanswered);
+        self.unanswered = false;
+        self.leftover = None;
+    }
+}
+
+fn our_name(core: &Core) -> String {
+    format!("{}-{}", core.params.session_name, core.sessions)
+}
+
+fn joined(
+    core: &mut Core,
+    now: Timestamp,
+    session: SessionId,
+    made_at: Option<Timestamp>,
+) -> State {
+    let name = our_name(core);
+    core.sessions += 1;
+    core.record_session(&session);
+    core.troubles.clear();
+    // What was found out without a session may be old.
+    core.without.remove(&Feature::Candidates);
+    core.recheck_drain();
+    core.remember(Note::Live {
+        name: name.clone(),
+        session: session.clone(),
+    });
+    if core.stopping {
+        return State::Resigning(Resigning::holding_nothing(session, now));
+    }
+    State::InSession(Session::new(core, name, session, made_at, now))
+}

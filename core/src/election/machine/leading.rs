@@ -1,0 +1,484 @@
+//! Pure: holding the lock, and proving again and again that it is still ours.
+
+use alloc::borrow::ToOwned;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use super::attempt::{Attempt, Series};
+use super::member::Next;
+use super::standby::Standby;
+use super::tenure::Tenure;
+use super::vouching::RECOVERY;
+use super::{CALL_TIMEOUT, Core, DeadlineReason};
+use crate::election::backoff::jitter;
+use crate::election::call::{Answer, Call, Change, Failure, OpId, Pending};
+use crate::election::candidate::Request;
+use crate::election::health::Health;
+use crate::election::lease::Lease;
+use crate::election::lock::{LockRead, LockState};
+use crate::election::rules::Rule;
+use crate::election::session::SessionId;
+use crate::election::status::{Doing, Ending, Holder};
+use crate::election::time::Timestamp;
+
+/// How old what a new leader knows of the group may be. For so long, it leaves a switchover request
+/// alone that is older than its own tenure, because the handover that followed the request may have
+/// deleted it already. And it gives way to nobody: the better candidate may be the host that has just
+/// handed over because it stops.
+const NEWS_DELAY: Duration = Duration::from_secs(1);
+
+/// The pause before the key is restored again, if that has not worked.
+const RESTORE_PAUSE: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(super) struct Leading {
+    pub(super) tenure: Tenure,
+    confirm: Series,
+    /// Since when the store has confirmed the lock without a break.
+    confirmed_since: Timestamp,
+    /// Whether the next confirm is due later, because the voters answer.
+    relaxed: bool,
+    /// Whether a hint came while a confirm was under way. The answer to that confirm may be older
+    /// than the hint, so another confirm follows at once.
+    again: bool,
+    /// The request that restores the key after somebody has overwritten it.
+    restore: Option<Attempt>,
+    /// The index of the last switchover request that is not followed, and the request to the store
+    /// that deletes it, until that is answered.
+    dropping: Option<(u64, Option<Attempt>)>,
+}
+
+/// To whom a leader wants to give the lock, and whether that was requested.
+#[derive(Debug, Default)]
+pub(super) struct HandoverPlan {
+    /// The trigger value of the next leader, if it must be a certain host.
+    pub(super) to: Option<String>,
+    /// Whether a switchover request is followed.
+    pub(super) requested: bool,
+}
+
+impl Leading {
+    pub(super) fn new(tenure: Tenure) -> Self {
+        let interval = tenure.lease.terms().confirm_interval();
+        Self {
+            confirm: Series::due(tenure.proven_at + interval),
+            confirmed_since: tenure.proven_at,
+            relaxed: false,
+            tenure,
+            again: false,
+            restore: None,
+            dropping: None,
+        }
+    }
+
+    /// Returns why this host should give the lock up, and to whom, if there is a reason.
+    pub(super) fn reason_to_resign(
+        &self,
+        core: &mut Core,
+        now: Timestamp,
+        own: &SessionId,
+    ) -> Option<(Ending, HandoverPlan)> {
+        if let Some(blocker) = core.blocker() {
+            return Some((Ending::Blocked(blocker.clone()), HandoverPlan::default()));
+        }
+        if self.stands_on_voters(now) {
+            // The store is silent, so the lock cannot be handed over.
+            return Some((core.illness()?, HandoverPlan::default()));
+        }
+        if let Health::Bad(reason) = core.fitness() {
+            let ending = if core.is_drained() {
+                Ending::Drained
+            } else {
+                Ending::Unhealthy(reason)
+            };
+            return Some((ending, HandoverPlan::default()));
+        }
+        if core.gives_way()
+            && self.tenure.proven_at >= self.confirmed_since + RECOVERY
+            && !self.is_proof_old(now)
+            && core.successor(own, None).is_some()
+        {
+            let reason = "its check has not been seen passing for too long".to_owned();
+            return Some((Ending::Unhealthy(reason), HandoverPlan::default()));
+        }
+        if let Some(request) = self.new_request(core)
+            && let Some(successor) = core.successor(own, request.to.as_deref())
+        {
+            let plan = HandoverPlan {
+                to: Some(successor.value.clone()),
+                requested: true,
+            };
+            return Some((Ending::Switchover(successor.value), plan));
+        }
+        if let Some(to) = core.reached_elsewhere(now, own) {
+            let plan = HandoverPlan {
+                to: Some(to.clone()),
+                requested: false,
+            };
+            return Some((Ending::Unanswered(to), plan));
+        }
+        let to = self.challenger(core, now, own)?;
+        let plan = HandoverPlan {
+            to: Some(to.clone()),
+            requested: false,
+        };
+        Some((Ending::Preempted(to), plan))
+    }
+
+    /// Returns the best of the better candidates that have been there for long enough.
+    fn challenger(&self, core: &Core, now: Timestamp, own: &SessionId) -> Option<String> {
+        let options = &core.params.options;
+        let after = options.preempt_after?;
+        if now < self.tenure.since + NEWS_DELAY || core.came_unanswered() {
+            return None;
+        }
+        core.group
+            .challengers(own, options.priority)
+            .filter(|(candidate, since)| {
+                now >= *since + after && !core.differs_from(&candidate.session)
+            })
+            .filter(|(candidate, since)| !core.has_fallen_silent(&candidate.value, Some(*since)))
+            .max_by_key(|(candidate, _)| candidate.priority)
+            .map(|(candidate, _)| candidate.value.clone())
+    }
+
+    /// Returns when the first better candidate has been there for long enough.
+    fn challenged_at(&self, core: &Core, own: &SessionId) -> Option<Timestamp> {
+        let options = &core.params.options;
+        let is_over = core.wants_turn || core.came_unanswered();
+        let after = options.preempt_after.filter(|_| !is_over)?;
+        let since = core
+            .group
+            .challengers(own, options.priority)
+            .filter(|(candidate, _)| !core.differs_from(&candidate.session))
+            .map(|(_, since)| since);
+        Some((since.min()? + after).max(self.tenure.since + NEWS_DELAY))
+    }
+
+    /// Returns the switchover request that was made to this leader, unless it was found that it
+    /// cannot be followed.
+    fn new_request<'a>(&self, core: &'a Core) -> Option<&'a Request> {
+        let request = core.group.request()?;
+        let dropped = self
+            .dropping
+            .as_ref()
+            .is_some_and(|(index, _)| *index >= request.index);
+        (request.index > self.tenure.taken_at? && !dropped).then_some(request)
+    }
+
+    /// Returns the switchover request that is not followed, when to delete it, and whether it is
+    /// older than this leader's tenure.
+    fn unwanted<'a>(&self, core: &'a Core) -> Option<(&'a Request, Timestamp, bool)> {
+        let (request, taken_at) = (core.group.request()?, self.tenure.taken_at?);
+        let known = |(index, _): &(u64, _)| *index >= request.index;
+        // A request that waits for its turn is followed.
+        if core.wants_turn || self.dropping.as_ref().is_some_and(known) {
+            return None;
+        }
+        let old = request.index <= taken_at;
+        let at = self.tenure.since + if old { NEWS_DELAY } else { Duration::ZERO };
+        Some((request, at, old))
+    }
+
+    fn drop_request(&mut self, core: &mut Core, now: Timestamp) {
+        let Some((request, at, old)) = self.unwanted(core) else {
+            return;
+        };
+        if now < at {
+            return;
+        }
+        let why = match &request.to {
+            _ if old => "it was made before this host led".to_owned(),
+            Some(to) if *to == core.params.value => format!("{to} leads already"),
+            Some(to) if core.group.is_drained(to) => format!("{to} is drained"),
+            Some(to) if core.knows_other_addresses_of(to) => {
+                format!("{to} has other virtual IPs for this key")
+            }
+            Some(to) => format!("there is no candidate {to}"),
+            None => "there is no other candidate".to_owned(),
+        };
+        self.dropping = Some((request.index, Some(Attempt::Due(now))));
+        core.refused_request = Some(why);
+    }
+
+    pub(super) fn deadlines(
+        &self,
+        core: &Core,
+        own: &SessionId,
+        into: &mut Vec<(Timestamp, DeadlineReason)>,
+    ) {
+        let challenged_at = self.challenged_at(core, own);
+        // A leader that stands on its voters gives way to nobody. It looks again with each heartbeat.
+        let (beat_at, _) = core
+            .beat_deadline()
+            .unwrap_or((Timestamp::ZERO, DeadlineReason::Heartbeat));
+        into.extend(challenged_at.map(|at| (at.max(beat_at), DeadlineReason::Preempt)));
+        into.extend(
+            self.unwanted(core)
+                .map(|(_, at, _)| (at, DeadlineReason::Retry)),
+        );
+        into.push((self.tenure.lease.end(), DeadlineReason::LeaseEnd));
+        let (at, reason) = self.confirm.deadline(DeadlineReason::Confirm);
+        into.push((self.shared_confirm_time(core, at), reason));
+        if self.relaxed {
+            into.extend(core.backed().map(|at| (self.missed_at(at), reason)));
+        }
+        into.extend(
+            self.restore
+                .as_ref()
+                .and_then(|r| r.deadline(DeadlineReason::Retry)),
+        );
+    }
+
+    pub(super) fn send(&mut self, core: &mut Core, now: Timestamp, own: &SessionId) {
+        core.choose_terms(now, own, &self.tenure.lease);
+        if self.tenure.follow(core.tenure_terms()) {
+            self.relaxed = false;
+            self.confirm.hurry(now);
+        }
+        let terms = *self.tenure.lease.terms();
+        // With several groups, a confirm may have to wait for the requests of the others. It gets
+        // twice the time before another one is sent.
+        let pace = terms.confirm_interval() * (1 + u32::from(core.params.options.one_of_many));
+        let by_read = terms.keeps(Rule::ConfirmByConsistentRead);
+        let (at, _) = self.confirm.deadline(DeadlineReason::Confirm);
+        if self.shared_confirm_time(core, at) <= now {
+            self.confirm.hurry(now);
+        }
+        if core.backing.wants_proof() {
+            self.confirm_again(now);
+        }
+        let backed = core.backed();
+        let misses_voter = backed.is_none_or(|at| now >= self.missed_at(at));
+        if self.relaxed && (misses_voter || core.lease_is_to_grow()) {
+            self.relaxed = false;
+            self.confirm.hurry(now);
+        }
+        // Beside the answers of the voters, a proof is of use however late it comes.
+        let counts = match backed {
+            Some(_) => CALL_TIMEOUT,
+            None => terms.longest_answer(),
+        };
+        let confirm = || match by_read {
+            true => Call::Read,
+            false => Call::RenewSession(own.clone()),
+        };
+        if self.confirm.send_if_due(core, now, pace, counts, confirm) {
+            // An overdue confirm counts like one that has failed.
+            core.record_sign_of_life();
+        }
+        let is_late = now >= self.tenure.proven_at + terms.confirm_interval() * 2;
+        core.rely_on_voters(now, is_late);
+        core.write_voters(now, own, !self.is_proof_old(now));
+        self.drop_request(core, now);
+        if let Some((index, Some(attempt))) = &mut self.dropping {
+            let index = *index;
+            attempt.send_if_due(core, now, CALL_TIMEOUT, || {
+                Call::Change(Change::DropSwitchover { index })
+            });
+        }
+        if let Some(restore) = &mut self.restore {
+            restore.send_if_due(core, now, CALL_TIMEOUT, || {
+                Call::Change(Change::Restore(own.clone()))
+            });
+        }
+    }
+
+    /// Handles what a watch shows. That is a reason to look, and no more.
+    pub(super) fn on_watch_result(
+        &mut self,
+        core: &Core,
+        now: Timestamp,
+        own: &SessionId,
+        read: &LockRead,
+    ) {
+        if !is_ours(core, own, &read.state) {
+            self.confirm_again(now);
+        }
+    }
+
+    /// Makes sure that a confirm is sent from now on.
+    fn confirm_again(&mut self, now: Timestamp) {
+        if self.confirm.is_under_way() {
+            self.again = true;
+        } else {
+            self.confirm.hurry(now);
+        }
+    }
+
+    pub(super) fn completed(
+        &mut self,
+        core: &mut Core,
+        now: Timestamp,
+        op: OpId,
+        own: &SessionId,
+        result: Result<Answer, Failure>,
+    ) -> Option<Next> {
+        if let Some(sent) = self.confirm.answered_by(op) {
+            if result.is_err() && sent.issued_at < self.tenure.proven_at {
+                // A confirm that was sent later has already been answered.
+                return None;
+            }
+            if matches!(&result, Ok(Answer::Lock(read)) if core.is_overtaken(sent, &read.state)) {
+                return None;
+            }
+            core.note(Doing::Reading, &result);
+            return self.confirmed(core, now, sent, own, result);
+        }
+        if let Some((_, attempt)) = &mut self.dropping
+            && attempt
+                .as_ref()
+                .is_some_and(|attempt| attempt.answered_by(op).is_some())
+        {
+            // The answer does not matter: this leader does not follow the request, and neither does
+            // the next one.
+            *attempt = None;
+            return None;
+        }
+        self.restore.as_ref()?.answered_by(op)?;
+        core.note(Doing::Locking, &result);
+        // The next confirm will show whether that worked.
+        self.restore = Some(Attempt::Due(now + RESTORE_PAUSE));
+        None
+    }
+
+    fn confirmed(
+        &mut self,
+        core: &mut Core,
+        now: Timestamp,
+        sent: Pending,
+        own: &SessionId,
+        result: Result<Answer, Failure>,
+    ) -> Option<Next> {
+        let interval = self.tenure.lease.terms().confirm_interval();
+        let again = core::mem::take(&mut self.again);
+        let Ok(Answer::Lock(read)) = result else {
+            if result.is_ok() && !core.params.terms.keeps(Rule::ConfirmByConsistentRead) {
+                self.prolong(core, sent, now, again);
+                return None;
+            }
+            core.record_sign_of_life();
+            // A confirm that timed out has used up its interval. One that failed at once is
+            // repeated after a part of the interval.
+            let retry = now + jitter(interval / 4, &mut core.rng);
+            self.confirm
+                .schedule_next(sent, retry.max(sent.issued_at + interval / 2));
+            return None;
+        };
+        let state = &read.state;
+        if core.is_left_to_us(state) {
+            // Our session has ended, and nobody else has had the lock.
+            return Some(Next::SessionGone);
+        }
+        let ending = match state {
+            LockState::Held {
+                by, index, list, ..
+            } if by == own => {
+                core.observe_lock(now, *index, *list);
+                core.record_answer_time(now.since(sent.issued_at));
+                self.prolong(core, sent, now, again);
+                core.record_sign_of_life();
+                core.record_lock_state(now, &read);
+                core.peers.beat_now(now);
+                self.tenure.taken_at = self.tenure.taken_at.or(state.index());
+                match &self.restore {
+                    None if !is_ours(core, own, state) => {
+                        core.overwritten += 1;
+                        self.restore = Some(Attempt::Due(now));
+                    }
+                    Some(Attempt::Due(_)) if is_ours(core, own, state) => {
+                        self.restore = None;
+                    }
+                    None | Some(_) => {}
+                }
+                return Some(Next::Seen(read.index));
+            }
+            LockState::Held { .. }
+            | LockState::Missing
+            | LockState::Released { .. }
+            | LockState::Abandoned { .. }
+            | LockState::NotALock { .. } => ending_of(state),
+        };
+        Some(Next::StandBy(
+            Standby::seeing(core, now, read.state),
+            ending,
+        ))
+    }
+
+    /// Returns when to send a confirm that is due at `at`. With several groups, that is a little
+    /// earlier, at an instant at which the other groups of the process can confirm, too.
+    fn shared_confirm_time(&self, core: &Core, at: Timestamp) -> Timestamp {
+        if !core.params.options.one_of_many {
+            return at;
+        }
+        core.shared_instant(at, self.tenure.lease.terms().confirm_interval())
+    }
+
+    /// Returns whether the lease no longer rests on a proof of the store, although there should have
+    /// been one.
+    pub(super) fn stands_on_voters(&self, now: Timestamp) -> bool {
+        let terms = *self.tenure.lease.terms();
+        self.is_proof_old(now) && !Lease::new(terms, self.tenure.proven_at).is_live(now)
+    }
+
+    /// Returns whether there should have been another proof of the store by now.
+    pub(super) fn is_proof_old(&self, now: Timestamp) -> bool {
+        now >= self.tenure.proven_at + self.tenure.lease.terms().relaxed_interval() * 2
+    }
+
+    /// Returns when a voter has missed a question, if the oldest answer is to one sent at `at`.
+    fn missed_at(&self, at: Timestamp) -> Timestamp {
+        at.max(self.tenure.proven_at) + self.tenure.lease.terms().confirm_interval()
+    }
+
+    /// Makes the lease count from this proof, unless there was a newer one.
+    fn prolong(&mut self, core: &Core, sent: Pending, now: Timestamp, again: bool) {
+        let terms = *self.tenure.lease.terms();
+        let lease = Lease::from_confirm(terms, sent.issued_at, now);
+        if self.is_proof_old(now) {
+            self.confirmed_since = now;
+        }
+        self.tenure.prove(lease, sent.issued_at);
+        // The voters of a crowd answer too rarely for that.
+        let is_backed = core.backed().is_some_and(|at| now < self.missed_at(at));
+        self.relaxed = is_backed && !core.params.options.in_crowd && !core.lease_is_to_grow();
+        let interval = match self.relaxed {
+            true => terms.relaxed_interval(),
+            false => terms.confirm_interval(),
+        };
+        self.confirm.schedule_next(sent, sent.issued_at + interval);
+        if again {
+            self.confirm.hurry(now);
+        }
+    }
+}
+
+/// Returns why a leader leads no more whose lock is in this state.
+pub(super) fn ending_of(state: &LockState) -> Ending {
+    match state {
+        LockState::Held { by, value, .. } => Ending::TakenBy(Holder {
+            session: by.clone(),
+            value: value.clone(),
+        }),
+        LockState::Missing => Ending::KeyDeleted,
+        LockState::Released { .. } | LockState::Abandoned { .. } | LockState::NotALock { .. } => {
+            Ending::Unlocked
+        }
+    }
+}
+
+/// Returns whether our session holds the lock, and the key says what we write into it.
+fn is_ours(core: &Core, own: &SessionId, state: &LockState) -> bool {
+    let LockState::Held {
+        by,
+        value,
+        is_marked,
+        ..
+    } = state
+    else {
+        return false;
+    };
+    by == own && *is_marked && *value == core.params.value
+}

@@ -1,0 +1,151 @@
+//! Pure: a check in Consul that passes only as long as this daemon runs. With it, a daemon that is
+//! killed or frozen is noticed before its session's TTL is over.
+//!
+//! The check is passed when a renewal or a confirm has been answered, and never by a timer: a
+//! daemon that does not run does not pass it. A renewal or confirm that has failed or is overdue
+//! counts, too, as long as the last proof is still good: a leader's lease, or the session's TTL.
+//! Until then, this daemon rides out a Consul that has no leader. When Consul has a leader again,
+//! it must not end our session because of that time. Passing the check too often makes a session
+//! live longer, but never a lease.
+
+use core::time::Duration;
+
+use super::{CALL_TIMEOUT, Core};
+use crate::election::call::{Answer, Call, Failure, FailureKind, OpId, Pending};
+use crate::election::status::{Doing, Feature};
+use crate::election::time::Timestamp;
+
+#[derive(Debug, Default)]
+pub(super) struct Liveness {
+    /// What the agent last learned about us: whether we lead. `None` if it does not know the check.
+    registered_leads: Option<bool>,
+    /// Whether an agent may know the check, although we believe that it has forgotten it.
+    may_exist: bool,
+    fed_at: Option<Timestamp>,
+    /// The request under way. If it registers the check, also whether it says that we lead.
+    under_way: Option<(Pending, Option<bool>)>,
+    due: bool,
+}
+
+impl Liveness {
+    /// Records that the check was registered at `at`, for a host that does not lead.
+    pub(super) fn registered(&mut self, at: Timestamp) {
+        self.registered_leads = Some(false);
+        self.may_exist = true;
+        self.fed_at = Some(at);
+    }
+
+    /// Records that the agent may no longer know the check.
+    pub(super) fn forget(&mut self) {
+        self.registered_leads = None;
+    }
+
+    /// Records that the check was removed, or that this was tried.
+    pub(super) fn removed(&mut self) {
+        self.registered_leads = None;
+        self.may_exist = false;
+    }
+
+    pub(super) fn is_registered(&self) -> bool {
+        self.registered_leads.is_some()
+    }
+
+    /// Returns whether a process that stops should remove the check.
+    pub(super) fn may_exist(&self) -> bool {
+        self.may_exist
+    }
+}
+
+impl Core {
+    /// Returns the TTL of the check, if there is one.
+    pub(super) fn liveness_ttl(&self) -> Option<Duration> {
+        let ttl = self.params.options.liveness_ttl?;
+        self.has(Feature::Liveness).then_some(ttl)
+    }
+
+    /// Returns the interval between two renewals of a session, if nothing else proves that we are
+    /// alive.
+    pub(super) fn renewal_interval(&self) -> Duration {
+        let third = self.params.terms.ttl() / 3;
+        let feeding = self
+            .liveness_ttl()
+            .map(|ttl| self.params.terms.feed_interval(ttl));
+        feeding.map_or(third, |feeding| third.min(feeding))
+    }
+
+    /// Records a sign of life: a renewal or a confirm was answered, or has failed while the last
+    /// proof is still good.
+    pub(super) fn record_sign_of_life(&mut self) {
+        self.liveness.due = true;
+    }
+
+    /// Passes the check if there was a sign of life, and the check was last passed long enough ago.
+    pub(super) fn feed(&mut self, now: Timestamp, leads: bool) {
+        if self.liveness.under_way.is_some() {
+            // A sign of life that comes meanwhile counts when this request is answered.
+            return;
+        }
+        let alive = core::mem::take(&mut self.liveness.due);
+        let Some(ttl) = self.liveness_ttl() else {
+            return;
+        };
+        let interval = self.params.terms.feed_interval(ttl);
+        let wrong = self.liveness.registered_leads != Some(leads);
+        // There is about one sign of life per interval. Passing the check a little early is in
+        // time, but leaving one out would be late.
+        let due = self
+            .liveness
+            .fed_at
+            .is_none_or(|at| now >= at + interval * 3 / 4);
+        if !alive || !(due || wrong) {
+            return;
+        }
+        let call = if wrong {
+            Call::RegisterLivenessCheck { leads }
+        } else {
+            Call::PassLivenessCheck
+        };
+        self.liveness.fed_at = Some(now);
+        let pending = self.call(now, interval.min(CALL_TIMEOUT / 2), call);
+        self.liveness.under_way = Some((pending, wrong.then_some(leads)));
+    }
+
+    /// Handles an answer. Returns whether `op` is the id of a request for the liveness check.
+    pub(super) fn liveness_completed(
+        &mut self,
+        op: OpId,
+        result: &Result<Answer, Failure>,
+    ) -> bool {
+        let Some((_, registered_leads)) = self
+            .liveness
+            .under_way
+            .take_if(|(pending, _)| pending.op == op)
+        else {
+            return false;
+        };
+        self.note(Doing::Living, result);
+        match result {
+            Ok(_) => {
+                self.liveness.registered_leads =
+                    registered_leads.or(self.liveness.registered_leads);
+                self.liveness.may_exist |= registered_leads.is_some();
+            }
+            Err(failure) => match failure.kind {
+                // The agent was restarted, and does not know the check any more.
+                FailureKind::CheckMissing => self.liveness.forget(),
+                // A session that is bound to the check cannot do without it. So the check is tried
+                // again even if it was refused.
+                FailureKind::Denied
+                | FailureKind::Refused
+                | FailureKind::CheckCritical
+                | FailureKind::CheckPending
+                | FailureKind::SessionGone
+                | FailureKind::Held
+                | FailureKind::LockDelayed
+                | FailureKind::Changed
+                | FailureKind::Unavailable => self.liveness.fed_at = None,
+            },
+        }
+        true
+    }
+}

@@ -1,0 +1,378 @@
+//! Pure: this host as a member of its group, either as a standby or as the leader.
+//!
+//! Every running daemon is a member: it watches the lock and the other hosts, and frees the lock for them.
+//! It needs a session only to be a candidate, and to take the lock.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use super::group_watch::GroupWatch;
+use super::leading::{HandoverPlan, Leading};
+use super::member_entry::MemberEntry;
+use super::resigning::Resigning;
+use super::session::Session;
+use super::standby::Standby;
+use super::tenure::Tenure;
+use super::watch::{Hint, Watches};
+use super::{Core, DeadlineReason, State};
+use crate::election::backoff::jitter;
+use crate::election::call::{Answer, Failure, OpId};
+use crate::election::session::SessionId;
+use crate::election::status::{Doing, Ending};
+use crate::election::target::Blocker;
+use crate::election::time::Timestamp;
+
+/// How long a watch may stay open before it is sent again. This covers the seconds of Consul's
+/// `wait`, its jitter of a sixteenth, and the way there and back.
+pub(super) const WATCH_TIMEOUT: Duration = Duration::from_secs(13);
+
+/// The shortest time between sending a watch that returns without news and sending the next one.
+pub(super) const WATCH_PACE: Duration = Duration::from_millis(200);
+
+/// The pause before the next watch if the last one returned with news. The requests that follow
+/// from the news go first, and meet less traffic that way. A change during the pause is not missed.
+pub(super) const WATCH_DELAY_AFTER_NEWS: Duration = Duration::from_millis(10);
+
+/// How long a host that could not hold the address lets others go first.
+pub(super) const DELAY_AFTER_SETBACK: Duration = Duration::from_secs(2);
+
+#[derive(Debug)]
+pub(super) struct Member {
+    watches: Watches,
+    group_watch: GroupWatch,
+    entry: MemberEntry,
+    pub(super) position: Position,
+}
+
+#[derive(Debug)]
+pub(super) enum Position {
+    Standby(Standby),
+    Leading(Leading),
+}
+
+impl Member {
+    /// Returns a standby that knows what was proven before the machine ran, if anything was.
+    pub(super) fn new(core: &mut Core, now: Timestamp) -> Self {
+        let mut watches = Watches::new(core, now);
+        let standby = match core.params.proven.clone() {
+            Some(proven) => {
+                watches.proven(proven.read.index);
+                Standby::after(core, proven)
+            }
+            None => Standby::unknown(now),
+        };
+        Self {
+            watches,
+            group_watch: GroupWatch::new(now),
+            entry: MemberEntry::new(now),
+            position: Position::Standby(standby),
+        }
+    }
+
+    /// Looks at everything anew, because a session begins or ends. A wait that has begun goes on.
+    pub(super) fn change_session(&mut self, core: &Core, now: Timestamp, is_adopted: bool) {
+        self.watches = Watches::new(core, now);
+        self.group_watch = GroupWatch::new(now);
+        self.position = Position::Standby(match self.standby() {
+            _ if is_adopted => Standby::adopted(now),
+            Some(standby) => standby.waiting_on(now),
+            None => Standby::unknown(now),
+        });
+    }
+
+    pub(super) const fn standby(&self) -> Option<&Standby> {
+        match &self.position {
+            Position::Standby(standby) => Some(standby),
+            Position::Leading(_) => None,
+        }
+    }
+
+    pub(super) const fn leading(&self) -> Option<&Leading> {
+        match &self.position {
+            Position::Leading(leading) => Some(leading),
+            Position::Standby(_) => None,
+        }
+    }
+
+    /// Returns the time for which this host leads, if it does.
+    pub(super) const fn tenure(&mut self) -> Option<&mut Tenure> {
+        match &mut self.position {
+            Position::Leading(leading) => Some(&mut leading.tenure),
+            Position::Standby(_) => None,
+        }
+    }
+
+    /// Looks at the key at once, unless this host leads.
+    pub(super) fn look_again(&mut self, now: Timestamp) {
+        if let Position::Standby(standby) = &mut self.position {
+            standby.look_again(now);
+        }
+    }
+
+    pub(super) fn deadlines(
+        &self,
+        core: &Core,
+        session: Option<&Session>,
+        into: &mut Vec<(Timestamp, DeadlineReason)>,
+    ) {
+        into.extend(core.question.deadline());
+        into.extend(core.setback_deadline());
+        self.watches.deadlines(into);
+        into.extend(self.group_watch.deadline(core));
+        into.extend(self.entry.deadline(core, session));
+        if let Some(standby) = self.standby() {
+            standby.deadlines(core, session.map(|session| &session.id), into);
+        }
+        let Some(session) = session else { return };
+        session.deadlines(core, into);
+        match &self.position {
+            Position::Standby(standby) => {
+                core.listen_deadlines(into);
+                into.extend(core.reachability_deadline(standby.holder().as_ref()));
+            }
+            Position::Leading(leading) => {
+                leading.deadlines(core, &session.id, into);
+                into.extend(core.beat_deadline());
+            }
+        }
+    }
+
+    pub(super) fn send(
+        &mut self,
+        core: &mut Core,
+        now: Timestamp,
+        mut session: Option<&mut Session>,
+    ) {
+        let own = session.as_ref().map(|session| &session.id);
+        // The datagrams and requests that a takeover waits for go first.
+        match (&mut self.position, own) {
+            (Position::Leading(leading), Some(own)) => {
+                core.beat(now, own);
+                core.send_receipt(now, own);
+                leading.send(core, now, own);
+                self.entry.delete_silent(core, now, leading.tenure.since);
+            }
+            (Position::Leading(_), None) => {}
+            (Position::Standby(standby), own) => {
+                match own {
+                    _ if core.carried.is_some() => {}
+                    Some(own) => {
+                        core.listen(now, own, standby.seen_leader());
+                        core.look_for_neighbours(now);
+                        core.tell_reachability(now, own, standby.holder().as_ref());
+                    }
+                    None => core.follow(standby.holder()),
+                }
+                if core.peers.wants_proof() {
+                    standby.look_again(now);
+                }
+                standby.send(core, now, own);
+            }
+        }
+        if let Some(session) = &mut session {
+            session.renew(core, now);
+            core.feed(now, self.leading().is_some() || core.carried.is_some());
+        }
+        self.watches.send(core, now);
+        core.send_question(now);
+        self.group_watch.send(core, now);
+        if let Some(session) = &mut session {
+            session.candidacy.send(core, now, &session.id);
+        }
+        self.entry.send(core, now, session.as_deref());
+    }
+
+    pub(super) fn next_state(
+        &mut self,
+        core: &mut Core,
+        now: Timestamp,
+        session: &Session,
+    ) -> Option<State> {
+        let registered = session.candidacy.registered;
+        let led_since = self.leading().map(|leading| leading.tenure.since);
+        let give_up = |plan: HandoverPlan| {
+            State::Resigning(Resigning::holding_the_lock(
+                &session.name,
+                &session.id,
+                registered,
+                plan,
+                led_since,
+                now,
+            ))
+        };
+        match &self.position {
+            Position::Leading(leading) if !leading.tenure.lease.is_live(now) => {
+                // The lock may well still be ours. If a proof shows that, this host leads again.
+                core.ending = Some(Ending::LeaseExpired);
+                core.record_lapse();
+                core.peers.hold_off(now);
+                self.position = Position::Standby(Standby::in_doubt(now));
+                self.next_state(core, now, session)
+            }
+            Position::Leading(leading) if core.stopping => {
+                core.take_turn(leading.is_proof_old(now))?;
+                core.ending = Some(Ending::Stopping);
+                Some(give_up(HandoverPlan::default()))
+            }
+            Position::Leading(leading) => {
+                let (ending, plan) = leading.reason_to_resign(core, now, &session.id)?;
+                core.take_turn(leading.is_proof_old(now))?;
+                if let Ending::Blocked(blocker) = &ending {
+                    core.record_setback(now, leading.tenure.since, blocker.clone());
+                }
+                // A host that was not fit may try again as soon as it is fit. By then, the others
+                // have had their turn.
+                if !matches!(ending, Ending::Drained | Ending::Unhealthy(_)) {
+                    core.campaign_after = now + jitter(DELAY_AFTER_SETBACK, &mut core.rng);
+                }
+                core.ending = Some(ending);
+                Some(give_up(plan))
+            }
+            Position::Standby(standby)
+                if !core.stopping
+                    && standby.proofs_come_too_late()
+                    && core.successor(&session.id, None).is_some() =>
+            {
+                core.record_setback(now, now, Blocker::SlowConsul);
+                core.ending = Some(Ending::Blocked(Blocker::SlowConsul));
+                core.campaign_after = now + jitter(DELAY_AFTER_SETBACK, &mut core.rng);
+                Some(give_up(HandoverPlan::default()))
+            }
+            Position::Standby(standby) if core.stopping => {
+                if core.params.options.in_crowd {
+                    core.take_turn(session.is_proof_old(core, now))?;
+                }
+                core.ending = Some(Ending::Stopping);
+                if standby.may_hold() {
+                    return Some(give_up(HandoverPlan::default()));
+                }
+                let id = session.id.clone();
+                Some(State::Resigning(match registered {
+                    true => Resigning::of_a_candidate(&session.name, id, now),
+                    false => Resigning::holding_nothing(id, now),
+                }))
+            }
+            Position::Standby(_) => None,
+        }
+    }
+
+    pub(super) fn completed(
+        &mut self,
+        core: &mut Core,
+        now: Timestamp,
+        op: OpId,
+        mut session: Option<&mut Session>,
+        result: Result<Answer, Failure>,
+    ) -> Option<State> {
+        if let Some(session) = &mut session {
+            if let Some(is_gone) = session.renewed(core, now, op, self.leading().is_some(), &result)
+            {
+                return is_gone.then(|| self.session_gone(core, now, session));
+            }
+            if session
+                .candidacy
+                .completed(core, now, op, &session.id, &result)
+            {
+                return None;
+            }
+        }
+        if let Some(is_read) = self.group_watch.completed(core, now, op, &result) {
+            if is_read && let Some(session) = session {
+                core.end_predecessor(now, &session.id);
+                session.candidacy.compare(core, now, &session.id);
+            }
+            return None;
+        }
+        let own = session.as_ref().map(|session| &session.id);
+        let next = if let Some(hint) = self.watches.completed(core, now, op, &result) {
+            core.note(Doing::Watching, &result);
+            self.on_watch_result(core, now, own, hint?)
+        } else {
+            match &mut self.position {
+                Position::Standby(standby) => standby.completed(core, now, op, own, result),
+                Position::Leading(leading) => leading.completed(core, now, op, own?, result),
+            }
+        };
+        match next? {
+            Next::Seen(index) => self.watches.proven(index),
+            Next::Lead(leading) => {
+                core.begin_to_be_reached();
+                core.vouching.begin_tenure();
+                self.position = Position::Leading(leading);
+            }
+            Next::StandBy(standby, ending) => {
+                core.ending = Some(ending);
+                core.peers.hold_off(now);
+                self.position = Position::Standby(standby);
+                // The session may have died together with the lock.
+                session?.renew_now(now);
+            }
+            Next::SessionGone => return Some(self.session_gone(core, now, session?)),
+        }
+        None
+    }
+
+    /// Destroys the session, although it is said to be gone. If that were wrong, the session would
+    /// live on and keep the lock from everybody, including us. The address need not be off first:
+    /// unlike a release, the end of a session is waited out, and our lease is over
+    /// before that wait is.
+    ///
+    /// A leader goes on until then, and longer if its voters vouch for it.
+    fn session_gone(&mut self, core: &mut Core, now: Timestamp, session: &Session) -> State {
+        let standby = Position::Standby(Standby::unknown(now));
+        match core::mem::replace(&mut self.position, standby) {
+            Position::Leading(leading) if core.params.options.machine.is_some() => {
+                core.carry(now, &session.id, leading.tenure);
+            }
+            Position::Leading(_) => {
+                core.peers.hold_off(now);
+                core.ending = Some(Ending::SessionGone);
+            }
+            standby @ Position::Standby(_) => {
+                self.position = standby;
+                core.ending = Some(Ending::SessionGone);
+            }
+        }
+        State::Resigning(Resigning::holding_nothing(session.id.clone(), now))
+    }
+
+    /// Handles what a watch shows. That never decides anything: it only makes us look.
+    fn on_watch_result(
+        &mut self,
+        core: &mut Core,
+        now: Timestamp,
+        own: Option<&SessionId>,
+        hint: Hint,
+    ) -> Option<Next> {
+        if let Hint::News(read) = &hint {
+            core.record_lock_state(now, read);
+        }
+        match (&mut self.position, hint) {
+            (Position::Standby(standby), Hint::Same(read)) => {
+                standby.compare(now, &read);
+                None
+            }
+            (Position::Leading(_), Hint::Same(_)) => None,
+            (Position::Standby(standby), Hint::News(read)) => {
+                standby.on_watch_result(core, now, own, &read)
+            }
+            (Position::Standby(standby), Hint::Restored(_)) => {
+                standby.restored(now);
+                None
+            }
+            (Position::Leading(leading), Hint::News(read) | Hint::Restored(read)) => {
+                leading.on_watch_result(core, now, own?, &read);
+                None
+            }
+        }
+    }
+}
+
+/// What the member must do after one of its parts has handled an answer.
+pub(super) enum Next {
+    /// A proof was read at this index, which the watches continue from.
+    Seen(u64),
+    Lead(Leading),
+    StandBy(Standby, Ending),
+    SessionGone,
+}

@@ -1,0 +1,141 @@
+//! Pure: the entry by which the leader knows a host that is no candidate, and what entries show of twins.
+//!
+//! It needs no session, so nothing removes it when its daemon dies. A host deletes the entry with its name when
+//! it is a candidate again, and the leader deletes those of hosts that it does not hear. A host that still needs
+//! its entry writes it again. That is how a live twin differs from what this host has left at an earlier address.
+
+use core::time::Duration;
+
+use super::session::Session;
+use super::{CALL_TIMEOUT, Core, DeadlineReason};
+use crate::election::call::{Call, Change};
+use crate::election::candidate::{Contact, GroupRead, Member};
+use crate::election::health::Health;
+use crate::election::rules::Rule;
+use crate::election::time::Timestamp;
+
+/// The pause after each change. The watch shows meanwhile whether it was carried out, so no answer is needed.
+const PACE: Duration = Duration::from_secs(3);
+
+/// For how long a twin counts as present after its last sign.
+const TWIN_LASTS: Duration = Duration::from_secs(30);
+
+/// For how long a leader keeps the entry of a host that does not answer.
+const KEPT: Duration = Duration::from_secs(10 * 60);
+
+#[derive(Debug)]
+pub(super) struct MemberEntry {
+    not_before: Timestamp,
+}
+
+impl MemberEntry {
+    pub(super) const fn new(now: Timestamp) -> Self {
+        Self { not_before: now }
+    }
+
+    pub(super) fn deadline(
+        &self,
+        core: &Core,
+        session: Option<&Session>,
+    ) -> Option<(Timestamp, DeadlineReason)> {
+        wanted(core, session).map(|_| (self.not_before, DeadlineReason::Retry))
+    }
+
+    /// Writes or deletes this host's own entry, if that is due.
+    pub(super) fn send(&mut self, core: &mut Core, now: Timestamp, session: Option<&Session>) {
+        self.change(core, now, wanted(core, session));
+    }
+
+    /// Deletes the entry of a host that has long not answered this one, which has led since `led_since`.
+    pub(super) fn delete_silent(&mut self, core: &mut Core, now: Timestamp, led_since: Timestamp) {
+        let since = core.group.members_since.max(Some(led_since));
+        let is_silent = |member: &&Member| {
+            let heard = core.backing.last_answer_of(&member.value).max(since);
+            heard.is_some_and(|at| now >= at + KEPT)
+        };
+        let silent = core.group.members.iter().find(is_silent).map(deletion);
+        self.change(core, now, silent);
+    }
+
+    fn change(&mut self, core: &mut Core, now: Timestamp, change: Option<Change>) {
+        if let Some(change) = change.filter(|_| now >= self.not_before) {
+            self.not_before = now + core.queued_timeout(PACE);
+            core.call(now, core.queued_timeout(CALL_TIMEOUT), Call::Change(change));
+        }
+    }
+}
+
+impl Core {
+    /// Deletes this host's entry because it stops. A crowd leaves that to the leaders, so that it stops in time.
+    pub(super) fn leave_members(&mut self, now: Timestamp) {
+        let own = self
+            .entry_with_our_name()
+            .filter(|entry| Some(entry.contact) == self.contact);
+        if let Some(own) = own.filter(|_| !self.params.options.in_crowd) {
+            self.call(now, CALL_TIMEOUT, Call::Change(deletion(own)));
+        }
+    }
+
+    /// Looks whether another machine has an entry with our trigger value: one that a session holds, or that was
+    /// written since the last read.
+    pub(super) fn look_for_twin(&mut self, now: Timestamp, read: &GroupRead) {
+        self.twin.take_if(|(_, seen)| now >= *seen + TWIN_LASTS);
+        let Some(own) = self.contact else { return };
+        let (value, group) = (&self.params.value, &self.group);
+        let held = read.candidates.iter().chain(&read.witnesses);
+        let held = held
+            .filter(|it| it.value == *value && !self.has_had(&it.session))
+            .filter_map(|it| it.contact);
+        let is_new = |it: &&Member| group.members_since.is_some() && !group.members.contains(it);
+        let written = read
+            .members
+            .iter()
+            .filter(|it| it.value == *value)
+            .filter(is_new);
+        let is_other =
+            |it: &Contact| it.secret != own.secret && it.address.ip() != own.address.ip();
+        if let Some(twin) = held.chain(written.map(|it| it.contact)).find(is_other) {
+            self.twin = Some((twin.address, now));
+        }
+        if self.twin.is_some() {
+            self.list_beside_twin = read.voters.as_ref().map(|read| read.voters.number);
+        }
+    }
+
+    fn entry_with_our_name(&self) -> Option<&Member> {
+        let mut members = self.group.members.iter();
+        members.find(|member| member.value == self.params.value)
+    }
+}
+
+/// Returns how this host's own entry has to change. A host that is about to be a candidate writes none.
+fn wanted(core: &Core, session: Option<&Session>) -> Option<Change> {
+    let is_read = core.minds_voters() && core.group.members_since.is_some();
+    if !is_read || core.has_withdrawn || core.wants_turn {
+        return None;
+    }
+    let is_renamed =
+        |entry: &&Member| Some(entry.contact) == core.contact && entry.value != core.params.value;
+    if let Some(earlier) = core.group.members.iter().find(is_renamed) {
+        return Some(deletion(earlier));
+    }
+    let entry = core.entry_with_our_name();
+    let is_needed = match session.map(|session| &session.candidacy) {
+        Some(candidacy) if candidacy.registered => return entry.map(deletion),
+        Some(candidacy) => {
+            candidacy.is_taken || !core.stands() && core.fitness() != Health::Unknown
+        }
+        None => true,
+    };
+    let own = (core.contact?, core.params.options.machine);
+    let is_there = entry.is_some_and(|entry| (entry.contact, entry.machine) == own);
+    let keeps_rule = core.params.terms.keeps(Rule::MemberNeedsNoSession);
+    (is_needed && !is_there && keeps_rule).then_some(Change::RegisterMember)
+}
+
+fn deletion(member: &Member) -> Change {
+    Change::UnregisterMember {
+        value: member.value.clone(),
+        index: member.index,
+    }
+}

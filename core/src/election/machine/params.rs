@@ -1,0 +1,120 @@
+//! Pure: the parameters of a machine.
+
+use alloc::string::String;
+use alloc::sync::Arc;
+use core::net::IpAddr;
+use core::time::Duration;
+
+use crate::election::candidate::{AddressesId, Contact};
+use crate::election::health::Health;
+use crate::election::lease::LeaseTerms;
+use crate::election::lock::LockProof;
+use crate::election::note::PreviousSession;
+use crate::election::peer::GroupId;
+use crate::election::target::{VipOrder, VipTarget};
+use crate::election::voters::MachineId;
+
+/// The parameters of one group's machine.
+#[derive(Clone, Debug)]
+pub struct Params {
+    /// The TTL, the lock-delay, and whether this daemon manages the address.
+    pub terms: LeaseTerms,
+    /// The id of the group in datagrams between hosts.
+    pub group: GroupId,
+    /// The trigger value of this host.
+    pub value: String,
+    /// The beginning of our sessions' names. Unique to this group and process.
+    pub session_name: String,
+    /// What the previous process left.
+    pub previous_session: PreviousSession,
+    /// The proof that the lock is abandoned, if this process has made it before the machine starts.
+    pub proven: Option<LockProof>,
+    /// The features that make a takeover faster.
+    pub options: Options,
+}
+
+/// The features that make a takeover faster. Safety does not depend on any of them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Options {
+    /// Whether to be a candidate, and to watch the other candidates.
+    pub candidates: bool,
+    /// The priority of this host as a candidate. Higher is better.
+    pub priority: i32,
+    /// How long a better candidate must be there before it gets the lock. `None` if it never does
+    /// for that reason.
+    pub preempt_after: Option<Duration>,
+    /// The TTL of the liveness check, if there is one.
+    pub liveness_ttl: Option<Duration>,
+    /// The interval between two heartbeats, if any are sent.
+    pub peer_interval: Option<Duration>,
+    /// How other hosts reach this one when the group begins, if they can.
+    pub first_contact: Option<Contact>,
+    /// The machine that this host runs on, if it vouches for leaders that the store does not answer,
+    /// and relies on others that do.
+    pub machine: Option<MachineId>,
+    /// Whether it only does that, and never leads.
+    pub witness: bool,
+    /// Whether this is one of several groups of its process. Then the process's UDP socket repeats
+    /// heartbeats for all of them, and the groups confirm at the same instants, so that their reads
+    /// travel together.
+    pub one_of_many: bool,
+    /// At how many instants in each confirm interval these groups confirm. With one, all reads travel
+    /// together; with more, many groups do not all ask at once. A crowd renews in the same way.
+    pub confirm_slots: u32,
+    /// Whether there are so many of them that a leader is quick only after a calm time.
+    pub waits_for_calm: bool,
+    /// How many hosts the group may have for a leader to be quick. The more groups, the fewer.
+    pub most_quick_hosts: usize,
+    /// Whether there are so many of them that each sends only some of its heartbeats itself.
+    pub in_crowd: bool,
+    /// Which virtual IPs this host would hold, if it manages any.
+    pub addresses: Option<AddressesId>,
+    /// These addresses themselves.
+    pub vips: Arc<[IpAddr]>,
+    /// Whether the driver can tell who has them: see [`Action::Probe`](super::Action::Probe) and
+    /// [`Action::LookForAddress`](super::Action::LookForAddress).
+    pub probes: bool,
+    /// Whether a leader hands over when its address answers no standby.
+    pub gives_up_unanswered: bool,
+    /// The health of this host, until an event changes it.
+    pub health: Health,
+}
+
+impl Default for Options {
+    /// Returns the options of a healthy host that uses none of the features.
+    fn default() -> Self {
+        Self {
+            candidates: false,
+            priority: 0,
+            preempt_after: None,
+            liveness_ttl: None,
+            peer_interval: None,
+            first_contact: None,
+            machine: None,
+            witness: false,
+            one_of_many: false,
+            confirm_slots: 1,
+            waits_for_calm: false,
+            most_quick_hosts: usize::MAX,
+            in_crowd: false,
+            addresses: None,
+            vips: Arc::default(),
+            probes: false,
+            gives_up_unanswered: false,
+            health: Health::Good,
+        }
+    }
+}
+
+impl Params {
+    /// Returns the order for the address that holds until the machine gives another one.
+    pub fn first_order(&self) -> VipOrder {
+        let kept = matches!(self.previous_session, PreviousSession::Adoptable { .. })
+            && self.terms.kernel_suffices();
+        VipOrder::first(if kept {
+            VipTarget::Kept
+        } else {
+            VipTarget::Absent
+        })
+    }
+}

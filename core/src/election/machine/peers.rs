@@ -1,0 +1,571 @@
+//! Pure: sending heartbeats as a leader, and noticing a leader that is no longer heard.
+//!
+//! A host that considers a leader dead may end its session, because a lease holds whatever the
+//! session dies of. A wrong guess costs a failover, but never leads to a second holder. For
+//! clients, it is as bad as a death. So a host ends the leader's session only if all of this is
+//! true:
+//!
+//! - It has heard this leader in this tenure. If heartbeats have never got through, their absence
+//!   proves nothing.
+//! - The leader has missed several heartbeats in a row, for as long as a supervisor may take to
+//!   restart it. It has also been silent for so long that the kernel has removed its address when
+//!   the lock-delay is over ([`LeaseTerms::patience`](crate::election::lease::LeaseTerms)).
+//! - This process itself was running all the time.
+//! - No other candidate that answers hears the leader. If none answers, this host is not the one
+//!   that is cut off ([`HeartbeatMonitor`]).
+//! - Consul has shown the leader as such during this silence, by a consistent read. A host that is
+//!   cut off from Consul is cut off from the leader, too, and its request would be carried out only
+//!   when all is well again.
+//!
+//! A host that has ended a session, or whose own session was ended, does not end another one for a
+//! while. Otherwise a link that comes and goes would move the address back and forth.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use super::heartbeat_monitor::{HeartbeatMonitor, Verdict};
+use super::standby::KnownLeader;
+use super::vouching::RECOVERY;
+use super::{Action, Core, DeadlineReason};
+use crate::election::call::{Answer, Call, Failure, FailureKind, OpId, Pending};
+use crate::election::candidate::Contact;
+use crate::election::peer::{Datagram, Message, Neighbours};
+use crate::election::rules::Rule;
+use crate::election::session::SessionId;
+use crate::election::status::{Doing, Feature, Holder};
+use crate::election::time::Timestamp;
+
+/// For how long we suspect nobody after we have ended a session, or have lost the lead ourselves.
+const HOLD_OFF: Duration = Duration::from_secs(10);
+
+/// The pause before we try again to end a session, and the timeout of one try. A Consul that has
+/// just lost its leader, maybe together with ours, lets requests hang for much longer than it takes
+/// to elect another one.
+const DEPOSE_PAUSE: Duration = Duration::from_millis(250);
+const DEPOSE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// How often a host that is cut off checks whether it still is. Also how soon a host that hears no
+/// leader checks whether it is cut off.
+const CUT_OFF_PACE: Duration = Duration::from_secs(1);
+
+/// How often a host that hears no leader checks that later on. Some networks let no heartbeat
+/// through.
+const UNHEARD_PACE: Duration = Duration::from_secs(60);
+
+/// The time from one heartbeat of a group to its next, if it shares the process's UDP socket with a
+/// crowd. The socket repeats the heartbeat in between. A group with a long lock-delay sends one for each
+/// confirm, and another if that is late.
+const CROWD_BEAT: Duration = Duration::from_millis(800);
+pub const LONGEST_CROWD_BEAT: Duration = Duration::from_millis(3400);
+
+/// How many heartbeats a leader of a crowd sends in a lock-delay while it needs the answers of its voters,
+/// which it takes note of with each of them.
+const BEATS_ON_VOTERS: u32 = 15;
+
+#[derive(Debug)]
+pub(super) struct Peers {
+    /// When our next heartbeat is due, if we lead.
+    beat_at: Timestamp,
+    /// The session in our last heartbeat.
+    led_as: Option<SessionId>,
+    /// When to say again that this leader gives way, if it does.
+    give_way_at: Timestamp,
+    hearing: Option<HeartbeatMonitor>,
+    /// Whether this leader needs the answers of its voters now, because the store is late.
+    needs_voters: bool,
+    /// The session of the last leader that was listened to.
+    followed: Option<SessionId>,
+    /// The last heartbeat of a leader that was not yet seen in the key. It may be the only one.
+    early: Option<((Timestamp, SocketAddr), Datagram)>,
+    /// When the machine wanted to be called. A process that was not running then has heard nobody.
+    due: Option<Timestamp>,
+    not_before: Timestamp,
+    /// When the last consistent read was sent that showed another host as the leader.
+    proven_at: Timestamp,
+    /// Whether a proof is wanted.
+    look: bool,
+    /// Whether Consul has left a read unanswered since the last proof.
+    lost_consul: bool,
+    /// The sequence number of each candidate's newest question.
+    questions: BTreeMap<SessionId, u64>,
+    deposing: Option<(Pending, Holder, Duration)>,
+    /// Whether nobody answers on the network of the address.
+    cut_off: bool,
+    /// When to ask on that network, unless the leader has shown by then that this host is connected
+    /// to it.
+    neighbours_at: Timestamp,
+}
+
+impl Peers {
+    pub(super) fn new(now: Timestamp) -> Self {
+        Self {
+            beat_at: now,
+            led_as: None,
+            give_way_at: now,
+            hearing: None,
+            needs_voters: false,
+            followed: None,
+            early: None,
+            due: None,
+            not_before: now,
+            proven_at: Timestamp::ZERO,
+            look: false,
+            lost_consul: false,
+            questions: BTreeMap::new(),
+            deposing: None,
+            cut_off: false,
+            neighbours_at: now,
+        }
+    }
+
+    /// Makes a heartbeat due now, so that it is sent before anything that follows from the newest
+    /// proof.
+    pub(super) fn beat_now(&mut self, now: Timestamp) {
+        self.beat_at = self.beat_at.min(now);
+    }
+
+    /// Returns whether a proof is wanted, and resets that.
+    pub(super) fn wants_proof(&mut self) -> bool {
+        core::mem::take(&mut self.look)
+    }
+
+    /// Records that a consistent read, sent at `sent_at`, has shown another host as the leader.
+    pub(super) fn proven(&mut self, sent_at: Timestamp) {
+        self.proven_at = sent_at;
+        // What kept Consul's answers from us may have kept the leader's heartbeats from us, too,
+        // and has only just ended.
+        if core::mem::take(&mut self.lost_consul)
+            && let Some(hearing) = &mut self.hearing
+        {
+            hearing.forget_answers();
+        }
+    }
+
+    /// Records that a consistent read was not answered.
+    pub(super) fn not_proven(&mut self) {
+        self.lost_consul = true;
+    }
+
+    /// Suspects nobody for a while.
+    pub(super) fn hold_off(&mut self, now: Timestamp) {
+        self.not_before = now + HOLD_OFF;
+    }
+}
+
+impl Core {
+    /// Records whether this leader needs the answers of its voters from now on. Only one of a crowd has
+    /// to know, because all others take note of each answer.
+    pub(super) fn rely_on_voters(&mut self, now: Timestamp, needs_them: bool) {
+        if !self.params.options.in_crowd {
+            return;
+        }
+        if !core::mem::replace(&mut self.peers.needs_voters, needs_them) && needs_them {
+            self.peers.beat_now(now);
+        }
+    }
+
+    /// Returns the interval between two heartbeats, if any are sent. That does not depend on
+    /// whether we may still read the candidates: the known addresses are good for as long as their
+    /// hosts listen there, and those hosts would end the session of a leader that falls silent.
+    fn peer_interval(&self) -> Option<Duration> {
+        self.params.options.peer_interval
+    }
+
+    /// Sends a heartbeat to all other hosts if one is due.
+    pub(super) fn beat(&mut self, now: Timestamp, own: &SessionId) {
+        self.peers.hearing = None;
+        self.peers.due = None;
+        self.peers.cut_off = false;
+        let Some(interval) = self.peer_interval() else {
+            return;
+        };
+        if now < self.peers.beat_at {
+            return;
+        }
+        // In a crowd, the process's UDP socket repeats this heartbeat in between.
+        let patience = self.tenure_terms().patience(interval);
+        let question = match self.params.options.machine {
+            Some(_) => now.sequence(),
+            None => 0,
+        };
+        let message = Message::Heartbeat { patience, question };
+        self.say_to_all(now, own, own, message);
+        let lock_delay = self.params.terms.lock_delay();
+        let pause = match (self.params.options.in_crowd, self.peers.needs_voters) {
+            (false, _) => Duration::ZERO,
+            (true, false) => (lock_delay / 3).clamp(CROWD_BEAT, LONGEST_CROWD_BEAT),
+            (true, true) => CROWD_BEAT.min(lock_delay / BEATS_ON_VOTERS),
+        };
+        self.peers.beat_at = now + interval.max(pause);
+        self.peers.led_as = Some(own.clone());
+        if self.gives_way() && question != 0 {
+            self.say_giving_way(now);
+        }
+    }
+
+    /// Handles that voters vouch for this host although it does not lead. They take the heartbeats of the other groups
+    /// of its last session for this one's. It first has time to lead again, as after a lease that has run out.
+    pub(super) fn decline_vouching(&mut self, now: Timestamp) {
+        if self.params.options.one_of_many && now >= self.peers.beat_at + RECOVERY {
+            self.say_giving_way(now);
+        }
+    }
+
+    /// Tells the voters not to vouch for this host if another one can lead. The groups of a crowd do not share
+    /// this datagram, so they send it more rarely.
+    fn say_giving_way(&mut self, now: Timestamp) {
+        let Some(own) = self
+            .peers
+            .led_as
+            .clone()
+            .filter(|_| now >= self.peers.give_way_at)
+        else {
+            return;
+        };
+        self.peers.give_way_at = now
+            + match self.params.options.in_crowd {
+                true => CROWD_BEAT,
+                false => self.peer_interval().unwrap_or_default(),
+            };
+        let group = self.params.group;
+        self.say_to_all(now, &own, &own, Message::GivingWay { group });
+    }
+
+    pub(super) fn beat_deadline(&self) -> Option<(Timestamp, DeadlineReason)> {
+        self.peer_interval()
+            .map(|_| (self.peers.beat_at, DeadlineReason::Heartbeat))
+    }
+
+    /// Listens to the leader that this standby sees in the key, and acts if it is silent.
+    pub(super) fn listen(&mut self, now: Timestamp, own: &SessionId, seen: KnownLeader) {
+        let Some(interval) = self.peer_interval().filter(|_| self.has_candidates()) else {
+            self.peers.hearing = None;
+            self.peers.due = None;
+            return;
+        };
+        let absent = self.peers.due.is_some_and(|due| now > due + interval);
+        let leader = match seen {
+            KnownLeader::Leader(leader) if leader.session != *own => leader,
+            KnownLeader::Unknown => {
+                self.peers.due = None;
+                return;
+            }
+            KnownLeader::Leader(_) | KnownLeader::Nobody => {
+                self.peers.hearing = None;
+                self.peers.due = None;
+                return;
+            }
+        };
+        let hearing = match &mut self.peers.hearing {
+            Some(hearing) if hearing.leader.session == leader.session => hearing,
+            _ => {
+                self.peers.neighbours_at = now + CUT_OFF_PACE;
+                self.peers.followed = Some(leader.session.clone());
+                let mut hearing = HeartbeatMonitor::new(leader, now);
+                if let Some((came, said)) = self.peers.early.take()
+                    && said.leader == hearing.leader.session
+                    && let Message::Heartbeat { patience, .. } = said.message
+                {
+                    hearing.heartbeat(came, said.sequence, patience);
+                }
+                self.peers.hearing.insert(hearing)
+            }
+        };
+        if absent {
+            hearing.restart(now);
+        }
+        // A leader of an earlier version sends its heartbeats only to hosts with a candidate entry.
+        if self.group.by_session(own).is_none() {
+            hearing.require_new_heartbeat(now);
+        }
+        let keeps_rule = self.params.terms.keeps(Rule::CutOffDeposesNobody);
+        match hearing.verdict(now, interval) {
+            Verdict::Wait(_) => {}
+            Verdict::Ask { first } => {
+                hearing.asked(now, now.sequence(), first);
+                let leader = hearing.leader.session.clone();
+                if first {
+                    self.peers.look = true;
+                    // Answers that come later are of no use.
+                    let within = interval * 3 / 2;
+                    self.actions.push(Action::AskNeighbours {
+                        leader: hearing.leader_host(),
+                        within,
+                    });
+                }
+                self.say_to_all(now, own, &leader, Message::Question);
+            }
+            Verdict::Silent { alone: true, .. } if keeps_rule => hearing.restart(now),
+            Verdict::Silent { asked_at, .. } => self.depose(now, asked_at),
+        }
+        self.peers.due = self.next_look(now, interval);
+    }
+
+    /// Follows the leader without a session: its heartbeats are answered, but its silence is not judged.
+    pub(super) fn follow(&mut self, leader: Option<Holder>) {
+        self.peers.hearing = None;
+        self.peers.due = None;
+        if let Some(leader) = leader {
+            self.peers.followed = Some(leader.session);
+        }
+    }
+
+    /// Records who answers on the network of the address.
+    pub(super) fn record_neighbours(&mut self, now: Timestamp, neighbours: Neighbours) {
+        self.peers.cut_off = neighbours == Neighbours::Nobody;
+        match neighbours {
+            Neighbours::Others(at) => {
+                if let Some(hearing) = &mut self.peers.hearing {
+                    hearing.connected(at.min(now));
+                }
+            }
+            Neighbours::LeaderHost => {}
+            Neighbours::Nobody => self.peers.neighbours_at = now + CUT_OFF_PACE,
+        }
+    }
+
+    /// Returns whether this host seems to be cut off, so that nobody could reach the address here.
+    pub(super) const fn is_cut_off(&self) -> bool {
+        self.peers.cut_off
+    }
+
+    /// Asks who answers on the network of the address, if no heartbeat shows that this host is
+    /// connected to it. It may have been cut off from that network since it was started.
+    pub(super) fn look_for_neighbours(&mut self, now: Timestamp) {
+        if self.neighbours_due().is_some_and(|at| now >= at) {
+            self.peers.neighbours_at = now + UNHEARD_PACE;
+            let leader = self.listens_to();
+            let leader = leader.and_then(|leader| self.group.by_session(leader)?.contact);
+            self.actions.push(Action::AskNeighbours {
+                leader: leader.map(|contact| contact.address.ip()),
+                within: CUT_OFF_PACE / 2,
+            });
+        }
+    }
+
+    fn neighbours_due(&self) -> Option<Timestamp> {
+        let hearing = self.peers.hearing.as_ref();
+        let unheard = hearing.is_some_and(|hearing| hearing.heard_at().is_none());
+        (self.peers.cut_off || unheard).then_some(self.peers.neighbours_at)
+    }
+
+    /// Records that this host receives datagrams at another address from now on. Until the leader
+    /// knows that, its heartbeats go to the old one.
+    pub(super) fn moved(&mut self, now: Timestamp, contact: Option<Contact>) {
+        self.contact = contact;
+        if contact.is_some() && self.params.options.machine.is_some() {
+            // A clone may have had this address until now, and have vouched from it.
+            self.vouching.promise(now);
+            self.record_group();
+        }
+        if let Some(hearing) = &mut self.peers.hearing {
+            hearing.require_new_heartbeat(now);
+        }
+    }
+
+    /// Returns whether the leader was heard, and nothing has cast doubt on it or on this host since.
+    pub(super) fn hears_leader(&self) -> bool {
+        let hearing = self.peers.hearing.as_ref();
+        !self.peers.cut_off && hearing.is_some_and(HeartbeatMonitor::is_undoubted)
+    }
+
+    /// Returns whether the leader's last heartbeat was that of a leader whose lease is shorter than usual.
+    /// `None` if no heartbeat is known.
+    pub(super) fn hears_quick_leader(&self) -> Option<bool> {
+        let said = self.peers.hearing.as_ref()?.patience()?;
+        Some(said < self.params.terms.patience(self.peer_interval()?))
+    }
+
+    pub(super) fn listens_to(&self) -> Option<&SessionId> {
+        let hearing = self.peers.hearing.as_ref();
+        hearing.map(|hearing| &hearing.leader.session)
+    }
+
+    /// Returns the session of the last leader that was listened to. It may go on after its session has
+    /// ended, if this host vouches for it.
+    pub(super) const fn last_followed(&self) -> Option<&SessionId> {
+        self.peers.followed.as_ref()
+    }
+
+    /// Ends the session of the silent leader, if we may. The others were first asked about it at
+    /// `asked_at`.
+    fn depose(&mut self, now: Timestamp, asked_at: Timestamp) {
+        let Some(hearing) = &self.peers.hearing else {
+            return;
+        };
+        if now < self.peers.not_before || !self.may_depose() {
+            return;
+        }
+        if self.peers.proven_at < asked_at {
+            self.peers.look = true;
+            self.peers.not_before = now + DEPOSE_PAUSE;
+            return;
+        }
+        let (leader, silence) = (hearing.leader.clone(), hearing.silence(now));
+        let call = Call::Depose(leader.session.clone());
+        let pending = self.call(now, DEPOSE_TIMEOUT, call);
+        self.peers.deposing = Some((pending, leader, silence));
+    }
+
+    fn may_depose(&self) -> bool {
+        self.peers.deposing.is_none() && self.stands() && self.has(Feature::PeerWatch)
+    }
+
+    fn next_look(&self, now: Timestamp, interval: Duration) -> Option<Timestamp> {
+        match self.peers.hearing.as_ref()?.verdict(now, interval) {
+            Verdict::Wait(at) => at,
+            Verdict::Ask { .. } => Some(now),
+            Verdict::Silent { .. } => self.may_depose().then(|| self.peers.not_before.max(now)),
+        }
+    }
+
+    pub(super) fn listen_deadlines(&self, into: &mut Vec<(Timestamp, DeadlineReason)>) {
+        into.extend(self.peers.due.map(|at| (at, DeadlineReason::Silence)));
+        into.extend(self.neighbours_due().map(|at| (at, DeadlineReason::CutOff)));
+    }
+
+    /// Records that this process has run all the time, although the machine was not called.
+    pub(super) fn was_running(&mut self, now: Timestamp) {
+        self.peers.due = self.peers.due.map(|due| due.max(now));
+    }
+
+    /// Handles a datagram from another host. It is ignored if it is old, or does not fit the
+    /// current state.
+    pub(super) fn heard(
+        &mut self,
+        now: Timestamp,
+        came: (Timestamp, SocketAddr),
+        own: Option<&SessionId>,
+        said: Datagram,
+    ) {
+        let Some(interval) = self.peer_interval() else {
+            return;
+        };
+        if let Message::Asked { group, silence } = said.message {
+            if own == Some(&said.leader) && group == self.params.group {
+                self.record_told(now, said, silence);
+            }
+            return;
+        }
+        let hearing = self.peers.hearing.as_mut();
+        let Some(hearing) = hearing.filter(|hearing| hearing.leader.session == said.leader) else {
+            if matches!(said.message, Message::Heartbeat { .. }) && said.from == said.leader {
+                self.peers.early = Some((came, said));
+            }
+            return;
+        };
+        match said.message {
+            // Those that matter have been handled already.
+            Message::Given { .. } | Message::GivingWay { .. } | Message::Asked { .. } => {}
+            Message::Heartbeat { patience, .. } => {
+                if said.from == said.leader {
+                    self.peers.cut_off = false;
+                    hearing.heartbeat(came, said.sequence, patience);
+                }
+            }
+            Message::Question => {
+                let (Some(own), Some(heard_at)) = (own, hearing.heard_at()) else {
+                    return;
+                };
+                let last = self.peers.questions.get(&said.from);
+                let asker = self.group.by_session(&said.from);
+                let contact = asker.and_then(|candidate| candidate.contact);
+                let Some(Contact { secret, .. }) =
+                    contact.filter(|_| last.is_none_or(|last| said.sequence > *last))
+                else {
+                    return;
+                };
+                // The answer goes to the address that the question came from. The asker's entry may
+                // still have an older one.
+                let contact = Contact {
+                    address: came.1,
+                    secret,
+                };
+                let group = &self.group;
+                self.peers
+                    .questions
+                    .retain(|session, _| group.by_session(session).is_some());
+                self.peers.questions.insert(said.from, said.sequence);
+                let message = Message::Heard {
+                    question: said.sequence,
+                    ago: now.since(heard_at),
+                };
+                let datagram = Datagram {
+                    from: own.clone(),
+                    leader: said.leader,
+                    sequence: now.sequence(),
+                    message,
+                };
+                self.say(contact, datagram);
+            }
+            Message::Heard { question, ago } => hearing.answered(now, question, ago, interval),
+        }
+    }
+
+    /// Handles the answer to the request that ends a silent leader's session. Returns whether that
+    /// session is gone, or `None` if `op` is the id of another request.
+    pub(super) fn deposed(
+        &mut self,
+        now: Timestamp,
+        op: OpId,
+        result: &Result<Answer, Failure>,
+    ) -> Option<bool> {
+        let deposing = &mut self.peers.deposing;
+        let (_, leader, silence) = deposing.take_if(|(pending, _, _)| pending.op == op)?;
+        self.note(Doing::Deposing, result);
+        let gone = match result {
+            Ok(_) => true,
+            Err(failure) if failure.is_final() => {
+                self.disable_feature(Feature::PeerWatch, failure);
+                false
+            }
+            Err(failure) => failure.kind == FailureKind::SessionGone,
+        };
+        if gone {
+            self.deposed = Some((leader, silence));
+            self.peers.hold_off(now);
+        } else {
+            self.peers.not_before = self.peers.not_before.max(now + DEPOSE_PAUSE);
+        }
+        Some(gone)
+    }
+
+    /// Sends a message about `leader` to all other candidates.
+    fn say_to_all(
+        &mut self,
+        now: Timestamp,
+        own: &SessionId,
+        leader: &SessionId,
+        message: Message,
+    ) {
+        let audience = self.group.datagram_receivers(now, own);
+        // An entry of this host's last session is not another host.
+        let mut contacts: Vec<_> = audience
+            .filter(|candidate| {
+                candidate.session != *leader && candidate.value != self.params.value
+            })
+            .filter_map(|candidate| candidate.contact)
+            .collect();
+        if message != Message::Question {
+            // A leader speaks to all members, and to voters whose entry has gone.
+            let members = self.group.members.iter();
+            let members = members.filter(|member| member.value != self.params.value);
+            for contact in members.map(|it| it.contact).chain(self.backing.contacts()) {
+                if !contacts.contains(&contact) {
+                    contacts.push(contact);
+                }
+            }
+        }
+        for contact in contacts {
+            let datagram = Datagram {
+                from: own.clone(),
+                leader: leader.clone(),
+                sequence: now.sequence(),
+                message,
+            };
+            self.say(contact, datagram);
+        }
+    }
+}

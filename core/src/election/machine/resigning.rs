@@ -1,0 +1,486 @@
+//! Pure: giving everything up in the only safe order: first the address, then the lock, then the
+//! session.
+//!
+//! A session that gets here is **spent**. A release that was sent may take effect at any later
+//! time. So whatever the store answers, the session is destroyed, and it never leads again, in any
+//! process. That it is spent is written down before the release is sent. If it cannot be written
+//! down, no release is sent. The session is destroyed at once instead, and everybody waits out its
+//! lock-delay.
+
+use alloc::borrow::ToOwned;
+use alloc::string::String;
+use core::time::Duration;
+
+use super::attempt::Attempt;
+use super::joining::Joining;
+use super::leading::HandoverPlan;
+use super::notice::Notice;
+use super::session::Session;
+use super::vacating::Vacating;
+use super::{CALL_TIMEOUT, Core, DeadlineReason, LOW_PRIORITY_DELAY, State};
+use crate::election::backoff::Backoff;
+use crate::election::call::{Answer, Call, Change, Failure, FailureKind, OpId, Successor};
+use crate::election::note::Note;
+use crate::election::peer::Datagram;
+use crate::election::rules::Rule;
+use crate::election::session::SessionId;
+use crate::election::status::{Doing, Outcome};
+use crate::election::time::Timestamp;
+
+/// How long a stop waits for the liveness check to be removed. Consul would do that by itself
+/// later.
+pub(super) const DEREGISTER_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// How long one of many groups waits for the answer to its handover or release. The process has
+/// only a limited number of requests under way at a time. Nobody has the address meanwhile, but if
+/// the group gave up earlier, everybody would have to wait for the lock-delay.
+const MANY_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long a candidate that stops waits for each of the two answers that show whether it has just
+/// been given the lock.
+const WITHDRAW_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// The same for one of several groups, whose requests wait behind those of the others. If it gave up
+/// earlier, a lock that it was given would end with its session, and everybody would wait for the lock-delay.
+const MANY_WITHDRAW_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How often a process that is stopping tries to destroy its session.
+const STOPPING_TRIES: u32 = 2;
+
+#[derive(Debug)]
+pub(super) struct Resigning {
+    pub(super) session: SessionId,
+    /// Whether the session's candidate entry exists.
+    registered: bool,
+    /// Who should get the lock.
+    plan: HandoverPlan,
+    /// Since when this host has led, if it has.
+    led_since: Option<Timestamp>,
+    step: Step,
+    backoff: Backoff,
+    /// How often the session could not be destroyed. Counted anew when the process begins to stop.
+    tries: u32,
+    hurried: bool,
+    /// Until when heartbeats tell the other hosts that the process is alive, if it sends any.
+    heard_until: Option<Timestamp>,
+    /// Whether the store has carried out the handover or the release.
+    has_given_away: bool,
+}
+
+#[derive(Debug)]
+enum Step {
+    /// Leaving the candidates, so that no leader hands over to the session any more.
+    Withdraw {
+        name: String,
+        attempt: Attempt,
+    },
+    /// Reading whether a leader has handed over to the session before that.
+    Look {
+        name: String,
+        attempt: Attempt,
+    },
+    /// Waiting until the kernel has said that the address is off.
+    AddressOff {
+        /// The name of the session, to be written down.
+        name: String,
+    },
+    /// Waiting until it is written down that the session is spent.
+    Spend(OpId),
+    /// Waiting until vip-manager has taken the address off.
+    Vacate(Vacating),
+    HandOver(Successor, Attempt),
+    /// Waiting until the successor says that it leads.
+    Receipt(Notice),
+    Release(Attempt),
+    Destroy(Attempt),
+    /// The process is stopping, and removes its liveness check.
+    Deregister(Attempt),
+}
+
+impl Resigning {
+    /// Gives up a session that may hold the lock. Starts with the address.
+    pub(super) fn holding_the_lock(
+        name: &str,
+        session: &SessionId,
+        registered: bool,
+        plan: HandoverPlan,
+        led_since: Option<Timestamp>,
+        now: Timestamp,
+    ) -> Self {
+        Self {
+            session: session.clone(),
+            registered,
+            heard_until: Some(now + MANY_TIMEOUT),
+            plan,
+            led_since,
+            step: Step::AddressOff {
+                name: name.to_owned(),
+            },
+            backoff: Backoff::default(),
+            tries: 0,
+            hurried: false,
+            has_given_away: false,
+        }
+    }
+
+    /// Gives up a session that holds nothing, or is said to be gone. Starts with the session.
+    pub(super) fn holding_nothing(session: SessionId, now: Timestamp) -> Self {
+        let step = Step::Destroy(Attempt::Due(now));
+        Self {
+            session,
+            registered: false,
+            plan: HandoverPlan::default(),
+            led_since: None,
+            step,
+            backoff: Backoff::default(),
+            tries: 0,
+            hurried: false,
+            has_given_away: false,
+            heard_until: None,
+        }
+    }
+
+    /// Gives up the session of a candidate that does not hold the lock, as far as it knows. A leader
+    /// may be handing over to it at this moment. If the session ended with the lock, everybody would
+    /// have to wait for the lock-delay. So the host leaves the candidates, and then looks.
+    pub(super) fn of_a_candidate(name: &str, session: SessionId, now: Timestamp) -> Self {
+        let step = Step::Withdraw {
+            name: name.to_owned(),
+            attempt: Attempt::Due(now),
+        };
+        Self {
+            step,
+            ..Self::holding_nothing(session, now)
+        }
+    }
+
+    pub(super) fn deadline(&self, core: &Core) -> Option<(Timestamp, DeadlineReason)> {
+        let next = match &self.step {
+            Step::AddressOff { .. } | Step::Spend(_) => None,
+            Step::Vacate(vacating) => vacating.deadline(),
+            Step::Receipt(notice) => Some((notice.due, DeadlineReason::Retry)),
+            Step::Withdraw { attempt, .. }
+            | Step::Look { attempt, .. }
+            | Step::HandOver(_, attempt)
+            | Step::Release(attempt)
+            | Step::Destroy(attempt)
+            | Step::Deregister(attempt) => attempt.deadline(DeadlineReason::Retry),
+        };
+        let beat = core
+            .beat_deadline()
+            .filter(|(at, _)| self.is_heard(core, *at));
+        [next, beat].into_iter().flatten().min()
+    }
+
+    /// Returns whether heartbeats should tell the other hosts at `at` that the process is alive. A
+    /// process with many groups gives their locks away one after the other. A host that considered
+    /// it dead meanwhile would end the session of all of them. This is limited in time, because
+    /// this host may be cut off. The wait for vip-manager has its own limit.
+    fn is_heard(&self, core: &Core, at: Timestamp) -> bool {
+        let until = self.heard_until.filter(|_| self.holds_the_lock());
+        core.params.options.one_of_many && until.is_some_and(|until| at < until)
+            || matches!(self.step, Step::Vacate(_))
+    }
+
+    /// Returns whether the session still has the lock, as far as it knows.
+    pub(super) fn holds_the_lock(&self) -> bool {
+        match &self.step {
+            Step::AddressOff { .. }
+            | Step::Spend(_)
+            | Step::Vacate(_)
+            | Step::HandOver(..)
+            | Step::Release(_) => true,
+            Step::Withdraw { .. }
+            | Step::Look { .. }
+            | Step::Receipt(_)
+            | Step::Destroy(_)
+            | Step::Deregister(_) => false,
+        }
+    }
+
+    /// Returns whether other groups should wait: the store or the successor is still busy with this one. Nobody
+    /// waits for a group that has to try again.
+    pub(super) fn uses_turn(&self) -> bool {
+        matches!(self.step, Step::Receipt(_)) || !self.has_given_away && self.tries == 0
+    }
+
+    /// Goes on if this datagram is the successor's receipt.
+    pub(super) fn heard(&mut self, core: &Core, now: Timestamp, said: &Datagram) {
+        if matches!(&self.step, Step::Receipt(notice) if notice.is_answered_by(core, said)) {
+            self.step = Step::Destroy(Attempt::Due(now));
+        }
+    }
+
+    pub(super) fn next_state(&mut self, core: &mut Core, now: Timestamp) -> Option<State> {
+        let terms = core.params.terms;
+        if let Step::AddressOff { name } = &self.step
+            && (core.vip_is_off() || !terms.keeps(Rule::ReleaseAfterAddressOff))
+        {
+            self.step = if terms.keeps(Rule::SpentSessionNeverLeads) {
+                Step::Spend(core.remember(Note::Spent {
+                    name: name.clone(),
+                    session: self.session.clone(),
+                }))
+            } else {
+                self.give_away(core, now)
+            };
+        }
+        if core.stopping && !self.hurried {
+            self.hurried = true;
+            self.tries = 0;
+            if let Step::Destroy(Attempt::Due(_)) = self.step {
+                self.step = Step::Destroy(Attempt::Due(now));
+            }
+        }
+        None
+    }
+
+    pub(super) fn send(&mut self, core: &mut Core, now: Timestamp) {
+        if self.is_heard(core, now) {
+            core.beat(now, &self.session);
+        } else {
+            // A process that was frozen may have missed the last heartbeat. It is not due any more.
+            self.heard_until = None;
+        }
+        if let Step::Receipt(notice) = &mut self.step
+            && !notice.repeat(core, now, &self.session)
+        {
+            self.step = Step::Destroy(Attempt::Due(now));
+        }
+        let (session, registered) = (&self.session, self.registered);
+        let (timeout, withdraw_timeout) = match core.params.options.one_of_many {
+            true => (core.queued_timeout(MANY_TIMEOUT), MANY_WITHDRAW_TIMEOUT),
+            false => (CALL_TIMEOUT / 2, WITHDRAW_TIMEOUT),
+        };
+        let withdraw_timeout = core.queued_timeout(withdraw_timeout).min(MANY_TIMEOUT);
+        match &mut self.step {
+            Step::AddressOff { .. } | Step::Spend(_) | Step::Receipt(_) => {}
+            Step::Vacate(vacating) => vacating.send(core, now, session, timeout),
+            Step::Withdraw { attempt, .. } => {
+                attempt.send_if_due(core, now, withdraw_timeout, || {
+                    Call::Change(Change::UnregisterCandidate(session.clone()))
+                });
+            }
+            Step::Look { attempt, .. } => {
+                attempt.send_if_due(core, now, withdraw_timeout, || Call::Read);
+            }
+            Step::HandOver(successor, attempt) => {
+                attempt.send_if_due(core, now, timeout, || {
+                    Call::Change(Change::HandOver {
+                        session: session.clone(),
+                        registered,
+                        successor: successor.clone(),
+                        requested: self.plan.requested,
+                    })
+                });
+            }
+            Step::Release(attempt) => {
+                attempt.send_if_due(core, now, timeout, || {
+                    Call::Change(Change::Release {
+                        session: session.clone(),
+                        registered,
+                    })
+                });
+            }
+            Step::Deregister(attempt) => {
+                attempt.send_if_due(core, now, DEREGISTER_TIMEOUT, || {
+                    Call::DeregisterLivenessCheck
+                });
+            }
+            Step::Destroy(attempt) => {
+                let timeout = self.backoff.patience(CALL_TIMEOUT / 2);
+                attempt.send_if_due(core, now, timeout, || Call::DestroySession(session.clone()));
+            }
+        }
+    }
+
+    /// Returns the step that gives the lock to the successor in one transaction or, without a
+    /// successor, to the first host that asks for it.
+    fn give_away(&self, core: &Core, now: Timestamp) -> Step {
+        let to = self.plan.to.as_deref();
+        let successor = core
+            .has_candidates()
+            .then(|| core.successor(&self.session, to));
+        match successor.flatten() {
+            Some(successor) => Step::HandOver(successor, Attempt::Due(now)),
+            None => Step::Release(Attempt::Due(now)),
+        }
+    }
+
+    /// Returns what follows from a failed request if the rule is broken that a spent session never
+    /// leads again.
+    fn lead_again(
+        &self,
+        core: &Core,
+        now: Timestamp,
+        result: &Result<Answer, Failure>,
+    ) -> Option<State> {
+        let broken = !core.params.terms.keeps(Rule::SpentSessionNeverLeads);
+        (broken && result.is_err() && !core.stopping).then(|| {
+            // Nothing is written down about this session, so it needs no name.
+            State::InSession(Session::adopted(
+                core,
+                String::new(),
+                self.session.clone(),
+                now,
+            ))
+        })
+    }
+
+    pub(super) fn remembered(&mut self, core: &Core, now: Timestamp, op: OpId, kept: bool) {
+        if !matches!(self.step, Step::Spend(waiting) if waiting == op) {
+            return;
+        }
+        let is_beside_manager = core.params.options.probes && !core.params.terms.is_managed();
+        self.step = match (kept, is_beside_manager) {
+            (true, true) => Step::Vacate(Vacating::new(now, self.led_since.unwrap_or(now))),
+            (true, false) => self.give_away(core, now),
+            (false, _) => Step::Destroy(Attempt::Due(now)),
+        };
+    }
+
+    pub(super) fn looked(
+        &mut self,
+        core: &mut Core,
+        now: Timestamp,
+        stays_for: Option<Duration>,
+        is_seen: bool,
+    ) {
+        if let Step::Vacate(vacating) = &mut self.step
+            && vacating.looked(now, stays_for)
+        {
+            core.is_address_left = is_seen;
+            self.heard_until = Some(now + MANY_TIMEOUT);
+            self.step = self.give_away(core, now);
+        }
+    }
+
+    pub(super) fn completed(
+        &mut self,
+        core: &mut Core,
+        now: Timestamp,
+        op: OpId,
+        result: Result<Answer, Failure>,
+    ) -> Option<State> {
+        if let Step::Vacate(vacating) = &mut self.step
+            && !vacating.completed(core, now, op, &result)
+        {
+            // The lock-delay gives vip-manager its time instead.
+            self.step = Step::Destroy(Attempt::Due(now));
+        }
+        match &self.step {
+            Step::AddressOff { .. } | Step::Spend(_) | Step::Vacate(_) | Step::Receipt(_) => None,
+            Step::Withdraw { name, attempt } => {
+                attempt.answered_by(op)?;
+                self.step = match result {
+                    Err(failure) if failure.kind == FailureKind::Unavailable => {
+                        Step::Destroy(Attempt::Due(now))
+                    }
+                    Ok(_) | Err(_) => Step::Look {
+                        name: name.clone(),
+                        attempt: Attempt::Due(now),
+                    },
+                };
+                None
+            }
+            Step::Look { name, attempt } => {
+                attempt.answered_by(op)?;
+                let is_ours = matches!(
+                    &result,
+                    Ok(Answer::Lock(read)) if read.state.holder() == Some(&self.session)
+                );
+                self.heard_until = is_ours.then(|| now + MANY_TIMEOUT);
+                self.step = if is_ours {
+                    Step::AddressOff { name: name.clone() }
+                } else {
+                    Step::Destroy(Attempt::Due(now))
+                };
+                None
+            }
+            Step::Deregister(attempt) => {
+                attempt.answered_by(op)?;
+                // Consul removes the check by itself after a while.
+                Some(State::Stopped(Outcome::Stopped))
+            }
+            Step::HandOver(successor, attempt) => {
+                attempt.answered_by(op)?;
+                core.note(Doing::Locking, &result);
+                self.has_given_away = result.is_ok();
+                if let Some(role) = self.lead_again(core, now, &result) {
+                    return Some(role);
+                }
+                self.step = match &result {
+                    Ok(_) => {
+                        core.handed_to = Some(successor.value.clone());
+                        match core.notify_successor(now, &self.session, &successor.session) {
+                            Some(notice) => Step::Receipt(notice),
+                            None => Step::Destroy(Attempt::Due(now + LOW_PRIORITY_DELAY)),
+                        }
+                    }
+                    // The handover may have been carried out, or may still be.
+                    Err(failure) if failure.kind == FailureKind::Unavailable => {
+                        Step::Destroy(Attempt::Due(now))
+                    }
+                    Err(_) => Step::Release(Attempt::Due(now)),
+                };
+                None
+            }
+            Step::Release(attempt) => {
+                attempt.answered_by(op)?;
+                core.note(Doing::Locking, &result);
+                self.has_given_away = result.is_ok();
+                if let Some(role) = self.lead_again(core, now, &result) {
+                    return Some(role);
+                }
+                if self.registered
+                    && matches!(&result, Err(failure) if failure.kind == FailureKind::Denied)
+                {
+                    // We may have lost the rights to the candidate entry, but not those to the
+                    // lock.
+                    self.registered = false;
+                    self.step = Step::Release(Attempt::Due(now));
+                    return None;
+                }
+                // Whatever the answer was, the session is destroyed. If the release has failed,
+                // that gives the lock up as well, but the next leader must then wait for Consul's
+                // lock-delay.
+                let pause = if result.is_ok() {
+                    LOW_PRIORITY_DELAY
+                } else {
+                    Duration::ZERO
+                };
+                self.step = Step::Destroy(Attempt::Due(now + pause));
+                None
+            }
+            Step::Destroy(attempt) => {
+                attempt.answered_by(op)?;
+                core.note(Doing::Leaving, &result);
+                let gone = match &result {
+                    Ok(_) => true,
+                    Err(failure) => failure.kind == FailureKind::SessionGone,
+                };
+                self.tries += 1;
+                core.lacks_session |= !gone;
+                match (gone, core.stopping) {
+                    (true, true) => {
+                        core.remember(Note::Nothing);
+                        if core.liveness.may_exist() {
+                            self.step = Step::Deregister(Attempt::Due(now));
+                            return None;
+                        }
+                        Some(State::Stopped(Outcome::Stopped))
+                    }
+                    (true, false) => Some(State::Joining(Joining::new(core, now))),
+                    (false, true) if self.tries >= STOPPING_TRIES => {
+                        Some(State::Stopped(Outcome::SessionLeft))
+                    }
+                    (false, _) => {
+                        let retry = now + self.backoff.next(&mut core.rng);
+                        self.step = Step::Destroy(Attempt::Due(retry));
+                        None
+                    }
+                }
+            }
+        }
+    }
+}

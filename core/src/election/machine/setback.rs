@@ -1,0 +1,74 @@
+//! Pure: what happens after this host has led, and found that it cannot hold the address.
+//!
+//! If this host is the preferred candidate, the others hand it the lock again and again, and each
+//! time it would take the address from a host that works. So from the second time on, it is not a
+//! candidate for a while, and that time grows. Nobody hands it the lock meanwhile. But if nobody
+//! leads, it still tries to, after the others.
+
+use core::time::Duration;
+
+use super::{Core, DeadlineReason};
+use crate::election::target::Blocker;
+use crate::election::time::Timestamp;
+
+/// For how long the host is not a candidate, at first and at most.
+const SHORTEST: Duration = Duration::from_secs(10);
+const LONGEST: Duration = Duration::from_secs(600);
+
+/// A host that has led for so long is able to hold the address.
+const HOLDS: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Default)]
+pub(super) struct Setbacks {
+    /// How many setbacks there were in a row.
+    count: u32,
+    /// What prevented us from holding the address the last time, and until when the host is not a
+    /// candidate because of that.
+    last: Option<(Blocker, Timestamp)>,
+    /// Whether the last setback still counted when the machine was last called.
+    counts: bool,
+}
+
+impl Core {
+    /// Records that this host gives up the lock, which it has had since `led_since`, because it
+    /// cannot hold the address.
+    pub(super) fn record_setback(
+        &mut self,
+        now: Timestamp,
+        led_since: Timestamp,
+        blocker: Blocker,
+    ) {
+        let Setbacks { count, last, .. } = &mut self.setbacks;
+        let long_ago = last
+            .as_ref()
+            .is_none_or(|(_, until)| now >= *until + LONGEST);
+        if long_ago || now.since(led_since) >= HOLDS {
+            *count = 0;
+        }
+        let pause = match *count {
+            0 => Duration::ZERO,
+            again => (SHORTEST * (1 << (again - 1).min(6))).min(LONGEST),
+        };
+        *count = count.saturating_add(1);
+        *last = Some((blocker, now + pause));
+        self.look_at_setbacks(now);
+    }
+
+    /// Updates whether the last setback still counts. This comes before any decision.
+    pub(super) fn look_at_setbacks(&mut self, now: Timestamp) {
+        let last = self.setbacks.last.as_ref();
+        self.setbacks.counts = last.is_some_and(|(_, until)| now < *until);
+    }
+
+    /// Returns why this host is not a candidate, although nothing prevents it from holding the
+    /// address now.
+    pub(super) fn setback(&self) -> Option<&Blocker> {
+        let last = self.setbacks.last.as_ref().filter(|_| self.setbacks.counts);
+        last.map(|(blocker, _)| blocker)
+    }
+
+    pub(super) fn setback_deadline(&self) -> Option<(Timestamp, DeadlineReason)> {
+        let last = self.setbacks.last.as_ref().filter(|_| self.setbacks.counts);
+        last.map(|(_, until)| (*until, DeadlineReason::Retry))
+    }
+}

@@ -1,0 +1,312 @@
+//! Pure: the state that all roles share, and what each of them may do with it.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use super::backing::Backing;
+use super::first_leader::FirstLeader;
+use super::group::Group;
+use super::history::History;
+use super::liveness::Liveness;
+use super::member::{Position, WATCH_TIMEOUT};
+use super::peers::Peers;
+use super::question::Question;
+use super::reachability::AddressReachability;
+use super::setback::Setbacks;
+use super::tenure::Carried;
+use super::vouching::Vouching;
+use super::{Action, Params, State};
+use crate::election::call::{Call, OpId, Pending};
+use crate::election::candidate::Contact;
+use crate::election::health::Health;
+use crate::election::lease::LeaseTerms;
+use crate::election::lock::LockProof;
+use crate::election::note::Note;
+use crate::election::peer::Datagram;
+use crate::election::rules::Rule;
+use crate::election::session::SessionId;
+use crate::election::status::{self, Doing, Ending, Feature, Holder, Trouble};
+use crate::election::target::{Blocker, VipOrder, VipReport, VipTarget};
+use crate::election::time::Timestamp;
+use crate::election::voters::ListNumber;
+
+/// How long a request may wait for those of other groups at most, with its answer.
+const LONGEST_QUEUE: Duration = Duration::from_secs(10);
+
+/// The state that all roles share.
+#[derive(Debug)]
+pub(super) struct Core {
+    pub(super) params: Params,
+    pub(super) rng: fastrand::Rng,
+    pub(super) ops: u64,
+    pub(super) sessions: u64,
+    /// The session of an earlier process, to be found and destroyed.
+    pub(super) leftover: Option<Leftover>,
+    /// Such a session that no note has named.
+    pub(super) predecessor: Option<SessionId>,
+    /// Whether a request has failed that this host needs for its next session.
+    pub(super) lacks_session: bool,
+    /// How other hosts reach this one, if they can.
+    pub(super) contact: Option<Contact>,
+    /// Another host with our trigger value, and when it was last seen.
+    pub(super) twin: Option<(SocketAddr, Timestamp)>,
+    /// The last list of voters that was in force beside such a host.
+    pub(super) list_beside_twin: Option<ListNumber>,
+    pub(super) stopping: bool,
+    /// Whether this host stops, or is about to.
+    pub(super) has_withdrawn: bool,
+    pub(super) first_leader: FirstLeader,
+    /// Whether one of several groups wants to give up its lock, and whether it may.
+    pub(super) wants_turn: bool,
+    /// The last leader, if it waits to hear that this host leads.
+    pub(super) receipt_to: Option<Contact>,
+    pub(super) has_turn: bool,
+    /// `None` if this daemon does not manage the address.
+    pub(super) vip: Option<Vip>,
+    /// The lock is not acquired before this instant. A host that could not hold the address lets
+    /// others go first.
+    pub(super) campaign_after: Timestamp,
+    pub(super) setbacks: Setbacks,
+    /// The longest lock-delay of any holder or candidate seen. Another leader may act for that long
+    /// without our knowledge.
+    pub(super) others_lock_delay: Duration,
+    pub(super) question: Question,
+    pub(super) history: History,
+    pub(super) health: Health,
+    pub(super) group: Group,
+    pub(super) liveness: Liveness,
+    pub(super) peers: Peers,
+    pub(super) reachability: AddressReachability,
+    pub(super) backing: Backing,
+    pub(super) vouching: Vouching,
+    /// How this host leads without a session, if it does.
+    pub(super) carried: Option<Carried>,
+    /// Who keeps this host leading, as the status shows it.
+    pub(super) shown_backing: Option<status::Backing>,
+    /// The features that the current session does without.
+    pub(super) without: BTreeSet<Feature>,
+    /// The features that any session has done without, each with the reason.
+    pub(super) lost: BTreeMap<Feature, String>,
+    pub(super) is_address_left: bool,
+    pub(super) handed_to: Option<String>,
+    pub(super) refused_request: Option<String>,
+    pub(super) deposed: Option<(Holder, Duration)>,
+    pub(super) ending: Option<Ending>,
+    pub(super) overwritten: u64,
+    pub(super) troubles: BTreeMap<Doing, Trouble>,
+    pub(super) actions: Vec<Action>,
+}
+
+/// The name of a session, and its id where it is known.
+pub(super) type Leftover = (String, Option<SessionId>);
+
+/// The last order for the address, and the last report about it.
+#[derive(Debug)]
+pub(super) struct Vip {
+    pub(super) order: VipOrder,
+    pub(super) report: Option<VipReport>,
+}
+
+impl Core {
+    /// Returns the state before any event.
+    pub(super) fn new(
+        params: Params,
+        now: Timestamp,
+        seed: u64,
+        leftover: Option<Leftover>,
+    ) -> Self {
+        let proven = params.proven.clone();
+        let vip = params.terms.is_managed().then(|| Vip {
+            order: params.first_order(),
+            report: None,
+        });
+        let mut core = Self {
+            health: params.options.health.clone(),
+            reachability: AddressReachability::after(&params.previous_session),
+            contact: params.options.first_contact,
+            lacks_session: false,
+            twin: None,
+            list_beside_twin: None,
+            params,
+            rng: fastrand::Rng::with_seed(seed),
+            ops: 0,
+            sessions: 0,
+            leftover,
+            predecessor: None,
+            stopping: false,
+            has_withdrawn: false,
+            first_leader: FirstLeader::default(),
+            wants_turn: false,
+            receipt_to: None,
+            has_turn: false,
+            vip,
+            campaign_after: now,
+            setbacks: Setbacks::default(),
+            others_lock_delay: Duration::ZERO,
+            question: Question::default(),
+            history: History::default(),
+            group: Group::default(),
+            liveness: Liveness::default(),
+            peers: Peers::new(now),
+            backing: Backing::default(),
+            vouching: Vouching::default(),
+            carried: None,
+            shown_backing: None,
+            without: BTreeSet::new(),
+            lost: BTreeMap::new(),
+            is_address_left: false,
+            handed_to: None,
+            refused_request: None,
+            deposed: None,
+            ending: None,
+            overwritten: 0,
+            troubles: BTreeMap::new(),
+            actions: Vec::new(),
+        };
+        if let Some(LockProof { read, answered }) = proven {
+            core.record_lock_state(answered, &read);
+        }
+        core
+    }
+
+    /// Has the driver send a request.
+    pub(super) fn call(&mut self, now: Timestamp, timeout: Duration, call: Call) -> Pending {
+        let op = if self.params.terms.keeps(Rule::StaleAnswersDropped) {
+            self.next_op()
+        } else {
+            call.kind()
+        };
+        self.actions.push(Action::Call { op, call, timeout });
+        Pending { op, issued_at: now }
+    }
+
+    /// Has the driver write a note for the next process.
+    pub(super) fn remember(&mut self, note: Note) -> OpId {
+        let op = self.next_op();
+        self.actions.push(Action::Remember { op, note });
+        op
+    }
+
+    /// Returns a new id. Ids are never used twice, so an answer that comes late or twice belongs to
+    /// no other request.
+    pub(super) fn next_op(&mut self) -> OpId {
+        self.ops += 1;
+        OpId(self.ops)
+    }
+
+    /// Has the driver send a datagram to another host.
+    pub(super) fn say(&mut self, contact: Contact, datagram: Datagram) {
+        self.actions.push(Action::Send { contact, datagram });
+    }
+
+    pub(super) fn take_actions(&mut self) -> Vec<Action> {
+        core::mem::take(&mut self.actions)
+    }
+
+    /// Makes the order for the address follow the role.
+    pub(super) fn order(&mut self, role: &State, position: &Position) {
+        let Some(vip) = &mut self.vip else { return };
+        // The address can only stay as it is if that was so from the start: once it was ordered
+        // off, it stays off.
+        let kept = match vip.order.target {
+            VipTarget::Kept => VipTarget::Kept,
+            VipTarget::Absent | VipTarget::HeldUntil(_) => VipTarget::Absent,
+        };
+        let carried = self.carried.as_ref();
+        let target = match role {
+            _ if carried.is_some() => carried.map_or(VipTarget::Absent, |carried| {
+                VipTarget::HeldUntil(carried.tenure.lease)
+            }),
+            State::InSession(_) => match position {
+                Position::Leading(leading) => VipTarget::HeldUntil(leading.tenure.lease),
+                Position::Standby(standby) if standby.keeps_address() => kept,
+                Position::Standby(_) => VipTarget::Absent,
+            },
+            State::Adopting(_) => kept,
+            State::Clearing
+            | State::Preflight { .. }
+            | State::Joining(_)
+            | State::Resigning(_)
+            | State::Stopped(_) => VipTarget::Absent,
+        };
+        let kind = |target: &VipTarget| {
+            let terms = match target {
+                VipTarget::HeldUntil(lease) => Some(*lease.terms()),
+                VipTarget::Kept | VipTarget::Absent => None,
+            };
+            (core::mem::discriminant(target), terms)
+        };
+        vip.order.version += u64::from(kind(&target) != kind(&vip.order.target));
+        vip.order.target = target;
+    }
+
+    /// Returns the timeout of a request that usually has this one. In a crowd, it may wait behind those of all
+    /// other groups. To give it up and ask again would only be more work for a store that is slow already.
+    pub(super) fn queued_timeout(&self, usual: Duration) -> Duration {
+        match self.params.options.in_crowd {
+            true => usual
+                .max(self.params.terms.lock_delay() / 2)
+                .min(LONGEST_QUEUE),
+            false => usual,
+        }
+    }
+
+    /// Rounds `at` down to one of the few instants in each `interval` that all groups of the process use.
+    pub(super) fn shared_instant(&self, at: Timestamp, interval: Duration) -> Timestamp {
+        let beat = interval / self.params.options.confirm_slots;
+        let past = at.since_boot().as_nanos() % beat.as_nanos().max(1);
+        at.before(Duration::from_nanos(
+            u64::try_from(past).unwrap_or_default(),
+        ))
+    }
+
+    /// Returns how long a watch may stay open. In a crowd, that grows with the lease: a watch that ends without news
+    /// is as much work as a confirm.
+    pub(super) fn watch_timeout(&self) -> Duration {
+        match self.params.options.in_crowd {
+            true => WATCH_TIMEOUT.max(self.params.terms.lock_delay() * 3),
+            false => WATCH_TIMEOUT,
+        }
+    }
+
+    /// Returns `None` if other groups of the process have to give up their locks first. A thousand locks are
+    /// given up one after the other, and this host can lead until it is the turn of its own. While the store is
+    /// silent, no lock can be handed over, so nobody waits: a process that stops must not leave its addresses.
+    pub(super) fn take_turn(&mut self, is_store_silent: bool) -> Option<()> {
+        let may = self.has_turn || is_store_silent || !self.params.options.one_of_many;
+        self.wants_turn = !may;
+        may.then_some(())
+    }
+
+    /// Returns whether the kernel has said that our address is off, since we last ordered that.
+    pub(super) fn vip_is_off(&self) -> bool {
+        let Some(vip) = &self.vip else { return true };
+        matches!(vip.order.target, VipTarget::Absent)
+            && vip
+                .report
+                .as_ref()
+                .is_some_and(|report| report.version >= vip.order.version && !report.held)
+    }
+
+    /// Returns whether the kernel mutes our address when a lease by these terms ends.
+    pub(super) fn vip_is_fenced(&self, terms: &LeaseTerms) -> bool {
+        let Some(vip) = &self.vip else { return false };
+        let newest = |report: &&VipReport| report.version >= vip.order.version;
+        let report = vip.report.as_ref().filter(newest);
+        matches!(&vip.order.target, VipTarget::HeldUntil(lease) if lease.terms() == terms)
+            && report.is_some_and(|report| report.held && report.is_fenced)
+    }
+
+    /// Returns why the address cannot be held here, if a report about the newest order says so.
+    pub(super) fn blocker(&self) -> Option<&Blocker> {
+        let vip = self.vip.as_ref()?;
+        vip.report
+            .as_ref()
+            .filter(|report| report.version >= vip.order.version)?
+            .blocker
+            .as_ref()
+    }
+}

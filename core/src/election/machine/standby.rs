@@ -1,0 +1,505 @@
+//! Pure: watching the lock, and acquiring it when it is free.
+
+mod answers;
+mod turn;
+mod wait;
+
+use alloc::borrow::ToOwned;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use self::turn::AFTER_ALL_RANKS;
+use super::agreement::GIVES_WAY_FOR;
+use super::leading::Leading;
+use super::member::{DELAY_AFTER_SETBACK, Next};
+use super::tenure::Tenure;
+use super::{CALL_TIMEOUT, Core, DeadlineReason};
+use crate::election::backoff::Backoff;
+use crate::election::call::{Call, Change, Pending, VotersChange};
+use crate::election::lease::Lease;
+use crate::election::lock::{LockProof, LockRead, LockState, NotALock, VACANT};
+use crate::election::rules::Rule;
+use crate::election::session::SessionId;
+use crate::election::status::Holder;
+use crate::election::time::Timestamp;
+
+/// Added to every wait for another host's lease to end.
+pub(super) const WAIT_EXTRA: Duration = Duration::from_millis(10);
+
+/// How many proofs in a row may come too late to hold the address before another host should try.
+const LATE_PROOFS: u32 = 3;
+
+/// The leader, as far as a standby knows.
+#[derive(Debug)]
+pub(super) enum KnownLeader {
+    /// The standby is still finding out.
+    Unknown,
+    Nobody,
+    Leader(Holder),
+}
+
+#[derive(Debug)]
+pub(super) struct Standby {
+    view: View,
+    under_way: Option<(Pending, Request)>,
+    not_before: Timestamp,
+    backoff: Backoff,
+    /// The index of an abandoned lock, and when that state was first proven.
+    abandoned: Option<(u64, Timestamp)>,
+    /// The same for a released lock, and when it was first seen.
+    released: Option<(u64, Timestamp)>,
+    /// When the last proof was asked for.
+    proven_at: Option<Timestamp>,
+    /// Whether the last acquire was refused because of the lock-delay, and nothing has been proven
+    /// since.
+    delayed: bool,
+    /// The index of the last hint. A proof with a lower index is older, and proves nothing.
+    hint: u64,
+    /// Whether an acquire of ours may have been carried out, or may still be.
+    may_hold: bool,
+    /// The state of the lock that an acquire was based on whose answer is missing, and when it was sent.
+    unanswered: Option<(u64, Timestamp)>,
+    /// Whether the previous process may have left the address up, and nothing has shown yet that it
+    /// must go.
+    adopted: bool,
+    /// How many proofs in a row have shown that the lock is ours, but came too late to hold the
+    /// address.
+    late: u32,
+}
+
+/// What is known of the lock: a proof, or a hint that a proof or the acquire will check.
+#[derive(Debug)]
+enum View {
+    Unknown,
+    Known(LockState),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Request {
+    Proof,
+    /// Marks a missing lock as abandoned, or guards one that has lost its guard.
+    Mark {
+        index: Option<u64>,
+    },
+    Acquire {
+        session: SessionId,
+        index: u64,
+        voters: VotersChange,
+    },
+    /// Releases the lock for others, because this host cannot lead.
+    Free {
+        index: u64,
+    },
+}
+
+impl Core {
+    /// Returns for how long the last leader, whoever it was, may still act after a proof that
+    /// nobody holds the lock.
+    pub(super) fn longest_wait(&self) -> Duration {
+        let terms = &self.params.terms;
+        let others = match terms.keeps(Rule::LongestLockDelayWaited) {
+            true => self.others_lock_delay,
+            false => Duration::ZERO,
+        };
+        terms.lock_delay().max(others) + WAIT_EXTRA
+    }
+}
+
+impl Standby {
+    /// Returns a standby that knows nothing, and starts by reading the key.
+    pub(super) fn unknown(now: Timestamp) -> Self {
+        Self {
+            view: View::Unknown,
+            under_way: None,
+            not_before: now,
+            backoff: Backoff::default(),
+            abandoned: None,
+            released: None,
+            proven_at: None,
+            delayed: false,
+            hint: 0,
+            may_hold: false,
+            unanswered: None,
+            adopted: false,
+            late: 0,
+        }
+    }
+
+    /// Returns a standby that knows nothing but since when this one has waited.
+    pub(super) fn waiting_on(&self, now: Timestamp) -> Self {
+        Self {
+            abandoned: self.abandoned,
+            ..Self::unknown(now)
+        }
+    }
+
+    /// Returns a standby that may still hold the lock, and starts by reading the key.
+    pub(super) fn in_doubt(now: Timestamp) -> Self {
+        Self {
+            may_hold: true,
+            ..Self::unknown(now)
+        }
+    }
+
+    /// Returns a standby that goes on with the session of the previous process, which may have led.
+    pub(super) fn adopted(now: Timestamp) -> Self {
+        Self {
+            adopted: true,
+            ..Self::in_doubt(now)
+        }
+    }
+
+    /// Returns a standby that starts from a proof that the lock is not ours.
+    pub(super) fn seeing(core: &mut Core, now: Timestamp, state: LockState) -> Self {
+        let mut standby = Self::in_doubt(now);
+        standby.prove(core, now, state);
+        standby
+    }
+
+    /// Returns a standby that starts from what was proven before the machine ran. If the key has changed
+    /// since, a watch shows that, and an acquire fails.
+    pub(super) fn after(core: &mut Core, LockProof { read, answered }: LockProof) -> Self {
+        let mut standby = Self::unknown(answered);
+        standby.prove(core, answered, read.state);
+        standby
+    }
+
+    pub(super) fn keeps_address(&self) -> bool {
+        self.adopted
+    }
+
+    pub(super) fn may_hold(&self) -> bool {
+        self.may_hold || matches!(self.under_way, Some((_, Request::Acquire { .. })))
+    }
+
+    /// Returns whether the lock is ours, but the proofs of that come too late to hold the address.
+    pub(super) fn proofs_come_too_late(&self) -> bool {
+        self.late >= LATE_PROOFS
+    }
+
+    pub(super) const fn sees_leader(&self) -> bool {
+        matches!(self.view, View::Known(LockState::Held { .. }))
+    }
+
+    pub(super) fn holder(&self) -> Option<Holder> {
+        match &self.view {
+            View::Known(LockState::Held { by, value, .. }) => Some(Holder {
+                session: by.clone(),
+                value: value.clone(),
+            }),
+            View::Known(_) | View::Unknown => None,
+        }
+    }
+
+    /// Returns the trigger value of a leader with voters that has lost the lock, and since when that is known.
+    pub(super) fn abandoned_by(&self) -> Option<(&str, Timestamp)> {
+        let View::Known(LockState::Abandoned {
+            list: Some(_),
+            value,
+            ..
+        }) = &self.view
+        else {
+            return None;
+        };
+        Some((value, self.abandoned?.1))
+    }
+
+    pub(super) fn is_proven_since(&self, then: Timestamp) -> bool {
+        self.proven_at >= Some(then)
+    }
+
+    /// Returns the leader that this host vouches for although the leader's session has ended.
+    pub(super) fn vouches_for(&self, core: &Core, now: Timestamp) -> Option<String> {
+        let ((value, since), last) = (self.abandoned_by()?, core.vouching.last_at?);
+        (since < last && now < last + core.longest_wait()).then(|| value.to_owned())
+    }
+
+    pub(super) fn not_a_lock(&self) -> Option<&Arc<NotALock>> {
+        match &self.view {
+            View::Known(LockState::NotALock { found, .. }) => Some(found),
+            View::Known(_) | View::Unknown => None,
+        }
+    }
+
+    /// Returns the leader whose heartbeats we should listen for. That is nobody if it is not known
+    /// who leads.
+    pub(super) fn seen_leader(&self) -> KnownLeader {
+        match &self.view {
+            View::Unknown => KnownLeader::Unknown,
+            View::Known(_) => self
+                .holder()
+                .map_or(KnownLeader::Nobody, KnownLeader::Leader),
+        }
+    }
+
+    pub(super) fn deadlines(
+        &self,
+        core: &Core,
+        own: Option<&SessionId>,
+        into: &mut Vec<(Timestamp, DeadlineReason)>,
+    ) {
+        into.extend(self.wanted(core, own).map(|(at, reason, _)| (at, reason)));
+        into.extend(core.probe_deadline().filter(|_| self.waits_for_lock(own)));
+    }
+
+    const fn waits_for_lock(&self, own: Option<&SessionId>) -> bool {
+        own.is_some() && matches!(self.view, View::Known(LockState::Abandoned { .. }))
+    }
+
+    pub(super) fn send(&mut self, core: &mut Core, now: Timestamp, own: Option<&SessionId>) {
+        if self.waits_for_lock(own) {
+            core.probe(now);
+        }
+        let Some((at, _, request)) = self.wanted(core, own) else {
+            return;
+        };
+        if now < at {
+            return;
+        }
+        let call = match request {
+            Request::Proof => Call::Read,
+            Request::Mark { index } => Call::Change(Change::MarkAbandoned {
+                index,
+                voters: core.voters_when_marked(),
+            }),
+            Request::Acquire {
+                ref session,
+                index,
+                voters,
+            } => Call::Change(Change::Acquire {
+                session: session.clone(),
+                index: if core.params.terms.keeps(Rule::AcquireChecksIndex) {
+                    index
+                } else {
+                    0
+                },
+                voters,
+            }),
+            Request::Free { index } => Call::Change(Change::Free { index }),
+        };
+        let timeout = core.queued_timeout(CALL_TIMEOUT);
+        self.under_way = Some((core.call(now, timeout, call), request));
+    }
+
+    /// Returns the next request, when to send it, and why then.
+    fn wanted(
+        &self,
+        core: &Core,
+        own: Option<&SessionId>,
+    ) -> Option<(Timestamp, DeadlineReason, Request)> {
+        if self.under_way.is_some() {
+            return None;
+        }
+        let at = self.not_before;
+        let retry = |request| Some((at, DeadlineReason::Retry, request));
+        let can_hold = own.is_some() && core.may_lead();
+        let acquire = |at, reason, index: &u64, voters| {
+            let (session, index) = (own?.clone(), *index);
+            Some((
+                at,
+                reason,
+                Request::Acquire {
+                    session,
+                    index,
+                    voters,
+                },
+            ))
+        };
+        match &self.view {
+            View::Unknown => retry(Request::Proof),
+            // This host leads on without a session, and takes its lock again.
+            View::Known(LockState::Abandoned {
+                index,
+                list: Some(number),
+                ..
+            }) if core.carried.is_some() => {
+                let (number, index_of_list) = (*number, None);
+                let voters = VotersChange::Kept {
+                    number,
+                    index: index_of_list,
+                };
+                acquire(at, DeadlineReason::Retry, index, voters)
+            }
+            View::Known(LockState::Missing) if can_hold => retry(Request::Mark { index: None }),
+            View::Known(LockState::Released { index }) if can_hold => {
+                let at = at.max(core.campaign_after).max(core.forgotten_until());
+                let released = self.released.filter(|_| core.is_outvoted());
+                let at = released.map_or(at, |(_, since)| at.max(since + GIVES_WAY_FOR));
+                let voters = core.voters_when_taken(false, true);
+                acquire(at, DeadlineReason::Retry, index, voters)
+            }
+            // Somebody has written over the lock.
+            View::Known(LockState::Abandoned {
+                index, list: None, ..
+            }) if core.has_lost_guard() => retry(Request::Mark {
+                index: Some(*index),
+            }),
+            View::Known(LockState::NotALock { index, .. })
+                if core.was_lock() || core.has_lost_guard() =>
+            {
+                retry(Request::Mark {
+                    index: Some(*index),
+                })
+            }
+            // A voter that lets others go first frees the lock instead: they may not be on the list.
+            View::Known(LockState::Abandoned { index, list, value })
+                if can_hold && !(core.is_outvoted() && core.voters_of(*list).is_some()) =>
+            {
+                let free_at = self.waited_out(core, *list).max(core.unused_at()?);
+                let turn_at = core.turn_at(own?, free_at, value == VACANT);
+                let at = at.max(core.campaign_after).max(turn_at);
+                let voters = core.voters_when_taken(list.is_some(), false);
+                acquire(at, DeadlineReason::WaitedOut, index, voters)
+            }
+            // This host may have been the last leader itself.
+            View::Known(LockState::Abandoned { index, list, .. })
+                if core.voters_of(*list).is_some() && core.vip_is_off() =>
+            {
+                // The voters that can lead go first.
+                let at = self.waited_out(core, *list) + AFTER_ALL_RANKS;
+                let free = Request::Free { index: *index };
+                Some((at.max(self.not_before), DeadlineReason::WaitedOut, free))
+            }
+            View::Known(
+                LockState::Missing
+                | LockState::Held { .. }
+                | LockState::Released { .. }
+                | LockState::Abandoned { .. }
+                | LockState::NotALock { .. },
+            ) => None,
+        }
+    }
+
+    /// Records a proof of the lock's state.
+    fn prove(&mut self, core: &mut Core, now: Timestamp, state: LockState) {
+        let each = core.params.terms.keeps(Rule::EachEndingWaitedOut);
+        if let LockState::Abandoned { index, .. } = &state
+            && self
+                .abandoned
+                .is_none_or(|(seen, _)| each && seen != *index)
+        {
+            self.abandoned = Some((*index, now));
+        }
+        self.adopted = false;
+        self.delayed = false;
+        self.late = 0;
+        self.know(core, now, state);
+    }
+
+    fn know(&mut self, core: &mut Core, now: Timestamp, state: LockState) {
+        let lets_others_go_first = core.setback().is_some() || core.is_cut_off();
+        if matches!(state, LockState::Released { .. }) && lets_others_go_first {
+            // This host could not hold the address lately, or nobody could reach it here.
+            core.campaign_after = core.campaign_after.max(now + DELAY_AFTER_SETBACK);
+        }
+        if let LockState::Released { index } = state
+            && self.released.is_none_or(|(seen, _)| seen != index)
+        {
+            self.released = Some((index, now));
+        }
+        if let LockState::Held { by, .. } = &state {
+            core.question.about(now, by);
+        }
+        core.vouching.see(&state);
+        self.view = View::Known(state);
+    }
+
+    /// Handles what a watch shows. That may be old, and somebody may have undone it since.
+    pub(super) fn on_watch_result(
+        &mut self,
+        core: &mut Core,
+        now: Timestamp,
+        own: Option<&SessionId>,
+        read: &LockRead,
+    ) -> Option<Next> {
+        self.hint = read.index;
+        let state = &read.state;
+        if core.carried.is_some() && !matches!(&self.view, View::Known(known) if known == state) {
+            // Only a proof decides whether this host goes on leading.
+            self.look_again(now);
+            return None;
+        }
+        let ours = own.is_some() && state.holder() == own;
+        if ours && !core.params.terms.keeps(Rule::HandedOverLockIsConfirmed) {
+            let lease = Lease::from_confirm(core.params.terms, now, now);
+            return Some(Next::Lead(Leading::new(Tenure::new(lease, None))));
+        }
+        if self.under_way.is_some() {
+            // The answer that is under way says more. If it is a proof that turns out to be older
+            // than this hint, the key is read again.
+            return None;
+        }
+        let free = matches!(state, LockState::Released { .. });
+        match state {
+            // This is proven already. Marking the lock as abandoned will show whether it is still
+            // missing.
+            LockState::Missing if matches!(self.view, View::Known(LockState::Missing)) => {}
+            // These states must be proven. If the lock seems to be ours, it was handed to us, or an
+            // acquire of ours was never answered.
+            LockState::Missing => self.view = View::Unknown,
+            LockState::Held { .. } if ours => self.view = View::Unknown,
+            // A proof of this begins or ends the wait for a leader that Consul has forgotten.
+            _ if core.is_old(read) || core.is_over(state) => self.view = View::Unknown,
+            LockState::Abandoned { index, .. }
+                if self.abandoned.is_none_or(|(seen, _)| seen != *index) =>
+            {
+                self.view = View::Unknown;
+            }
+            // These need no proof now: an acquire checks the index, and the other states are only
+            // shown.
+            LockState::Abandoned { .. }
+            | LockState::Held { .. }
+            | LockState::Released { .. }
+            | LockState::NotALock { .. } => self.know(core, now, state.clone()),
+        }
+        if free || ours {
+            // Somebody has just been able to write, so there is no reason to pause any longer.
+            self.not_before = now;
+        }
+        None
+    }
+
+    /// Reads the key again at once, without the pause that was planned.
+    pub(super) fn look_again(&mut self, now: Timestamp) {
+        self.invalidate(now);
+        if self.under_way.is_none() {
+            self.not_before = now;
+        }
+    }
+
+    /// Forgets what is known of the lock, so that the key is read again.
+    pub(super) fn invalidate(&mut self, now: Timestamp) {
+        if self.under_way.is_none() {
+            self.view = View::Unknown;
+            self.not_before = self.not_before.max(now);
+        }
+    }
+
+    /// Reads the key again, because it seems to have gone back in time. The answer to a request
+    /// that is under way may show the key as it was before that, and does not count as a proof.
+    pub(super) fn restored(&mut self, now: Timestamp) {
+        self.invalidate(now);
+        self.hint = match self.under_way {
+            Some(_) => u64::MAX,
+            None => 0,
+        };
+    }
+
+    /// Reads the key again if a watch without news shows another state than is known.
+    pub(super) fn compare(&mut self, now: Timestamp, read: &LockRead) {
+        if matches!(&self.view, View::Known(known) if *known != read.state) {
+            self.invalidate(now);
+        }
+    }
+
+    /// Forgets the abandoned lock that was seen, because something else has happened since. If
+    /// Consul brings that state back from a snapshot, it must be waited out anew.
+    fn forget_ending(&mut self, core: &Core) {
+        let terms = &core.params.terms;
+        if terms.keeps(Rule::EachEndingWaitedOut) && terms.keeps(Rule::RestoredStateIsWaitedOut) {
+            self.abandoned = None;
+        }
+    }
+}

@@ -1,0 +1,206 @@
+//! Pure: the rules that the safety argument is made of, each with a name.
+//!
+//! The daemon keeps all of them: no flag, variable or file can break one. They have names so that
+//! the simulation can break one at a time
+//! ([`LeaseTerms::breaking`](super::lease::LeaseTerms::breaking)) and show that it notices. A test
+//! that cannot fail proves nothing.
+
+use core::fmt;
+
+/// A rule of the election. Breaking one may let two hosts hold the address, cost a healthy leader
+/// its lead, or leave a group without a leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Rule {
+    /// A lease is never longer than the lock-delay. If broken, it is as long as the TTL.
+    LeaseWithinLockDelay,
+    /// Only a consistent read or an acquire proves that our session holds the lock. If broken, a
+    /// renewal counts as a proof, although a deposed Consul leader may still accept it.
+    ConfirmByConsistentRead,
+    /// A lease counts from when the request was sent. If broken, it counts from when the answer
+    /// arrived.
+    LeaseCountsFromRequest,
+    /// The lock is released only after the kernel has reported that the address is off. If broken,
+    /// it is released before.
+    ReleaseAfterAddressOff,
+    /// If a leader's tenure ended without anybody saying that its address is off, a standby waits
+    /// until that leader's lease is certainly over. If broken, it does not wait.
+    UncleanEndingWaitedOut,
+    /// The wait for each abandoned lock counts from the first proof of that very state. If broken,
+    /// it counts from the proof of the first abandoned lock that was seen.
+    EachEndingWaitedOut,
+    /// An acquire fails if anything has happened to the key since it was seen free. If broken, it
+    /// asks for the lock whatever has happened.
+    AcquireChecksIndex,
+    /// A wait is as long as the longest lock-delay of any holder seen. If broken, it is as long as
+    /// this host's own lock-delay.
+    LongestLockDelayWaited,
+    /// An answer to a request that is no longer waited for is dropped. If broken, it counts as the
+    /// answer to the next request of its kind.
+    StaleAnswersDropped,
+    /// The address's lifetime in the kernel, plus the time by which the kernel may be late, ends
+    /// within the lease. If broken, the lifetime is rounded up, and the kernel's lateness is
+    /// ignored.
+    KernelLifetimeWithinLease,
+    /// A lease is as short as the shortest lock-delay that a list of voters may say. If broken, it
+    /// stays as long as it was.
+    LeaseFollowsList,
+    /// A session that has sent a release never leads again, in any process. If broken, it leads
+    /// again if the release was not answered, and the next process does not learn that it was sent.
+    SpentSessionNeverLeads,
+    /// A host that was handed the lock proves that it holds it, like any other, before it leads. If
+    /// broken, it trusts the watch, however old the watch's answer is.
+    HandedOverLockIsConfirmed,
+    /// A session that dies because its daemon died outlives the daemon for long enough that the
+    /// kernel has removed the address when the lock-delay is over. If broken, the liveness check
+    /// has a shorter TTL.
+    LivenessOutlastsKernel,
+    /// A leader must be silent for so long before its session is ended that the kernel has removed
+    /// its address when the lock-delay is over. If broken, a few missed heartbeats are enough.
+    PatienceOutlastsKernel,
+    /// A host that hears neither the leader nor anybody else ends no session. If broken, it
+    /// considers the leader dead. That costs a healthy leader its address, but does not give the
+    /// address to another host too early.
+    CutOffDeposesNobody,
+    /// What Consul shows after it was restored from a snapshot is not acted on before a lock-delay
+    /// has passed, and a wait that was over before the restore does not count. If broken, it is
+    /// trusted like anything else.
+    RestoredStateIsWaitedOut,
+    /// A host asks for the lock no earlier than a lock-delay after it last vouched. If broken, only
+    /// the proof that nobody holds the lock counts.
+    VouchingIsWaitedOut,
+    /// A leader relies on the store or on all of its voters. If broken, one of them is enough.
+    EveryVoterVouches,
+    /// A leader counts with every list of voters that may be in force. If broken, it counts with the
+    /// last one that a proof has shown.
+    EveryListCounts,
+    /// A host that is no voter waits for much longer. If broken, it waits as if it was one.
+    UnlistedWaitsLonger,
+    /// A leader without a proof gives up before a host that is no voter may take the lock. If
+    /// broken, it goes on for as long as its voters answer.
+    LeaseWithinUnlistedWait,
+    /// A lock that lost its guard while there are voters gets it back before anybody takes it. If
+    /// broken, it is taken like a lock without voters.
+    GuardIsRestored,
+    /// A proof that shows an older lock than one that has overtaken it counts for nothing. If broken, the
+    /// leader forgets the lists that it has sent since.
+    OvertakenProofIsIgnored,
+    /// A list with a short lock-delay is written only over another list, so that a process which finds no
+    /// list may take a long lease. If broken, the first list may be short.
+    ShortListFollowsList,
+    /// A host is on a list only if its address is, too. If broken, a clone counts as listed.
+    VoterIsOneMachine,
+    /// A leader forgets a host whose secret has come back under another name or address. If broken, the
+    /// answers count for the old one, which stays on the list.
+    SecretHasOneHost,
+    /// Every running daemon is known to the leader, and watches the lock. If broken, only candidates are
+    /// known, and only hosts with a session watch.
+    MemberNeedsNoSession,
+    /// A leader that knows that it is ill gives the address up. If broken, it does so only while the store
+    /// confirms its lock.
+    IllLeaderLetsGo,
+    /// A leader whose health has long been unknown gives way to a host that is well. If broken, it counts
+    /// as well itself.
+    StaleLeaderGivesWay,
+    /// A read that several groups share answers only the groups that asked before it was sent. If
+    /// broken, an answer that has just arrived is given to a group that asks later.
+    ReadAnswersEarlierCalls,
+    /// A group never gets a session back that it has detached from. If broken, it does if other
+    /// groups still use the session.
+    LeftSessionIsNotReturned,
+    /// A group that gives up a session which other groups use does not end that session. If broken,
+    /// it does.
+    OneGroupEndsNoOther,
+    /// A group has detached from a shared session only when it is proven that the session does not
+    /// lock the group's key. If broken, it has detached as soon as it wants to.
+    LeavingIsProven,
+}
+
+impl Rule {
+    /// The rules about what several groups of one process share.
+    pub const SHARED: [Self; 4] = [
+        Self::ReadAnswersEarlierCalls,
+        Self::LeftSessionIsNotReturned,
+        Self::OneGroupEndsNoOther,
+        Self::LeavingIsProven,
+    ];
+
+    /// All rules about a single group.
+    pub const ALL: [Self; 30] = [
+        Self::LeaseWithinLockDelay,
+        Self::ConfirmByConsistentRead,
+        Self::LeaseCountsFromRequest,
+        Self::ReleaseAfterAddressOff,
+        Self::UncleanEndingWaitedOut,
+        Self::EachEndingWaitedOut,
+        Self::AcquireChecksIndex,
+        Self::LongestLockDelayWaited,
+        Self::StaleAnswersDropped,
+        Self::KernelLifetimeWithinLease,
+        Self::LeaseFollowsList,
+        Self::SpentSessionNeverLeads,
+        Self::HandedOverLockIsConfirmed,
+        Self::LivenessOutlastsKernel,
+        Self::PatienceOutlastsKernel,
+        Self::CutOffDeposesNobody,
+        Self::RestoredStateIsWaitedOut,
+        Self::VouchingIsWaitedOut,
+        Self::EveryVoterVouches,
+        Self::EveryListCounts,
+        Self::UnlistedWaitsLonger,
+        Self::LeaseWithinUnlistedWait,
+        Self::GuardIsRestored,
+        Self::OvertakenProofIsIgnored,
+        Self::ShortListFollowsList,
+        Self::VoterIsOneMachine,
+        Self::SecretHasOneHost,
+        Self::MemberNeedsNoSession,
+        Self::IllLeaderLetsGo,
+        Self::StaleLeaderGivesWay,
+    ];
+
+    /// Returns the rule as a short sentence.
+    pub const fn text(self) -> &'static str {
+        match self {
+            Self::LeaseWithinLockDelay => "a lease is never longer than the lock-delay",
+            Self::ConfirmByConsistentRead => "confirm by consistent read, not by renewal",
+            Self::LeaseCountsFromRequest => "a lease counts from the request, not the answer",
+            Self::ReleaseAfterAddressOff => "release after the address is off",
+            Self::UncleanEndingWaitedOut => "wait after the key was deleted under a live leader",
+            Self::EachEndingWaitedOut => "each unclean ending is waited out from its own proof",
+            Self::AcquireChecksIndex => "an acquire checks that nothing has happened to the key",
+            Self::LongestLockDelayWaited => "wait for the longest lock-delay of any holder seen",
+            Self::StaleAnswersDropped => "a stale completion is dropped",
+            Self::KernelLifetimeWithinLease => "the kernel's lifetime ends within the lease",
+            Self::LeaseFollowsList => "a lease is as short as the voters were told",
+            Self::SpentSessionNeverLeads => "a session that has sent a release never leads again",
+            Self::HandedOverLockIsConfirmed => "a lock that was handed over is confirmed",
+            Self::LivenessOutlastsKernel => "the liveness check outlasts the kernel's lifetime",
+            Self::PatienceOutlastsKernel => "a silent leader is given the kernel's lifetime",
+            Self::CutOffDeposesNobody => "who is cut off itself deposes nobody",
+            Self::RestoredStateIsWaitedOut => "what a restored consul shows is waited out",
+            Self::VouchingIsWaitedOut => "who has vouched waits for a lock-delay",
+            Self::EveryVoterVouches => "all voters vouch, or none counts",
+            Self::EveryListCounts => "a list of voters counts from when it is sent",
+            Self::UnlistedWaitsLonger => "who is no voter waits for much longer",
+            Self::LeaseWithinUnlistedWait => "a leader without a proof gives up in the end",
+            Self::GuardIsRestored => "a lock is guarded while there are voters",
+            Self::OvertakenProofIsIgnored => "an overtaken proof counts for nothing",
+            Self::ShortListFollowsList => "a short list is written only over another list",
+            Self::VoterIsOneMachine => "a voter is one machine",
+            Self::SecretHasOneHost => "an answer counts for the host as it is now",
+            Self::MemberNeedsNoSession => "a member needs neither health nor a session",
+            Self::IllLeaderLetsGo => "an ill leader lets go, with a session or without",
+            Self::StaleLeaderGivesWay => "a leader of unknown health gives way",
+            Self::ReadAnswersEarlierCalls => "a shared read answers those who asked before it",
+            Self::LeftSessionIsNotReturned => "a group is never given a session that it has left",
+            Self::OneGroupEndsNoOther => "a group does not end a session that others use",
+            Self::LeavingIsProven => "a shared session is left when its key is proven free",
+        }
+    }
+}
+
+impl fmt::Display for Rule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.text())
+    }
+}

@@ -1,0 +1,202 @@
+//! Pure: packs the calls that wait into requests, and hands the results back to the calls.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use super::{Batch, BatchId, BatchKind, CHANGES, LocalGroupId, OPERATIONS, Sharing, Ticket};
+use crate::election::call::{Answer, Call, Change, Failure, VotersChange};
+use crate::election::time::Timestamp;
+
+/// How many reads, and how many single calls, are under way at most. Calls that are made meanwhile are combined
+/// into the next request.
+pub(super) const READS: usize = 3;
+pub(super) const OTHERS: usize = 6;
+
+/// How many overdue requests may be under way in addition to these. A request is overdue when a
+/// group that waits for it has made the same call again. It may be slow, and its answer still
+/// counts. It may also never be answered, so it must not hold up other requests.
+pub(super) const OVERDUE: usize = 8;
+
+/// The calls that a request under way answers.
+#[derive(Debug)]
+pub(super) enum UnderWay {
+    Read(PendingRead),
+    Change(Vec<Ticket>),
+    One,
+}
+
+/// A read of the trigger keys of these groups. Each group may have asked for it more than once.
+#[derive(Debug)]
+pub(super) struct PendingRead {
+    groups: Vec<LocalGroupId>,
+    tickets: Vec<Ticket>,
+    overdue: bool,
+}
+
+impl Sharing {
+    /// Returns the next request to send, if there is one. Calls that are made at the same instant
+    /// should all be recorded before this is called, so that they are combined.
+    pub fn next_batch(&mut self) -> Option<Batch> {
+        let under_way =
+            |kind: fn(&UnderWay) -> bool| self.under_way.values().filter(|it| kind(it)).count();
+        let reads = under_way(|kind| matches!(kind, UnderWay::Read(_)));
+        let overdue = under_way(|kind| matches!(kind, UnderWay::Read(reading) if reading.overdue));
+        let changes = under_way(|kind| matches!(kind, UnderWay::Change(_)));
+        if reads - overdue.min(OVERDUE) < READS
+            && let Some(batch) = self.next_reads()
+        {
+            return Some(batch);
+        }
+        if changes < CHANGES
+            && let Some(batch) = self.next_changes()
+        {
+            return Some(batch);
+        }
+        if self.shared_calls.under_way(OVERDUE) < OTHERS {
+            let id = BatchId(self.number());
+            let calls = &self.calls;
+            let (group, call, timeout) = self
+                .shared_calls
+                .next(id, self.now, |ticket| calls.has(ticket))?;
+            self.under_way.insert(id, UnderWay::One);
+            let what = BatchKind::One(group, call);
+            return Some(Batch {
+                id,
+                timeout,
+                kind: what,
+            });
+        }
+        None
+    }
+
+    /// Records the results of a request: one for each group in it, in the same order.
+    pub fn done(&mut self, now: Timestamp, id: BatchId, results: Vec<Result<Answer, Failure>>) {
+        self.now = now;
+        match self.under_way.remove(&id) {
+            Some(UnderWay::Read(PendingRead {
+                groups, tickets, ..
+            })) => {
+                let results: BTreeMap<LocalGroupId, _> = groups.into_iter().zip(results).collect();
+                for ticket in tickets {
+                    let group = self.calls.get(ticket).map(|asked| asked.group);
+                    if let Some(result) = group.and_then(|group| results.get(&group)) {
+                        self.completed(now, ticket, result.clone());
+                    }
+                }
+            }
+            Some(UnderWay::Change(tickets)) => {
+                for (ticket, result) in tickets.into_iter().zip(results) {
+                    self.completed(now, ticket, result);
+                }
+            }
+            Some(UnderWay::One) => {
+                let (Some(result), Some(shared)) =
+                    (results.into_iter().next(), self.shared_calls.done(id))
+                else {
+                    return;
+                };
+                self.apply_result(now, &shared, &result);
+                for ticket in shared.tickets {
+                    self.answer(ticket, result.clone());
+                }
+            }
+            None => {}
+        }
+    }
+
+    pub(super) fn queue_read(&mut self, ticket: Ticket, group: LocalGroupId) {
+        for kind in self.under_way.values_mut() {
+            if let UnderWay::Read(reading) = kind {
+                reading.overdue |= reading.groups.contains(&group);
+            }
+        }
+        self.reads.push_back(ticket);
+    }
+
+    fn next_reads(&mut self) -> Option<Batch> {
+        let (mut tickets, mut groups, mut timeout) = (Vec::new(), Vec::new(), Duration::ZERO);
+        while groups.len() < OPERATIONS
+            && let Some(ticket) = self.reads.pop_front()
+        {
+            let Some(asked) = self.calls.get(ticket) else {
+                continue;
+            };
+            timeout = timeout.max(asked.timeout);
+            if !groups.contains(&asked.group) {
+                groups.push(asked.group);
+            }
+            tickets.push(ticket);
+        }
+        if tickets.is_empty() {
+            return None;
+        }
+        let what = BatchKind::Read(groups.clone());
+        let reading = PendingRead {
+            groups,
+            tickets,
+            overdue: false,
+        };
+        Some(self.send(UnderWay::Read(reading), timeout, what))
+    }
+
+    fn next_changes(&mut self) -> Option<Batch> {
+        let (mut tickets, mut changes, mut timeout) = (Vec::new(), Vec::new(), Duration::ZERO);
+        let mut operations = 0;
+        while let Some(ticket) = self.changes.front() {
+            let Some(asked) = self.calls.get(*ticket) else {
+                self.changes.pop_front();
+                continue;
+            };
+            let Call::Change(change) = &asked.call else {
+                self.changes.pop_front();
+                continue;
+            };
+            operations += most_operations(change);
+            // If two changes of one group were in the same transaction, both would be refused.
+            let twice = changes.iter().any(|(group, _)| *group == asked.group);
+            if operations > OPERATIONS || twice {
+                break;
+            }
+            timeout = timeout.max(asked.timeout);
+            changes.push((asked.group, change.clone()));
+            tickets.extend(self.changes.pop_front());
+        }
+        let what = BatchKind::Change(changes);
+        (!tickets.is_empty()).then(|| self.send(UnderWay::Change(tickets), timeout, what))
+    }
+
+    fn send(&mut self, kind: UnderWay, timeout: Duration, what: BatchKind) -> Batch {
+        let id = BatchId(self.number());
+        self.under_way.insert(id, kind);
+        Batch {
+            id,
+            timeout,
+            kind: what,
+        }
+    }
+}
+
+/// Returns how many operations a change takes in a transaction, at most.
+pub(super) fn most_operations(change: &Change) -> usize {
+    match change {
+        Change::RegisterCandidate(_) | Change::RegisterMember => 1,
+        Change::MarkAbandoned { voters, .. } | Change::Acquire { voters, .. } => {
+            2 + usize::from(*voters != VotersChange::Ignored)
+        }
+        Change::Free { .. } => 3,
+        Change::SetVoters { .. } => 4,
+        Change::Restore(_)
+        | Change::Vacate(_)
+        | Change::UnregisterCandidate(_)
+        | Change::UnregisterMember { .. }
+        | Change::DropSwitchover { .. } => 2,
+        Change::Release { registered, .. } => 2 + 2 * usize::from(*registered),
+        Change::HandOver {
+            registered,
+            requested,
+            ..
+        } => 4 + usize::from(*registered) + usize::from(*requested),
+        Change::DetachSession { registered, .. } => 3 + usize::from(*registered),
+    }
+}

@@ -1,0 +1,169 @@
+//! Pure: what the result of a call shows about the sessions and the services.
+
+use core::time::Duration;
+
+use super::shared_calls::SharedCall;
+use super::{SessionClass, Sharing, Ticket};
+use crate::election::call::{Answer, Call, Change, Failure, FailureKind};
+use crate::election::time::Timestamp;
+
+/// For how long the refusal of a session because of a missing or critical check counts for all
+/// groups. Each group tries again once a second.
+const REFUSAL_LASTS: Duration = Duration::from_millis(500);
+
+impl Sharing {
+    /// Returns why a new session was refused a moment ago, if one was.
+    pub(super) fn refusal(&self, now: Timestamp, class: SessionClass) -> Option<Failure> {
+        let (at, failure) = self.refusals.get(&class)?;
+        (now.since(*at) < REFUSAL_LASTS).then(|| failure.clone())
+    }
+
+    /// Passes the result of a read or a change on, and records what it shows about the sessions.
+    pub(super) fn completed(
+        &mut self,
+        now: Timestamp,
+        ticket: Ticket,
+        result: Result<Answer, Failure>,
+    ) {
+        if let Some(detach) = self.detaches.take(ticket) {
+            self.calls.remove(ticket);
+            return self.continue_detach(now, detach, result);
+        }
+        let Some(asked) = self.calls.get(ticket) else {
+            return;
+        };
+        let group = asked.group;
+        match (&asked.call, &result) {
+            (Call::Change(Change::UnregisterCandidate(session)), Ok(_))
+                if self.sessions.knows_all_calls(group, session)
+                    && self.calls.changes_of(group) == 1 =>
+            {
+                self.withdrawals
+                    .withdrew(group, session.clone(), Ticket(self.numbers));
+            }
+            (Call::Read, Ok(Answer::Lock(read))) => {
+                self.withdrawals.read(group, ticket, &read.state);
+                let holder = read.state.holder().cloned();
+                let timeout = asked.timeout;
+                if let Some(holder) = holder {
+                    self.sessions.lives(&holder);
+                    self.detach_foreign(group, holder, timeout);
+                }
+            }
+            (Call::Change(Change::RegisterCandidate(_)), Err(failure))
+                if failure.kind == FailureKind::Held =>
+            {
+                let timeout = asked.timeout;
+                self.sessions.all_may_live();
+                // Only this host writes its candidate entry. So a session that other groups keep
+                // alive holds it, because this host has written the entry with that session before,
+                // or in a request that took effect very late.
+                if let Some(session) = self.sessions.others(group) {
+                    self.detach(group, session, None, timeout);
+                }
+            }
+            (
+                Call::Change(Change::Release {
+                    session,
+                    registered: true,
+                })
+                | Call::Change(Change::HandOver {
+                    session,
+                    registered: true,
+                    ..
+                }),
+                Ok(_),
+            ) => {
+                let session = session.clone();
+                self.sessions.leaves_cleanly(group, session);
+            }
+            (_, _) => {}
+        }
+        self.answer(ticket, result);
+    }
+
+    /// Updates the sessions and the services with the result of a shared call.
+    pub(super) fn apply_result(
+        &mut self,
+        now: Timestamp,
+        shared: &SharedCall,
+        result: &Result<Answer, Failure>,
+    ) {
+        let SharedCall {
+            call,
+            class,
+            tickets,
+            sent_at,
+            ..
+        } = shared;
+        let class = *class;
+        let calls = &self.calls;
+        let groups = || {
+            tickets
+                .iter()
+                .filter_map(|ticket| calls.get(*ticket).map(|asked| asked.group))
+        };
+        let service = class.and_then(|class| self.services.get_mut(&class));
+        match (call, result) {
+            (Call::CreateSession { liveness, .. }, Ok(Answer::Created(session))) => {
+                if let Some(class) = class {
+                    self.sessions
+                        .record_created(session, class, *liveness, groups());
+                }
+            }
+            (Call::CreateSession { .. }, Err(failure)) => {
+                let checks = [
+                    FailureKind::CheckMissing,
+                    FailureKind::CheckCritical,
+                    FailureKind::CheckPending,
+                ];
+                if let Some(class) = class
+                    && checks.contains(&failure.kind)
+                {
+                    self.refusals.insert(class, (now, failure.clone()));
+                }
+                // The missing check may be our liveness check: the agent was restarted, or removed
+                // the service as dead while there was no session.
+                if failure.kind == FailureKind::CheckMissing
+                    && let Some(service) = service
+                {
+                    service.forget();
+                }
+            }
+            (Call::FindSession { .. }, Ok(Answer::Found(Some(session)))) => {
+                if let Some(class) = class {
+                    self.sessions.found(session, class, groups());
+                }
+            }
+            (Call::FindSession { id: Some(id), .. }, Ok(Answer::Found(None))) => {
+                for group in groups() {
+                    self.sessions.left(group, id);
+                }
+            }
+            (Call::RenewSession(session), Ok(_)) => self.sessions.record_renewal(*sent_at, session),
+            (Call::RenewSession(session), Err(failure)) => {
+                if failure.kind == FailureKind::SessionGone {
+                    self.sessions.mark_gone(session);
+                }
+            }
+            (Call::DestroySession(session) | Call::Depose(session), Ok(_)) => {
+                self.sessions.ended(session);
+            }
+            (Call::RegisterLivenessCheck { leads }, result) => {
+                if let Some(service) = service {
+                    service.record_registration(*leads, result.is_ok());
+                }
+                // The check that was missing may be the one of this service.
+                if let Some(class) = class {
+                    self.refusals.remove(&class);
+                }
+            }
+            (Call::PassLivenessCheck, result) => {
+                if let Some(service) = service {
+                    service.record_pass(*sent_at, result);
+                }
+            }
+            (_, _) => {}
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Pure: calls that are made only once when several groups need the same answer.
+//!
+//! No lease depends on the answer to any of these calls. So the answer to a request that is already
+//! under way is as good as the answer to a new request.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use super::{BatchId, LocalGroupId, SessionClass, Ticket};
+use crate::election::call::Call;
+use crate::election::time::Timestamp;
+
+/// The calls that have not been sent yet, and those that are under way.
+#[derive(Debug, Default)]
+pub(super) struct SharedCalls {
+    waiting: VecDeque<SharedCall>,
+    under_way: BTreeMap<BatchId, SharedCall>,
+}
+
+/// A call, and the groups that wait for its answer.
+#[derive(Debug)]
+pub(super) struct SharedCall {
+    pub(super) call: Call,
+    pub(super) class: Option<SessionClass>,
+    pub(super) tickets: Vec<Ticket>,
+    /// The groups that have made this call, in this order.
+    groups: Vec<LocalGroupId>,
+    timeout: Duration,
+    /// When the call was sent. The answer shows how things were at this time or later.
+    pub(super) sent_at: Timestamp,
+    overdue: bool,
+}
+
+impl SharedCall {
+    fn serves(&self, call: &Call, group: LocalGroupId, class: Option<SessionClass>) -> bool {
+        match (&self.call, call) {
+            // It does not matter which group's name the session gets.
+            (
+                Call::CreateSession { liveness, .. },
+                Call::CreateSession {
+                    liveness: wanted, ..
+                },
+            ) => self.class == class && liveness == wanted,
+            (
+                Call::FindSession { id: Some(id), .. },
+                Call::FindSession {
+                    id: Some(wanted), ..
+                },
+            ) => self.class == class && id == wanted,
+            (Call::FindSession { .. }, Call::FindSession { .. }) => false,
+            (Call::Watch { .. } | Call::WatchThroughLeader { .. } | Call::WatchGroup { .. }, _) => {
+                self.groups.contains(&group) && self.call == *call
+            }
+            (_, _) => self.class == class && self.call == *call,
+        }
+    }
+}
+
+impl SharedCall {
+    /// Returns whether groups make this call again without waiting for the answer, which may take
+    /// long or never come.
+    fn is_repeated(&self) -> bool {
+        matches!(
+            self.call,
+            Call::RenewSession(_) | Call::FindSession { id: Some(_), .. }
+        )
+    }
+
+    /// Returns whether this call must not be sent before `other` is answered. The agent must
+    /// receive the calls about one service in order.
+    fn waits_for(&self, other: &Self) -> bool {
+        let tells = |one: &Self| {
+            matches!(
+                one.call,
+                Call::RegisterLivenessCheck { .. }
+                    | Call::PassLivenessCheck
+                    | Call::DeregisterLivenessCheck
+            )
+        };
+        self.class == other.class && tells(self) && tells(other)
+    }
+}
+
+impl SharedCalls {
+    /// Adds the group to a call that gives the same answer, or queues a new call if there is none.
+    pub(super) fn ask(
+        &mut self,
+        ticket: Ticket,
+        group: LocalGroupId,
+        class: Option<SessionClass>,
+        call: Call,
+        timeout: Duration,
+    ) {
+        for one in self.under_way.values_mut() {
+            let again = one.is_repeated() && one.groups.contains(&group);
+            one.overdue |= again && one.serves(&call, group, class);
+        }
+        let under_way = self.under_way.values_mut().filter(|one| !one.overdue);
+        let mut all = self.waiting.iter_mut().chain(under_way);
+        match all.find(|one| one.serves(&call, group, class)) {
+            Some(one) => {
+                one.tickets.push(ticket);
+                one.groups.push(group);
+                one.timeout = one.timeout.max(timeout);
+            }
+            None => self.waiting.push_back(SharedCall {
+                call,
+                class,
+                tickets: vec![ticket],
+                groups: vec![group],
+                timeout,
+                sent_at: Timestamp::ZERO,
+                overdue: false,
+            }),
+        }
+    }
+
+    /// Returns how many calls are under way. Up to `spared` overdue ones are not counted.
+    pub(super) fn under_way(&self, spared: usize) -> usize {
+        let overdue = self.under_way.values().filter(|one| one.overdue).count();
+        self.under_way.len() - overdue.min(spared)
+    }
+
+    /// Returns the next call to send. Calls that nobody waits for any more are dropped.
+    pub(super) fn next(
+        &mut self,
+        id: BatchId,
+        now: Timestamp,
+        is_wanted: impl Fn(Ticket) -> bool,
+    ) -> Option<(LocalGroupId, Call, Duration)> {
+        self.waiting
+            .retain(|one| one.tickets.iter().any(|ticket| is_wanted(*ticket)));
+        let free = |one: &SharedCall| !self.under_way.values().any(|other| one.waits_for(other));
+        let next = self.waiting.iter().position(free)?;
+        let mut one = self.waiting.remove(next)?;
+        one.sent_at = now;
+        let next = (*one.groups.first()?, one.call.clone(), one.timeout);
+        self.under_way.insert(id, one);
+        Some(next)
+    }
+
+    #[cfg(test)]
+    pub(super) fn size(&self) -> usize {
+        self.waiting.len() + self.under_way.len()
+    }
+
+    pub(super) fn done(&mut self, id: BatchId) -> Option<SharedCall> {
+        self.under_way.remove(&id)
+    }
+}

@@ -1,0 +1,428 @@
+//! Tests of which calls go into one request, which are made only once for several groups, and which
+//! are sent separately.
+
+use super::*;
+use crate::sharing::batches::{OTHERS, OVERDUE, READS, most_operations};
+
+#[test]
+fn what_is_read_at_one_instant_is_read_in_one_request() {
+    let mut bench = Bench::of(&[A, B, C]);
+    let tickets = [A, B, C].map(|group| bench.ask(group, Call::Read));
+    let batch = bench.only();
+    assert_eq!(batch.kind, BatchKind::Read(vec![A, B, C]));
+    let results: Vec<Outcome> = (1..=3).map(|index| shown(lock(None, index))).collect();
+    bench.done(&batch, results.clone());
+    for (ticket, result) in tickets.into_iter().zip(results) {
+        assert_eq!(bench.answer(ticket), Some(result));
+    }
+}
+
+#[test]
+fn a_read_answers_nobody_who_asked_after_it_was_sent() {
+    let mut bench = Bench::of(&[A, B]);
+    let first = bench.ask(A, Call::Read);
+    let batch = bench.only();
+    let again = bench.ask(A, Call::Read);
+    let other = bench.ask(B, Call::Read);
+    bench.done(&batch, vec![shown(MISSING)]);
+    assert_eq!(bench.answer(first), Some(shown(MISSING)));
+    assert_eq!((bench.answer(again), bench.answer(other)), (None, None));
+    assert_eq!(bench.only().kind, BatchKind::Read(vec![A, B]));
+    let late = bench.ask(A, Call::Read);
+    assert_eq!(bench.answer(late), None);
+}
+
+#[test]
+fn so_many_requests_are_under_way_and_no_more() {
+    let mut bench = Bench::of(&[A]);
+    for number in 0..40 {
+        bench.ask(LocalGroupId(number), Call::Read);
+        bench.ask(A, Call::Change(Change::DropSwitchover { index: number }));
+        bench.ask(A, destroy(&format!("t{number}")));
+        // Each call is sent at once, as long as the limits allow it.
+        if number < 20 {
+            let sent = bench.sent();
+            let under_way = bench.sharing.under_way.len();
+            assert!(under_way <= READS + CHANGES + OTHERS, "{under_way}");
+            assert_eq!(sent.is_empty(), number >= OTHERS as u64, "{sent:?}");
+        }
+    }
+    let under_way = bench.sharing.under_way.values();
+    let reads = under_way.filter(|kind| matches!(kind, UnderWay::Read(_)));
+    assert_eq!(reads.count(), READS);
+    assert_eq!(bench.sharing.under_way.len(), READS + CHANGES + OTHERS);
+}
+
+#[test]
+fn a_request_that_is_over_makes_room_for_what_has_come_meanwhile() {
+    let mut bench = Bench::of(&[A]);
+    let mut batches = Vec::new();
+    for group in 1..=READS {
+        bench.ask(LocalGroupId(group as u64), Call::Read);
+        batches.push(bench.only());
+    }
+    for group in [7, 8, 9] {
+        bench.ask(LocalGroupId(group), Call::Read);
+    }
+    assert_eq!(bench.sent(), []);
+    bench.done(&batches[0], vec![shown(MISSING)]);
+    assert_eq!(
+        bench.only().kind,
+        BatchKind::Read([7, 8, 9].map(LocalGroupId).to_vec())
+    );
+}
+
+#[test]
+fn who_asks_again_is_not_held_up_by_what_is_never_answered() {
+    let mut bench = Bench::sharing(&[A, B], "s0");
+    for call in [Call::Read, renew("s0")] {
+        let mut sent = Vec::new();
+        for _ in 0..=OVERDUE {
+            let ticket = bench.ask(A, call.clone());
+            sent.push((ticket, bench.only()));
+        }
+        // An answer that was slow but not lost counts for the call that still waits for it.
+        for (ticket, batch) in sent {
+            let answer = if call == Call::Read {
+                shown(MISSING)
+            } else {
+                Ok(Answer::Done)
+            };
+            bench.done(&batch, vec![answer.clone()]);
+            assert_eq!(bench.answer(ticket), Some(answer));
+        }
+    }
+}
+
+#[test]
+fn who_has_asked_twice_before_a_read_goes_out_is_read_once_and_answered_twice() {
+    let mut bench = Bench::of(&[A, B]);
+    let tickets = [A, B, A].map(|group| bench.ask(group, Call::Read));
+    let batch = bench.only();
+    assert_eq!(batch.kind, BatchKind::Read(vec![A, B]));
+    let (ours, theirs) = (shown(lock(None, 3)), shown(MISSING));
+    bench.done(&batch, vec![ours.clone(), theirs.clone()]);
+    let answers = tickets.map(|ticket| bench.answer(ticket));
+    assert_eq!(answers, [ours.clone(), theirs, ours].map(Some));
+}
+
+#[test]
+fn sixty_four_operations_travel_together() {
+    let groups: Vec<LocalGroupId> = (0..100).map(LocalGroupId).collect();
+    // Each call, and how many of them fit into one transaction.
+    let calls = [
+        (Call::Change(Change::RegisterCandidate(id("s1"))), 64),
+        (
+            Call::Change(Change::MarkAbandoned {
+                index: None,
+                voters: VotersChange::Ignored,
+            }),
+            32,
+        ),
+        (release("s1"), 16),
+        (Call::Change(detach("s1", MISSING)), 16),
+        (
+            Call::Change(Change::HandOver {
+                session: id("s1"),
+                registered: true,
+                successor: crate::election::call::Successor {
+                    session: id("t1"),
+                    value: "other".to_owned(),
+                },
+                requested: true,
+            }),
+            10,
+        ),
+    ];
+    for (call, fit) in calls {
+        let mut bench = Bench::of(&groups);
+        for group in &groups {
+            bench.ask(*group, call.clone());
+        }
+        let Some(BatchKind::Change(changes)) = bench.sharing.next_batch().map(|batch| batch.kind)
+        else {
+            panic!("no change")
+        };
+        assert_eq!(changes.len(), fit, "{call}");
+        let operations: usize = changes
+            .iter()
+            .map(|(_, change)| most_operations(change))
+            .sum();
+        assert!(operations <= OPERATIONS);
+    }
+    let mut bench = Bench::of(&groups);
+    for group in &groups {
+        bench.ask(*group, Call::Read);
+    }
+    let counts: Vec<usize> = (bench.sent().into_iter())
+        .map(|batch| match batch.kind {
+            BatchKind::Read(groups) => groups.len(),
+            BatchKind::Change(_) | BatchKind::One(..) => 0,
+        })
+        .collect();
+    assert_eq!(counts, [64, 36]);
+}
+
+#[test]
+fn two_changes_of_one_group_do_not_travel_together() {
+    let mut bench = Bench::of(&[A, B]);
+    bench.ask(A, Call::Change(Change::RegisterCandidate(id("s1"))));
+    bench.ask(
+        B,
+        Call::Change(Change::MarkAbandoned {
+            index: None,
+            voters: VotersChange::Ignored,
+        }),
+    );
+    bench.ask(
+        A,
+        Call::Change(Change::MarkAbandoned {
+            index: None,
+            voters: VotersChange::Ignored,
+        }),
+    );
+    bench.ask(B, Call::Change(Change::RegisterCandidate(id("s1"))));
+    let sent = bench.sent().into_iter().map(|batch| batch.kind);
+    let expected = [
+        BatchKind::Change(vec![
+            (A, Change::RegisterCandidate(id("s1"))),
+            (
+                B,
+                Change::MarkAbandoned {
+                    index: None,
+                    voters: VotersChange::Ignored,
+                },
+            ),
+        ]),
+        BatchKind::Change(vec![
+            (
+                A,
+                Change::MarkAbandoned {
+                    index: None,
+                    voters: VotersChange::Ignored,
+                },
+            ),
+            (B, Change::RegisterCandidate(id("s1"))),
+        ]),
+    ];
+    assert_eq!(sent.collect::<Vec<_>>(), expected);
+}
+
+#[test]
+fn every_group_gets_its_own_result_of_a_change() {
+    let mut bench = Bench::of(&[A, B]);
+    let tickets = [A, B].map(|group| {
+        bench.ask(
+            group,
+            Call::Change(Change::MarkAbandoned {
+                index: None,
+                voters: VotersChange::Ignored,
+            }),
+        )
+    });
+    let batch = bench.only();
+    let results = [Ok(Answer::Done), failed(FailureKind::Changed)];
+    bench.done(&batch, results.to_vec());
+    assert_eq!(
+        tickets.map(|ticket| bench.answer(ticket)),
+        results.map(Some)
+    );
+}
+
+#[test]
+fn what_is_forgotten_is_not_sent() {
+    let mut bench = Bench::of(&[A, B]);
+    for call in [
+        Call::Read,
+        Call::Change(Change::MarkAbandoned {
+            index: None,
+            voters: VotersChange::Ignored,
+        }),
+        create(),
+        destroy("t"),
+    ] {
+        let ticket = bench.ask(A, call);
+        bench.sharing.forget(ticket);
+    }
+    assert_eq!(bench.sent(), []);
+    // If one of two groups that share a call withdraws it, the other still gets the answer.
+    let (first, second) = (bench.ask(A, create()), bench.ask(B, create()));
+    bench.sharing.forget(first);
+    let batch = bench.only();
+    bench.done(&batch, vec![created("s1")]);
+    assert_eq!(bench.answer(first), None);
+    assert_eq!(bench.answer(second), Some(created("s1")));
+    assert_eq!(bench.sharing.calls.len(), 0);
+}
+
+#[test]
+fn what_is_forgotten_on_its_way_is_answered_to_nobody() {
+    let mut bench = Bench::of(&[A]);
+    for (call, result) in [
+        (Call::Read, shown(MISSING)),
+        (
+            Call::Change(Change::MarkAbandoned {
+                index: None,
+                voters: VotersChange::Ignored,
+            }),
+            Ok(Answer::Done),
+        ),
+        (create(), created("s1")),
+    ] {
+        let ticket = bench.ask(A, call);
+        let batch = bench.only();
+        bench.sharing.forget(ticket);
+        bench.done(&batch, vec![result]);
+        assert_eq!(bench.answer(ticket), None);
+    }
+    // The next group is not given that session. A group that needs it looks for it by its name.
+    bench.by_request(A, create(), created("s2"));
+}
+
+#[test]
+fn an_answer_that_comes_twice_is_nobodys() {
+    let mut bench = Bench::of(&[A]);
+    let ticket = bench.ask(A, Call::Read);
+    let batch = bench.only();
+    bench.done(&batch, vec![shown(MISSING)]);
+    bench.done(&batch, vec![shown(lock(None, 3))]);
+    assert_eq!(bench.sharing.answers(), [(ticket, shown(MISSING))]);
+}
+
+/// Each case is a call of one group, a call of another group, and whether the second call joins the
+/// first: within one session class, and between two.
+#[test]
+fn who_wants_the_same_has_it_asked_once() {
+    let named = |name: &str| Call::FindSession {
+        name: name.to_owned(),
+        id: None,
+    };
+    let (yes, no) = (true, false);
+    for (call, other, joins, joins_other_bond) in [
+        (create(), create(), yes, no),
+        (
+            create(),
+            Call::CreateSession {
+                name: "q-7".to_owned(),
+                liveness: false,
+            },
+            yes,
+            no,
+        ),
+        (
+            create(),
+            Call::CreateSession {
+                name: "p-0".to_owned(),
+                liveness: true,
+            },
+            no,
+            no,
+        ),
+        (find("s1"), find("s1"), yes, no),
+        (find("s1"), find("s2"), no, no),
+        (named("p-0"), named("p-0"), no, no),
+        (renew("s1"), renew("s1"), yes, no),
+        (renew("s1"), renew("s2"), no, no),
+        (destroy("s1"), destroy("s1"), yes, no),
+        (
+            Call::SessionLockDelay(id("x")),
+            Call::SessionLockDelay(id("x")),
+            yes,
+            no,
+        ),
+        (Call::Depose(id("x")), Call::Depose(id("x")), yes, no),
+        (Call::PassLivenessCheck, Call::PassLivenessCheck, yes, no),
+        (Call::Watch { index: 3 }, Call::Watch { index: 3 }, no, no),
+        (
+            Call::WatchThroughLeader { index: 3 },
+            Call::WatchThroughLeader { index: 3 },
+            no,
+            no,
+        ),
+        (
+            Call::WatchGroup { index: 3 },
+            Call::WatchGroup { index: 3 },
+            no,
+            no,
+        ),
+    ] {
+        for under_way in [false, true] {
+            let mut bench = Bench::of(&[A, B]);
+            bench.enter(C, TWO, &PreviousSession::Nothing);
+            bench.ask(A, call.clone());
+            let mut sent = 0;
+            if under_way {
+                sent += bench.sent().len();
+            }
+            bench.ask(B, other.clone());
+            sent += bench.sent().len();
+            assert_eq!(sent == 1, joins, "{call:?} {other:?}, {under_way}");
+            bench.ask(C, other.clone());
+            let third = bench.sent().len();
+            assert_eq!(third == 0, joins_other_bond, "{call:?}, other bond");
+        }
+    }
+}
+
+#[test]
+fn what_was_joined_is_answered_to_all_also_where_it_fails() {
+    for result in [created("s1"), failed(FailureKind::CheckCritical)] {
+        let mut bench = Bench::of(&[A, B, C]);
+        let tickets = [A, B, C].map(|group| bench.ask(group, create()));
+        let batch = bench.only();
+        bench.done(&batch, vec![result.clone()]);
+        for ticket in tickets {
+            assert_eq!(bench.answer(ticket), Some(result.clone()));
+        }
+    }
+}
+
+#[test]
+fn a_request_may_take_as_long_as_the_most_patient_waits() {
+    let mut bench = Bench::of(&[A, B]);
+    for (group, patience) in [(A, SECOND), (B, 3 * SECOND)] {
+        let now = bench.now;
+        bench.sharing.ask(now, group, create(), patience);
+        bench.sharing.ask(now, group, Call::Read, patience);
+        bench.sharing.ask(
+            now,
+            group,
+            Call::Change(Change::MarkAbandoned {
+                index: None,
+                voters: VotersChange::Ignored,
+            }),
+            patience,
+        );
+    }
+    let sent = bench.sent();
+    assert_eq!(sent.len(), 3);
+    assert!(sent.iter().all(|batch| batch.timeout == 3 * SECOND));
+}
+
+#[test]
+fn a_renewal_counts_for_whoever_wants_one_soon_after() {
+    let mut bench = Bench::sharing(&[A, B], "s1");
+    bench.by_request(A, renew("s1"), Ok(Answer::Done));
+    bench.passes(SECOND - Duration::from_millis(1));
+    assert_eq!(bench.at_once(B, renew("s1")), Ok(Answer::Done));
+    bench.passes(Duration::from_millis(1));
+    bench.by_request(B, renew("s1"), failed(FailureKind::Unavailable));
+    // A renewal that failed does not count for other groups.
+    bench.by_request(A, renew("s1"), Ok(Answer::Done));
+}
+
+#[test]
+fn a_release_overtakes_a_long_queue_but_no_change_of_its_own_group() {
+    let groups: Vec<_> = (1..=1000).map(LocalGroupId).collect();
+    let mut bench = Bench::sharing(&groups, "s");
+    for group in groups[1..].iter().rev() {
+        bench.ask(*group, Call::Change(Change::UnregisterCandidate(id("s"))));
+    }
+    bench.ask(A, release("s"));
+    bench.ask(B, release("s"));
+    let sent = bench.sent();
+    let is_sent = |group| {
+        sent.iter().any(|batch| matches!(&batch.kind, BatchKind::Change(all) if all.iter().any(|(of, _)| *of == group)))
+    };
+    assert_eq!([A, B].map(is_sent), [true, false]);
+}

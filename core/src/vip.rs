@@ -1,0 +1,10 @@
+//! Pure: what to do with the virtual IPs of a group, and when to announce them or ask for them.
+
+pub mod aggregate;
+pub mod announce;
+pub mod answer;
+pub mod carrier;
+pub mod conflict;
+pub mod pace;
+pub mod reconcile;
+pub mod timetable;

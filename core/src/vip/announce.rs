@@ -1,0 +1,153 @@
+//! Pure: when an address is announced.
+
+use core::net::IpAddr;
+use core::time::Duration;
+
+use crate::election::time::Timestamp;
+
+/// The time between two announcements of a burst. Linux neighbours ignore a second change within
+/// their `locktime` of 1 s, and RFC 4861 section 10 asks for a `RetransTimer` of 1 s between
+/// advertisements.
+const DEFAULT_INTERVAL: Duration = Duration::from_millis(1100);
+
+/// The number of gratuitous ARPs in a burst: each may be lost, and a switch may need a second
+/// before it forwards.
+const ARP_BURST: u32 = 5;
+
+/// The number of unsolicited neighbour advertisements in a burst: `MAX_NEIGHBOR_ADVERTISEMENT` of
+/// RFC 4861 section 10.
+const NA_BURST: u32 = 3;
+
+/// The time between two refreshes, well below the 300 s after which switches forget a port.
+const DEFAULT_REFRESH: Duration = Duration::from_secs(60);
+
+/// How often an address is announced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Announcing {
+    /// The number of announcements in a burst; at least 1. A burst is sent when the address is
+    /// added, and when earlier announcements are no longer true, for example because the interface
+    /// has another MAC address.
+    pub count: u32,
+    /// The time between two announcements of a burst.
+    pub interval: Duration,
+    /// The time between two announcements after the burst; `None` for no further announcements.
+    pub refresh: Option<Duration>,
+}
+
+impl Announcing {
+    /// Returns the defaults for this address.
+    pub fn of(address: IpAddr) -> Self {
+        let count = match address {
+            IpAddr::V4(_) => ARP_BURST,
+            IpAddr::V6(_) => NA_BURST,
+        };
+        Self {
+            count,
+            interval: DEFAULT_INTERVAL,
+            refresh: Some(DEFAULT_REFRESH),
+        }
+    }
+}
+
+/// When to announce one address: a burst at first, then a refresh at long intervals.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Schedule {
+    announcing: Announcing,
+    burst_left: u32,
+    next: Option<Timestamp>,
+}
+
+impl Schedule {
+    /// Creates a schedule whose first announcement is due at `now`.
+    pub fn start(announcing: Announcing, now: Timestamp) -> Self {
+        Self {
+            announcing,
+            burst_left: announcing.count,
+            next: Some(now),
+        }
+    }
+
+    /// Returns when the next announcement is due, if there is one.
+    pub fn next(&self) -> Option<Timestamp> {
+        self.next
+    }
+
+    /// Records an announcement sent at `now`.
+    pub fn sent(&mut self, now: Timestamp) {
+        self.burst_left = self.burst_left.saturating_sub(1);
+        let pause = match self.burst_left {
+            0 => self.announcing.refresh,
+            1.. => Some(self.announcing.interval),
+        };
+        self.next = pause.map(|pause| now + pause);
+    }
+}
+
+/// Returns whether an announcement that comes `pause` after the last one is a refresh by ARP that may wait for
+/// those of other addresses. Who has asked for more refreshes than the default gets them on time.
+pub fn is_routine(address: IpAddr, pause: Duration) -> bool {
+    // The schedule reads the clock at another moment.
+    let pause = pause + Duration::from_millis(500);
+    address.is_ipv4() && Some(pause) >= Announcing::of(address).refresh
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sent_at(address: &str, count: usize) -> Vec<u64> {
+        let announcing = Announcing::of(address.parse().unwrap());
+        sent(announcing, count)
+    }
+
+    /// Returns the times in ms of the first `count` announcements, or of fewer if the schedule
+    /// ends.
+    fn sent(announcing: Announcing, count: usize) -> Vec<u64> {
+        let mut schedule = Schedule::start(announcing, Timestamp::ZERO);
+        let mut sent = Vec::new();
+        while sent.len() < count
+            && let Some(now) = schedule.next()
+        {
+            sent.push(now.since_boot().as_millis().try_into().unwrap());
+            schedule.sent(now);
+        }
+        sent
+    }
+
+    #[test]
+    fn an_ipv4_address_is_announced_five_times_and_then_each_minute() {
+        assert_eq!(
+            sent_at("192.0.2.1", 7),
+            [0, 1100, 2200, 3300, 4400, 64_400, 124_400]
+        );
+    }
+
+    #[test]
+    fn an_ipv6_address_is_announced_three_times_and_then_each_minute() {
+        assert_eq!(sent_at("2001:db8::1", 5), [0, 1100, 2200, 62_200, 122_200]);
+    }
+
+    #[test]
+    fn an_address_is_announced_as_it_was_asked_for() {
+        let mut announcing = Announcing {
+            count: 2,
+            interval: Duration::from_millis(200),
+            refresh: Some(Duration::from_secs(30)),
+        };
+        assert_eq!(sent(announcing, 4), [0, 200, 30_200, 60_200]);
+        announcing.refresh = None;
+        assert_eq!(sent(announcing, 4), [0, 200]);
+        announcing.count = 1;
+        assert_eq!(sent(announcing, 4), [0]);
+    }
+
+    #[test]
+    fn only_the_usual_refresh_by_arp_may_wait() {
+        let waits = |address: &str| {
+            [1, 30, 60]
+                .map(|pause| is_routine(address.parse().unwrap(), Duration::from_secs(pause)))
+        };
+        assert_eq!(waits("192.0.2.1"), [false, false, true]);
+        assert_eq!(waits("2001:db8::1"), [false; 3]);
+    }
+}

@@ -1,0 +1,173 @@
+//! Pure: whether the address of another leader answers this host, from single questions to it.
+
+use core::time::Duration;
+
+use crate::election::peer::Reachability;
+use crate::election::time::Timestamp;
+
+/// After how many questions in a row without an answer the address counts as silent. A handover, a restart
+/// of the leader's daemon or a busy machine costs fewer.
+const MISSES: u32 = 5;
+
+/// How many of those may be seconds in which nobody has asked. So a silence is noticed as soon with a question
+/// every three seconds as with one each second.
+const UNASKED: u32 = 2;
+
+/// After how many answers in a row a silence is over. One may be an announcement that only looks like
+/// an answer.
+const ANSWERS: u32 = 2;
+
+/// What one question has shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The address answered.
+    Answered,
+    /// It did not.
+    Missed,
+    /// It could not be asked, or this host is cut off itself.
+    Unknown,
+}
+
+/// Counts the answers of one leader's address.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct AnswerCount {
+    answers: u32,
+    misses: u32,
+    /// When the first of these misses was asked.
+    missed_since: Option<Timestamp>,
+    /// When the last answered question was asked, unless a miss has followed.
+    answered_at: Option<Timestamp>,
+    verdict: Option<Reachability>,
+}
+
+impl AnswerCount {
+    /// Counts a question that was asked at `asked_at`.
+    pub fn count(&mut self, asked_at: Timestamp, outcome: Outcome) {
+        match outcome {
+            Outcome::Answered => {
+                (self.misses, self.missed_since) = (0, None);
+                self.answers = self.answers.saturating_add(1);
+                self.answered_at = Some(asked_at);
+                if self.answers >= ANSWERS || self.verdict.is_none() {
+                    self.verdict = Some(Reachability::Answers);
+                }
+            }
+            Outcome::Missed => {
+                self.answers = 0;
+                let pause = self
+                    .answered_at
+                    .take()
+                    .map_or(Duration::ZERO, |at| asked_at.since(at));
+                // A question that is a little late has skipped no second.
+                let unasked = pause.saturating_sub(Duration::from_millis(250)).as_secs();
+                self.misses = self
+                    .misses
+                    .saturating_add(1 + unasked.min(UNASKED.into()) as u32);
+                let since = *self.missed_since.get_or_insert(asked_at);
+                if self.misses >= MISSES {
+                    self.verdict = Some(Reachability::SilentSince(since));
+                }
+            }
+            Outcome::Unknown => *self = Self::default(),
+        }
+    }
+
+    /// Returns whether one more question without an answer would make the address count as silent. Only then
+    /// does it matter whether this host is cut off.
+    pub const fn is_in_doubt(&self) -> bool {
+        self.misses + 1 >= MISSES
+    }
+
+    /// Returns whether the last question contradicts the verdict, so that the next one should follow soon.
+    pub const fn is_changing(&self) -> bool {
+        match self.verdict {
+            Some(Reachability::SilentSince(_)) => self.answers > 0,
+            Some(Reachability::Answers) | None => self.misses > 0,
+        }
+    }
+
+    /// Returns the verdict on a group with these addresses: it is silent if one of them is.
+    pub fn verdict_of(all: &[Self]) -> Option<Reachability> {
+        let silences = all.iter().filter_map(|one| match one.verdict? {
+            Reachability::SilentSince(since) => Some(since),
+            Reachability::Answers => None,
+        });
+        let is_known = all.iter().all(|one| one.verdict.is_some());
+        silences
+            .min()
+            .map(Reachability::SilentSince)
+            .or(is_known.then_some(Reachability::Answers))
+    }
+
+    /// Returns whether the address answers, if that is known.
+    pub const fn verdict(&self) -> Option<Reachability> {
+        self.verdict
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Asks once a second: `a`nswered, `m`issed, or `u`nknown. Returns the verdict after each question, as a
+    /// number: when the silence began, or -1 if the address answers.
+    fn verdicts(outcomes: &str) -> Vec<Option<i64>> {
+        let mut count = AnswerCount::default();
+        let at = |second| Timestamp::from_boot(Duration::from_secs(second));
+        let mut after = Vec::new();
+        for (second, outcome) in (0..).zip(outcomes.chars()) {
+            let outcome = match outcome {
+                'a' => Outcome::Answered,
+                'm' => Outcome::Missed,
+                _ => Outcome::Unknown,
+            };
+            count.count(at(second), outcome);
+            after.push(count.verdict().map(|verdict| match verdict {
+                Reachability::Answers => -1,
+                Reachability::SilentSince(since) => since.since_boot().as_secs() as i64,
+            }));
+        }
+        after
+    }
+
+    #[test]
+    fn only_several_missing_answers_in_a_row_make_a_silence() {
+        let answers = Some(-1);
+        assert_eq!(verdicts("aammmma")[1..], [answers; 6]);
+        assert_eq!(verdicts("aammmmm")[5..], [answers, Some(2)]);
+        assert_eq!(verdicts("mmmmmmm")[3..], [None, Some(0), Some(0), Some(0)]);
+    }
+
+    #[test]
+    fn a_silence_ends_with_two_answers_in_a_row() {
+        let silent = Some(0);
+        assert_eq!(
+            verdicts("mmmmmamaa")[4..],
+            [silent, silent, silent, silent, Some(-1)]
+        );
+    }
+
+    #[test]
+    fn who_is_cut_off_itself_has_no_opinion_and_begins_anew() {
+        assert_eq!(verdicts("mmmmmu")[4..], [Some(0), None]);
+        assert_eq!(
+            verdicts("mmmmummmmm")[4..],
+            [None, None, None, None, None, Some(5)]
+        );
+        assert_eq!(verdicts("aau")[1..], [Some(-1), None]);
+    }
+
+    #[test]
+    fn a_round_of_up_to_three_seconds_delays_no_verdict() {
+        let at = |millis| Timestamp::from_boot(Duration::from_millis(millis));
+        for (round, expected) in [(1000, 5000), (1560, 4560), (3000, 5000), (52_000, 54_000)] {
+            let mut count = AnswerCount::default();
+            count.count(at(0), Outcome::Answered);
+            let silent = (round..60_000).step_by(1000).find(|now| {
+                count.count(at(*now), Outcome::Missed);
+                !count.is_changing()
+            });
+            assert_eq!(silent, Some(expected));
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Pure: how long a lost carrier is tolerated.
+//!
+//! When a port flaps, or a bond switches between two ports, the carrier is back before another host
+//! could take over. The lease still limits everything: an address that stays a moment longer goes
+//! when its lease ends.
+
+use core::time::Duration;
+
+use crate::election::time::Timestamp;
+
+/// Tracks the carrier of one interface.
+#[derive(Clone, Copy, Debug)]
+pub struct Carrier {
+    delay: Duration,
+    lost_at: Option<Timestamp>,
+    returns: u32,
+}
+
+impl Carrier {
+    /// Starts with a carrier. A loss is tolerated for `delay`.
+    pub const fn new(delay: Duration) -> Self {
+        Self {
+            delay,
+            lost_at: None,
+            returns: 0,
+        }
+    }
+
+    /// Records whether there is a carrier at `now`, and returns whether it still counts as present.
+    pub fn seen(&mut self, now: Timestamp, is_there: bool) -> bool {
+        if is_there {
+            self.returns = self.returns.wrapping_add(u32::from(self.lost_at.is_some()));
+            self.lost_at = None;
+            return true;
+        }
+        let lost_at = *self.lost_at.get_or_insert(now);
+        now < lost_at + self.delay
+    }
+
+    /// Returns when the current loss stops being tolerated, if that is later than `now`.
+    pub fn deadline(&self, now: Timestamp) -> Option<Timestamp> {
+        let deadline = self.lost_at? + self.delay;
+        (deadline > now).then_some(deadline)
+    }
+
+    /// Returns how often the carrier has come back. Each time, a switch may have forgotten which
+    /// machines are behind the port.
+    pub const fn returns(&self) -> u32 {
+        self.returns
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(millis: u64) -> Timestamp {
+        Timestamp::from_boot(Duration::from_millis(100_000 + millis))
+    }
+
+    #[test]
+    fn a_short_loss_is_borne_and_a_long_one_is_not() {
+        let mut carrier = Carrier::new(Duration::from_millis(300));
+        // The time in ms, whether there is a carrier, whether it counts as present, when that
+        // changes by itself, and how often the carrier has come back.
+        for (now, is_there, counts, deadline, returns) in [
+            (0, true, true, None, 0),
+            (10, false, true, Some(310), 0),
+            (200, false, true, Some(310), 0),
+            (309, true, true, None, 1),
+            (320, false, true, Some(620), 1),
+            (619, false, true, Some(620), 1),
+            (620, false, false, None, 1),
+            (5000, false, false, None, 1),
+            (5001, true, true, None, 2),
+        ] {
+            assert_eq!(carrier.seen(at(now), is_there), counts, "{now} ms");
+            assert_eq!(carrier.deadline(at(now)), deadline.map(at), "{now} ms");
+            assert_eq!(carrier.returns(), returns, "{now} ms");
+        }
+    }
+
+    #[test]
+    fn without_a_delay_nothing_is_borne() {
+        let mut carrier = Carrier::new(Duration::ZERO);
+        assert!(!carrier.seen(at(0), false));
+        assert_eq!(carrier.deadline(at(0)), None);
+    }
+}

@@ -1,0 +1,495 @@
+//! Pure: what to do so that the kernel's addresses match the order.
+//!
+//! # The argument
+//!
+//! After every step, [`Reconciler::next`] is called again with a new `now`. So the lease is checked
+//! before each add and refresh *and after it*: if an add was delayed past the end of the lease, the
+//! next step removes the address. A refresh never adds an address that is not there.
+//!
+//! A takeover does not wait without need. An add relies on the last look at the kernel, however old
+//! that is. So do asking the neighbours before an add, and the removal of an address whose lifetime
+//! is not over. An old look is enough for an add because the add is exclusive: the kernel refuses
+//! it if the address is there with the same prefix length. If somebody has added the address with
+//! another prefix length, the result is the same as if they had done so a moment after us.
+//!
+//! Every other step needs a look at the kernel since the last wait, or a step since then that the
+//! kernel has acknowledged. So does an add after the address was refused. Asking the neighbours
+//! counts as a wait. The address is never reported as *off* without a look that follows its
+//! removal.
+//!
+//! Another program that changes the address may make the kernel keep it forever. The kernel would
+//! then no longer remove it by itself, so the address gets a limited lifetime again at once. If no
+//! lifetime is allowed, the address is removed: that is the case without a lease, and if the lease
+//! leaves no whole second.
+
+mod observed;
+#[cfg(test)]
+mod tests;
+
+use alloc::borrow::ToOwned;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+pub use self::observed::{Observed, ObservedLink, ObservedVip, VipState};
+use crate::election::lease::{KernelLifetime, Lease};
+use crate::election::target::{Blocker, VipOrder, VipReport, VipTarget};
+use crate::election::time::Timestamp;
+use crate::vip::announce::Announcing;
+use crate::vip::announce::Schedule;
+use crate::vip::pace::Pace;
+
+/// How long before its end a lifetime is prolonged if no new confirm has prolonged it earlier: the
+/// kernel may be 20 ms early, and we may be late.
+const REFRESH_AHEAD: Duration = Duration::from_millis(300);
+
+/// How long before its end a lifetime is prolonged by a new confirm; a long one when a third of it is left. The
+/// kernel looks at all addresses of an interface whenever it prolongs one, so that is not done more often.
+const CONFIRMED_AHEAD: Duration = Duration::from_secs(3);
+
+/// The pause before a failed step is tried again.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// How often an add is tried before the host is reported as unable to hold the address.
+const ADD_TRIES: u32 = 3;
+
+/// For how long a host that cannot hold the address is reported as unable.
+const REFUSED_PAUSE: Duration = Duration::from_secs(5);
+
+/// How often to check whether an interface accepts IPv6 addresses again. The kernel does not notify
+/// us of that.
+const IPV6_LOOKS: Duration = Duration::from_secs(1);
+
+/// For how long the result counts that no other machine has answered for the address.
+const ASKED_LASTS: Duration = Duration::from_secs(1);
+
+/// Why the host is reported as unable after duplicate address detection has found another machine.
+const DUPLICATE: &str = "another machine has the address (IPv6 duplicate address detection found it); find it with \
+    `ip -6 neighbour` or `ndisc6` on another host, and take the address off there";
+
+/// The rate limit for putting the address back, or in its place, after others have interfered: they
+/// may be a program that never stops.
+const PUT_BACK: Pace = Pace::new(5, Duration::from_millis(500));
+
+/// The rate limit for giving the address a limited lifetime again after others have made the kernel
+/// keep it for longer. Until that is done, the kernel would not remove the address by itself.
+const RESTORE_LIFETIME_PACE: Pace = Pace::new(20, Duration::from_millis(50));
+
+/// One step to take.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// Add the address, unless it is there.
+    Add {
+        /// The prefix length.
+        prefix: u8,
+        /// How long the kernel keeps the address.
+        lifetime: KernelLifetime,
+    },
+    /// Prolong the lifetime of the address in place.
+    Refresh {
+        /// The prefix length.
+        prefix: u8,
+        /// How long the kernel keeps the address from now on.
+        lifetime: KernelLifetime,
+    },
+    /// Remove the address.
+    Remove {
+        /// The prefix length.
+        prefix: u8,
+    },
+    /// Tell the neighbours where the address is.
+    Announce,
+    /// Ask the neighbours whether one of them has the address. The step fails if one has.
+    Ask,
+}
+
+/// What the task has to do next.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Next {
+    /// Look at the kernel, and pass the result to [`Reconciler::looked`].
+    Look,
+    /// Take this step, and pass the result to [`Reconciler::done`].
+    Do(Step),
+    /// Send the report, and wait.
+    Rest {
+        /// What is true now, for the election machine.
+        report: VipReport,
+        /// When to continue even if nothing has changed.
+        wake_at: Option<Timestamp>,
+    },
+}
+
+/// Decides what to do about one address.
+#[derive(Debug)]
+pub struct Reconciler {
+    announcing: Announcing,
+    /// What the last look has shown, updated with the steps that were acknowledged after it.
+    seen: Option<Observed>,
+    /// Whether `seen` is from after the last wait.
+    fresh: bool,
+    /// The lifetime that the kernel was last given.
+    given_lifetime: Option<GivenLifetime>,
+    announce: Option<Schedule>,
+    /// What was last announced: the hardware address, and the [`ObservedLink::moves`] at that time.
+    announced_path: Option<([u8; 6], u32)>,
+    /// When the neighbours were last asked and none answered.
+    asked: Option<Timestamp>,
+    duplicates: Option<u32>,
+    is_duplicate: bool,
+    not_before: Timestamp,
+    failed_adds: u32,
+    refused: Option<(String, Timestamp)>,
+    put_back: Pace,
+    lent_again: Pace,
+}
+
+/// A lifetime that the kernel was given.
+#[derive(Clone, Copy, Debug)]
+struct GivenLifetime {
+    confirmed_at: Timestamp,
+    at: Timestamp,
+    /// `None` if the kernel never removes the address by itself.
+    ends: Option<Timestamp>,
+    /// Whether the kernel mutes the address at that instant.
+    is_fenced: bool,
+}
+
+impl GivenLifetime {
+    /// Returns whether the kernel mutes the address no later than the lease ends, if it is to do so.
+    /// If not, the lease has become shorter, because another lock-delay holds from now on.
+    fn fits(&self, lease: &Lease) -> bool {
+        let is_late = || self.ends.is_none_or(|ends| ends > lease.end());
+        self.is_fenced == lease.terms().is_fenced() && !(self.is_fenced && is_late())
+    }
+}
+
+impl Reconciler {
+    /// Creates a reconciler that knows nothing of the address but how to announce it.
+    pub fn new(announcing: Announcing) -> Self {
+        Self {
+            announcing,
+            seen: None,
+            fresh: false,
+            given_lifetime: None,
+            announce: None,
+            announced_path: None,
+            asked: None,
+            duplicates: None,
+            is_duplicate: false,
+            not_before: Timestamp::ZERO,
+            failed_adds: 0,
+            refused: None,
+            put_back: PUT_BACK,
+            lent_again: RESTORE_LIFETIME_PACE,
+        }
+    }
+
+    /// Starts a new pass after a wait. What was seen is from before the wait.
+    pub fn begin(&mut self) {
+        self.fresh = false;
+    }
+
+    /// Returns what to do now.
+    pub fn next(&mut self, now: Timestamp, order: &VipOrder) -> Next {
+        let Some(seen) = self.seen.clone() else {
+            return Next::Look;
+        };
+        let lasts = self.cannot_have_expired(now);
+        match (self.fresh, self.plan(now, order, &seen)) {
+            (true, Some(step)) => Next::Do(step),
+            (true, None) => Next::Rest {
+                report: self.report(now, order, &seen),
+                wake_at: self.wake_at(now, order, &seen),
+            },
+            (false, Some(step @ (Step::Add { .. } | Step::Ask))) if self.refused.is_none() => {
+                Next::Do(step)
+            }
+            (false, Some(step @ Step::Remove { .. })) if lasts => Next::Do(step),
+            (false, _) => Next::Look,
+        }
+    }
+
+    /// Returns the report of an address that is not up, and whose [`Step::Add`] has to wait.
+    pub fn report_while_waiting(&self, now: Timestamp, order: &VipOrder) -> Option<VipReport> {
+        Some(self.report(now, order, self.seen.as_ref()?))
+    }
+
+    /// Whether the kernel has certainly not removed our address by itself, so that nobody else's
+    /// address can have taken its place.
+    fn cannot_have_expired(&self, now: Timestamp) -> bool {
+        let lasts = |ends: Timestamp| now + REFRESH_AHEAD < ends;
+        self.given_lifetime
+            .as_ref()
+            .is_some_and(|given_lifetime| given_lifetime.ends.is_none_or(lasts))
+    }
+
+    /// Records what a look at the kernel has shown.
+    pub fn looked(&mut self, seen: Observed) {
+        let before = self.duplicates.replace(seen.duplicates);
+        let taken_off =
+            self.given_lifetime.is_some() && before.is_some_and(|before| before != seen.duplicates);
+        let marked = |vip: &ObservedVip| vip.ours && vip.state == VipState::Duplicate;
+        self.is_duplicate |= taken_off || seen.vips.iter().any(marked);
+        self.seen = Some(seen);
+        self.fresh = true;
+    }
+
+    /// Returns the next step, if there is one.
+    fn plan(&mut self, now: Timestamp, order: &VipOrder, seen: &Observed) -> Option<Step> {
+        let ours = seen.vips.iter().find(|vip| vip.ours);
+        if order.target == VipTarget::Kept {
+            // If somebody has made the kernel keep the address beyond any lease, the kernel will
+            // not remove it in time, and perhaps nobody else will.
+            return ours
+                .filter(|vip| vip.state == VipState::Changed && self.may_act(now))
+                .map(|vip| Step::Remove { prefix: vip.prefix });
+        }
+        if core::mem::take(&mut self.is_duplicate) {
+            self.refused = Some((DUPLICATE.to_owned(), now + REFUSED_PAUSE));
+        }
+        let held = match &order.target {
+            VipTarget::HeldUntil(lease) if lease.is_live(now) => Some(lease),
+            VipTarget::HeldUntil(_) | VipTarget::Kept | VipTarget::Absent => None,
+        };
+        let (Some(lease), None) = (held, self.blocker(now, seen)) else {
+            self.announce = None;
+            self.given_lifetime = None;
+            return ours
+                .filter(|_| self.may_act(now))
+                .map(|vip| Step::Remove { prefix: vip.prefix });
+        };
+        let Some(vip) = ours else {
+            if !seen.vips.is_empty() {
+                return None;
+            }
+            let lifetime = lease.kernel_lifetime(now).filter(|_| self.may_act(now))?;
+            if seen.asks && self.given_lifetime.is_none() && !self.has_asked(now) {
+                return Some(Step::Ask);
+            }
+            if self.given_lifetime.is_some() && self.put_back.next(now) > now {
+                return None;
+            }
+            return Some(Step::Add {
+                prefix: seen.prefix,
+                lifetime,
+            });
+        };
+        let prefix = vip.prefix;
+        if vip.state == VipState::Changed && self.may_act(now) && self.lent_again.next(now) <= now {
+            let refresh = |lifetime| Step::Refresh { prefix, lifetime };
+            // The kernel would not remove this address by itself. If the lease leaves no whole
+            // second for another lifetime, it is removed now.
+            let lifetime = lease.kernel_lifetime(now);
+            return Some(lifetime.map_or(Step::Remove { prefix }, refresh));
+        }
+        if self.refresh_at(lease) <= now
+            && self.may_act(now)
+            && let Some(lifetime) = lease.kernel_lifetime(now)
+            && self.prolongs(now, lease, lifetime)
+        {
+            return Some(Step::Refresh { prefix, lifetime });
+        }
+        match vip.state {
+            VipState::Tentative | VipState::Duplicate => None,
+            // The next step adds it again, behind the addresses of others.
+            VipState::Misplaced
+                if self.may_replace(now, lease, seen) && self.put_back.next(now) <= now =>
+            {
+                Some(Step::Remove { prefix })
+            }
+            VipState::Usable | VipState::Changed | VipState::Misplaced => {
+                self.announce_if_due(now, seen)
+            }
+        }
+    }
+
+    /// Records the result of a step that was done at `now`.
+    pub fn done(
+        &mut self,
+        now: Timestamp,
+        order: &VipOrder,
+        step: Step,
+        result: Result<(), String>,
+    ) {
+        self.count_answer(now, step);
+        let seen = self.seen.take().filter(|_| result.is_ok());
+        self.seen = seen.and_then(|seen| seen.after(step));
+        self.fresh = self.seen.is_some();
+        match (step, result) {
+            (Step::Announce, _) => {
+                if let Some(schedule) = &mut self.announce {
+                    schedule.sent(now);
+                }
+            }
+            (Step::Add { lifetime, .. } | Step::Refresh { lifetime, .. }, Ok(())) => {
+                if let VipTarget::HeldUntil(lease) = &order.target {
+                    let ends = ends(now, lifetime);
+                    self.given_lifetime = Some(GivenLifetime {
+                        confirmed_at: lease.confirmed_at(),
+                        at: now,
+                        ends,
+                        is_fenced: lease.terms().is_fenced(),
+                    });
+                }
+                if matches!(step, Step::Add { .. }) {
+                    self.announce = Some(Schedule::start(self.announcing, now));
+                }
+                self.failed_adds = 0;
+                self.refused = None;
+                self.asked = None;
+            }
+            (Step::Ask, Ok(())) => self.asked = Some(now),
+            (Step::Ask, Err(message)) => self.refused = Some((message, now + REFUSED_PAUSE)),
+            (Step::Remove { .. }, Ok(())) => self.not_before = now,
+            (Step::Add { .. }, Err(message)) => {
+                self.failed_adds += 1;
+                self.not_before = now + RETRY_PAUSE;
+                if self.failed_adds >= ADD_TRIES {
+                    self.failed_adds = 0;
+                    self.refused = Some((message, now + REFUSED_PAUSE));
+                }
+            }
+            (Step::Refresh { .. } | Step::Remove { .. }, Err(_)) => {
+                self.not_before = now + RETRY_PAUSE;
+            }
+        }
+    }
+
+    /// Counts the steps that undo what others have done, for the rate limits.
+    fn count_answer(&mut self, now: Timestamp, step: Step) {
+        let was = |state| {
+            let mut vips = self.seen.iter().flat_map(|seen| &seen.vips);
+            vips.any(|vip| vip.ours && vip.state == state)
+        };
+        match step {
+            Step::Add { .. } if self.given_lifetime.is_some() => self.put_back.sent(now),
+            Step::Refresh { .. } if was(VipState::Changed) => self.lent_again.sent(now),
+            Step::Add { .. }
+            | Step::Remove { .. }
+            | Step::Refresh { .. }
+            | Step::Announce
+            | Step::Ask => {}
+        }
+    }
+
+    fn report(&self, now: Timestamp, order: &VipOrder, seen: &Observed) -> VipReport {
+        VipReport {
+            version: order.version,
+            held: seen.is_held(),
+            is_fenced: match (&order.target, &self.given_lifetime) {
+                (VipTarget::HeldUntil(lease), Some(given)) => {
+                    given.is_fenced && given.fits(lease) && !seen.lacks_fence
+                }
+                (_, _) => false,
+            },
+            is_bypassed: seen.bypass.is_some(),
+            blocker: self.blocker(now, seen),
+        }
+    }
+
+    fn wake_at(&self, now: Timestamp, order: &VipOrder, seen: &Observed) -> Option<Timestamp> {
+        let mut at: Vec<Timestamp> = Vec::new();
+        at.extend(self.refused.as_ref().map(|(_, until)| *until));
+        at.extend(seen.lacks_ipv6.then(|| now + IPV6_LOOKS));
+        if self.not_before > now {
+            at.push(self.not_before);
+        }
+        if let VipTarget::HeldUntil(lease) = &order.target {
+            at.push(lease.end());
+            at.extend([&self.put_back, &self.lent_again].map(|pace| pace.next(now)));
+            at.extend(self.announce.as_ref().and_then(Schedule::next));
+            if seen.is_held() && lease.kernel_lifetime(self.refresh_at(lease)).is_some() {
+                at.push(self.refresh_at(lease));
+            }
+        }
+        at.into_iter().filter(|at| *at > now).min()
+    }
+
+    /// Returns when to prolong the address. After a new confirm, that is at once, unless the kernel keeps the
+    /// address for a while. Without one, it is shortly before the lifetime ends, or the last time at which the
+    /// lease still allows a whole second more, whichever is earlier.
+    fn refresh_at(&self, lease: &Lease) -> Timestamp {
+        match &self.given_lifetime {
+            Some(given_lifetime) if !given_lifetime.fits(lease) => Timestamp::ZERO,
+            Some(given_lifetime) if given_lifetime.confirmed_at >= lease.confirmed_at() => {
+                // An address that the kernel keeps forever needs no prolonging.
+                let Some(ends) = given_lifetime.ends else {
+                    return lease.end();
+                };
+                let last = lease.last_refresh().max(lease.confirmed_at());
+                // The last refresh is done. Another one would gain no more time than has passed
+                // since.
+                if given_lifetime.at >= last {
+                    return lease.end();
+                }
+                ends.before(REFRESH_AHEAD).min(last)
+            }
+            Some(given_lifetime) => given_lifetime.ends.map_or(Timestamp::ZERO, |ends| {
+                ends.before(CONFIRMED_AHEAD.max(ends.since(given_lifetime.at) / 3))
+            }),
+            None => Timestamp::ZERO,
+        }
+    }
+
+    /// Whether this lifetime would make the kernel keep the address longer than it does anyway.
+    /// After a new confirm it may not, because lifetimes are rounded down to whole seconds.
+    fn prolongs(&mut self, now: Timestamp, lease: &Lease, lifetime: KernelLifetime) -> bool {
+        let Some(given_lifetime) = &mut self.given_lifetime else {
+            return true;
+        };
+        if !given_lifetime.fits(lease) {
+            return true;
+        }
+        let longer = match (ends(now, lifetime), given_lifetime.ends) {
+            (Some(new), Some(old)) => new > old,
+            (None, Some(_)) => true,
+            (_, None) => false,
+        };
+        if !longer {
+            given_lifetime.confirmed_at = lease.confirmed_at();
+        }
+        longer
+    }
+
+    fn announce_if_due(&mut self, now: Timestamp, seen: &Observed) -> Option<Step> {
+        let way = seen.link.and_then(|link| Some((link.mac?, link.moves)));
+        if self.announced_path != way {
+            self.announced_path = way;
+            self.announce = Some(Schedule::start(self.announcing, now));
+        }
+        self.announce
+            .as_ref()
+            .and_then(Schedule::next)
+            .filter(|due| *due <= now)
+            .map(|_| Step::Announce)
+    }
+
+    fn blocker(&self, now: Timestamp, seen: &Observed) -> Option<Blocker> {
+        if let Some(blocker) = seen.blocker(self.given_lifetime.is_some()) {
+            return Some(blocker);
+        }
+        let (message, until) = self.refused.as_ref()?;
+        (now < *until).then(|| Blocker::Refused(message.clone()))
+    }
+
+    fn has_asked(&self, now: Timestamp) -> bool {
+        self.asked.is_some_and(|at| now.since(at) < ASKED_LASTS)
+    }
+
+    /// Whether the address could be added again at once if it were removed.
+    fn may_replace(&self, now: Timestamp, lease: &Lease, seen: &Observed) -> bool {
+        self.may_act(now) && seen.vips.len() == 1 && lease.kernel_lifetime(now).is_some()
+    }
+
+    fn may_act(&self, now: Timestamp) -> bool {
+        self.not_before <= now
+    }
+}
+
+fn ends(now: Timestamp, lifetime: KernelLifetime) -> Option<Timestamp> {
+    match lifetime {
+        KernelLifetime::Seconds(seconds) => Some(now + Duration::from_secs(seconds)),
+        KernelLifetime::MutedAt(end) => Some(end),
+        KernelLifetime::Unlimited => None,
+    }
+}

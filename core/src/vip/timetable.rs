@@ -1,0 +1,73 @@
+//! Pure: when a standby asks for which address.
+//!
+//! A switch with ARP inspection counts the frames of each port in each second, and a leader answers all of its
+//! standbys. So the hosts take turns: a round has one slot for each address and each of its standbys, and rounds are
+//! counted by the time of day. A slot costs a host one frame at most, whoever leads. Where clocks or groups differ
+//! between the hosts, that is still true on average.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+/// The shortest round.
+pub const ROUND: Duration = Duration::from_secs(1);
+
+/// A second has four of these slots. Of ten ARP frames, that leaves two for an announcement, one for the search for
+/// conflicts, and three for the kernel.
+pub const ARP_SLOT: Duration = Duration::from_millis(260);
+
+/// ARP inspection does not count NDP.
+pub const NDP_SLOT: Duration = Duration::from_millis(10);
+
+/// Which of the slots of an address is this host's.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Seat {
+    /// How many standbys come before this one.
+    pub rank: u32,
+    pub standbys: u32,
+}
+
+/// Returns what this host asks for within one [`ROUND`] from the time of day `from`, in order: how long after `from`,
+/// and the index in `seats`.
+pub fn due(seats: &[Seat], slot: Duration, from: Duration) -> Vec<(Duration, usize)> {
+    let width = |seat: &Seat| slot * seat.standbys.max(seat.rank + 1);
+    let round = seats.iter().map(width).sum::<Duration>().max(ROUND);
+    let passed = Duration::from_nanos((from.as_nanos() % round.as_nanos()) as u64);
+    let mut begin = Duration::ZERO;
+    let mut due = Vec::new();
+    for (index, seat) in seats.iter().enumerate() {
+        let at = begin + slot * seat.rank;
+        let wait = at.checked_sub(passed).unwrap_or(at + round - passed);
+        due.extend((wait < ROUND).then_some((wait, index)));
+        begin += width(seat);
+    }
+    due.sort_unstable();
+    due
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_standbys_together_ask_four_times_in_any_second_and_forget_no_address() {
+        for (addresses, standbys) in [(1, 1), (1, 3), (1, 12), (3, 2), (100, 2), (100, 9)] {
+            let round = (ARP_SLOT * addresses * standbys).max(ROUND);
+            let mut all = Vec::new();
+            for rank in 0..standbys {
+                let seats = vec![Seat { rank, standbys }; addresses as usize];
+                let start = Duration::from_millis(1_800_000_000_123) + ROUND * rank / 7;
+                let mut last = vec![None; seats.len()];
+                for from in (0..500).map(|second| start + ROUND * second) {
+                    for (wait, index) in due(&seats, ARP_SLOT, from) {
+                        let before = last[index].replace(from + wait);
+                        assert!(before.is_none_or(|before| before + round == from + wait));
+                        all.push(from + wait);
+                    }
+                }
+                assert!(!last.contains(&None));
+            }
+            all.sort();
+            assert!(all.windows(5).all(|five| five[4] - five[0] > ROUND));
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! Pure: the rights that the daemon's token needs in Consul, as the rules of an ACL policy.
+//!
+//! The rule language: <https://developer.hashicorp.com/consul/docs/reference/acl/rule>. No page of
+//! Consul's documentation says which request needs which rule. These rules were found by removing
+//! each of them in turn.
+
+use vip_store::consul::LIVENESS_SERVICE;
+use vip_store::consul::rule::Rule;
+use vip_store::entries::HOST_DRAINS;
+
+use crate::config::{CheckMode, Config};
+
+/// Returns the policy for all hosts of a configuration, in the format that
+/// `consul acl policy create -rules -` reads. It contains only the rules that are needed, each
+/// below a comment with its purpose.
+pub fn policy(config: &Config) -> String {
+    let mut text = String::from(HEADER);
+    for Need { rule, comment } in needs(config) {
+        text.push('\n');
+        for line in comment {
+            text.push_str(&format!("# {line}\n"));
+        }
+        text.push_str(&format!("{rule}\n"));
+    }
+    if config
+        .groups
+        .iter()
+        .any(|group| group.liveness_ttl.is_some())
+    {
+        text.push_str(AGENT_TOKEN);
+    }
+    text
+}
+
+const HEADER: &str = "\
+# What the token of vip-elector needs for this configuration, on every host:
+#
+#   vip-elector acl-policy ... | consul acl policy create -name vip-elector -rules -
+";
+
+/// <https://github.com/hashicorp/consul/pull/16097>
+const AGENT_TOKEN: &str = "
+# From Consul 1.15 on, an agent deregisters a service with its own token (acl.tokens.agent), not with this one.
+# That token needs write on the agent's node, as -node-identity gives it. Otherwise the service vip-elector of a
+# daemon that has stopped stays in the catalog.
+";
+
+/// A rule, its purpose, and what happens without it.
+pub(crate) struct Need {
+    pub(crate) rule: Rule,
+    comment: &'static [&'static str],
+}
+
+impl Need {
+    /// Returns what happens without the rule, as a sentence.
+    pub(crate) fn without(&self) -> String {
+        let text = self.comment.join(" ");
+        match text.find("Without this rule") {
+            Some(start) => text[start..].to_owned(),
+            None => text,
+        }
+    }
+}
+
+/// Returns every rule that a configuration needs.
+pub(crate) fn needs(config: &Config) -> Vec<Need> {
+    let mut needs = Vec::new();
+    for group in &config.groups {
+        let key = &group.trigger_key;
+        needs.push(Need {
+            rule: Rule::write("key", key),
+            comment: &["The lock. Without this rule nobody leads."],
+        });
+        needs.push(Need {
+            rule: Rule::write("key_prefix", format!("{key}/")),
+            comment: &[
+                "Below it, candidates, drains and switchover requests. Without this rule there are none of these, no",
+                "handover, no priorities and no heartbeats: a leader that stops only releases the lock, and a lost",
+                "host is replaced when Consul has noticed.",
+            ],
+        });
+    }
+    needs.push(Need {
+        rule: Rule::write("key_prefix", HOST_DRAINS),
+        comment: &[
+            "Drains of a host for all of its groups at once. Without this rule they are not noticed.",
+        ],
+    });
+    needs.push(Need {
+        rule: Rule::write("session_prefix", ""),
+        comment: about_sessions(config),
+    });
+    let liveness = config
+        .groups
+        .iter()
+        .any(|group| group.liveness_ttl.is_some());
+    if liveness {
+        needs.push(Need {
+            rule: Rule::write("service", LIVENESS_SERVICE),
+            comment: &[
+                "--liveness-ttl. Without this rule a daemon that is killed or frozen is replaced when the other",
+                "hosts miss it, else after up to twice the session's TTL.",
+            ],
+        });
+    }
+    if names_a_check(config) {
+        needs.push(Need {
+            rule: Rule::read("service_prefix", ""),
+            comment: about_check(config.check_mode),
+        });
+    }
+    needs.push(Need {
+        rule: Rule::read("node_prefix", ""),
+        comment: about_node(config),
+    });
+    if !names_a_check(config) && !liveness {
+        needs.push(Need {
+            rule: Rule::read("agent_prefix", ""),
+            comment: &[
+                "The name of this host's node, which with --check-id or --liveness-ttl a check would tell.",
+                "Without this rule the node's maintenance is not noticed.",
+            ],
+        });
+    }
+    needs
+}
+
+fn names_a_check(config: &Config) -> bool {
+    let mut groups = config.groups.iter();
+    groups.any(|group| group.session.check_id.is_some())
+}
+
+fn about_sessions(config: &Config) -> &'static [&'static str] {
+    match config.peers {
+        Some(_) => &[
+            "The session that holds the lock, and --peer-watch, which ends that of a silent leader. Without",
+            "this rule nobody leads. With session \"NODE\" instead, each host with the name of its own Consul",
+            "node, a lost host is replaced when Consul has noticed.",
+        ],
+        None => &[
+            "The session that holds the lock. Without this rule nobody leads. session \"NODE\", each host with",
+            "the name of its own Consul node, is enough where all hosts have the same --lock-delay.",
+        ],
+    }
+}
+
+fn about_check(mode: CheckMode) -> &'static [&'static str] {
+    match mode {
+        CheckMode::Session => &[
+            "The maintenance of the service that owns the check of --check-id (consul maint -service). Without",
+            "this rule that is not noticed. service \"NAME\", with the name of that service, is enough.",
+        ],
+        CheckMode::Watch => &[
+            "The check of --check-id, which --check-mode=watch reads. Without this rule nobody leads. service",
+            "\"NAME\", with the name of the service that owns the check, is enough.",
+        ],
+    }
+}
+
+fn about_node(config: &Config) -> &'static [&'static str] {
+    match (names_a_check(config), config.check_mode) {
+        (true, CheckMode::Watch) => &[
+            "The checks of this host's node, which --check-mode=watch reads, and maintenance (consul maint).",
+            "Without this rule nobody leads.",
+        ],
+        (true, CheckMode::Session) | (false, _) => &[
+            "The checks of this host's node, and among them its maintenance (consul maint). Without this rule",
+            "maintenance is not noticed.",
+        ],
+    }
+}

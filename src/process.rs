@@ -1,0 +1,6 @@
+//! Applier: the process itself: its privileges, its children, and how it ends after a panic.
+
+pub(crate) mod command;
+pub mod crash;
+pub mod orphans;
+pub mod privileges;

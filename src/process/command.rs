@@ -1,0 +1,157 @@
+//! Applier: runs a shell command next to the daemon, and kills it together with all processes that
+//! it started.
+
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::process::ExitStatusExt;
+use std::process::{ExitStatus, Stdio};
+
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
+use tokio::net::unix::pipe;
+use tokio::process::{Child, Command};
+use tokio::sync::{AcquireError, Semaphore, SemaphorePermit};
+use tokio::task::spawn_blocking;
+
+use crate::process::orphans::OwnCommand;
+
+/// Variables that a command does not inherit: those for our connections to Consul and systemd, and
+/// variables of vip-manager that hold secrets.
+const REMOVED_VARIABLES: [&str; 9] = [
+    "CONSUL_HTTP_TOKEN",
+    "CONSUL_HTTP_TOKEN_FILE",
+    "CONSUL_HTTP_AUTH",
+    "CREDENTIALS_DIRECTORY",
+    "NOTIFY_SOCKET",
+    "VIP_CONSUL_TOKEN",
+    "VIP_ETCD_PASSWORD",
+    "WATCHDOG_PID",
+    "WATCHDOG_USEC",
+];
+
+/// Allows one start at a time. A start blocks a thread for as long as the disk hangs, and the
+/// number of threads is limited.
+static START_PERMIT: Semaphore = Semaphore::const_new(1);
+
+/// A running shell and all processes that it started, except those that left its process group.
+/// They are killed when this is dropped.
+///
+/// The shell runs as the user of this process, without any capability even for root, and with an
+/// empty standard input. It inherits the environment except for the variables in [`REMOVED_VARIABLES`].
+/// Background processes that still run after the shell has ended are left alone.
+pub(crate) struct Running {
+    child: Child,
+    _ours: OwnCommand,
+}
+
+impl Running {
+    /// Starts `/bin/sh -c command` and discards its output.
+    pub(crate) async fn start(command: &str) -> Result<Self, String> {
+        spawn(shell(command), START_PERMIT.acquire().await).await
+    }
+
+    /// Starts the command from the current thread, which may block on the disk. If `user` is given,
+    /// the command runs as that user and group.
+    pub(crate) fn start_here(command: &str, user: Option<(u32, u32)>) -> Result<Self, String> {
+        let mut shell = shell(command);
+        if let Some((user, group)) = user {
+            shell.uid(user).gid(group);
+        }
+        spawn_here(shell)
+    }
+
+    /// Starts the command with additional environment variables. The returned pipe receives its
+    /// standard output and standard error.
+    pub(crate) async fn start_with(
+        command: &str,
+        environment: &[(&'static str, String)],
+    ) -> Result<(Self, pipe::Receiver), String> {
+        let mut shell = shell(command);
+        for (name, value) in environment {
+            shell.env(name, value);
+        }
+        // Before the pipe: thousands of commands may have to wait here, and a process has only so many
+        // open files.
+        let permit = START_PERMIT.acquire().await;
+        let output = printing_into_a_pipe(&mut shell)
+            .map_err(|error| format!("cannot be given a pipe for its output: {error}"))?;
+        Ok((spawn(shell, permit).await?, output))
+    }
+
+    /// Waits until the shell itself has ended. Cancel safe.
+    pub(crate) async fn end(&mut self) -> Result<ExitStatus, String> {
+        let ended = self.child.wait().await;
+        ended.map_err(|error| format!("cannot be waited for: {error}"))
+    }
+
+    /// Kills the shell and all processes that it started.
+    pub(crate) fn kill(&self) {
+        // Once the end of the shell was seen, there is no ID: it may already belong to another
+        // process.
+        let id = self.child.id().and_then(|id| i32::try_from(id).ok());
+        if let Some(id) = id {
+            let _ = killpg(Pid::from_raw(id), Signal::SIGKILL);
+        }
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+/// Returns how a command failed, as the continuation of `health-command 'x'`.
+pub(crate) fn check_exit_status(status: ExitStatus) -> Result<(), String> {
+    match (status.code(), status.signal()) {
+        (Some(0), _) => Ok(()),
+        (Some(code), _) => Err(format!("exited with status {code}")),
+        (None, Some(signal)) => Err(format!("was killed by signal {signal}")),
+        (None, None) => Err(format!("ended with {status}")),
+    }
+}
+
+fn shell(command: &str) -> Command {
+    let mut shell = Command::new("/bin/sh");
+    for variable in REMOVED_VARIABLES {
+        shell.env_remove(variable);
+    }
+    shell
+        .arg("-c")
+        .arg(command)
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .process_group(0);
+    shell
+}
+
+fn printing_into_a_pipe(shell: &mut Command) -> io::Result<pipe::Receiver> {
+    let (read, write) = io::pipe()?;
+    shell.stderr(write.try_clone()?).stdout(write);
+    pipe::Receiver::from_owned_fd(OwnedFd::from(read))
+}
+
+/// Starts the shell from a blocking thread, because the main thread may have capabilities. If the
+/// caller stops waiting, the shell is killed as soon as it has started.
+async fn spawn(
+    shell: Command,
+    permit: Result<SemaphorePermit<'static>, AcquireError>,
+) -> Result<Running, String> {
+    let spawned = spawn_blocking(move || {
+        let _permit = permit;
+        spawn_here(shell)
+    })
+    .await;
+    spawned.map_err(|error| format!("cannot be started: {error}"))?
+}
+
+fn spawn_here(mut shell: Command) -> Result<Running, String> {
+    let spawned = OwnCommand::start(|| {
+        let child = shell.spawn()?;
+        let id = child.id().and_then(|id| i32::try_from(id).ok());
+        Ok((child, Pid::from_raw(id.unwrap_or_default())))
+    });
+    let (child, ours) = spawned.map_err(|error| format!("cannot be started: {error}"))?;
+    Ok(Running { child, _ours: ours })
+}

@@ -1,0 +1,242 @@
+//! Applier: restricts the process to the two capabilities that are needed to hold an address, or to
+//! none. For a command of root's, also to what the daemon's user may read.
+
+use std::{fs, io};
+
+use caps::{CapSet, Capability, CapsHashSet};
+use nix::errno::Errno;
+use nix::sys::prctl;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use nix::unistd::{Gid, Uid, getgroups, setfsgid, setfsuid, setgroups};
+use thiserror::Error;
+use tracing::error;
+use vip_base::error_chain::Chain;
+
+/// How a service gets the capabilities: the package has a file for that.
+pub(crate) const DROP_IN: &str = "give the service AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW, as the drop-in manage-vip.conf does: \
+     copy it from /usr/share/doc/vip-elector/examples/vip-elector.service.d to the directory of the unit, like \
+     /etc/systemd/system/vip-elector.service.d, then systemctl daemon-reload";
+
+/// Why the process lacks privileges that it needs, or could not give up others.
+#[derive(Debug, Error)]
+pub enum Error {
+    /// Capabilities that `--manage-vip` needs and the process does not have.
+    #[error(
+        "holding the address with --manage-vip needs {0}: run as root, or {how}",
+        how = DROP_IN
+    )]
+    Missing(String),
+    /// The kernel did not allow reading or changing the capabilities.
+    #[error("restricting the process to the capabilities it needs")]
+    Caps(#[from] caps::errors::CapsError),
+    /// The kernel rejected another restriction.
+    #[error("{what}")]
+    Refused {
+        /// The restriction that failed.
+        what: &'static str,
+        /// The kernel's error.
+        #[source]
+        source: Errno,
+    },
+}
+
+/// Protects the process's memory, which holds secrets, from core dumps and from other processes of
+/// the same user (`PR_SET_DUMPABLE`, prctl(2)).
+///
+/// Afterwards, the files below `/proc/self` belong to root. This process can still read `ns/net`,
+/// which it needs: the kernel lets a process inspect itself (ptrace(2), access mode checking), and
+/// everybody may search the directory. Programs that are started are not affected (execve(2)).
+///
+/// Call this before the first secret is read.
+///
+/// # Errors
+///
+/// When the kernel refuses.
+pub fn conceal_memory() -> Result<(), Error> {
+    prctl::set_dumpable(false).map_err(refused("keeping the memory from others"))?;
+    // Only the soft limit is changed. A health command inherits it, and may raise it for itself.
+    let what = "turning core dumps off";
+    let (_, hard) = getrlimit(Resource::RLIMIT_CORE).map_err(refused(what))?;
+    setrlimit(Resource::RLIMIT_CORE, 0, hard).map_err(refused(what))
+}
+
+/// Keeps `CAP_NET_ADMIN` and `CAP_NET_RAW` if `manage_vip` is set, and drops all other
+/// capabilities. Programs that are started cannot gain more (`PR_SET_NO_NEW_PRIVS`).
+///
+/// Capabilities belong to threads. Call this before the first thread is started, and so before any
+/// data is received from the network.
+///
+/// # Errors
+///
+/// When a needed capability is missing; in that case nothing has been changed.
+pub fn restrict(manage_vip: bool) -> Result<(), Error> {
+    let needed = needed(manage_vip);
+    let missing = missing(manage_vip)?;
+    if !missing.is_empty() {
+        return Err(Error::Missing(missing.join(" and ")));
+    }
+    let permitted = caps::read(None, CapSet::Permitted)?;
+    forbid_new()?;
+    caps::clear(None, CapSet::Ambient)?;
+    caps::clear(None, CapSet::Inheritable)?;
+    // Only CAP_SETPCAP allows changing the bounding set. It is dropped right after this.
+    if permitted.contains(&Capability::CAP_SETPCAP) {
+        for spare in caps::read(None, CapSet::Bounding)?.difference(&needed) {
+            caps::drop(None, CapSet::Bounding, *spare)?;
+        }
+    }
+    caps::set(None, CapSet::Effective, &needed)?;
+    caps::set(None, CapSet::Permitted, &needed)?;
+    Ok(())
+}
+
+/// Ensures that programs started from now on cannot have more privileges than the thread that
+/// starts them.
+///
+/// # Errors
+///
+/// When the kernel refuses.
+pub fn forbid_new() -> Result<(), Error> {
+    prctl::set_no_new_privs().map_err(refused("giving up new privileges"))
+}
+
+/// Returns the names of the capabilities that are needed but not permitted for this thread.
+///
+/// # Errors
+///
+/// When the kernel does not allow reading the capabilities.
+pub fn missing(manage_vip: bool) -> Result<Vec<String>, Error> {
+    let permitted = caps::read(None, CapSet::Permitted)?;
+    let needed = needed(manage_vip);
+    let mut missing: Vec<_> = needed
+        .difference(&permitted)
+        .map(ToString::to_string)
+        .collect();
+    missing.sort();
+    Ok(missing)
+}
+
+/// Drops the capabilities of the calling thread, and so those of the programs that it starts.
+///
+/// The latter requires a call to [`restrict`] or [`forbid_new`] before: then a program started by
+/// root gets no more capabilities than the thread that starts it (capabilities(7), no_new_privs).
+///
+/// # Errors
+///
+/// When the kernel refuses.
+pub fn drop_capabilities() -> Result<(), Error> {
+    caps::clear(None, CapSet::Effective)?;
+    caps::clear(None, CapSet::Permitted)?;
+    Ok(())
+}
+
+/// Drops the capabilities of a thread other than the main one. These threads write the log, resolve
+/// names, read files and start commands, which needs no capability. A failure is only logged.
+pub(crate) fn drop_thread_capabilities() {
+    log_failure(drop_capabilities());
+}
+
+/// Leaves the calling thread only `CAP_NET_ADMIN`, which it needs to change nftables. A failure is only
+/// logged.
+pub(crate) fn keep_net_admin() {
+    let keep = || {
+        let mut kept = caps::read(None, CapSet::Permitted)?;
+        kept.retain(|capability| *capability == Capability::CAP_NET_ADMIN);
+        caps::set(None, CapSet::Effective, &kept)?;
+        caps::set(None, CapSet::Permitted, &kept)?;
+        Ok(())
+    };
+    log_failure(keep());
+}
+
+fn log_failure(restricted: Result<(), Error>) {
+    if let Err(error) = restricted {
+        error!(
+            error = %Chain(&error),
+            "a thread keeps capabilities that it does not need, going on; let this process call capset(2)"
+        );
+    }
+}
+
+/// What a user may do with files.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FileRights {
+    user: u32,
+    group: u32,
+    groups: Vec<u32>,
+}
+
+impl FileRights {
+    /// Returns the rights of a running process.
+    ///
+    /// # Errors
+    ///
+    /// When the process has ended, or is hidden.
+    pub fn of(pid: u32) -> io::Result<Self> {
+        let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
+        let numbers = |name: &str| -> Option<Vec<u32>> {
+            let line = status.lines().find_map(|line| line.strip_prefix(name))?;
+            line.split_whitespace().map(|id| id.parse().ok()).collect()
+        };
+        // The last of the four is the one that counts for files (proc(5)).
+        let (users, groups) = (numbers("Uid:"), numbers("Gid:"));
+        let rights = users.zip(groups).and_then(|(users, groups)| {
+            Some(Self {
+                user: *users.get(3)?,
+                group: *groups.get(3)?,
+                groups: numbers("Groups:")?,
+            })
+        });
+        rights.ok_or_else(|| io::ErrorKind::InvalidData.into())
+    }
+
+    /// Returns the user and the group.
+    pub const fn user(&self) -> (u32, u32) {
+        (self.user, self.group)
+    }
+
+    /// Does something with these rights. Only root may do that for another user; root itself keeps its
+    /// own. Call this before a thread is started.
+    ///
+    /// # Errors
+    ///
+    /// When the kernel refuses. Then nothing was done.
+    pub fn during<T>(&self, work: impl FnOnce() -> T) -> Result<T, Error> {
+        let root = Uid::effective();
+        if self.user == root.as_raw() {
+            return Ok(work());
+        }
+        let what = "reading files with the rights of the daemon's user";
+        let groups = getgroups().map_err(refused(what))?;
+        let others: Vec<_> = self.groups.iter().copied().map(Gid::from_raw).collect();
+        setgroups(&others).map_err(refused(what))?;
+        let group = setfsgid(Gid::from_raw(self.group));
+        // With the user, the kernel takes the capabilities that open every file (capabilities(7)).
+        setfsuid(Uid::from_raw(self.user));
+        // These calls do not say whether they have worked; the next one returns what was in force.
+        let is_other = setfsuid(Uid::from_raw(self.user)).as_raw() == self.user
+            && setfsgid(Gid::from_raw(self.group)).as_raw() == self.group;
+        let done = is_other.then(work);
+        setfsuid(root);
+        setfsgid(group);
+        setgroups(&groups).map_err(refused(what))?;
+        // The kernel opens the memory again where the user changes (prctl(2), PR_SET_DUMPABLE).
+        conceal_memory()?;
+        done.ok_or(Error::Refused {
+            what,
+            source: Errno::EPERM,
+        })
+    }
+}
+
+fn needed(manage_vip: bool) -> CapsHashSet {
+    if manage_vip {
+        [Capability::CAP_NET_ADMIN, Capability::CAP_NET_RAW].into()
+    } else {
+        CapsHashSet::new()
+    }
+}
+
+fn refused(what: &'static str) -> impl Fn(Errno) -> Error {
+    move |source| Error::Refused { what, source }
+}

@@ -1,0 +1,52 @@
+//! A thin, typed client for Consul's HTTP API.
+//!
+//! From the outside in: [`Binding`] carries out the calls of the election. It uses the typed calls
+//! of [`session`], [`kv`], [`txn`], [`service`] and [`agent`]. All of these go through [`Client`],
+//! which sends them over its current [`Transport`]. Errors come back as a
+//! [`Failure`](vip_core::election::call::Failure); they are classified in `error.rs` and nowhere else.
+//! Every call is limited in time, and every answer in size.
+
+pub mod agent;
+mod backend;
+mod binding;
+mod blocking;
+mod client;
+mod connect;
+mod deadline;
+mod endpoint;
+mod error;
+mod exchange;
+pub mod head_start;
+pub mod kv;
+pub mod lock;
+mod names;
+mod orders;
+pub mod owner;
+pub mod probe;
+mod reload;
+mod request;
+mod rights;
+pub mod rule;
+mod watches;
+#[cfg(test)]
+mod tests {
+    pub(super) mod scripted;
+}
+pub mod service;
+pub mod session;
+mod tenancy;
+pub mod token;
+mod transport;
+pub mod txn;
+
+pub use backend::ConsulBackend;
+pub use binding::{Binding, BindingSettings};
+pub use blocking::WATCH_TIMEOUT;
+pub use client::Client;
+pub use client::borrowed_token::GOES_WITHOUT_TOKEN;
+pub use endpoint::BuildError;
+pub use names::NamedHost;
+pub use transport::Transport;
+
+/// The name of the services whose check is the liveness check of a daemon.
+pub const LIVENESS_SERVICE: &str = "vip-elector";

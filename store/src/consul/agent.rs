@@ -1,0 +1,247 @@
+//! Asks an agent about itself and about the checks of its node.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::time::Duration;
+
+use serde::Deserialize;
+use vip_core::election::call::Failure;
+
+use crate::consul::client::Client;
+use crate::consul::deadline::Deadline;
+use crate::consul::request::{Operation, Request};
+use crate::text as name;
+
+/// How much longer than other answers the list of an agent's checks may be, in bytes. Each check has up
+/// to 4 KiB of output.
+const ROOM_FOR_CHECKS: usize = 3 * 1024 * 1024;
+
+/// What a Consul agent says about itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Agent {
+    /// The name of its node.
+    pub node: String,
+    /// The version of Consul.
+    pub version: String,
+    /// The servers' `session_ttl_min`, formatted as Go formats durations; `None` if this agent does
+    /// not know it. `0s` means that it is not set, and that Consul's default of 10 s applies.
+    pub session_ttl_min: Option<String>,
+}
+
+/// A health check.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Check {
+    /// The id of the check, unique on its node.
+    pub id: String,
+    /// The name of the node.
+    pub node: String,
+    /// The id of the service that the check belongs to; `None` if it belongs to the whole node.
+    pub service: Option<String>,
+    /// The state of the check.
+    pub state: CheckState,
+    /// What the check printed last.
+    pub output: String,
+    /// The notes of the check. For maintenance, they contain the reason.
+    pub notes: String,
+}
+
+/// The answer to one read of a node's checks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeChecks {
+    /// The index for the next blocking read. Never 0.
+    pub index: u64,
+    /// The checks that the token may read; empty if there is no such node.
+    pub checks: Vec<Check>,
+}
+
+/// The checks that an agent runs itself.
+pub struct AgentChecks {
+    /// Those that the token may read.
+    pub checks: Vec<Check>,
+    /// Differs between two answers if the token is another, or if Consul hides checks in only one.
+    pub rights: u64,
+}
+
+/// The state of a check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum CheckState {
+    /// The check passes.
+    Passing,
+    /// Something is wrong, but no session is invalidated.
+    Warning,
+    /// Something is wrong, and the sessions that are bound to the check are invalidated.
+    Critical,
+}
+
+impl Client {
+    /// Asks the agent about itself. Needs `agent:read`, which most tokens do not have.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    pub async fn agent(&self, timeout: Duration) -> Result<Agent, Failure> {
+        let request = Request::get(
+            Operation::ReadAgent,
+            "agent/self",
+            "ask the agent its name".to_owned(),
+        );
+        let reply = self.send(&request, Deadline::within(timeout)).await?;
+        let wire: WireAgent = reply.json()?;
+        Ok(Agent {
+            node: name::node(wire.config.node_name).map_err(|why| reply.invalid_answer(&why))?,
+            version: wire.config.version,
+            session_ttl_min: wire.debug_config.and_then(|config| config.session_ttl_min),
+        })
+    }
+
+    /// Returns the name of the agent's node, taken from the checks that the agent runs; `None` if
+    /// the token sees none of them. Needs no other right than to read one of these checks.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    pub async fn node_of_checks(&self, timeout: Duration) -> Result<Option<String>, Failure> {
+        let request = Request::get(
+            Operation::ReadChecks,
+            "agent/checks",
+            "ask the agent for its node".to_owned(),
+        );
+        let reply = self.send(&request, Deadline::within(timeout)).await?;
+        let checks: BTreeMap<String, WireCheck> = reply.json()?;
+        let first = checks.into_values().next();
+        first
+            .map(|check| name::node(check.node).map_err(|why| reply.invalid_answer(&why)))
+            .transpose()
+    }
+
+    /// Returns the checks that the agent runs. It answers without the servers, if slowly at times.
+    pub async fn agent_checks(&self, timeout: Duration) -> Result<AgentChecks, Failure> {
+        let doing = "ask the agent for its checks".to_owned();
+        let mut request = Request::get(Operation::ReadChecks, "agent/checks", doing);
+        request.extra_bytes = ROOM_FOR_CHECKS;
+        // A slow answer must not turn other requests away from this agent.
+        request.waits = true;
+        let token = self.token();
+        let reply = self.send(&request, Deadline::within(timeout)).await?;
+        let checks: BTreeMap<String, WireCheck> = reply.json()?;
+        let hides = reply.unless_hidden(&request).is_err();
+        Ok(AgentChecks {
+            checks: checks.into_values().map(Check::from).collect(),
+            rights: BuildHasherDefault::<DefaultHasher>::default().hash_one((token, hides)),
+        })
+    }
+
+    /// Waits until a check of `node` has changed since `index`, but no longer than `wait` and only
+    /// as long as `timeout` allows. Then returns the checks. With index 0 it returns at once. Any
+    /// server may answer, even one that lags behind.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    pub async fn node_checks(
+        &self,
+        node: &str,
+        index: u64,
+        wait: Duration,
+        timeout: Duration,
+    ) -> Result<NodeChecks, Failure> {
+        let request = Request::get(
+            Operation::ReadChecks,
+            "health/node",
+            format!("watch the checks of node '{node}'"),
+        )
+        .segment(node)
+        .query("stale", "")
+        .blocking(index, wait, timeout);
+        let reply = self.send(&request, Deadline::within(timeout)).await?;
+        let checks: Vec<WireCheck> = reply.json()?;
+        Ok(NodeChecks {
+            index: reply.index(Some(index))?,
+            checks: checks.into_iter().map(Check::from).collect(),
+        })
+    }
+
+    /// Looks up a check of `node`, or of the agent's own node if `node` is `None`. Returns `None`
+    /// if there is no such check, or if the token may not read it.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    pub async fn check(
+        &self,
+        id: &str,
+        node: Option<&str>,
+        timeout: Duration,
+    ) -> Result<Option<Check>, Failure> {
+        let doing = format!("look up check '{id}'");
+        let request = match node {
+            Some(node) => Request::get(Operation::ReadChecks, "health/node", doing).segment(node),
+            None => Request::get(Operation::ReadChecks, "agent/checks", doing),
+        };
+        // The filter only keeps the answer small. An id with quotes goes without it, because not
+        // all versions of Consul can escape them.
+        let request = if id.contains(['"', '\\']) {
+            request
+        } else {
+            request.query("filter", format!("CheckID == \"{id}\""))
+        };
+        let reply = self.send(&request, Deadline::within(timeout)).await?;
+        let checks: Vec<WireCheck> = match node {
+            Some(_) => reply.json()?,
+            None => reply
+                .json::<BTreeMap<String, WireCheck>>()?
+                .into_values()
+                .collect(),
+        };
+        let check = checks.into_iter().find(|check| check.check_id == id);
+        let Some(check) = check.map(Check::from) else {
+            return Ok(None);
+        };
+        let node = name::node(check.node).map_err(|why| reply.invalid_answer(&why))?;
+        Ok(Some(Check { node, ..check }))
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct WireAgent {
+    config: WireConfig,
+    debug_config: Option<WireDebugConfig>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct WireConfig {
+    node_name: String,
+    version: String,
+}
+
+#[derive(Deserialize)]
+struct WireDebugConfig {
+    #[serde(rename = "SessionTTLMin")]
+    session_ttl_min: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct WireCheck {
+    #[serde(rename = "CheckID")]
+    check_id: String,
+    node: String,
+    status: CheckState,
+    output: String,
+    #[serde(default)]
+    notes: String,
+    #[serde(rename = "ServiceID")]
+    service_id: String,
+}
+
+impl From<WireCheck> for Check {
+    fn from(wire: WireCheck) -> Self {
+        Self {
+            id: wire.check_id,
+            node: wire.node,
+            service: Some(wire.service_id).filter(|id| !id.is_empty()),
+            state: wire.status,
+            output: wire.output,
+            notes: wire.notes,
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Driver: Consul as the store for all groups of a process.
+
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use vip_core::election::call::{Answer, Call, Change};
+
+use crate::consul::binding::{Binding, change};
+use crate::consul::client::Client;
+use crate::consul::kv::KeyRead;
+use crate::consul::txn::KeyLookup;
+use crate::consul::watches::FolderWatches;
+use crate::{Backend, Group, Outcome};
+
+/// Consul as a store: the client and the watches of all groups.
+#[derive(Clone)]
+pub struct ConsulBackend {
+    client: Client,
+    watches: Arc<FolderWatches>,
+}
+
+impl ConsulBackend {
+    /// Returns a backend without groups.
+    pub fn new(client: Client) -> Self {
+        Self {
+            watches: Arc::new(FolderWatches::new(client.clone())),
+            client,
+        }
+    }
+}
+
+impl Backend for ConsulBackend {
+    const NAME: &'static str = "consul";
+
+    type Group = Binding;
+
+    fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        self.client.spawn(work);
+    }
+
+    fn has_own_thread(&self) -> bool {
+        self.client.has_own_thread()
+    }
+
+    fn enter(&self, group: &Binding) {
+        self.watches.enter(group.key());
+    }
+
+    fn leave(&self, group: &Binding) {
+        self.watches.depart(group.key());
+    }
+
+    async fn read(&self, groups: &[Arc<Binding>], timeout: Duration) -> Vec<Outcome> {
+        if let [group] = groups {
+            return vec![group.call(Call::Read, timeout).await];
+        }
+        let keys: Vec<&str> = groups.iter().map(|group| group.key()).collect();
+        let found = match self.client.read_together(&keys, timeout).await {
+            Ok(found) => found,
+            Err(failure) => return groups.iter().map(|_| Err(failure.clone())).collect(),
+        };
+        let mut results = Vec::new();
+        for (group, shown) in groups.iter().zip(found) {
+            let read = match shown {
+                // A read of this key alone returns the same index.
+                KeyLookup::Key(entry) => KeyRead {
+                    index: entry.modify_index,
+                    entry: Some(entry),
+                },
+                // The transaction does not return the index of a missing key. With index 1, the
+                // next watch returns once without a change, which does no harm.
+                KeyLookup::Missing => KeyRead {
+                    index: 1,
+                    entry: None,
+                },
+                // A read of this key alone fails with Consul's reason.
+                KeyLookup::Hidden => {
+                    results.push(group.call(Call::Read, timeout).await);
+                    continue;
+                }
+            };
+            results.push(Ok(Answer::Lock(read.lock(group.key()))));
+        }
+        results
+    }
+
+    async fn change(&self, changes: &[(Arc<Binding>, Change)], timeout: Duration) -> Vec<Outcome> {
+        let changes: Vec<(&Binding, &Change)> = changes
+            .iter()
+            .map(|(group, change)| (&**group, change))
+            .collect();
+        change::carry_out(&self.client, &changes, timeout).await
+    }
+
+    async fn call(&self, group: &Binding, call: Call, timeout: Duration) -> Outcome {
+        group.call(call, timeout).await
+    }
+
+    fn watch<'a>(
+        &'a self,
+        group: &'a Binding,
+        call: Call,
+        timeout: Duration,
+    ) -> impl Future<Output = Outcome> + Send + 'a {
+        self.watches.watch(group, call, timeout)
+    }
+}

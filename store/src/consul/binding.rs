@@ -1,0 +1,332 @@
+//! Driver: carries out the calls of one group's election in Consul.
+
+pub(super) mod change;
+mod liveness;
+mod membership;
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime};
+
+use tokio::sync::watch;
+use tracing::debug;
+use vip_core::election::call::{Answer, Call, Failure, FailureKind};
+use vip_core::election::candidate::{AddressesId, Contact, GroupRead};
+use vip_core::election::session::SessionId;
+use vip_core::election::voters::MachineId;
+
+use self::liveness::{Liveness, ReasonSource};
+use crate::consul::blocking::WATCH_WAIT;
+use crate::consul::client::Client;
+use crate::consul::deadline::Deadline;
+use crate::consul::error;
+use crate::consul::kv::{Consistency, PrefixRead};
+use crate::entries;
+use crate::reason::NotLeadingReason;
+
+/// The settings that determine a group's keys, sessions and entries.
+#[derive(Clone, Debug)]
+pub struct BindingSettings {
+    /// The trigger key, without a leading slash.
+    pub key: String,
+    /// The trigger value.
+    pub value: String,
+    /// The TTL of the session.
+    pub ttl: Duration,
+    /// The lock-delay that this host's candidate entry says. Who finds no list of voters waits for it.
+    pub lock_delay: Duration,
+    /// The lock-delay that Consul keeps after the end of a session.
+    pub session_lock_delay: Duration,
+    /// The id of a check of the node or of one of its services. The session ends when the check
+    /// becomes critical.
+    pub check_id: Option<String>,
+    /// The priority as a candidate; higher is better.
+    pub priority: i32,
+    /// Where this host listens for heartbeats as a candidate; `None` if it does not. Code that
+    /// changes this must also have the candidate registered again.
+    pub contact: watch::Receiver<Option<Contact>>,
+    /// How long after the last [`Call::PassLivenessCheck`] our own check ends the session; `None`
+    /// if there is no such check.
+    pub liveness_ttl: Option<Duration>,
+    /// The machine that this host runs on, if it vouches for leaders. The key of a session that ends
+    /// stays then, so that its leader can take it again.
+    pub machine: Option<MachineId>,
+    /// Whether it only does that, and is no candidate.
+    pub witness: bool,
+}
+
+/// Carries out the calls of one group in Consul.
+pub struct Binding {
+    client: Client,
+    settings: BindingSettings,
+    candidate_key: String,
+    request_key: String,
+    voters_key: String,
+    liveness: Option<Liveness>,
+    reason_source: Option<ReasonSource>,
+    since_source: Option<SinceSource>,
+    /// The virtual IPs that this host's candidate entry says.
+    addresses: Option<AddressesId>,
+    vips: Arc<[IpAddr]>,
+    /// The node that the sessions belong to; known as soon as a session or our liveness check was
+    /// found there. It is kept, so that another endpoint does not tie a session to another host's
+    /// health. It is only forgotten when the agent of that node is gone and no session is left
+    /// there.
+    session_node: Mutex<Option<String>>,
+    /// The sessions that are in use. Their node must have the liveness check.
+    sessions: Mutex<BTreeSet<SessionId>>,
+}
+
+/// Returns since when this host has had its present role.
+type SinceSource = Box<dyn Fn() -> SystemTime + Send + Sync>;
+
+impl Binding {
+    /// Returns a binding that sends the calls of a group through `client`.
+    pub fn new(client: Client, terms: BindingSettings) -> Self {
+        Self {
+            client,
+            candidate_key: match terms.witness {
+                true => entries::witness_key(&terms.key, &terms.value),
+                false => entries::candidate_key(&terms.key, &terms.value),
+            },
+            request_key: entries::request_key(&terms.key),
+            voters_key: entries::voters_key(&terms.key),
+            liveness: Liveness::of(&terms),
+            reason_source: None,
+            since_source: None,
+            addresses: None,
+            vips: Arc::default(),
+            settings: terms,
+            session_node: Mutex::new(None),
+            sessions: Mutex::default(),
+        }
+    }
+
+    /// Makes the service of the liveness check show why this host would not lead. The function is
+    /// called each time the check is passed, to see whether the reason has changed.
+    #[must_use]
+    pub fn with_reason_source(
+        mut self,
+        word: impl Fn() -> Option<NotLeadingReason> + Send + Sync + 'static,
+    ) -> Self {
+        let word: ReasonSource = Arc::new(word);
+        if let Some(liveness) = &self.liveness {
+            liveness.add_reason_source(Arc::clone(&word));
+        }
+        self.reason_source = Some(word);
+        self
+    }
+
+    /// Makes this host's entry say which virtual IPs it would hold.
+    #[must_use]
+    pub fn with_addresses(mut self, addresses: Option<AddressesId>) -> Self {
+        self.addresses = addresses;
+        self
+    }
+
+    /// Makes this host's entry and its lists of voters name these virtual IPs.
+    pub fn with_vips(self, vips: Arc<[IpAddr]>) -> Self {
+        Self { vips, ..self }
+    }
+
+    /// Makes the list of voters say since when this host leads. The function returns since when it has
+    /// had its present role.
+    #[must_use]
+    pub fn with_since_source(
+        mut self,
+        since: impl Fn() -> SystemTime + Send + Sync + 'static,
+    ) -> Self {
+        self.since_source = Some(Box::new(since));
+        self
+    }
+
+    /// Carries out one call. `timeout` limits all of it, including the opening of a connection.
+    ///
+    /// Cancel safe: a cancelled call leaves nothing behind in this process. A request that was
+    /// already sent may still take effect.
+    ///
+    /// # Errors
+    /// See [`Failure`]. An operation on a key that is no longer ours fails with
+    /// [`FailureKind::Changed`].
+    pub async fn call(&self, call: Call, timeout: Duration) -> Result<Answer, Failure> {
+        match call {
+            Call::CreateSession { name, liveness } => {
+                let deadline = Deadline::within(timeout);
+                let created = self.create(&name, liveness, timeout).await;
+                if let (Err(_), Some(liveness)) = (&created, &self.liveness) {
+                    // Without a session nothing passes the check, which would otherwise update the
+                    // service.
+                    liveness.update_service(deadline).await;
+                }
+                created.map(Answer::Created)
+            }
+            Call::FindSession { name, id } => {
+                let found = self.find(&name, id.as_ref(), timeout).await;
+                found.map(Answer::Found)
+            }
+            Call::RenewSession(id) => {
+                let renewed = self.client.renew_session(&id, timeout).await;
+                let is_gone = |failure: &Failure| failure.kind == FailureKind::SessionGone;
+                if renewed.as_ref().is_err_and(is_gone) {
+                    self.sessions().remove(&id);
+                }
+                renewed.map(done)
+            }
+            Call::DestroySession(id) => {
+                self.sessions().remove(&id);
+                self.client.destroy_session(&id, timeout).await.map(done)
+            }
+            Call::SessionLockDelay(id) => {
+                let session = self.client.session(&id, timeout).await?;
+                Ok(Answer::LockDelay(session.map(|session| session.lock_delay)))
+            }
+            Call::Read => self
+                .client
+                .read(&self.settings.key, Consistency::Consistent, timeout)
+                .await
+                .map(|read| Answer::Lock(read.lock(&self.settings.key))),
+            Call::Watch { index } => self.watch(index, Consistency::Stale, timeout).await,
+            Call::WatchThroughLeader { index } => {
+                self.watch(index, Consistency::Default, timeout).await
+            }
+            Call::Change(change) => {
+                let changes = [(self, &change)];
+                let mut results = change::carry_out(&self.client, &changes, timeout).await;
+                let lost = || {
+                    let what = change.to_string();
+                    Err(error::unavailable(&what, "it was never settled"))
+                };
+                results.pop().unwrap_or_else(lost)
+            }
+            Call::RegisterLivenessCheck { leads } => {
+                let (home, liveness) = (self.home(), self.liveness()?);
+                let registered = liveness
+                    .register(&self.client, leads, home.as_deref(), timeout)
+                    .await;
+                match registered {
+                    Ok(node) => self.set_session_node(home.or(node)),
+                    Err(failure) => {
+                        if failure.kind == FailureKind::Unavailable && self.sessions().is_empty() {
+                            self.forget_session_node();
+                        }
+                        return Err(failure);
+                    }
+                }
+                Ok(Answer::Done)
+            }
+            Call::PassLivenessCheck => self
+                .liveness()?
+                .pass_and_update(&self.client, timeout)
+                .await
+                .map(done),
+            Call::DeregisterLivenessCheck => {
+                let liveness = self.liveness()?;
+                liveness.deregister(&self.client, timeout).await.map(done)
+            }
+            Call::WatchGroup { index } => self.watch_group(index, timeout).await.map(Answer::Group),
+            Call::Depose(id) => self.client.depose_session(&id, timeout).await.map(done),
+        }
+    }
+
+    fn liveness(&self) -> Result<&Liveness, Failure> {
+        self.liveness.as_ref().ok_or_else(|| Failure {
+            kind: FailureKind::Refused,
+            message: "there is no liveness check: it has no ttl".to_owned(),
+        })
+    }
+
+    /// Returns what a listing of the keys below the trigger key contains, and logs the entries that
+    /// are ignored.
+    pub(super) fn group(&self, read: PrefixRead) -> GroupRead {
+        let key = &self.settings.key;
+        let (group, ignored) = read.group(key);
+        for entry in ignored {
+            debug!(key, entry, "ignored below the trigger key");
+        }
+        group
+    }
+
+    async fn watch_group(&self, index: u64, timeout: Duration) -> Result<GroupRead, Failure> {
+        let below = entries::prefix(&self.settings.key);
+        // The first answer decides whether the session may lead, so it must not come from a server
+        // that lags behind.
+        let consistency = match index {
+            0 => Consistency::Default,
+            _ => Consistency::Stale,
+        };
+        let read = self
+            .client
+            .watch_prefix(&below, index, WATCH_WAIT, consistency, timeout);
+        Ok(self.group(read.await?))
+    }
+
+    async fn watch(
+        &self,
+        index: u64,
+        consistency: Consistency,
+        timeout: Duration,
+    ) -> Result<Answer, Failure> {
+        let key = &self.settings.key;
+        self.client
+            .watch(key, index, WATCH_WAIT, consistency, timeout)
+            .await
+            .map(|read| Answer::Lock(read.lock(key)))
+    }
+}
+
+impl crate::Group for Binding {
+    fn key(&self) -> &str {
+        &self.settings.key
+    }
+
+    fn can_share_session(&self, other: &Self) -> bool {
+        // Names every field, so that the code for a new field does not compile without a decision.
+        let BindingSettings {
+            key: _,
+            value: _,
+            ttl,
+            lock_delay,
+            session_lock_delay,
+            check_id,
+            priority: _,
+            contact: _,
+            liveness_ttl,
+            machine,
+            witness: _,
+        } = &self.settings;
+        let theirs = &other.settings;
+        (ttl, lock_delay) == (&theirs.ttl, &theirs.lock_delay)
+            && *session_lock_delay == theirs.session_lock_delay
+            && (check_id, liveness_ttl) == (&theirs.check_id, &theirs.liveness_ttl)
+            && *machine == theirs.machine
+    }
+
+    /// Gives the service of the liveness check another name if an earlier class with the same
+    /// trigger key already uses its name. A session that other groups still use may be bound to the
+    /// check of that service.
+    fn begins_class(&mut self, earlier: usize) {
+        if let Some(liveness) = self.liveness.as_mut().filter(|_| earlier > 0) {
+            liveness.rename(&self.settings, earlier + 1);
+        }
+    }
+
+    fn add_to_class(&self, other: &Self) {
+        if let (Some(liveness), Some(source)) = (&self.liveness, &other.reason_source) {
+            liveness.add_reason_source(Arc::clone(source));
+        }
+    }
+
+    fn remove_from_class(&self, other: &Self) {
+        if let (Some(liveness), Some(source)) = (&self.liveness, &other.reason_source) {
+            liveness.remove_reason_source(source);
+        }
+    }
+}
+
+fn done((): ()) -> Answer {
+    Answer::Done
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,401 @@
+//! Driver: a Consul service of the group's own, whose check shows Consul that this daemon is alive.
+//!
+//! A check of the node would be enough for the session. But while such a check is critical, Consul
+//! removes every service of the host from discovery. So it is the check of a service, and this
+//! service has no other purpose.
+//!
+//! The agent keeps the check and its timer; other agents do not know it. A session belongs to a
+//! node, and only a check of that node can be bound to it. So the service stays with the first
+//! agent that accepted it. If there is a session already, this must be the agent of the session's
+//! node. While that agent cannot be reached, the check is not passed. This is intended: such a host
+//! counts as lost.
+//!
+//! The agent reports the check to the servers with the token that the service was registered with,
+//! and does not tell us when they refuse it. So the service is registered again as soon as there is
+//! another token.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, SystemTime};
+
+use reqwest::header::HeaderValue;
+use vip_base::calendar::rfc3339;
+use vip_base::lock::lock;
+use vip_core::election::call::{Failure, FailureKind};
+
+use super::BindingSettings;
+use crate::consul::LIVENESS_SERVICE;
+use crate::consul::client::Client;
+use crate::consul::deadline::Deadline;
+use crate::consul::error;
+use crate::consul::service::{LEADER, NewService, service_id};
+use crate::reason::NotLeadingReason;
+
+const NOTES: &str = "passing while this host's vip-elector runs and hears from Consul";
+
+/// How long the check stays critical before Consul removes the service. Consul accepts no shorter
+/// time.
+const ABANDONED_AFTER: Duration = Duration::from_secs(60);
+
+/// The service, its check, and where they are registered.
+pub(super) struct Liveness {
+    service: String,
+    check: String,
+    ttl: Duration,
+    agent: Mutex<Option<Client>>,
+    /// Whether we lead, and since when that has been so.
+    since: Mutex<Option<(bool, String)>>,
+    reason_sources: Mutex<Vec<ReasonSource>>,
+    registered: Mutex<Option<Registered>>,
+    /// Checks of our services from the previous process, which its sessions are bound to.
+    older: Mutex<BTreeSet<String>>,
+}
+
+/// What was last registered with the agent, except for whether we lead.
+#[derive(PartialEq)]
+struct Registered {
+    /// The token of the registration.
+    token: Option<HeaderValue>,
+    /// Since when we would not lead. The text of the reason is left out, so that a new wording
+    /// alone does not cause another registration.
+    since: Option<String>,
+}
+
+/// Returns why this host would not lead, if there is a reason.
+pub(in crate::consul) type ReasonSource = Arc<dyn Fn() -> Option<NotLeadingReason> + Send + Sync>;
+
+impl Liveness {
+    /// Prepares the service of a group; `None` if the group has no liveness check.
+    pub(super) fn of(terms: &BindingSettings) -> Option<Self> {
+        let service = service_id(&terms.key, &terms.value, 1);
+        Some(Self {
+            check: format!("service:{service}"),
+            service,
+            ttl: terms.liveness_ttl?,
+            agent: Mutex::new(None),
+            since: Mutex::new(None),
+            reason_sources: Mutex::default(),
+            registered: Mutex::new(None),
+            older: Mutex::default(),
+        })
+    }
+
+    /// Renames the service, before it is registered.
+    pub(super) fn rename(&mut self, terms: &BindingSettings, number: usize) {
+        self.service = service_id(&terms.key, &terms.value, number);
+        self.check = format!("service:{}", self.service);
+    }
+
+    /// Adds a function that may know why this host would not lead. The service shows the first
+    /// reason that one of these functions returns.
+    pub(super) fn add_reason_source(&self, word: ReasonSource) {
+        self.reason_sources().push(word);
+    }
+
+    /// Removes such a function.
+    pub(super) fn remove_reason_source(&self, word: &ReasonSource) {
+        self.reason_sources()
+            .retain(|known| !Arc::ptr_eq(known, word));
+    }
+
+    fn older(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        lock(&self.older)
+    }
+
+    fn reason(&self) -> Option<NotLeadingReason> {
+        self.reason_sources().iter().find_map(|word| word())
+    }
+
+    fn reason_sources(&self) -> MutexGuard<'_, Vec<ReasonSource>> {
+        lock(&self.reason_sources)
+    }
+
+    /// Returns the id of the check.
+    pub(super) fn check(&self) -> &str {
+        &self.check
+    }
+
+    /// Registers the service, or updates what it says about us, and passes its check. Returns the
+    /// agent's node if it was looked up.
+    ///
+    /// A session that is bound to the check survives this: the agent restores the old state of the
+    /// check before it reports the change to the servers (Consul 1.8.7: 150 changes of the tag,
+    /// none of which ended a bound session). For the same reason, a check that was critical stays
+    /// critical until it is passed.
+    pub(super) async fn register(
+        &self,
+        client: &Client,
+        leads: bool,
+        home: Option<&str>,
+        timeout: Duration,
+    ) -> Result<Option<String>, Failure> {
+        let deadline = Deadline::within(timeout);
+        if let Some(agent) = self.agent() {
+            return self
+                .register_with(&agent, leads, deadline)
+                .await
+                .map(|()| None);
+        }
+        let agents = client.clients_per_endpoint();
+        let mut unavailable = None;
+        for (tried, agent) in agents.iter().enumerate() {
+            let share = deadline.left() / u32::try_from(agents.len() - tried).unwrap_or(1);
+            match self
+                .settle(agent, leads, home, Deadline::within(share))
+                .await
+            {
+                Err(failure) if failure.kind == FailureKind::Unavailable => {
+                    unavailable.get_or_insert(failure);
+                }
+                settled => return settled,
+            }
+        }
+        Err(unavailable.unwrap_or_else(|| {
+            let doing = format!("register service '{}'", self.service);
+            error::unavailable(&doing, "there is no agent to ask")
+        }))
+    }
+
+    /// Passes the check, and then updates the service if something has changed.
+    pub(super) async fn pass_and_update(
+        &self,
+        client: &Client,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        let deadline = Deadline::within(timeout);
+        match self.agent() {
+            Some(agent) => self.pass_somewhere(client, &agent, deadline).await?,
+            None => self.pass(client, deadline).await?,
+        }
+        self.update_service(deadline).await;
+        Ok(())
+    }
+
+    /// Has those of these checks passed, too, that belong to our services. A session is bound to
+    /// them if it was created while another group was the first one of its process.
+    pub(super) fn adopt_checks(&self, checks: Vec<String>) {
+        let ours = |check: &String| {
+            check.starts_with(&format!("service:{LIVENESS_SERVICE}/")) && *check != self.check
+        };
+        self.older().extend(checks.into_iter().filter(ours));
+        // The previous process registered these services, maybe with another token. So they are
+        // registered again.
+        *self.registered() = None;
+    }
+
+    /// Passes the check. If its agent cannot be reached, looks for the agent at the other
+    /// endpoints, because it may have another address.
+    ///
+    /// Only the right agent knows our own check. If an agent does not know the older checks, this
+    /// proves nothing. So these are only passed where our own check was found.
+    async fn pass_somewhere(
+        &self,
+        client: &Client,
+        agent: &Client,
+        deadline: Deadline,
+    ) -> Result<(), Failure> {
+        let mut others = client.clients_per_endpoint();
+        others.retain(|other| other.label() != agent.label());
+        if others.is_empty() {
+            return self.pass(agent, deadline).await;
+        }
+        let share = Deadline::within(deadline.left() / 2);
+        let passed = self.pass(agent, share).await;
+        if !matches!(&passed, Err(failure) if failure.kind == FailureKind::Unavailable) {
+            return passed;
+        }
+        for other in others {
+            let found = other.pass_check(&self.check, deadline.left()).await;
+            if found.is_ok() {
+                self.remember(Some(other.clone()));
+                return self.pass(&other, deadline).await;
+            }
+        }
+        passed
+    }
+
+    async fn pass(&self, agent: &Client, deadline: Deadline) -> Result<(), Failure> {
+        let older: Vec<String> = self.older().iter().cloned().collect();
+        for check in older {
+            let passed = agent.pass_check(&check, deadline.left() / 2).await;
+            if passed.is_err_and(|failure| failure.kind == FailureKind::CheckMissing) {
+                self.older().remove(&check);
+            }
+        }
+        agent.pass_check(&self.check, deadline.left()).await
+    }
+
+    /// Registers the service again if its content or the token has changed since the last time.
+    /// Nothing depends on it: if it fails, the next call may do it. Ends before the deadline.
+    pub(super) async fn update_service(&self, deadline: Deadline) {
+        let Some(agent) = self.agent() else { return };
+        if *self.registered() != Some(self.to_register(&agent, self.reason().as_ref())) {
+            self.register_again(&agent, deadline).await;
+        }
+    }
+
+    async fn register_again(&self, agent: &Client, deadline: Deadline) {
+        if let Some(leads) = self.leads() {
+            let within = Deadline::within(deadline.left() / 2);
+            let _ = self.register_as(agent, leads, within).await;
+        }
+    }
+
+    /// Removes the service, and those of the previous process.
+    pub(super) async fn deregister(
+        &self,
+        client: &Client,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        let deadline = Deadline::within(timeout);
+        let agent = self.agent();
+        let agent = agent.as_ref().unwrap_or(client);
+        // To remove the service from the servers, an agent before 1.15 also uses the token that the
+        // service was registered with. So that token must be the current one.
+        loop {
+            let token = agent.token();
+            if self
+                .registered()
+                .as_ref()
+                .is_some_and(|told| told.token != token)
+            {
+                self.register_again(agent, deadline).await;
+            }
+            self.remove_from(agent, deadline).await?;
+            // If the request was denied at first, it has loaded another token. Then everything is
+            // done again with that one.
+            if agent.token() == token {
+                break;
+            }
+        }
+        self.remember(None);
+        Ok(())
+    }
+
+    async fn remove_from(&self, agent: &Client, deadline: Deadline) -> Result<(), Failure> {
+        for (service, _) in self.services() {
+            agent.deregister_service(&service, deadline.left()).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the node of the agent that has the check, if this agent answers.
+    pub(super) async fn node(&self, timeout: Duration) -> Option<String> {
+        let check = self.agent()?.check(&self.check, None, timeout).await;
+        check.ok().flatten().map(|check| check.node)
+    }
+
+    /// Forgets which agent has the service, because its node is gone or is reached in another way.
+    pub(super) fn forget(&self) {
+        self.remember(None);
+    }
+
+    /// Registers the service with an agent for the first time, and stays with this agent if its
+    /// node is the right one.
+    async fn settle(
+        &self,
+        agent: &Client,
+        leads: bool,
+        home: Option<&str>,
+        deadline: Deadline,
+    ) -> Result<Option<String>, Failure> {
+        self.register_with(agent, leads, deadline).await?;
+        let check = agent.check(&self.check, None, deadline.left()).await?;
+        let node = check.map(|check| check.node);
+        if let (Some(home), Some(node)) = (home, &node)
+            && home != node
+        {
+            self.remove_from(agent, deadline).await?;
+            return Err(error::unavailable(
+                &format!("register service '{}'", self.service),
+                &format!("this is the agent of node '{node}', and the session is of node '{home}'"),
+            ));
+        }
+        self.remember(Some(agent.clone()));
+        Ok(node)
+    }
+
+    async fn register_with(
+        &self,
+        agent: &Client,
+        leads: bool,
+        deadline: Deadline,
+    ) -> Result<(), Failure> {
+        self.register_as(agent, leads, deadline).await?;
+        self.pass(agent, deadline).await
+    }
+
+    async fn register_as(
+        &self,
+        agent: &Client,
+        leads: bool,
+        deadline: Deadline,
+    ) -> Result<(), Failure> {
+        let word = self.reason();
+        let news = self.to_register(agent, word.as_ref());
+        for (service, check) in self.services() {
+            let service = NewService {
+                id: &service,
+                name: LIVENESS_SERVICE,
+                tag: if leads { LEADER } else { "standby" },
+                since: &self.since(leads),
+                not_leading: word.as_ref(),
+                check: &check,
+                notes: NOTES,
+                ttl: self.ttl,
+                abandoned_after: ABANDONED_AFTER,
+            };
+            agent.register_service(service, deadline.left()).await?;
+        }
+        *self.registered() = Some(news);
+        Ok(())
+    }
+
+    /// Returns what a registration would contain now. Must be called before the request is sent,
+    /// because a request that is denied may be repeated with a newer token.
+    fn to_register(&self, agent: &Client, word: Option<&NotLeadingReason>) -> Registered {
+        Registered {
+            token: agent.token(),
+            since: word.map(|word| word.since.clone()),
+        }
+    }
+
+    fn registered(&self) -> MutexGuard<'_, Option<Registered>> {
+        lock(&self.registered)
+    }
+
+    /// Returns the ids of our service and its check, and of those that sessions of the previous
+    /// process are bound to.
+    fn services(&self) -> Vec<(String, String)> {
+        let older = self.older();
+        let checks = [&self.check].into_iter().chain(&*older);
+        let of = |check: &String| Some((check.strip_prefix("service:")?.to_owned(), check.clone()));
+        checks.filter_map(of).collect()
+    }
+
+    /// Returns whether we lead, according to the last attempt to register the service.
+    fn leads(&self) -> Option<bool> {
+        let since = lock(&self.since);
+        since.as_ref().map(|(leads, _)| *leads)
+    }
+
+    /// Returns since when we have been the leader or a standby. An agent that has forgotten the
+    /// service gets the old time again.
+    fn since(&self, leads: bool) -> String {
+        let mut since = lock(&self.since);
+        match &*since {
+            Some((led, at)) if *led == leads => at.clone(),
+            Some(_) | None => since.insert((leads, rfc3339(SystemTime::now()))).1.clone(),
+        }
+    }
+
+    /// Returns the agent that has the check. `None` if there is none yet, or if its endpoint is not
+    /// configured any more. In the latter case it must be found again, maybe under another address.
+    fn agent(&self) -> Option<Client> {
+        lock(&self.agent).clone().filter(Client::has_endpoint)
+    }
+
+    fn remember(&self, agent: Option<Client>) {
+        *lock(&self.agent) = agent;
+    }
+}

@@ -1,0 +1,221 @@
+//! Driver: creates and finds the sessions of this host.
+
+use std::collections::BTreeSet;
+use std::sync::MutexGuard;
+use std::time::Duration;
+
+use vip_base::lock::lock;
+use vip_core::election::call::{Failure, FailureKind};
+use vip_core::election::check::GRACE;
+use vip_core::election::session::SessionId;
+
+use super::Binding;
+use crate::consul::agent::CheckState;
+use crate::consul::deadline::Deadline;
+use crate::consul::error;
+use crate::consul::session::{BoundCheck, KeysAtEnd, NewSession, SERF_HEALTH};
+use crate::session_name::process_of;
+
+/// The pause between two attempts while a check is on its way from the agent to the servers, which
+/// takes one round trip.
+const CHECK_TRAVELS: Duration = Duration::from_millis(20);
+
+/// The least time for another attempt. With less time left, it would only replace Consul's answer
+/// with a timeout.
+const LAST_TRY: Duration = Duration::from_millis(100);
+
+impl Binding {
+    pub(super) async fn create(
+        &self,
+        name: &str,
+        liveness: bool,
+        timeout: Duration,
+    ) -> Result<SessionId, Failure> {
+        let deadline = Deadline::within(timeout);
+        let liveness = self.liveness.as_ref().filter(|_| liveness);
+        let mut home = self.home();
+        if let (Some(liveness), None) = (liveness, &home) {
+            home = liveness.node(deadline.left()).await;
+        }
+        let mut checks: Vec<BoundCheck<'_>> = Vec::new();
+        let (mut is_visible, mut fails) = (false, false);
+        if let Some(id) = &self.settings.check_id {
+            let found = self
+                .client
+                .check(id, home.as_deref(), deadline.left())
+                .await;
+            checks.push(match found {
+                Ok(Some(check)) => {
+                    is_visible = true;
+                    // A check that has not run since the agent started is critical, too.
+                    fails = check.state == CheckState::Critical && !check.output.is_empty();
+                    let bound = if check.service.is_some() {
+                        BoundCheck::Service(id)
+                    } else {
+                        BoundCheck::Node(id)
+                    };
+                    home.get_or_insert(check.node);
+                    bound
+                }
+                // The check may exist although the token may not see it. Consul itself will say so
+                // if it is missing.
+                Ok(None) => BoundCheck::Service(id),
+                Err(failure) if failure.kind == FailureKind::Denied => BoundCheck::Service(id),
+                Err(failure) => return Err(failure),
+            });
+        }
+        checks.extend(liveness.map(|liveness| BoundCheck::Service(liveness.check())));
+        let new = NewSession {
+            name,
+            ttl: self.settings.ttl,
+            lock_delay: self.settings.session_lock_delay,
+            node: home.as_deref(),
+            checks: &checks,
+            keys: match self.settings.machine {
+                Some(_) => KeysAtEnd::Release,
+                None => KeysAtEnd::Delete,
+            },
+        };
+        let mut created = self
+            .create_when_alive(new, liveness.is_some(), deadline)
+            .await;
+        match &mut created {
+            Ok(id) => {
+                if home.is_none() {
+                    // Only the next session needs this, so a failure does no harm.
+                    let session = self.client.session(id, deadline.left()).await;
+                    home = session.ok().flatten().map(|session| session.node);
+                }
+                self.set_session_node(home);
+                self.sessions().insert(id.clone());
+            }
+            // The node may come back under another name.
+            Err(failure) if failure.message.contains(error::NO_NODE) => self.forget_session_node(),
+            // Consul has lost the node. So the answer came from the agent of another node, unless
+            // the agent of the lost node still answers.
+            Err(failure)
+                if failure.kind == FailureKind::CheckCritical
+                    && failure.message.contains(&format!("'{SERF_HEALTH}'")) =>
+            {
+                let reached = match liveness {
+                    Some(liveness) => liveness.node(deadline.left()).await,
+                    None => None,
+                };
+                if reached.is_none() || reached != home {
+                    self.forget_session_node();
+                    // This kind causes our liveness check to be registered again, on the node of
+                    // the next session.
+                    failure.kind = FailureKind::CheckMissing;
+                }
+            }
+            Err(_) => {}
+        }
+        if let Err(failure) = &mut created
+            && failure.kind == FailureKind::CheckCritical
+            && !fails
+            && (is_visible || !self.is_refused_for_illness(failure))
+        {
+            failure.kind = FailureKind::CheckPending;
+        }
+        created
+    }
+
+    /// Returns whether the critical check that a session was refused for is that of `--check-id`, and no
+    /// restart of the agent explains it. A token that may not see the check learns of a failure only so.
+    fn is_refused_for_illness(&self, refusal: &Failure) -> bool {
+        let id = self.settings.check_id.as_ref();
+        let interrupted_at = self.client.interrupted_at();
+        id.is_some_and(|id| {
+            refusal
+                .message
+                .contains(&format!("'{id}' is in critical state"))
+        }) && interrupted_at.is_none_or(|at| at.elapsed() >= GRACE)
+    }
+
+    /// Forgets the node, so that the next session belongs to the node of whichever agent answers.
+    pub(super) fn forget_session_node(&self) {
+        self.set_session_node(None);
+        if let Some(liveness) = &self.liveness {
+            liveness.forget();
+        }
+    }
+
+    /// Creates a session as soon as the servers know that our own check passes.
+    async fn create_when_alive(
+        &self,
+        new: NewSession<'_>,
+        liveness: bool,
+        deadline: Deadline,
+    ) -> Result<SessionId, Failure> {
+        let liveness = self.liveness.as_ref().filter(|_| liveness);
+        loop {
+            let created = self.client.create_session(new, deadline.left()).await;
+            let (Some(liveness), Err(failure)) = (liveness, &created) else {
+                return created;
+            };
+            // If the check's name is too long for the message, it is not found there. Then there is
+            // just no second attempt.
+            let ours = failure.message.contains(&format!("'{}'", liveness.check()));
+            if !ours || deadline.left() <= CHECK_TRAVELS + LAST_TRY {
+                return created;
+            }
+            match failure.kind {
+                FailureKind::CheckMissing => {}
+                FailureKind::CheckCritical => {
+                    liveness
+                        .pass_and_update(&self.client, deadline.left())
+                        .await?;
+                }
+                FailureKind::SessionGone
+                | FailureKind::Held
+                | FailureKind::CheckPending
+                | FailureKind::LockDelayed
+                | FailureKind::Changed
+                | FailureKind::Denied
+                | FailureKind::Unavailable
+                | FailureKind::Refused => return created,
+            }
+            tokio::time::sleep(CHECK_TRAVELS).await;
+        }
+    }
+
+    pub(super) async fn find(
+        &self,
+        name: &str,
+        id: Option<&SessionId>,
+        timeout: Duration,
+    ) -> Result<Option<SessionId>, Failure> {
+        let found = match id {
+            Some(id) => {
+                let session = self.client.session(id, timeout).await?;
+                session.filter(|session| process_of(&session.name) == process_of(name))
+            }
+            None => {
+                let home = self.home();
+                let sessions = self.client.sessions(home.as_deref(), timeout).await?;
+                sessions.into_iter().find(|session| session.name == name)
+            }
+        };
+        let Some(session) = found else {
+            return Ok(None);
+        };
+        if let Some(liveness) = &self.liveness {
+            liveness.adopt_checks(session.checks);
+        }
+        self.set_session_node(Some(session.node));
+        self.sessions().insert(session.id.clone());
+        Ok(Some(session.id))
+    }
+
+    pub(super) fn sessions(&self) -> MutexGuard<'_, BTreeSet<SessionId>> {
+        lock(&self.sessions)
+    }
+
+    pub(super) fn home(&self) -> Option<String> {
+        lock(&self.session_node).clone()
+    }
+
+    pub(super) fn set_session_node(&self, home: Option<String>) {
+        *lock(&self.session_node) = home;
+    }
+}

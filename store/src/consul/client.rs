@@ -1,0 +1,366 @@
+//! Driver: sends requests to one endpoint after the other, within their timeout.
+
+pub(super) mod borrowed_token;
+
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockWriteGuard};
+use std::time::Duration;
+
+use reqwest::header::HeaderValue;
+use secrecy::SecretString;
+use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::Instant;
+use vip_base::lock::lock;
+use vip_base::runtime_thread::RuntimeThread;
+use vip_core::election::call::{Failure, FailureKind};
+
+use self::borrowed_token::{MayElect, Trials};
+use crate::access::Access;
+use crate::consul::deadline::Deadline;
+use crate::consul::endpoint::{BuildError, Endpoint};
+use crate::consul::error;
+use crate::consul::exchange::{AttemptError, Reply, send_to_endpoint};
+use crate::consul::reload::ReloadRequests;
+use crate::consul::request::Request;
+use crate::consul::tenancy::Tenancy;
+use crate::consul::transport::Transport;
+
+/// A client for Consul. Clones share connections, secrets and the choice of endpoint.
+///
+/// Endpoints are tried in order, starting with the one that worked last. A call moves on to the
+/// next endpoint only if it could not connect, so that nothing is ever sent twice. If an answer is
+/// missing for another reason, the *next* call starts with another endpoint. The same happens while
+/// an answer takes more than half of the call's time.
+///
+/// The [`Transport`] can be replaced at any time; calls that are under way finish on the old one. A
+/// request that Consul denied has not been carried out, so it is sent once more if there is another
+/// token by then.
+#[derive(Clone)]
+pub struct Client {
+    shared: Arc<Shared>,
+    /// The label of the only endpoint that this client may ask; `None` if it may ask all of them.
+    only: Option<String>,
+}
+
+struct Shared {
+    transport: RwLock<Arc<Transport>>,
+    token_reloads: ReloadRequests,
+    token_trials: tokio::sync::Mutex<Trials>,
+    may_elect: Option<MayElect>,
+    /// The address that gave the newest answer to a consistent read.
+    answered_from: Mutex<Option<SocketAddr>>,
+    /// When a connection was last refused or broke, by the label of its endpoint.
+    interruptions: Mutex<BTreeMap<String, Instant>>,
+    /// The thread that sends all requests, if it is not the one that makes them.
+    thread: Option<RuntimeThread>,
+}
+
+impl Client {
+    /// Prepares a client without connecting to anything.
+    ///
+    /// # Errors
+    /// When the certificates, the token or an endpoint cannot be used.
+    pub fn new(access: &Access) -> Result<Self, BuildError> {
+        Self::on(None, access)
+    }
+
+    /// Does the same for a client whose requests are sent by another thread.
+    ///
+    /// # Errors
+    /// As for [`new`](Self::new).
+    pub fn on(thread: Option<RuntimeThread>, access: &Access) -> Result<Self, BuildError> {
+        Ok(Self::over(Transport::prepare(access)?, thread, None))
+    }
+
+    /// Returns a client for a transport that is prepared already.
+    pub(super) fn over(
+        way: Transport,
+        thread: Option<RuntimeThread>,
+        may_elect: Option<MayElect>,
+    ) -> Self {
+        Self {
+            shared: Arc::new(Shared {
+                transport: RwLock::new(Arc::new(way)),
+                token_trials: tokio::sync::Mutex::default(),
+                may_elect,
+                token_reloads: ReloadRequests::default(),
+                answered_from: Mutex::default(),
+                interruptions: Mutex::default(),
+                thread,
+            }),
+            only: None,
+        }
+    }
+
+    /// Replaces the transport for later requests.
+    pub fn replace_transport(&self, way: Transport) {
+        let mut now = self.writing();
+        *now = Arc::new(way.after(&now));
+    }
+
+    /// Replaces the token if it still comes from `file`. Returns whether the token has changed.
+    pub(super) fn replace_token(
+        &self,
+        file: &Path,
+        token: &SecretString,
+    ) -> Result<bool, BuildError> {
+        let mut way = self.writing();
+        if way.token_file() != Some(file) {
+            return Ok(false);
+        }
+        let next = way.with_token(token)?;
+        let another = !next.has_secrets_of(&way);
+        if another {
+            *way = Arc::new(next);
+        }
+        Ok(another)
+    }
+
+    /// Returns the namespace and the partition. Some requests have to name them in the body,
+    /// because Consul does not read them from the query there.
+    pub(super) fn tenancy(&self) -> Arc<Tenancy> {
+        Arc::clone(self.transport().tenancy())
+    }
+
+    /// Returns the file that the token is read from, if any.
+    pub(super) fn token_file(&self) -> Option<PathBuf> {
+        self.transport().token_file().map(Path::to_owned)
+    }
+
+    /// Returns the current token, as requests send it.
+    pub(super) fn token(&self) -> Option<HeaderValue> {
+        self.transport().token().cloned()
+    }
+
+    /// Returns the handle that asks for a reload of the token file.
+    pub(super) fn token_reloads(&self) -> &ReloadRequests {
+        &self.shared.token_reloads
+    }
+
+    /// Returns a client for each endpoint, in order, that asks only this endpoint. This matters
+    /// because agents do not share all that they know.
+    pub fn clients_per_endpoint(&self) -> Vec<Self> {
+        let only = |endpoint: &Endpoint| Self {
+            shared: Arc::clone(&self.shared),
+            only: Some(endpoint.to_string()),
+        };
+        self.transport().endpoints().iter().map(only).collect()
+    }
+
+    /// Returns the label of the only endpoint that this client may ask, if there is such a limit.
+    pub fn label(&self) -> Option<&str> {
+        self.only.as_deref()
+    }
+
+    /// Returns the address that answered the newest consistent read. At that time, a raft leader
+    /// with a majority was behind this address. `None` before the first such read, and if the
+    /// answer came through a Unix socket.
+    pub fn answered_from(&self) -> Option<SocketAddr> {
+        let from = &self.shared.answered_from;
+        *lock(from)
+    }
+
+    /// Returns when a connection to an endpoint that this client may ask was last refused or broke, for
+    /// any request of any clone. The agent may have restarted then.
+    pub fn interrupted_at(&self) -> Option<Instant> {
+        let interruptions = lock(&self.shared.interruptions);
+        match &self.only {
+            Some(only) => interruptions.get(only).copied(),
+            None => interruptions.values().max().copied(),
+        }
+    }
+
+    /// Returns whether there is still an endpoint that this client may ask.
+    pub(super) fn has_endpoint(&self) -> bool {
+        self.span(&self.transport()).is_some()
+    }
+
+    /// Returns whether a thread is there only to send the requests.
+    pub(crate) fn has_own_thread(&self) -> bool {
+        self.shared.thread.is_some()
+    }
+
+    /// Starts a task that makes many requests, on the thread that sends them.
+    pub fn spawn<F>(&self, work: F) -> JoinHandle<F::Output>
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        match &self.shared.thread {
+            Some(thread) => thread.runtime().spawn(work),
+            None => tokio::spawn(work),
+        }
+    }
+
+    /// Sends a request and returns its answer, by `deadline`.
+    pub(super) async fn send(
+        &self,
+        request: &Request,
+        deadline: Deadline,
+    ) -> Result<Reply, Failure> {
+        let thread = self.shared.thread.as_ref();
+        let Some(thread) = thread.filter(|thread| !thread.is_current()) else {
+            return self.send_from_here(request, deadline).await;
+        };
+        let (client, sent) = (self.clone(), request.clone());
+        let send = async move { client.send_from_here(&sent, deadline).await };
+        // The set ends the request if nobody waits for it any more.
+        let mut one = JoinSet::new();
+        one.spawn_on(send, thread.runtime());
+        match one.join_next().await {
+            Some(Ok(answer)) => answer,
+            _ => Err(error::unavailable(
+                &request.doing,
+                "the daemon is about to end",
+            )),
+        }
+    }
+
+    async fn send_from_here(
+        &self,
+        request: &Request,
+        deadline: Deadline,
+    ) -> Result<Reply, Failure> {
+        if self.transport().awaits_choice() && request.needs_rights() {
+            self.choose_token(None, deadline.left() / 2).await;
+        }
+        let way = self.transport();
+        let answer = self.send_on(&way, request, deadline).await;
+        let denied = match &answer {
+            Ok(reply) => reply.denies(),
+            Err(failure) => failure.kind == FailureKind::Denied,
+        };
+        if !denied {
+            return answer;
+        }
+        if way.awaits_choice() || way.borrowed().is_some() && request.is_vital() {
+            self.choose_token(request.subject(), deadline.left() / 2)
+                .await;
+        }
+        match self.with_other_secrets(&way, deadline).await {
+            Some(way) => self.send_on(&way, request, deadline).await,
+            None => answer,
+        }
+    }
+
+    /// Returns the current transport if its secrets differ from the denied ones. If they do not,
+    /// asks for a reload of the token file first.
+    async fn with_other_secrets(
+        &self,
+        denied: &Transport,
+        deadline: Deadline,
+    ) -> Option<Arc<Transport>> {
+        let now = self.transport();
+        if now.has_secrets_of(denied) && now.token_file().is_some() {
+            self.token_reloads().ask(deadline.left()).await;
+        }
+        let now = self.transport();
+        (!now.has_secrets_of(denied)).then_some(now)
+    }
+
+    async fn send_on(
+        &self,
+        way: &Transport,
+        request: &Request,
+        deadline: Deadline,
+    ) -> Result<Reply, Failure> {
+        let endpoints = way.endpoints();
+        let Some((first, count)) = self.span(way) else {
+            let why = "the agent that was asked before is not configured any more";
+            return Err(error::unavailable(&request.doing, why));
+        };
+        let mut unreached = Vec::new();
+        for tried in 0..count {
+            let at = (first + tried) % endpoints.len();
+            let share = deadline.left() / u32::try_from(count - tried).unwrap_or(1);
+            let answer = send_to_endpoint(way, &endpoints[at], request, share, deadline);
+            let turn_away = || way.prefer(first, (at + 1) % endpoints.len());
+            let half = match request.waits {
+                true => deadline.left(),
+                false => deadline.left() / 2,
+            };
+            let answer = unless_slow(answer, half, turn_away).await;
+            if answer.as_ref().is_err_and(AttemptError::is_interruption) {
+                lock(&self.shared.interruptions).insert(endpoints[at].to_string(), Instant::now());
+            }
+            match answer {
+                Ok(reply) => {
+                    way.prefer(first, at);
+                    if request.is_consistent() {
+                        let from = &self.shared.answered_from;
+                        *lock(from) = reply.from;
+                    }
+                    return Ok(reply);
+                }
+                Err(AttemptError::NotConnected(why) | AttemptError::ConnectTimeout(why)) => {
+                    unreached.push(format!("{}: {why}", endpoints[at]));
+                }
+                Err(AttemptError::Failed(failure) | AttemptError::Broken(failure)) => {
+                    let next = match failure.kind {
+                        FailureKind::Unavailable => at + 1,
+                        FailureKind::SessionGone
+                        | FailureKind::CheckMissing
+                        | FailureKind::CheckCritical
+                        | FailureKind::CheckPending
+                        | FailureKind::Held
+                        | FailureKind::LockDelayed
+                        | FailureKind::Changed
+                        | FailureKind::Denied
+                        | FailureKind::Refused => at,
+                    };
+                    way.prefer(first, next % endpoints.len());
+                    return Err(failure);
+                }
+            }
+        }
+        Err(error::unavailable(
+            &request.doing,
+            &format!("no connection to consul ({})", unreached.join("; ")),
+        ))
+    }
+
+    /// Returns the index of the first endpoint to try, and how many to try. `None` if this client
+    /// may not ask any of them.
+    fn span(&self, way: &Transport) -> Option<(usize, usize)> {
+        let endpoints = way.endpoints();
+        match &self.only {
+            Some(only) => {
+                let mut labels = endpoints.iter().map(ToString::to_string);
+                Some((labels.position(|label| label == *only)?, 1))
+            }
+            None => Some((way.preferred(), endpoints.len())),
+        }
+    }
+
+    fn transport(&self) -> Arc<Transport> {
+        Arc::clone(
+            &self
+                .shared
+                .transport
+                .read()
+                .unwrap_or_else(PoisonError::into_inner),
+        )
+    }
+
+    fn writing(&self) -> RwLockWriteGuard<'_, Arc<Transport>> {
+        self.shared
+            .transport
+            .write()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Waits for an answer. If there is none after `time`, calls `otherwise` and goes on waiting.
+async fn unless_slow<F: Future>(answer: F, time: Duration, otherwise: impl FnOnce()) -> F::Output {
+    let mut answer = std::pin::pin!(answer);
+    if let Ok(answer) = tokio::time::timeout(time, &mut answer).await {
+        return answer;
+    }
+    otherwise();
+    answer.await
+}
+
+#[cfg(test)]
+mod tests;

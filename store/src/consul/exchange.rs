@@ -1,0 +1,224 @@
+//! Driver: sends one request to one endpoint, and reads its answer.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use reqwest::StatusCode;
+use reqwest::header::{CONTENT_TYPE, HeaderMap};
+use serde::Deserialize;
+use tokio::time::Instant;
+use vip_core::election::call::{Failure, FailureKind};
+
+use crate::consul::connect::{self, NotOpened};
+use crate::consul::deadline::Deadline;
+use crate::consul::endpoint::Endpoint;
+use crate::consul::error;
+use crate::consul::request::{Method, Request};
+use crate::consul::transport::Transport;
+use crate::text::shorten;
+
+/// The maximum size of an answer, in bytes. The largest one contains the value of a key: at most
+/// 512 kB, in base64.
+const MAX_BODY: usize = 1024 * 1024;
+
+/// An answer from Consul that [`error::classify`] has accepted.
+pub(super) struct Reply {
+    pub(super) status: StatusCode,
+    pub(super) headers: HeaderMap,
+    pub(super) body: Vec<u8>,
+    doing: String,
+    pub(super) from: Option<SocketAddr>,
+}
+
+impl Reply {
+    /// Returns whether a transaction was rolled back because of the ACL. This is a guess from the
+    /// text, which may also contain the name of a key.
+    pub(super) fn denies(&self) -> bool {
+        self.status == StatusCode::CONFLICT && error::denies(&String::from_utf8_lossy(&self.body))
+    }
+
+    /// Reads the body as JSON.
+    pub(super) fn json<'a, T: Deserialize<'a>>(&'a self) -> Result<T, Failure> {
+        serde_json::from_slice(&self.body).map_err(|error| {
+            let body = shorten(&self.body);
+            let why = format!("consul's answer cannot be read ({error}): {body}");
+            error::unavailable(&self.doing, &why)
+        })
+    }
+
+    /// Fails if an answer is only empty because the ACL hides its content, which Consul reports
+    /// since 1.11.
+    pub(super) fn unless_hidden(&self, request: &Request) -> Result<(), Failure> {
+        let filtered = self.headers.get("x-consul-results-filtered-by-acls");
+        if filtered.is_some_and(|value| value == "true") {
+            return Err(error::denied(
+                request,
+                "consul hides the answer from this token",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns the failure for an answer that was parsed but cannot be right.
+    pub(super) fn invalid_answer(&self, why: &str) -> Failure {
+        error::unavailable(&self.doing, why)
+    }
+}
+
+/// Why an attempt has no reply.
+pub(super) enum AttemptError {
+    /// There was no connection, so nothing was sent.
+    NotConnected(String),
+    /// The connection was not established in time, so nothing was sent.
+    ConnectTimeout(String),
+    /// The request may have been sent.
+    Failed(Failure),
+    /// The connection broke, and the request may have been sent.
+    Broken(Failure),
+}
+
+impl AttemptError {
+    /// Returns whether an agent that restarts causes this. One that is only silent does not.
+    pub(super) fn is_interruption(&self) -> bool {
+        matches!(self, Self::NotConnected(_) | Self::Broken(_))
+    }
+
+    fn of_connection(error: &reqwest::Error, request: &Request, why: &str) -> Self {
+        let failure = error::unavailable(&request.doing, why);
+        match error.is_timeout() {
+            true => Self::Failed(failure),
+            false => Self::Broken(failure),
+        }
+    }
+}
+
+/// Sends a request to one endpoint within its share of the time. Tries all addresses that belong to
+/// the endpoint's name, until something may have been sent.
+pub(super) async fn send_to_endpoint(
+    way: &Transport,
+    endpoint: &Endpoint,
+    request: &Request,
+    share: Duration,
+    deadline: Deadline,
+) -> Result<Reply, AttemptError> {
+    let Some(host) = &endpoint.host else {
+        return attempt(way, endpoint, request, share, deadline).await;
+    };
+    let until = Instant::now() + share;
+    let (mut tried, mut last) = (Vec::new(), None);
+    loop {
+        let addresses = host.addresses(&tried, until).await;
+        let Some(first) = addresses.first() else {
+            let why: Vec<String> = last.into_iter().chain(host.trouble()).collect();
+            return Err(AttemptError::NotConnected(why.join("; ")));
+        };
+        let untried = addresses.iter().filter(|one| !tried.contains(one)).count();
+        let left = until.saturating_duration_since(Instant::now());
+        let share = left / u32::try_from(untried).unwrap_or(u32::MAX);
+        match attempt(way, endpoint, request, share, deadline).await {
+            // All of them were tried, one after the other.
+            Err(AttemptError::NotConnected(why)) => {
+                last = Some(why);
+                tried.extend(addresses);
+            }
+            // Only the first one was tried.
+            Err(AttemptError::ConnectTimeout(why)) => {
+                last = Some(why);
+                host.turn_from(*first);
+                tried.push(*first);
+            }
+            answer => {
+                let silent = matches!(&answer, Err(AttemptError::Failed(failure) | AttemptError::Broken(failure)) if failure.kind == FailureKind::Unavailable);
+                host.record_request(*first, !silent);
+                return answer;
+            }
+        }
+    }
+}
+
+async fn attempt(
+    way: &Transport,
+    endpoint: &Endpoint,
+    request: &Request,
+    share: Duration,
+    deadline: Deadline,
+) -> Result<Reply, AttemptError> {
+    let exchange = connect::with_share(share, exchange(way, endpoint, request));
+    match tokio::time::timeout_at(deadline.at, exchange).await {
+        Ok(result) => result,
+        Err(_) => Err(AttemptError::Failed(error::unavailable(
+            &request.doing,
+            &format!(
+                "no answer from {endpoint} within {} ms",
+                deadline.given.as_millis()
+            ),
+        ))),
+    }
+}
+
+async fn exchange(
+    way: &Transport,
+    endpoint: &Endpoint,
+    request: &Request,
+) -> Result<Reply, AttemptError> {
+    let url = request.url(&endpoint.base, way.tenancy());
+    let http = endpoint.http(request);
+    let builder = match &request.method {
+        Method::Get => http.get(url),
+        // Consul 1.20 and later require the content type even if the body is empty.
+        Method::Put(body) => http
+            .put(url)
+            .header(CONTENT_TYPE, "application/json")
+            .body(body.clone().unwrap_or_default()),
+    };
+    let mut response = builder
+        .headers(way.headers())
+        .send()
+        .await
+        .map_err(|error| {
+            let why = error::explain(&error, endpoint.shown);
+            match connect::given_up(&error) {
+                Some(NotOpened::TooSlow(_)) => AttemptError::ConnectTimeout(why),
+                Some(NotOpened::Moved) => AttemptError::NotConnected(why),
+                None if error.is_connect() => AttemptError::NotConnected(why),
+                None => AttemptError::of_connection(&error, request, &format!("{endpoint}: {why}")),
+            }
+        })?;
+
+    let mut body = Vec::new();
+    loop {
+        let chunk = response.chunk().await.map_err(|error| {
+            let why = format!(
+                "{endpoint} broke off its answer: {}",
+                error::explain(&error, endpoint.shown)
+            );
+            AttemptError::of_connection(&error, request, &why)
+        })?;
+        let Some(chunk) = chunk else { break };
+        let room = MAX_BODY + request.extra_bytes;
+        if body.len() + chunk.len() > room {
+            let why = format!("the answer of {endpoint} is longer than {room} bytes");
+            return Err(AttemptError::Failed(error::unavailable(
+                &request.doing,
+                &why,
+            )));
+        }
+        body.extend_from_slice(&chunk);
+    }
+
+    let status = response.status();
+    error::classify(request, status, &body, endpoint).map_err(|failure| match status {
+        // A proxy says so when its own connection to the agent was refused or broke.
+        StatusCode::BAD_GATEWAY => AttemptError::Broken(failure),
+        _ => AttemptError::Failed(failure),
+    })?;
+    let from = response.remote_addr();
+    let headers = std::mem::take(response.headers_mut());
+    Ok(Reply {
+        status,
+        headers,
+        body,
+        doing: request.doing.clone(),
+        from,
+    })
+}

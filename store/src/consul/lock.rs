@@ -1,0 +1,98 @@
+//! Pure: derives the state of a lock from a key in Consul.
+
+use std::num::NonZero;
+use std::sync::Arc;
+
+use vip_core::election::lock::{LEAVING, LockRead, LockState, NotALock};
+use vip_core::election::voters::ListNumber;
+
+use crate::consul::kv::{Entry, KeyRead};
+use crate::text::shell_word;
+
+/// The flag that marks a key as a lock: `LockFlagValue` of Consul's `api/lock.go`.
+pub const LOCK_FLAG: u64 = 0x2ddc_cbc0_58a5_0c18;
+
+impl KeyRead {
+    /// Returns the state of the lock; `key` is the name of the trigger key.
+    pub fn lock(&self, key: &str) -> LockRead {
+        LockRead {
+            index: self.index,
+            created: self.entry.as_ref().map_or(0, |entry| entry.create_index),
+            state: state(key, self.entry.as_ref()),
+        }
+    }
+}
+
+/// The upper half of the flags that mark a lock which is guarded by a list of voters. The lower half
+/// is the number of the list. Programs that know only [`LOCK_FLAG`] leave such a key alone.
+const GUARD: u64 = 0x7669_7076 << u32::BITS;
+
+/// Returns the flags of a lock that is guarded by the list with this number.
+pub const fn guard_flags(list: ListNumber) -> u64 {
+    // Widening: `u64::from` is not const.
+    GUARD | list.0.get() as u64
+}
+
+/// Returns the number of the list by which a lock with these flags is guarded.
+fn guarding_list(flags: u64) -> Option<ListNumber> {
+    let number = u32::try_from(flags ^ GUARD).ok()?;
+    NonZero::new(number).map(ListNumber)
+}
+
+/// Returns whether a key with these flags is a lock of this program.
+pub fn is_lock(flags: u64) -> bool {
+    flags == LOCK_FLAG || guarding_list(flags).is_some()
+}
+
+/// Returns the state of the lock at a key; `entry` is what the key holds.
+pub fn state(key: &str, entry: Option<&Entry>) -> LockState {
+    let Some(entry) = entry else {
+        return LockState::Missing;
+    };
+    let index = entry.modify_index;
+    let list = guarding_list(entry.flags);
+    let value = || String::from_utf8_lossy(entry.value.as_deref().unwrap_or_default()).into_owned();
+    match &entry.session {
+        // A plain write over a held lock removes the flag but not the session: the lock is still
+        // held.
+        Some(by) => LockState::Held {
+            by: by.clone(),
+            value: value().trim_end_matches(LEAVING).to_owned(),
+            index,
+            is_marked: is_lock(entry.flags),
+            list,
+        },
+        None if !is_lock(entry.flags) => LockState::NotALock {
+            index,
+            found: Arc::new(not_a_lock(key, entry.flags)),
+        },
+        None if list.is_none() && entry.value.as_deref().unwrap_or_default().is_empty() => {
+            LockState::Released { index }
+        }
+        None => LockState::Abandoned {
+            index,
+            value: value(),
+            list,
+        },
+    }
+}
+
+/// Returns the command that deletes a key.
+pub fn delete_command(key: &str) -> String {
+    format!("consul kv delete {}", shell_word(key))
+}
+
+/// The message contains the words of the Go tool, because monitoring looks for them.
+fn not_a_lock(key: &str, flags: u64) -> NotALock {
+    let delete = delete_command(key);
+    NotALock {
+        mark: format!("Flags={flags}"),
+        delete: delete.clone(),
+        message: format!(
+            "trigger-key pre-flight check failed: existing key at '{key}' is a regular KV entry \
+             (Flags={flags}), not a lock key (expected Flags={LOCK_FLAG}). If another program elects by it, as Patroni does, \
+             write a trigger-key of its own; else delete it with `{delete}`, then restart; never pre-create the \
+             key with `consul kv put`"
+        ),
+    }
+}

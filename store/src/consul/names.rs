@@ -1,0 +1,302 @@
+//! Driver: looks up the addresses of host names, and remembers them.
+//!
+//! getaddrinfo(3) takes 5 s for each dead name server, and no request has that much time. So names
+//! are looked up in the background, and a look-up continues after the request that needed it has
+//! given up. The result is kept: a new connection uses it at once, while the name is looked up
+//! again. For each name, only one thread waits for a name server.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use tokio::net::lookup_host;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{Instant, timeout_at};
+use tracing::warn;
+use vip_base::lock::lock;
+
+/// The shortest time from one look-up of a name to the next.
+const LOOKUP_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The time in which a healthy name server answers.
+const HEALTHY_LOOKUP_TIME: Duration = Duration::from_millis(200);
+
+/// How long an agent may be silent before another one is asked. It is longer than Consul is without
+/// a raft leader, because the other agent does not know our liveness check.
+const MAX_AGENT_SILENCE: Duration = Duration::from_secs(10);
+
+/// How many names may be looked up at the same time. Each look-up needs a thread, and the number of
+/// threads is limited.
+static TURNS: Semaphore = Semaphore::const_new(4);
+
+const FOR_EVER: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// A host that is configured by name. Clones share what is known about it.
+#[derive(Clone)]
+pub struct NamedHost(Arc<Inner>);
+
+struct Inner {
+    name: String,
+    known: watch::Sender<Known>,
+}
+
+#[derive(Default)]
+struct Known {
+    /// The addresses, with port 0. A connection tries the first one first. After the first
+    /// successful look-up there is always at least one.
+    addresses: Vec<SocketAddr>,
+    /// Why the last look-up found no address; `None` if it found one.
+    trouble: Option<String>,
+    begun_at: Option<Instant>,
+    under_way: bool,
+    /// When a request was last answered, or another address was put first.
+    answered_at: Option<Instant>,
+}
+
+impl Known {
+    fn turn_from(&mut self, first: SocketAddr) {
+        if self.addresses.first() == Some(&first) {
+            self.addresses.rotate_left(1);
+        }
+    }
+}
+
+impl NamedHost {
+    /// Returns the host with this name. All callers share one host while it is used or looked up.
+    /// So a reload neither forgets the addresses nor starts another look-up.
+    pub fn of(name: &str) -> Self {
+        static ALL: Mutex<BTreeMap<String, Weak<Inner>>> = Mutex::new(BTreeMap::new());
+        let mut all = lock(&ALL);
+        if let Some(inner) = all.get(name).and_then(Weak::upgrade) {
+            return Self(inner);
+        }
+        all.retain(|_, inner| inner.strong_count() > 0);
+        let inner = Arc::new(Inner {
+            name: name.to_owned(),
+            known: watch::Sender::default(),
+        });
+        all.insert(name.to_owned(), Arc::downgrade(&inner));
+        Self(inner)
+    }
+
+    /// Returns the known addresses if at least one of them is not in `tried`. Otherwise waits for
+    /// the result of a look-up, but not longer than `until`. If some addresses were tried, it waits
+    /// only for [`HEALTHY_LOOKUP_TIME`], because they may work the next time. Returns no address if there is no
+    /// new one.
+    pub(super) async fn addresses(&self, tried: &[SocketAddr], until: Instant) -> Vec<SocketAddr> {
+        let has_new = |known: &Known| known.addresses.iter().any(|one| !tried.contains(one));
+        if !has_new(&self.0.known.borrow()) {
+            self.look_up();
+            let until = match tried {
+                [] => until,
+                [..] => until.min(Instant::now() + HEALTHY_LOOKUP_TIME),
+            };
+            let mut known = self.0.known.subscribe();
+            let settled = known.wait_for(|known| has_new(known) || !known.under_way);
+            let _ = timeout_at(until, settled).await;
+        }
+        let known = self.0.known.borrow();
+        match has_new(&known) {
+            true => known.addresses.clone(),
+            false => Vec::new(),
+        }
+    }
+
+    /// Returns what is wrong with the name service, if anything is.
+    pub(super) fn trouble(&self) -> Option<String> {
+        let known = self.0.known.borrow();
+        let trouble = match &known.trouble {
+            _ if known.under_way => "no name server has answered yet",
+            Some(trouble) => trouble,
+            None => return None,
+        };
+        Some(format!(
+            "DNS does not say where {} is: {trouble}; check the name, and the name servers in /etc/resolv.conf",
+            self.0.name
+        ))
+    }
+
+    /// Makes later connections try another address first, if `first` is still the first one.
+    pub(super) fn turn_from(&self, first: SocketAddr) {
+        self.0.known.send_if_modified(|known| {
+            known.turn_from(first);
+            false
+        });
+    }
+
+    /// Records whether a request was answered while `first` was the first address. If there has
+    /// been no answer for [`MAX_AGENT_SILENCE`], puts another address first.
+    pub(super) fn record_request(&self, first: SocketAddr, answered: bool) {
+        self.0.known.send_if_modified(|known| {
+            let since = *known.answered_at.get_or_insert_with(Instant::now);
+            if !answered && since.elapsed() > MAX_AGENT_SILENCE {
+                known.turn_from(first);
+            }
+            if answered || since.elapsed() > MAX_AGENT_SILENCE {
+                known.answered_at = Some(Instant::now());
+            }
+            false
+        });
+    }
+
+    /// Waits until the name has none of its current addresses any more.
+    pub(super) async fn wait_until_moved(&self) {
+        let mut known = self.0.known.subscribe();
+        let before = known.borrow().addresses.clone();
+        let stays = |known: &Known| known.addresses.iter().any(|one| before.contains(one));
+        // This cannot fail, because `self` has the sender.
+        let _ = known
+            .wait_for(|known| !before.is_empty() && !stays(known))
+            .await;
+    }
+
+    /// Starts a look-up, unless there is one already or the last one started just now.
+    fn look_up(&self) {
+        let begins = self.0.known.send_if_modified(|known| {
+            let was_just_now = known
+                .begun_at
+                .is_some_and(|at| at.elapsed() < LOOKUP_INTERVAL);
+            let begins = !known.under_way && !was_just_now;
+            if begins {
+                (known.under_way, known.begun_at) = (true, Some(Instant::now()));
+            }
+            begins
+        });
+        if begins {
+            let under_way = UnderWay(self.clone());
+            tokio::spawn(async move {
+                let UnderWay(host) = &under_way;
+                let _turn = TURNS.acquire().await;
+                let found = lookup_host((&*host.0.name, 0)).await;
+                host.learn(found.map(Iterator::collect));
+            });
+        }
+    }
+
+    /// Records the result of a look-up. Known addresses keep their order, so that a name server
+    /// that shuffles them does not send us from one agent to the next.
+    fn learn(&self, found: io::Result<Vec<SocketAddr>>) {
+        let trouble = match found {
+            Ok(found) if !found.is_empty() => {
+                self.0.known.send_modify(|known| {
+                    known.trouble = None;
+                    known.addresses.retain(|one| found.contains(one));
+                    for one in found {
+                        if !known.addresses.contains(&one) {
+                            known.addresses.push(one);
+                        }
+                    }
+                });
+                return;
+            }
+            Ok(_) => "it has no address".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        let last = self.0.known.borrow().addresses.first().map(SocketAddr::ip);
+        if let Some(address) = last {
+            let name = &self.0.name;
+            warn!(name, %address, error = trouble, "DNS does not say where the host is, going on with what it said before");
+        }
+        self.0
+            .known
+            .send_modify(|known| known.trouble = Some(trouble));
+    }
+}
+
+/// A look-up that is under way. Dropped when the look-up or its runtime ends.
+struct UnderWay(NamedHost);
+
+impl Drop for UnderWay {
+    fn drop(&mut self) {
+        self.0.0.known.send_modify(|known| known.under_way = false);
+    }
+}
+
+/// Each new connection starts a look-up, to check whether the host still has the same addresses.
+impl Resolve for NamedHost {
+    fn resolve(&self, _: Name) -> Resolving {
+        self.look_up();
+        let host = self.clone();
+        Box::pin(async move {
+            // The caller limits the time of the whole connection attempt.
+            let known = host.addresses(&[], Instant::now() + FOR_EVER).await;
+            match host.trouble() {
+                Some(trouble) if known.is_empty() => Err(trouble.into()),
+                Some(_) | None => Ok(Box::new(known.into_iter()) as Addrs),
+            }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn addresses<const N: usize>(last: [u8; N]) -> Vec<SocketAddr> {
+        last.map(|last| ([192, 0, 2, last], 0).into()).to_vec()
+    }
+
+    fn first(host: &NamedHost) -> SocketAddr {
+        host.0.known.borrow().addresses[0]
+    }
+
+    #[test]
+    fn whoever_was_asked_is_asked_again_however_dns_shuffles() {
+        let host = NamedHost::of("shuffled.test");
+        for (found, kept) in [
+            ([1, 2, 3], [1, 2, 3]),
+            ([3, 1, 2], [1, 2, 3]),
+            ([4, 3, 2], [2, 3, 4]),
+            ([5, 6, 7], [5, 6, 7]),
+        ] {
+            host.learn(Ok(addresses(found)));
+            assert_eq!(host.0.known.borrow().addresses, addresses(kept));
+        }
+        host.learn(Err(io::Error::other("no answer")));
+        host.learn(Ok(Vec::new()));
+        assert_eq!(host.0.known.borrow().addresses, addresses([5, 6, 7]));
+        assert!(host.trouble().unwrap().contains("it has no address"));
+    }
+
+    #[test]
+    fn a_name_is_known_to_all_who_use_it() {
+        let before = NamedHost::of("used.test");
+        before.learn(Ok(addresses([1])));
+        let after = NamedHost::of("used.test");
+        drop(before);
+        assert_eq!(first(&after), addresses([1])[0]);
+        drop(after);
+        assert!(
+            NamedHost::of("used.test")
+                .0
+                .known
+                .borrow()
+                .addresses
+                .is_empty()
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn another_agent_is_asked_when_one_is_silent_for_long() {
+        let host = NamedHost::of("silent.test");
+        host.learn(Ok(addresses([1, 2])));
+        let [one, two] = [1, 2].map(|last| addresses([last])[0]);
+        for (answered, now_first) in [
+            (false, one),
+            (true, one),
+            (false, one),
+            (false, two),
+            (false, two),
+            (false, one),
+        ] {
+            host.record_request(first(&host), answered);
+            assert_eq!(first(&host), now_first);
+            tokio::time::advance(MAX_AGENT_SILENCE * 2 / 3).await;
+        }
+        host.turn_from(two);
+        assert_eq!(first(&host), one, "it is not the first");
+    }
+}

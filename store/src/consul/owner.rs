@@ -1,0 +1,213 @@
+//! Driver: finds out whether a trigger key belongs to another program.
+
+mod guard;
+mod looks;
+
+use std::time::Duration;
+
+use vip_core::election::call::{Failure, FailureKind};
+use vip_core::election::lock::{LockState, NotALock};
+use vip_core::election::session::SessionId;
+use vip_core::sharing::OPERATIONS;
+
+pub use self::guard::Guarded;
+pub use self::looks::SharedLooks;
+use crate::consul::client::Client;
+use crate::consul::deadline::Deadline;
+use crate::consul::kv::Consistency;
+use crate::consul::lock::{delete_command, is_lock};
+use crate::consul::txn::KeyLookup;
+use crate::entries;
+use crate::text::shorten;
+
+/// How the names of the sessions of this program and of the Go tool begin. The second is the default of
+/// Consul's Go client, whose locks have the same flag as ours.
+const OUR_SESSIONS: [&str; 2] = ["vip-elector", "Consul API Lock"];
+
+/// The program that a key seems to belong to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Owner {
+    /// The key is `leader`, with `initialize` and `config` beside it.
+    Patroni,
+    /// A session that is none of ours holds the key without the lock flag. Contains its name, or its id.
+    Session(String),
+}
+
+impl Owner {
+    /// Returns whose the key seems to be, and what to use instead.
+    pub fn words(&self, key: &str) -> (String, &'static str) {
+        match self {
+            Self::Patroni => (
+                format!(
+                    "'{key}' seems to be Patroni's leader key, because `initialize` and `config` are beside it"
+                ),
+                "let vip-manager follow that key without vip-elector, or give vip-elector a trigger-key of its own and \
+                 --health-url=http://127.0.0.1:8008/primary",
+            ),
+            Self::Session(name) => (
+                format!(
+                    "'{key}' seems to belong to another program that elects by it, as Patroni does: session '{name}' holds \
+                     it without the lock flag"
+                ),
+                "let vip-manager follow that key without vip-elector, or give vip-elector a trigger-key of its own",
+            ),
+        }
+    }
+
+    /// Describes the key for the election and the commands, which leave alone what is not a lock.
+    fn not_a_lock(&self, key: &str) -> NotALock {
+        let (whose, instead) = self.words(key);
+        NotALock {
+            mark: match self {
+                Self::Patroni => "Patroni's".to_owned(),
+                Self::Session(_) => "another program's".to_owned(),
+            },
+            delete: delete_command(key),
+            message: format!("leaving the trigger key alone: {whose}; {instead}"),
+        }
+    }
+
+    fn lock_state(&self, key: &str, seen: &LockState) -> LockState {
+        LockState::NotALock {
+            index: seen.index().unwrap_or_default(),
+            found: self.not_a_lock(key).into(),
+        }
+    }
+}
+
+/// Returns the keys that Patroni would have beside this one, if it has the name of Patroni's leader key. They
+/// stay while Patroni is stopped and the leader key is missing.
+pub fn patroni_siblings(key: &str) -> Option<[String; 2]> {
+    let folder = key.strip_suffix("/leader")?;
+    Some(["initialize", "config"].map(|name| format!("{folder}/{name}")))
+}
+
+impl Client {
+    /// Returns the other program that each key belongs to, if any.
+    pub async fn owners(
+        &self,
+        locks: &[(&str, &LockState)],
+        timeout: Duration,
+    ) -> Result<Vec<Option<Owner>>, Failure> {
+        let keys: Vec<&str> = locks.iter().map(|(key, _)| *key).collect();
+        let patronis = self.patroni_keys(&keys, timeout).await?;
+        let mut owners = Vec::new();
+        for (key, state) in locks {
+            owners.push(match unmarked_holder(state) {
+                _ if patronis.contains(key) => Some(Owner::Patroni),
+                Some(holder) => self.foreign_holder(key, holder, timeout).await?,
+                None => None,
+            });
+        }
+        Ok(owners)
+    }
+
+    /// Replaces the state of each key that belongs to another program by one that says so.
+    pub async fn mark_foreign(
+        &self,
+        locks: Vec<(&str, &mut LockState)>,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        let seen: Vec<_> = locks.iter().map(|(key, state)| (*key, &**state)).collect();
+        let owners = self.owners(&seen, timeout).await?;
+        for ((key, state), owner) in locks.into_iter().zip(owners) {
+            if let Some(owner) = owner {
+                *state = owner.lock_state(key, state);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns those of the keys that are Patroni's, as far as the token may see. Keys with another name cost no
+    /// request.
+    ///
+    /// A transaction leaves out what the token may not read. A plain read would be denied, and the agent would
+    /// log an error each time.
+    pub(super) async fn patroni_keys<'a>(
+        &self,
+        keys: &[&'a str],
+        timeout: Duration,
+    ) -> Result<Vec<&'a str>, Failure> {
+        let deadline = Deadline::within(timeout);
+        let mut suspects: Vec<(&str, [String; 2])> = keys
+            .iter()
+            .filter_map(|key| Some((*key, patroni_siblings(key)?)))
+            .collect();
+        // One after the other, because many programs have a `config`, and it may be large.
+        for sibling in 0..2 {
+            let mut found = Vec::new();
+            for some in suspects.chunks(OPERATIONS) {
+                let names: Vec<&str> = some.iter().map(|(_, both)| &*both[sibling]).collect();
+                found.extend(match self.read_together(&names, deadline.left()).await {
+                    Ok(read) => read,
+                    Err(failure) if is_hidden(&failure) => vec![KeyLookup::Hidden; names.len()],
+                    Err(failure) => return Err(failure),
+                });
+            }
+            let mut found = found.into_iter();
+            suspects.retain(|_| matches!(found.next(), Some(KeyLookup::Key(_))));
+        }
+        Ok(suspects.into_iter().map(|(key, _)| key).collect())
+    }
+
+    /// Judges a session that holds the key without the lock flag. It may be a leader of ours whose key somebody
+    /// has written over.
+    async fn foreign_holder(
+        &self,
+        key: &str,
+        holder: &SessionId,
+        timeout: Duration,
+    ) -> Result<Option<Owner>, Failure> {
+        let deadline = Deadline::within(timeout);
+        let name = match self.session(holder, timeout).await {
+            Ok(session) => session.map(|session| session.name).unwrap_or_default(),
+            Err(failure) if is_hidden(&failure) => String::new(),
+            Err(failure) => return Err(failure),
+        };
+        if OUR_SESSIONS.iter().any(|ours| name.starts_with(ours)) {
+            return Ok(None);
+        }
+        // The token may not see the sessions of other nodes, but a leader of ours has an entry.
+        let (prefix, fresh) = (entries::prefix(key), Consistency::Consistent);
+        let below = self.watch_prefix(&prefix, 0, Duration::ZERO, fresh, deadline.left());
+        let below = match below.await {
+            Ok(below) => below.entries,
+            Err(failure) if is_hidden(&failure) => Vec::new(),
+            Err(failure) => return Err(failure),
+        };
+        if below
+            .iter()
+            .any(|(_, entry)| entry.session.as_ref() == Some(holder))
+        {
+            return Ok(None);
+        }
+        // The session may have ended meanwhile, or restored the flag.
+        let entry = self.read(key, fresh, deadline.left()).await?.entry;
+        let holds =
+            entry.is_some_and(|it| it.session.as_ref() == Some(holder) && !is_lock(it.flags));
+        let name = if name.is_empty() {
+            holder.as_str()
+        } else {
+            &name
+        };
+        Ok(holds.then(|| Owner::Session(shorten(name.as_bytes()))))
+    }
+}
+
+/// Returns the session that holds a key without the lock flag.
+fn unmarked_holder(state: &LockState) -> Option<&SessionId> {
+    let is_unmarked = matches!(
+        state,
+        LockState::Held {
+            is_marked: false,
+            ..
+        }
+    );
+    state.holder().filter(|_| is_unmarked)
+}
+
+/// Returns whether the token may not see what was asked for. A token that Consul does not know shows nothing
+/// about that: the next one may see it.
+fn is_hidden(failure: &Failure) -> bool {
+    failure.kind == FailureKind::Denied && !failure.message.contains("ACL not found")
+}

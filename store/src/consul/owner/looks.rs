@@ -1,0 +1,63 @@
+//! Driver: combines the looks for Patroni's keys that groups ask for at the same time.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+use vip_base::lock::lock;
+use vip_core::election::call::Failure;
+
+use crate::consul::client::Client;
+use crate::consul::error;
+
+/// How long the first group waits for others.
+const GATHER: Duration = Duration::from_millis(1);
+
+/// A trigger key, and who waits for the answer.
+type Question = (String, oneshot::Sender<Result<bool, Failure>>);
+
+/// The looks of all groups of a process.
+pub struct SharedLooks {
+    pub(super) client: Client,
+    waiting: Mutex<Vec<Question>>,
+}
+
+impl SharedLooks {
+    pub fn new(client: Client) -> Arc<Self> {
+        let waiting = Mutex::default();
+        Arc::new(Self { client, waiting })
+    }
+
+    /// Returns whether the key is Patroni's, by a request that is sent after this call began.
+    pub(super) async fn is_patronis(
+        self: &Arc<Self>,
+        key: &str,
+        timeout: Duration,
+    ) -> Result<bool, Failure> {
+        let (answer, answered) = oneshot::channel();
+        {
+            let mut waiting = lock(&self.waiting);
+            if waiting.is_empty() {
+                self.client.spawn(Arc::clone(self).look(timeout));
+            }
+            waiting.push((key.to_owned(), answer));
+        }
+        answered.await.unwrap_or_else(|_| {
+            let doing = format!("look beside key '{key}'");
+            Err(error::unavailable(&doing, "the daemon is about to end"))
+        })
+    }
+
+    async fn look(self: Arc<Self>, timeout: Duration) {
+        tokio::time::sleep(GATHER).await;
+        let waiting = std::mem::take(&mut *lock(&self.waiting));
+        let (keys, answers): (Vec<_>, Vec<_>) = waiting.into_iter().unzip();
+        let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
+        let found = self.client.patroni_keys(&keys, timeout).await;
+        for (key, answer) in keys.iter().zip(answers) {
+            let found = found.as_ref().map(|found| found.contains(key));
+            // The group may have given up meanwhile.
+            let _ = answer.send(found.map_err(Failure::clone));
+        }
+    }
+}

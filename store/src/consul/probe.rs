@@ -1,0 +1,362 @@
+//! Asks what the servers are like and what a token may do. This never changes anything, whatever
+//! the answers are.
+//!
+//! Consul has no API that says what a token may do. So it is tried, with writes that can never be
+//! carried out; Consul checks the ACL before it notices that. They want a key that is missing and
+//! has an index, a session with a TTL of one millisecond, and a service that does not exist but has
+//! an index.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::{Value, json};
+use vip_core::election::call::{Failure, FailureKind};
+
+use crate::consul::client::Client;
+use crate::consul::deadline::Deadline;
+use crate::consul::error;
+use crate::consul::request::{Operation, Request};
+use crate::consul::session::{BoundCheck, KeysAtEnd, NewSession};
+use crate::consul::txn::Op;
+use crate::text as name;
+use crate::text::shorten;
+
+/// Whether the ACL allows a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// The ACL allows it.
+    Allowed,
+    /// The ACL denies it. Contains Consul's message.
+    Denied(String),
+    /// There was no usable answer. Contains the reason.
+    Unknown(String),
+}
+
+impl Verdict {
+    /// Returns the verdict for a failure that was not the expected one.
+    pub fn of(failure: Failure) -> Self {
+        if failure.kind == FailureKind::Denied {
+            Self::Denied(failure.message)
+        } else {
+            Self::Unknown(failure.message)
+        }
+    }
+}
+
+/// What Consul says about the token.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Token {
+    /// When it expires, in RFC 3339; `None` if it never does.
+    pub expiration_time: Option<String>,
+}
+
+/// The settings of an agent that the life of a session depends on.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AgentSettings {
+    /// The name of its node.
+    pub node: String,
+    /// The version of Consul.
+    pub version: String,
+    /// Whether it is a server.
+    pub server: bool,
+    /// Whether it leaves the cluster on SIGTERM, which ends all sessions of its node.
+    pub leaves_on_terminate: Option<bool>,
+    /// The checks from its configuration files.
+    pub checks: Vec<CheckSettings>,
+}
+
+/// The definition of a check.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CheckSettings {
+    /// The id that the definition gives.
+    pub id: String,
+    /// The time from one run to the next, formatted as Go formats durations; `0s` if it does not
+    /// run by itself.
+    pub interval: String,
+    /// The timeout of one run; `0s` for Consul's default of 10 s.
+    pub timeout: String,
+    /// The state before the first run; empty for critical.
+    pub status: String,
+}
+
+impl Client {
+    /// Returns the address of the raft leader, as the server that answers knows it. Needs no right.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    pub async fn raft_leader(&self, timeout: Duration) -> Result<Option<String>, Failure> {
+        let doing = "ask for the raft leader".to_owned();
+        let leader: String = self.status("status/leader", doing, timeout).await?;
+        Ok(Some(leader).filter(|leader| !leader.is_empty()))
+    }
+
+    /// Returns how many servers have a vote. Needs no right.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    pub async fn raft_peers(&self, timeout: Duration) -> Result<usize, Failure> {
+        let doing = "ask for the servers".to_owned();
+        let peers: Vec<String> = self.status("status/peers", doing, timeout).await?;
+        Ok(peers.len())
+    }
+
+    /// Returns how many servers are well, as far as the token may see them. Needs the right to read nodes
+    /// and the service `consul`.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    pub async fn servers_that_are_well(&self, timeout: Duration) -> Result<usize, Failure> {
+        let doing = "ask for the servers that are well".to_owned();
+        let request = Request::get(Operation::ReadChecks, "health/service/consul", doing);
+        let request = request.query("passing", "true");
+        let reply = self.send(&request, Deadline::within(timeout)).await?;
+        let servers: Vec<IgnoredAny> = reply.json()?;
+        Ok(servers.len())
+    }
+
+    /// Returns what Consul says about our token; `None` if Consul has no ACL. Needs no right, only
+    /// a token that Consul knows.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    pub async fn own_token(&self, timeout: Duration) -> Result<Option<Token>, Failure> {
+        let doing = "look at the token".to_owned();
+        match self.status("acl/token/self", doing, timeout).await {
+            Err(failure) if failure.message.contains("ACL support disabled") => Ok(None),
+            answer => answer.map(Some),
+        }
+    }
+
+    /// Returns whether the token may write all of these keys.
+    pub async fn may_write_keys(&self, keys: &[String], timeout: Duration) -> Verdict {
+        let Some(first) = keys.first() else {
+            return Verdict::Allowed;
+        };
+        let mut operations = vec![Op::CheckNotExists(first), Op::CheckIndex(first, 1)];
+        operations.extend(keys.iter().map(|key| Op::DeleteCas(key, 1)));
+        let doing = "ask whether keys may be written";
+        let answer = self.transact(&operations, doing, timeout).await;
+        verdict(answer.map(drop), FailureKind::Changed)
+    }
+
+    /// Returns whether the token may create sessions of a node, and the lowest and highest TTL that
+    /// the servers accept.
+    pub async fn may_create_session(
+        &self,
+        node: &str,
+        timeout: Duration,
+    ) -> (Verdict, Option<(String, String)>) {
+        self.try_session(Some(node), timeout).await
+    }
+
+    /// Does the same; `None` is the node of the agent.
+    pub(super) async fn try_session(
+        &self,
+        node: Option<&str>,
+        timeout: Duration,
+    ) -> (Verdict, Option<(String, String)>) {
+        let new = NewSession {
+            name: "vip-elector doctor",
+            ttl: Duration::from_millis(1),
+            lock_delay: Duration::ZERO,
+            node,
+            checks: &[BoundCheck::Node("vip-elector-doctor-no-such-check")],
+            keys: KeysAtEnd::Delete,
+        };
+        match self.create_session(new, timeout).await {
+            Ok(session) => {
+                // No tested version of Consul gets here.
+                let _ = self.destroy_session(&session, timeout).await;
+                (Verdict::Allowed, None)
+            }
+            Err(failure) => {
+                let bounds = bounds(&failure.message);
+                let verdict = match failure.kind {
+                    FailureKind::CheckMissing => Verdict::Allowed,
+                    FailureKind::Refused
+                    | FailureKind::SessionGone
+                    | FailureKind::CheckCritical
+                    | FailureKind::CheckPending
+                    | FailureKind::Held
+                    | FailureKind::LockDelayed
+                    | FailureKind::Changed
+                    | FailureKind::Denied
+                    | FailureKind::Unavailable => verdict(Err(failure), FailureKind::Refused),
+                };
+                (verdict, bounds)
+            }
+        }
+    }
+
+    /// Returns whether the token may register services with this name.
+    pub async fn may_write_service(&self, service: &str, timeout: Duration) -> Verdict {
+        let mut asked = json!({ "ID": "vip-elector-doctor", "Service": service, "ModifyIndex": 1 });
+        let tenancy = self.tenancy();
+        for (name, value) in [
+            ("Namespace", &tenancy.namespace),
+            ("Partition", &tenancy.partition),
+        ] {
+            if let Some(value) = value {
+                asked[name] = json!(value);
+            }
+        }
+        let operation = json!([{ "Service": {
+            "Verb": "cas",
+            "Node": "vip-elector-doctor-no-such-node",
+            "Service": asked,
+        }}]);
+        let request = Request::put(
+            Operation::WriteService,
+            "txn",
+            Some(operation.to_string().into_bytes()),
+            "ask whether a service may be registered".to_owned(),
+        );
+        match self.send(&request, Deadline::within(timeout)).await {
+            Ok(_) => Verdict::Allowed,
+            // A rollback is the expected result, but for this kind of operation it counts as a
+            // failure.
+            Err(failure) if error::denies(&failure.message) => Verdict::Denied(failure.message),
+            Err(failure) if failure.message.contains("is stale") => Verdict::Allowed,
+            Err(failure) => Verdict::Unknown(failure.message),
+        }
+    }
+
+    /// Returns how many names of services the token may see.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    pub async fn services_seen(&self, timeout: Duration) -> Result<usize, Failure> {
+        let doing = "list services".to_owned();
+        let seen: BTreeMap<String, Value> = self.status("catalog/services", doing, timeout).await?;
+        Ok(seen.len())
+    }
+
+    /// Returns how many nodes the token may see.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    pub async fn nodes_seen(&self, timeout: Duration) -> Result<usize, Failure> {
+        let doing = "list nodes".to_owned();
+        let seen: Vec<Value> = self.status("catalog/nodes", doing, timeout).await?;
+        Ok(seen.len())
+    }
+
+    /// Returns the settings of the agent. Needs `agent:read`.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    pub async fn agent_settings(&self, timeout: Duration) -> Result<AgentSettings, Failure> {
+        let doing = "ask the agent for its settings".to_owned();
+        let request = Request::get(Operation::ReadAgent, "agent/self", doing);
+        let reply = self.send(&request, Deadline::within(timeout)).await?;
+        let told: Value = reply.json()?;
+        let node = text(&told["Config"]["NodeName"]);
+        let settings = &told["DebugConfig"];
+        Ok(AgentSettings {
+            node: name::node(node).map_err(|why| reply.invalid_answer(&why))?,
+            version: shorten(text(&told["Config"]["Version"]).as_bytes()),
+            server: told["Config"]["Server"] == true,
+            leaves_on_terminate: settings["LeaveOnTerm"].as_bool(),
+            checks: checks(settings),
+        })
+    }
+
+    async fn status<T: serde::de::DeserializeOwned>(
+        &self,
+        path: &str,
+        doing: String,
+        timeout: Duration,
+    ) -> Result<T, Failure> {
+        let request = Request::get(Operation::ReadChecks, path, doing);
+        let reply = self.send(&request, Deadline::within(timeout)).await?;
+        reply.json()
+    }
+}
+
+/// Returns the verdict for an answer. `hoped` is the kind of failure that is expected if the ACL
+/// has allowed the request.
+fn verdict(answer: Result<(), Failure>, hoped: FailureKind) -> Verdict {
+    match answer {
+        Ok(()) => Verdict::Allowed,
+        Err(failure) if failure.kind == hoped => Verdict::Allowed,
+        Err(failure) => Verdict::of(failure),
+    }
+}
+
+/// Returns the two limits in `must be between [10s=24h0m0s]`.
+fn bounds(message: &str) -> Option<(String, String)> {
+    let (_, rest) = message.split_once("must be between [")?;
+    let (bounds, _) = rest.split_once(']')?;
+    let (least, most) = bounds.split_once('=')?;
+    Some((least.to_owned(), most.to_owned()))
+}
+
+/// Returns all definitions of checks, both those on their own and those inside a service.
+fn checks(settings: &Value) -> Vec<CheckSettings> {
+    let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
+    let of_services = list(&settings["Services"])
+        .into_iter()
+        .flat_map(|service| [list(&service["Checks"]), vec![service["Check"].clone()]].concat());
+    list(&settings["Checks"])
+        .into_iter()
+        .chain(of_services)
+        .map(|check| {
+            let id = [&check["CheckID"], &check["ID"]].map(text);
+            CheckSettings {
+                id: id.into_iter().find(|id| !id.is_empty()).unwrap_or_default(),
+                interval: text(&check["Interval"]),
+                timeout: text(&check["Timeout"]),
+                status: text(&check["Status"]),
+            }
+        })
+        .filter(|check| !check.id.is_empty())
+        .collect()
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_default().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bounds_are_read_as_consul_says_them() {
+        let said = "cannot create session 'x': http://h answered 500: Invalid Session TTL '1000000', \
+                    must be between [10s=24h0m0s]";
+        assert_eq!(bounds(said), Some(("10s".into(), "24h0m0s".into())));
+        assert_eq!(bounds("Permission denied"), None);
+    }
+
+    #[test]
+    fn definitions_of_checks_are_found_wherever_they_stand() {
+        let settings = json!({
+            "Checks": [{ "ID": "node", "Interval": "5s", "Timeout": "0s", "Status": "" }],
+            "Services": [
+                { "Check": { "CheckID": "" }, "Checks": [
+                    { "CheckID": "web", "Interval": "2s", "Timeout": "1s", "Status": "passing" },
+                ] },
+                { "Check": { "CheckID": "one", "Interval": "3s" }, "Checks": null },
+            ],
+        });
+        let check = |id: &str, interval: &str, timeout: &str, status: &str| CheckSettings {
+            id: id.into(),
+            interval: interval.into(),
+            timeout: timeout.into(),
+            status: status.into(),
+        };
+        assert_eq!(
+            checks(&settings),
+            [
+                check("node", "5s", "0s", ""),
+                check("web", "2s", "1s", "passing"),
+                check("one", "3s", "", ""),
+            ]
+        );
+        assert_eq!(checks(&Value::Null), []);
+    }
+}

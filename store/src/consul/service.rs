@@ -1,0 +1,394 @@
+//! Registers services with an agent, passes their checks, and lists the services of all nodes.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use vip_core::election::call::Failure;
+
+use crate::consul::LIVENESS_SERVICE;
+use crate::consul::agent::CheckState;
+use crate::consul::client::Client;
+use crate::consul::deadline::Deadline;
+use crate::consul::error;
+use crate::consul::request::{Operation, Request};
+use crate::consul::session::SERF_HEALTH;
+use crate::entries::is_trigger_value;
+use crate::reason::NotLeadingReason;
+use crate::text as name;
+use crate::text::shorten;
+
+/// The service's tag while its host leads.
+pub(super) const LEADER: &str = "leader";
+
+/// The maximum length of a value in a service's `Meta`, in bytes
+/// (<https://developer.hashicorp.com/consul/api-docs/agent/service#meta>).
+const MAX_META: usize = 512;
+
+/// A service to register. It has no address and no port, but one check, which its owner passes
+/// regularly (<https://developer.hashicorp.com/consul/api-docs/agent/service>).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NewService<'a> {
+    /// The id of the service, unique on its agent.
+    pub id: &'a str,
+    /// The name, by which others find the service.
+    pub name: &'a str,
+    /// The tag, which distinguishes services with the same name.
+    pub tag: &'a str,
+    /// The id of its check, unique on its agent.
+    pub check: &'a str,
+    /// Since when the service has had this tag.
+    pub since: &'a str,
+    /// Why the owner would not lead, if there is a reason.
+    pub not_leading: Option<&'a NotLeadingReason>,
+    /// The notes of the check, for people.
+    pub notes: &'a str,
+    /// How long after the last pass the check becomes critical.
+    pub ttl: Duration,
+    /// How long after that Consul removes the service. Consul accepts one minute or more.
+    pub abandoned_after: Duration,
+}
+
+/// A service as the catalog lists it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Instance {
+    /// The id of the service, unique on its node.
+    pub id: String,
+    /// The name of its node.
+    pub node: String,
+    /// Whether it is tagged as leader.
+    pub leads: bool,
+    /// Since when the service has had its tag, as its owner says.
+    pub since: Option<String>,
+    /// Why the owner would not lead; `None` if it gives no reason or an empty one.
+    pub not_leading: Option<NotLeadingReason>,
+    /// Whether neither its own check nor its node's is critical. The agent of a lost node cannot change
+    /// the first one any more.
+    pub alive: bool,
+}
+
+/// Returns the id of the service whose check is the liveness check of a group on a host.
+///
+/// A process that gives the same group a second service numbers it, because sessions may still be
+/// bound to the check of the first one.
+pub(crate) fn service_id(key: &str, value: &str, number: usize) -> String {
+    match number {
+        1 => format!("{LIVENESS_SERVICE}/{key}/{value}"),
+        _ => format!("{LIVENESS_SERVICE}/{key}#{number}/{value}"),
+    }
+}
+
+impl Instance {
+    /// Returns the trigger value of the host that it belongs to, if it is a liveness check of this
+    /// group, and its number.
+    pub fn host_of(&self, key: &str) -> Option<(&str, usize)> {
+        let rest = self.id.strip_prefix(LIVENESS_SERVICE)?.strip_prefix('/')?;
+        let rest = rest.strip_prefix(key)?;
+        let (number, value) = match rest.strip_prefix('#') {
+            Some(rest) => {
+                let (number, value) = rest.split_once('/')?;
+                (number.parse().ok()?, value)
+            }
+            None => (1, rest.strip_prefix('/')?),
+        };
+        is_trigger_value(value).then_some((value, number))
+    }
+
+    /// Returns the trigger value of the host that it belongs to, whatever the group.
+    pub fn host(&self) -> Option<&str> {
+        self.id.rsplit_once('/').map(|(_, value)| value)
+    }
+}
+
+impl Client {
+    /// Lists the services with this name on all nodes, as far as the token may read them.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    pub async fn instances(&self, name: &str, timeout: Duration) -> Result<Vec<Instance>, Failure> {
+        let request = Request::get(
+            Operation::ReadChecks,
+            "health/service",
+            format!("list the services '{name}'"),
+        )
+        .segment(name);
+        let reply = self.send(&request, Deadline::within(timeout)).await?;
+        let wire: Vec<WireInstance> = reply.json()?;
+        if wire.is_empty() {
+            reply.unless_hidden(&request)?;
+        }
+        // If a node's name cannot be printed on one line, the service is not ours.
+        let named = wire.into_iter().filter_map(|one| one.instance().ok());
+        Ok(named.collect())
+    }
+
+    /// Registers a service, or changes its tag. Does not pass its check: the check of a new service
+    /// starts as passing, and that of a service that is registered again keeps its state.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    pub async fn register_service(
+        &self,
+        new: NewService<'_>,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        let doing = format!("register service '{}'", new.id);
+        let body = body(new).map_err(|error| {
+            // Cannot happen: strings can always be serialized.
+            error::unavailable(&doing, &format!("the request cannot be written: {error}"))
+        })?;
+        let request = Request::put(
+            Operation::WriteService,
+            "agent/service/register",
+            Some(body),
+            doing,
+        );
+        self.send(&request, Deadline::within(timeout))
+            .await
+            .map(drop)
+    }
+
+    /// Passes a check with a TTL. Always sends the same text, so that the agent informs the servers
+    /// only when the state changes.
+    ///
+    /// # Errors
+    /// See [`Failure`]; `CheckMissing` if the agent has no such check.
+    pub async fn pass_check(&self, id: &str, timeout: Duration) -> Result<(), Failure> {
+        let request = Request::put(
+            Operation::PassCheck,
+            "agent/check/pass",
+            None,
+            format!("pass check '{id}'"),
+        )
+        .segment(id);
+        self.send(&request, Deadline::within(timeout))
+            .await
+            .map(drop)
+    }
+
+    /// Removes a service and its check. It is not a failure if there is none.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    pub async fn deregister_service(&self, id: &str, timeout: Duration) -> Result<(), Failure> {
+        let request = Request::put(
+            Operation::RemoveService,
+            "agent/service/deregister",
+            None,
+            format!("deregister service '{id}'"),
+        )
+        .segment(id);
+        self.send(&request, Deadline::within(timeout))
+            .await
+            .map(drop)
+    }
+}
+
+impl WireInstance {
+    fn instance(self) -> Result<Instance, String> {
+        let check = format!("service:{}", self.service.id);
+        let critical = |one: &WireState| {
+            (one.id == check || one.id == SERF_HEALTH) && one.status == CheckState::Critical
+        };
+        let mut meta = self.service.meta.unwrap_or_default();
+        let mut said = |name: &str| meta.remove(name).filter(|text| !text.is_empty());
+        Ok(Instance {
+            alive: !self.checks.iter().any(critical),
+            leads: self.service.tags.iter().flatten().any(|tag| tag == LEADER),
+            since: said("since"),
+            not_leading: said("why").map(|why| NotLeadingReason {
+                why,
+                since: said("why-since").unwrap_or_default(),
+            }),
+            node: name::node(self.node.node)?,
+            id: self.service.id,
+        })
+    }
+}
+
+fn body(new: NewService<'_>) -> serde_json::Result<Vec<u8>> {
+    serde_json::to_vec(&WireService {
+        id: new.id,
+        name: new.name,
+        tags: [new.tag],
+        meta: WireMeta {
+            since: new.since,
+            why: new.not_leading.map(|word| fitting(&word.why)),
+            why_since: new.not_leading.map(|word| word.since.as_str()),
+        },
+        check: WireCheck {
+            id: new.check,
+            name: new.name,
+            notes: new.notes,
+            ttl: format!("{}ms", new.ttl.as_millis()),
+            // Otherwise the agent first reports the check as critical to the servers. If the agent
+            // has forgotten the service and the servers have not, this ends a session that is bound
+            // to the check (Consul 1.8.7: always; with this status, never).
+            status: "passing",
+            deregister_critical_service_after: format!("{}ms", new.abandoned_after.as_millis()),
+        },
+    })
+}
+
+fn fitting(text: &str) -> String {
+    let mut line = shorten(text.as_bytes());
+    while line.len() > MAX_META {
+        line.pop();
+    }
+    line
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct WireService<'a> {
+    #[serde(rename = "ID")]
+    id: &'a str,
+    name: &'a str,
+    tags: [&'a str; 1],
+    meta: WireMeta<'a>,
+    check: WireCheck<'a>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "kebab-case")]
+struct WireMeta<'a> {
+    since: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    why: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    why_since: Option<&'a str>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct WireCheck<'a> {
+    #[serde(rename = "CheckID")]
+    id: &'a str,
+    name: &'a str,
+    notes: &'a str,
+    #[serde(rename = "TTL")]
+    ttl: String,
+    status: &'static str,
+    deregister_critical_service_after: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct WireInstance {
+    node: WireNode,
+    service: WireServiceRead,
+    #[serde(default)]
+    checks: Vec<WireState>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct WireNode {
+    node: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct WireServiceRead {
+    #[serde(rename = "ID")]
+    id: String,
+    tags: Option<Vec<String>>,
+    meta: Option<BTreeMap<String, String>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct WireState {
+    #[serde(rename = "CheckID")]
+    id: String,
+    status: CheckState,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_instance_is_read_as_consul_writes_it() {
+        let read_on = |node: &str, tags: &str, meta: &str, status: &str| {
+            let text = format!(
+                r#"{{"Node":{{"Node":"n1","Address":"10.0.0.1"}},
+                    "Service":{{"ID":"vip-elector/k/web1","Service":"vip-elector","Tags":{tags},"Meta":{meta}}},
+                    "Checks":[{{"CheckID":"serfHealth","Status":"{node}"}},
+                              {{"CheckID":"disk","Status":"critical"}},
+                              {{"CheckID":"service:vip-elector/k/web1","Status":"{status}"}}]}}"#
+            );
+            let wire: WireInstance = serde_json::from_str(&text).unwrap();
+            wire.instance().unwrap()
+        };
+        let read = |tags: &str, meta: &str, status: &str| read_on("passing", tags, meta, status);
+        let leader = Instance {
+            id: "vip-elector/k/web1".to_owned(),
+            node: "n1".to_owned(),
+            leads: true,
+            since: Some("2026-01-02T03:04:05Z".to_owned()),
+            not_leading: None,
+            alive: true,
+        };
+        let since = r#"{"since":"2026-01-02T03:04:05Z"}"#;
+        assert_eq!(read(r#"["leader"]"#, since, "passing"), leader);
+        assert!(!read_on("critical", "null", since, "passing").alive);
+        let old = Instance {
+            leads: false,
+            since: None,
+            alive: false,
+            ..leader
+        };
+        assert_eq!(read("null", "null", "critical"), old);
+        assert_eq!(read(r#"["standby"]"#, "{}", "critical"), old);
+        let why = r#"{"why":"disk full","why-since":"2026-01-02T03:04:06Z"}"#;
+        let sick = Instance {
+            not_leading: Some(word("disk full")),
+            ..old
+        };
+        assert_eq!(read("null", why, "critical"), sick);
+    }
+
+    fn word(why: &str) -> NotLeadingReason {
+        NotLeadingReason {
+            why: why.to_owned(),
+            since: "2026-01-02T03:04:06Z".to_owned(),
+        }
+    }
+
+    #[test]
+    fn a_service_is_written_as_consul_reads_it() {
+        let new = NewService {
+            id: "vip-elector/a/k/host1",
+            name: "vip-elector",
+            tag: "leader",
+            check: "service:vip-elector/a/k/host1",
+            since: "2026-01-02T03:04:05Z",
+            not_leading: None,
+            notes: "n",
+            ttl: Duration::from_millis(2_500),
+            abandoned_after: Duration::from_secs(60),
+        };
+        assert_eq!(
+            String::from_utf8(body(new).unwrap()).unwrap(),
+            r#"{"ID":"vip-elector/a/k/host1","Name":"vip-elector","Tags":["leader"],"Meta":{"since":"2026-01-02T03:04:05Z"},"Check":{"CheckID":"service:vip-elector/a/k/host1","Name":"vip-elector","Notes":"n","TTL":"2500ms","Status":"passing","DeregisterCriticalServiceAfter":"60000ms"}}"#
+        );
+        for (why, written) in [
+            ("disk\nfull", "disk full".to_owned()),
+            // At most 200 characters of it, and at most 512 bytes.
+            (&"x".repeat(1000), format!("{}…", "x".repeat(200))),
+            (&"…".repeat(300), "…".repeat(170)),
+        ] {
+            let word = Some(word(why));
+            let text = body(NewService {
+                not_leading: word.as_ref(),
+                ..new
+            });
+            let wire: serde_json::Value = serde_json::from_slice(&text.unwrap()).unwrap();
+            let expected = serde_json::json!({
+                "since": new.since, "why": written, "why-since": "2026-01-02T03:04:06Z",
+            });
+            assert_eq!(wire["Meta"], expected);
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! Driver: keeps a client's token the same as in the token file.
+//!
+//! The file is checked once a second, and also at once when Consul has denied a request. While the
+//! file cannot be used, the last token stays in use.
+
+use std::fs::File;
+use std::io::Read;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use secrecy::SecretString;
+use secrecy::zeroize::Zeroizing;
+use tokio::time::{MissedTickBehavior, interval, sleep};
+use tracing::{info, warn};
+use vip_base::error_chain::Chain;
+
+use crate::consul::client::Client;
+use crate::consul::reload::RELOAD_PAUSE;
+use crate::secret::{TokenFileError, parse};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How many checks in a row must fail in the same way before there is a warning. A program that
+/// writes a file in place empties it first, and a check may see the empty file.
+const LOOKS_BEFORE_A_WARNING: u32 = 2;
+
+/// How much of the file is read. Consul's tokens have 36 bytes.
+const MAX_FILE_BYTES: u64 = 16 * 1024;
+
+/// Follows the token file for ever. It also runs while the token does not come from a file, because
+/// that may change. It can be aborted at any point without losing anything.
+pub async fn follow(client: Client) {
+    let mut looks = interval(CHECK_INTERVAL);
+    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut seen = TokenFileState::default();
+    loop {
+        let denied = tokio::select! {
+            () = client.token_reloads().wanted.notified() => true,
+            _ = looks.tick() => false,
+        };
+        if let Some(file) = client.token_file() {
+            seen.look(file, denied, &client).await;
+        }
+        client.token_reloads().done.send_replace(());
+        if denied {
+            sleep(RELOAD_PAUSE).await;
+        }
+    }
+}
+
+/// What is known about the file.
+#[derive(Default)]
+struct TokenFileState {
+    file: PathBuf,
+    stamp: Option<Stamp>,
+    trouble: Option<(String, u32)>,
+}
+
+impl TokenFileState {
+    /// Checks the file, and replaces the token if it has changed. Another thread reads the file,
+    /// because a disk may be slow and a lease does not wait.
+    async fn look(&mut self, file: PathBuf, denied: bool, client: &Client) {
+        if self.file != file {
+            *self = Self::default();
+            self.file.clone_from(&file);
+        }
+        // Two changes within one tick of the clock may have the same stamp. So the file is always
+        // read after a denied request.
+        let known = self.stamp.clone().filter(|_| !denied);
+        let reading = tokio::task::spawn_blocking(move || read(&file, known));
+        // The thread cannot panic, and nothing aborts it.
+        let Ok(read) = reading.await else { return };
+        match read {
+            Ok(None) => {}
+            Ok(Some((stamp, token))) => {
+                (self.stamp, self.trouble) = (Some(stamp), None);
+                match client.replace_token(&self.file, &token) {
+                    Ok(true) => {
+                        info!(file = %self.file.display(), "another consul token is in use")
+                    }
+                    Ok(false) => {}
+                    Err(error) => self.complain(&Chain(&error).to_string()),
+                }
+            }
+            Err(error) => {
+                self.stamp = None;
+                self.complain(&Chain(&error).to_string());
+            }
+        }
+    }
+
+    fn complain(&mut self, error: &str) {
+        let times = match &self.trouble {
+            Some((before, times)) if before == error => times.saturating_add(1),
+            Some(_) | None => 1,
+        };
+        self.trouble = Some((error.to_owned(), times));
+        if times == LOOKS_BEFORE_A_WARNING {
+            let file = self.file.display();
+            warn!(%file, "going on with the consul token that was read before: the file {error}");
+        }
+    }
+}
+
+/// The metadata that changes when a file is replaced or written to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Stamp {
+    file: (u64, u64),
+    size: u64,
+    written: (i64, i64),
+    changed: (i64, i64),
+}
+
+/// Reads the token; `None` if the file still has the stamp `known`.
+fn read(
+    path: &Path,
+    known: Option<Stamp>,
+) -> Result<Option<(Stamp, SecretString)>, TokenFileError> {
+    let file = File::open(path).map_err(TokenFileError::Unreadable)?;
+    // The metadata is read before the content, so that the next check notices a write in between.
+    let about = file.metadata().map_err(TokenFileError::Unreadable)?;
+    let stamp = Stamp {
+        file: (about.dev(), about.ino()),
+        size: about.size(),
+        written: (about.mtime(), about.mtime_nsec()),
+        changed: (about.ctime(), about.ctime_nsec()),
+    };
+    if known.as_ref() == Some(&stamp) {
+        return Ok(None);
+    }
+    let mut bytes = Zeroizing::new(Vec::new());
+    file.take(MAX_FILE_BYTES)
+        .read_to_end(&mut bytes)
+        .map_err(TokenFileError::Unreadable)?;
+    Ok(Some((stamp, parse(&bytes)?)))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,214 @@
+//! Driver: what requests to Consul need: endpoints, secrets, and what is part of every request.
+//!
+//! A transport is prepared and replaced as a whole. A request keeps the one with which it began.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
+use secrecy::zeroize::Zeroizing;
+use secrecy::{ExposeSecret, SecretString};
+
+use crate::access::Access;
+use crate::consul::endpoint::{BuildError, Endpoint};
+use crate::consul::tenancy::Tenancy;
+
+/// An [`Access`] that is ready for use. Clones share connections and the choice of endpoint.
+#[derive(Clone)]
+pub struct Transport {
+    endpoints: Arc<Endpoints>,
+    token: Option<HeaderValue>,
+    token_file: Option<PathBuf>,
+    borrowed: Option<BorrowedToken>,
+    authorization: Option<HeaderValue>,
+    tenancy: Arc<Tenancy>,
+}
+
+/// vip-manager's token, which is left out if only requests without it work.
+#[derive(Clone)]
+pub(super) struct BorrowedToken {
+    pub(super) token: HeaderValue,
+    /// The trigger keys of all groups.
+    pub(super) keys: Arc<[String]>,
+    /// Whether Consul has said which of the two works.
+    is_tried: bool,
+}
+
+struct Endpoints {
+    endpoints: Vec<Endpoint>,
+    preferred: AtomicUsize,
+}
+
+impl Transport {
+    /// Prepares everything without connecting. May read the system's trust store.
+    ///
+    /// # Errors
+    /// When the certificates, a secret or an endpoint cannot be used.
+    pub fn prepare(access: &Access) -> Result<Self, BuildError> {
+        if access.endpoints.is_empty() {
+            return Err(BuildError::NoEndpoint);
+        }
+        let endpoints = access
+            .endpoints
+            .iter()
+            .map(|address| Endpoint::new(address, &access.tls))
+            .collect::<Result<_, _>>()?;
+        let named = |name: &Option<String>| name.clone().filter(|name| !name.is_empty());
+        let tenancy = Tenancy {
+            namespace: named(&access.namespace),
+            partition: named(&access.partition),
+        };
+        Ok(Self {
+            endpoints: Arc::new(Endpoints {
+                endpoints,
+                preferred: AtomicUsize::new(0),
+            }),
+            token: token_header(access.token.as_ref())?,
+            token_file: access.token_file.clone(),
+            borrowed: None,
+            authorization: access.http_auth.as_ref().map(basic).transpose()?,
+            tenancy: Arc::new(tenancy),
+        })
+    }
+
+    /// Does the same where the token may be vip-manager's. `borrowed_for` then has the trigger keys of all groups.
+    pub fn of(access: &Access, borrowed_for: Option<Arc<[String]>>) -> Result<Self, BuildError> {
+        let mut way = Self::prepare(access)?;
+        let token = way.token.clone().zip(borrowed_for);
+        way.borrowed = token.map(|(token, keys)| BorrowedToken {
+            token,
+            keys,
+            is_tried: false,
+        });
+        Ok(way)
+    }
+
+    /// Returns vip-manager's token if there is no other one, whether it is sent or not.
+    pub(super) const fn borrowed(&self) -> Option<&BorrowedToken> {
+        self.borrowed.as_ref()
+    }
+
+    /// Returns whether it is still open if vip-manager's token is sent.
+    pub(super) fn awaits_choice(&self) -> bool {
+        self.borrowed().is_some_and(|borrowed| !borrowed.is_tried)
+    }
+
+    /// Returns the same transport with this token, and no choice.
+    pub(super) fn only_with(&self, token: Option<HeaderValue>) -> Self {
+        Self {
+            token,
+            borrowed: None,
+            ..self.clone()
+        }
+    }
+
+    /// Returns the same transport after the choice between vip-manager's token and none.
+    pub(super) fn with_choice(&self, token: Option<HeaderValue>) -> Self {
+        let tried = |borrowed| BorrowedToken {
+            is_tried: true,
+            ..borrowed
+        };
+        Self {
+            token,
+            borrowed: self.borrowed.clone().map(tried),
+            ..self.clone()
+        }
+    }
+
+    /// Keeps the choice of the transport that this one replaces, if it was about the same token.
+    pub(super) fn after(self, last: &Self) -> Self {
+        match (self.borrowed(), last.borrowed()) {
+            (Some(new), Some(old)) if old.is_tried && new.token == old.token => {
+                self.with_choice(last.token.clone())
+            }
+            (_, _) => self,
+        }
+    }
+
+    /// Returns the same transport with another token. An empty token means none.
+    pub(super) fn with_token(&self, token: &SecretString) -> Result<Self, BuildError> {
+        Ok(Self {
+            token: token_header(Some(token))?,
+            ..self.clone()
+        })
+    }
+
+    /// Returns the ACL token that every request sends, if there is one.
+    pub(super) fn token(&self) -> Option<&HeaderValue> {
+        self.token.as_ref()
+    }
+
+    /// Returns the file that the token is read from, if any.
+    pub(super) fn token_file(&self) -> Option<&Path> {
+        self.token_file.as_deref()
+    }
+
+    /// Returns whether both transports have the same secrets.
+    pub(super) fn has_secrets_of(&self, other: &Self) -> bool {
+        self.token == other.token && self.authorization == other.authorization
+    }
+
+    /// Returns the headers of every request.
+    pub(super) fn headers(&self) -> HeaderMap {
+        let mut headers = HeaderMap::new();
+        if let Some(token) = &self.token {
+            headers.insert(HeaderName::from_static("x-consul-token"), token.clone());
+        }
+        if let Some(authorization) = &self.authorization {
+            headers.insert(AUTHORIZATION, authorization.clone());
+        }
+        headers
+    }
+
+    /// Returns the namespace and the partition, which every request has in its query and some also
+    /// have in their bodies. A reload does not change them.
+    pub(super) fn tenancy(&self) -> &Arc<Tenancy> {
+        &self.tenancy
+    }
+
+    /// Returns all endpoints, in order; there is always at least one.
+    pub(super) fn endpoints(&self) -> &[Endpoint] {
+        &self.endpoints.endpoints
+    }
+
+    /// Returns the index of the endpoint that is asked first.
+    pub(super) fn preferred(&self) -> usize {
+        self.endpoints.preferred.load(Ordering::Relaxed)
+    }
+
+    /// Makes later calls start with endpoint `next`, unless another call has already replaced
+    /// `first` as the preferred one.
+    pub(super) fn prefer(&self, first: usize, next: usize) {
+        let order = Ordering::Relaxed;
+        let _ = self
+            .endpoints
+            .preferred
+            .compare_exchange(first, next, order, order);
+    }
+}
+
+fn token_header(token: Option<&SecretString>) -> Result<Option<HeaderValue>, BuildError> {
+    token
+        .map(|token| token.expose_secret().as_bytes())
+        .filter(|token| !token.is_empty())
+        .map(secret_header)
+        .transpose()
+}
+
+fn basic(credentials: &SecretString) -> Result<HeaderValue, BuildError> {
+    let credentials = credentials.expose_secret();
+    let colon = if credentials.contains(':') { "" } else { ":" };
+    let credentials = Zeroizing::new(format!("{credentials}{colon}"));
+    let encoded = Zeroizing::new(BASE64_STANDARD.encode(credentials.as_bytes()));
+    let value = Zeroizing::new(format!("Basic {}", encoded.as_str()));
+    secret_header(value.as_bytes())
+}
+
+fn secret_header(value: &[u8]) -> Result<HeaderValue, BuildError> {
+    let mut header = HeaderValue::from_bytes(value).map_err(BuildError::Token)?;
+    header.set_sensitive(true);
+    Ok(header)
+}

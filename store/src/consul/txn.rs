@@ -1,0 +1,465 @@
+//! Transactions: several operations on keys in one raft commit, all of them or none.
+
+mod reads;
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use reqwest::StatusCode;
+use serde::{Deserialize, Serialize};
+use vip_core::election::call::Failure;
+use vip_core::election::session::SessionId;
+
+pub use self::reads::{GroupKeys, KeyLookup};
+use crate::consul::client::Client;
+use crate::consul::deadline::Deadline;
+use crate::consul::error;
+use crate::consul::kv::{Entry, WireEntry};
+use crate::consul::request::{Operation, Request};
+use crate::consul::tenancy::Tenancy;
+
+/// One operation of a transaction (<https://developer.hashicorp.com/consul/api-docs/txn>).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Op<'a> {
+    /// Fails unless the key exists and was last changed at this index.
+    CheckIndex(&'a str, u64),
+    /// Fails if the key exists.
+    CheckNotExists(&'a str),
+    /// Fails unless this session holds the key.
+    CheckSession(&'a str, &'a SessionId),
+    /// Reads the key; fails if there is none.
+    Get(&'a str),
+    /// Reads all keys with this prefix. It is not a failure if there is none.
+    GetTree(&'a str),
+    /// Writes the key, locked or not.
+    Set(Write<'a>),
+    /// Writes the key if it was last changed at this index; 0 means that it must not exist.
+    Cas(Write<'a>, u64),
+    /// Acquires the lock and writes the key. If this session already has the lock, it only writes
+    /// the key.
+    Lock(Write<'a>, &'a SessionId),
+    /// Writes the key and releases the lock; fails unless this session holds it.
+    Unlock(Write<'a>, &'a SessionId),
+    /// Deletes the key. It is not a failure if there is none.
+    Delete(&'a str),
+    /// Deletes the key if it was last changed at this index.
+    DeleteCas(&'a str, u64),
+}
+
+/// The new content of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Write<'a> {
+    /// Its name, without a leading slash.
+    pub key: &'a str,
+    /// The value, at most 512 kB.
+    pub value: &'a [u8],
+    /// A number that Consul does not interpret.
+    pub flags: u64,
+}
+
+impl<'a> Op<'a> {
+    fn key(&self) -> &'a str {
+        match self {
+            Self::CheckIndex(key, _)
+            | Self::CheckNotExists(key)
+            | Self::CheckSession(key, _)
+            | Self::Get(key)
+            | Self::GetTree(key)
+            | Self::Delete(key)
+            | Self::DeleteCas(key, _) => key,
+            Self::Set(write)
+            | Self::Cas(write, _)
+            | Self::Lock(write, _)
+            | Self::Unlock(write, _) => write.key,
+        }
+    }
+}
+
+/// Keys with their names, as they are after a transaction.
+pub(super) type Keys = Vec<(String, Entry)>;
+
+/// The part of one group in a transaction that several groups may share.
+#[derive(Clone, Debug)]
+pub(super) struct Part<'a> {
+    /// The kind of request, which decides the right that is needed.
+    pub(super) operation: Operation,
+    /// The trigger key.
+    pub(super) key: &'a str,
+    /// What the part does, as it follows "cannot" in the message of a failure.
+    pub(super) doing: &'a str,
+    /// The operations. All of them are carried out, or none.
+    pub(super) operations: Vec<Op<'a>>,
+}
+
+impl Part<'_> {
+    fn request(&self, body: Option<Vec<u8>>, doing: String) -> Request {
+        Request::put(self.operation, "txn", body, doing).about(Some(self.key))
+    }
+}
+
+impl Client {
+    /// Carries out all operations or none, and returns the keys as they are afterwards. Only keys
+    /// that were read have a value.
+    ///
+    /// `doing` follows "cannot" in the message of a failure.
+    ///
+    /// # Errors
+    /// See [`Failure`]. After a rollback, its kind depends on the reason.
+    pub async fn transact(
+        &self,
+        operations: &[Op<'_>],
+        doing: &str,
+        timeout: Duration,
+    ) -> Result<Vec<Entry>, Failure> {
+        let part = Part {
+            operation: Operation::Transact,
+            key: operations.first().map_or("", Op::key),
+            doing,
+            operations: operations.to_vec(),
+        };
+        self.transact_alone(part, timeout).await
+    }
+
+    pub(super) async fn transact_alone(
+        &self,
+        part: Part<'_>,
+        timeout: Duration,
+    ) -> Result<Vec<Entry>, Failure> {
+        let doing = part.doing;
+        let keys = self.transact_together(&[part], timeout).await.pop();
+        let keys =
+            keys.unwrap_or_else(|| Err(error::unavailable(doing, "there is nothing to do")))?;
+        Ok(keys.into_iter().map(|(_, entry)| entry).collect())
+    }
+
+    /// Carries out the parts in one transaction, and returns one result for each, with the part's
+    /// keys as they are afterwards. If Consul rolls the transaction back, the parts that it names
+    /// fail, and the others are sent again without them. This is safe because a rollback leaves no
+    /// change behind.
+    ///
+    /// # Errors
+    /// Each result has its own [`Failure`]. After a rollback, its kind depends on the reason.
+    pub(super) async fn transact_together(
+        &self,
+        parts: &[Part<'_>],
+        timeout: Duration,
+    ) -> Vec<Result<Keys, Failure>> {
+        let deadline = Deadline::within(timeout);
+        let mut results: Vec<Option<Result<_, Failure>>> = parts.iter().map(|_| None).collect();
+        // Each round but the last one settles at least one part.
+        for _ in 0..=parts.len() {
+            let open: Vec<(usize, &Part<'_>)> = parts
+                .iter()
+                .enumerate()
+                .filter(|(number, _)| results.get(*number).is_some_and(Option::is_none))
+                .collect();
+            if open.is_empty() {
+                break;
+            }
+            for (number, result) in self.transact_once(&open, deadline).await {
+                if let Some(slot) = results.get_mut(number) {
+                    *slot = Some(result);
+                }
+            }
+        }
+        let unsettled =
+            |part: &Part<'_>| Err(error::unavailable(part.doing, "it was never settled"));
+        let settled = |(result, part): (Option<_>, _)| result.unwrap_or_else(|| unsettled(part));
+        results.into_iter().zip(parts).map(settled).collect()
+    }
+
+    /// Sends one transaction, and returns the results of the parts that are settled by it.
+    async fn transact_once(
+        &self,
+        parts: &[(usize, &Part<'_>)],
+        deadline: Deadline,
+    ) -> Vec<(usize, Result<Keys, Failure>)> {
+        let all = |failure: &Failure| {
+            let failed = |(number, _): &(usize, &Part<'_>)| (*number, Err(failure.clone()));
+            parts.iter().map(failed).collect()
+        };
+        let operations: Vec<Op<'_>> = parts
+            .iter()
+            .flat_map(|(_, part)| part.operations.iter().copied())
+            .collect();
+        let Some((_, first)) = parts.first() else {
+            return Vec::new();
+        };
+        let doing = match parts.len() {
+            1 => first.doing.to_owned(),
+            several => format!(
+                "{} (and {} more in one transaction)",
+                first.doing,
+                several - 1
+            ),
+        };
+        let body = match body(&operations, &self.tenancy()) {
+            Ok(body) => body,
+            // Cannot happen: strings and numbers can always be serialized.
+            Err(error) => {
+                let why = format!("the request cannot be written: {error}");
+                return all(&error::unavailable(&doing, &why));
+            }
+        };
+        let reply = match self.send(&first.request(Some(body), doing), deadline).await {
+            Ok(reply) => reply,
+            Err(failure) => return all(&failure),
+        };
+        let outcome: WireOutcome<'_> = match reply.json() {
+            Ok(outcome) => outcome,
+            Err(failure) => return all(&failure),
+        };
+        if reply.status == StatusCode::CONFLICT {
+            return refused(parts, &outcome.errors.unwrap_or_default());
+        }
+        let mut keys = Vec::new();
+        for result in outcome.results.unwrap_or_default() {
+            match result.kv.named() {
+                Ok(key) => keys.push(key),
+                Err(why) => return all(&reply.invalid_answer(&why)),
+            }
+        }
+        let keys_of = |part: &Part<'_>| {
+            let touched = |name: &str| {
+                part.operations
+                    .iter()
+                    .any(|operation| operation.key() == name)
+            };
+            keys.iter()
+                .filter(|(name, _)| touched(name))
+                .cloned()
+                .collect()
+        };
+        parts
+            .iter()
+            .map(|(number, part)| (*number, Ok(keys_of(part))))
+            .collect()
+    }
+}
+
+/// Returns the parts that Consul names in a rollback, with its reasons.
+fn refused(
+    parts: &[(usize, &Part<'_>)],
+    errors: &[WireError],
+) -> Vec<(usize, Result<Keys, Failure>)> {
+    let mut begin = 0;
+    let mut named = Vec::new();
+    for (number, part) in parts {
+        let end = begin + part.operations.len();
+        let reasons: Vec<String> = errors
+            .iter()
+            .filter(|error| (begin..end).contains(&error.op_index))
+            .map(|error| error.what.clone())
+            .collect();
+        begin = end;
+        if !reasons.is_empty() {
+            let request = part.request(None, part.doing.to_owned());
+            named.push((*number, Err(error::sort_rollback(&request, &reasons))));
+        }
+    }
+    if named.is_empty() {
+        // If Consul names none of the parts, all of them have failed.
+        let reasons: Vec<String> = errors.iter().map(|error| error.what.clone()).collect();
+        let fail = |(number, part): &(usize, &Part<'_>)| {
+            let request = part.request(None, part.doing.to_owned());
+            (*number, Err(error::sort_rollback(&request, &reasons)))
+        };
+        return parts.iter().map(fail).collect();
+    }
+    named
+}
+
+/// Returns the body of a request. Each operation names the namespace and the partition of its key,
+/// because here Consul reads only the datacenter from the query.
+fn body(operations: &[Op<'_>], tenancy: &Tenancy) -> serde_json::Result<Vec<u8>> {
+    let wire: Vec<WireOp<'_>> = operations
+        .iter()
+        .map(|operation| WireOp {
+            kv: WireKv {
+                namespace: tenancy.namespace.as_deref(),
+                partition: tenancy.partition.as_deref(),
+                ..WireKv::from(*operation)
+            },
+        })
+        .collect();
+    serde_json::to_vec(&wire)
+}
+
+#[derive(Serialize)]
+struct WireOp<'a> {
+    #[serde(rename = "KV")]
+    kv: WireKv<'a>,
+}
+
+#[derive(Default, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct WireKv<'a> {
+    verb: &'static str,
+    key: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    flags: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    index: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    session: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    namespace: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    partition: Option<&'a str>,
+}
+
+impl<'a> From<Op<'a>> for WireKv<'a> {
+    fn from(operation: Op<'a>) -> Self {
+        let on = |verb, key| Self {
+            verb,
+            key,
+            ..Self::default()
+        };
+        let write = |verb, write: Write<'a>| Self {
+            value: Some(BASE64_STANDARD.encode(write.value)),
+            flags: Some(write.flags),
+            ..on(verb, write.key)
+        };
+        match operation {
+            Op::CheckIndex(key, index) => Self {
+                index: Some(index),
+                ..on("check-index", key)
+            },
+            Op::CheckNotExists(key) => on("check-not-exists", key),
+            Op::CheckSession(key, session) => Self {
+                session: Some(session.as_str()),
+                ..on("check-session", key)
+            },
+            Op::Get(key) => on("get", key),
+            Op::GetTree(prefix) => on("get-tree", prefix),
+            Op::Set(new) => write("set", new),
+            Op::Cas(new, index) => Self {
+                index: Some(index),
+                ..write("cas", new)
+            },
+            Op::Lock(new, session) => Self {
+                session: Some(session.as_str()),
+                ..write("lock", new)
+            },
+            Op::Unlock(new, session) => Self {
+                session: Some(session.as_str()),
+                ..write("unlock", new)
+            },
+            Op::Delete(key) => on("delete", key),
+            Op::DeleteCas(key, index) => Self {
+                index: Some(index),
+                ..on("delete-cas", key)
+            },
+        }
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct WireOutcome<'a> {
+    #[serde(borrow)]
+    results: Option<Vec<WireResult<'a>>>,
+    errors: Option<Vec<WireError>>,
+}
+
+#[derive(Deserialize)]
+struct WireResult<'a> {
+    #[serde(rename = "KV", borrow)]
+    kv: WireEntry<'a>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct WireError {
+    /// The index of the operation that failed, counted from 0.
+    #[serde(default)]
+    op_index: usize,
+    what: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::consul::lock::LOCK_FLAG;
+
+    #[test]
+    fn each_operation_is_written_as_consul_reads_it() {
+        let session = SessionId::new("s1");
+        let host = Write {
+            key: "a/k",
+            value: b"host1",
+            flags: LOCK_FLAG,
+        };
+        let empty = Write { value: b"", ..host };
+        let operations = [
+            Op::CheckIndex("a/k", 7),
+            Op::CheckNotExists("a/k"),
+            Op::CheckSession("a/k", &session),
+            Op::Get("a/k"),
+            Op::GetTree("a/k/"),
+            Op::Set(host),
+            Op::Cas(host, 0),
+            Op::Lock(host, &session),
+            Op::Unlock(empty, &session),
+            Op::Delete("a/k"),
+            Op::DeleteCas("a/k", 8),
+        ];
+        let written = body(&operations, &Tenancy::default()).unwrap();
+        let written: Vec<String> = serde_json::from_slice::<Vec<serde_json::Value>>(&written)
+            .unwrap()
+            .iter()
+            .map(|operation| operation["KV"].to_string())
+            .collect();
+        let flags = "3304740253564472344";
+        assert_eq!(
+            written,
+            [
+                r#"{"Index":7,"Key":"a/k","Verb":"check-index"}"#.to_owned(),
+                r#"{"Key":"a/k","Verb":"check-not-exists"}"#.to_owned(),
+                r#"{"Key":"a/k","Session":"s1","Verb":"check-session"}"#.to_owned(),
+                r#"{"Key":"a/k","Verb":"get"}"#.to_owned(),
+                r#"{"Key":"a/k/","Verb":"get-tree"}"#.to_owned(),
+                format!(r#"{{"Flags":{flags},"Key":"a/k","Value":"aG9zdDE=","Verb":"set"}}"#),
+                format!(
+                    r#"{{"Flags":{flags},"Index":0,"Key":"a/k","Value":"aG9zdDE=","Verb":"cas"}}"#
+                ),
+                format!(
+                    r#"{{"Flags":{flags},"Key":"a/k","Session":"s1","Value":"aG9zdDE=","Verb":"lock"}}"#
+                ),
+                format!(
+                    r#"{{"Flags":{flags},"Key":"a/k","Session":"s1","Value":"","Verb":"unlock"}}"#
+                ),
+                r#"{"Key":"a/k","Verb":"delete"}"#.to_owned(),
+                r#"{"Index":8,"Key":"a/k","Verb":"delete-cas"}"#.to_owned(),
+            ]
+        );
+    }
+
+    #[test]
+    fn each_operation_names_its_namespace_and_its_partition() {
+        let written = |namespace: Option<&str>, partition: Option<&str>| {
+            let tenancy = Tenancy {
+                namespace: namespace.map(String::from),
+                partition: partition.map(String::from),
+            };
+            let operations = [Op::Get("a"), Op::Delete("b")];
+            String::from_utf8(body(&operations, &tenancy).unwrap()).unwrap()
+        };
+        for (namespace, partition, more) in [
+            (None, None, ""),
+            (Some("n"), None, r#","Namespace":"n""#),
+            (None, Some("p"), r#","Partition":"p""#),
+            (Some("n"), Some("p"), r#","Namespace":"n","Partition":"p""#),
+        ] {
+            assert_eq!(
+                written(namespace, partition),
+                format!(
+                    r#"[{{"KV":{{"Verb":"get","Key":"a"{more}}}}},{{"KV":{{"Verb":"delete","Key":"b"{more}}}}}]"#
+                )
+            );
+        }
+    }
+}

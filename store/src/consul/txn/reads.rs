@@ -1,0 +1,190 @@
+//! Transactions that only read: what several keys are at one moment.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::stream;
+use futures_util::{StreamExt, TryStreamExt};
+use reqwest::StatusCode;
+use vip_core::election::call::Failure;
+use vip_core::sharing::OPERATIONS;
+
+use super::{Op, WireOutcome, body};
+use crate::consul::client::Client;
+use crate::consul::deadline::Deadline;
+use crate::consul::error;
+use crate::consul::kv::{Consistency, Entry, KeyRead, PrefixRead};
+use crate::consul::request::{Operation, Request};
+
+/// How many groups are read in one transaction: each needs one operation for its trigger key, and one for
+/// the keys below it.
+const GROUPS: usize = OPERATIONS / 2;
+
+/// How many transactions are under way at once.
+const AT_ONCE: usize = 8;
+
+/// How many more bytes than usual an answer may have for each group.
+const ROOM_OF_A_GROUP: usize = 64 * 1024;
+
+/// What a read of several keys shows about one of them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeyLookup {
+    /// The key.
+    Key(Entry),
+    /// The key does not exist.
+    Missing,
+    /// The token may not read it.
+    Hidden,
+}
+
+/// The keys of one group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupKeys {
+    /// The trigger key.
+    pub key: KeyRead,
+    /// The keys below it, as far as the token may read them.
+    pub below: PrefixRead,
+}
+
+/// The answer to a transaction that only reads.
+struct Found<'a> {
+    entries: BTreeMap<String, Entry>,
+    missing: BTreeSet<&'a str>,
+}
+
+impl Client {
+    /// Reads several keys through a raft leader that a quorum has confirmed. With `?consistent`,
+    /// Consul does this for a transaction that has only reads, as it does for a read of one key.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    pub async fn read_together(
+        &self,
+        keys: &[&str],
+        timeout: Duration,
+    ) -> Result<Vec<KeyLookup>, Failure> {
+        let operations: Vec<Op<'_>> = keys.iter().map(|key| Op::Get(key)).collect();
+        let mut found = self.look_up(&operations, keys.len(), 0, timeout).await?;
+        Ok(keys.iter().map(|key| found.take(key)).collect())
+    }
+
+    /// Reads the keys of several groups in the same way, with few requests. The result has the order of
+    /// the trigger keys.
+    ///
+    /// # Errors
+    /// See [`Failure`]. Keys below a trigger key that the token may not read are missing.
+    pub async fn read_groups(
+        &self,
+        keys: &[&str],
+        timeout: Duration,
+    ) -> Result<Vec<GroupKeys>, Failure> {
+        let parts = keys
+            .chunks(GROUPS)
+            .map(|part| self.read_part(part, timeout));
+        let parts: Vec<Vec<GroupKeys>> =
+            stream::iter(parts).buffered(AT_ONCE).try_collect().await?;
+        Ok(parts.into_iter().flatten().collect())
+    }
+
+    async fn read_part(&self, keys: &[&str], timeout: Duration) -> Result<Vec<GroupKeys>, Failure> {
+        let prefixes: Vec<String> = keys.iter().map(|key| format!("{key}/")).collect();
+        let both = keys.iter().zip(&prefixes);
+        let operations: Vec<Op<'_>> = both
+            .flat_map(|(key, prefix)| [Op::Get(key), Op::GetTree(prefix)])
+            .collect();
+        let room = keys.len() * ROOM_OF_A_GROUP;
+        let mut found = self.look_up(&operations, keys.len(), room, timeout).await?;
+        let mut groups = Vec::new();
+        for (key, prefix) in keys.iter().zip(&prefixes) {
+            let below = found.below(prefix);
+            let key = match found.take(key) {
+                KeyLookup::Key(entry) => KeyRead {
+                    index: entry.modify_index,
+                    entry: Some(entry),
+                },
+                KeyLookup::Missing => KeyRead {
+                    index: 1,
+                    entry: None,
+                },
+                // A request for this key alone is told which right is missing.
+                KeyLookup::Hidden => self.read(key, Consistency::Consistent, timeout).await?,
+            };
+            groups.push(GroupKeys { key, below });
+        }
+        Ok(groups)
+    }
+
+    /// Sends a transaction of reads about `count` trigger keys. The answer may have `room` more bytes than
+    /// usual.
+    async fn look_up<'a>(
+        &self,
+        operations: &[Op<'a>],
+        count: usize,
+        room: usize,
+        timeout: Duration,
+    ) -> Result<Found<'a>, Failure> {
+        let deadline = Deadline::within(timeout);
+        let mut missing: BTreeSet<&str> = BTreeSet::new();
+        let doing = format!("read {count} trigger keys");
+        // A missing key makes the transaction fail, so the next one leaves it out.
+        for _ in 0..2 {
+            let wanted = operations.iter().copied();
+            let wanted: Vec<Op<'a>> = wanted.filter(|one| !missing.contains(one.key())).collect();
+            if wanted.is_empty() {
+                let entries = BTreeMap::new();
+                return Ok(Found { entries, missing });
+            }
+            let body = body(&wanted, &self.tenancy()).map_err(|error| {
+                error::unavailable(&doing, &format!("the request cannot be written: {error}"))
+            })?;
+            let request = Request::put(Operation::Transact, "txn", Some(body), doing.clone())
+                .about(operations.first().map(Op::key))
+                .query("consistent", "")
+                .with_room(room);
+            let reply = self.send(&request, deadline).await?;
+            let outcome: WireOutcome<'_> = reply.json()?;
+            if reply.status != StatusCode::CONFLICT {
+                let results = outcome.results.unwrap_or_default().into_iter();
+                let entries = results.map(|result| {
+                    let named = result.kv.named();
+                    named.map_err(|why| reply.invalid_answer(&why))
+                });
+                let entries = entries.collect::<Result<_, Failure>>()?;
+                return Ok(Found { entries, missing });
+            }
+            let errors = outcome.errors.unwrap_or_default();
+            let named: BTreeSet<&str> = errors
+                .iter()
+                .filter_map(|error| wanted.get(error.op_index).map(Op::key))
+                .collect();
+            if named.is_empty() {
+                break;
+            }
+            missing.extend(named);
+        }
+        Err(error::unavailable(&doing, "keys come and go meanwhile"))
+    }
+}
+
+impl Found<'_> {
+    fn take(&mut self, key: &str) -> KeyLookup {
+        match self.entries.remove(key) {
+            Some(entry) => KeyLookup::Key(entry),
+            None if self.missing.contains(key) => KeyLookup::Missing,
+            None => KeyLookup::Hidden,
+        }
+    }
+
+    fn below(&self, prefix: &str) -> PrefixRead {
+        let keys = self.entries.range(prefix.to_owned()..);
+        let keys = keys.take_while(|(name, _)| name.starts_with(prefix));
+        let entries: Vec<_> = keys
+            .map(|(name, entry)| (name.clone(), entry.clone()))
+            .collect();
+        let newest = entries.iter().map(|(_, entry)| entry.modify_index).max();
+        PrefixRead {
+            index: newest.unwrap_or(1),
+            entries,
+        }
+    }
+}

@@ -1,0 +1,411 @@
+//! Driver: watches of keys. Groups whose trigger keys are in the same folder share two open reads
+//! of that folder.
+//!
+//! An open read is a blocking read that Consul has not answered yet. It occupies a connection. An
+//! agent accepts 200 connections from one address
+//! (<https://developer.hashicorp.com/consul/docs/agent/config/config-files#http_max_conns_per_client>),
+//! and all processes of a host share them. So a process has at most [`MAX_OPEN_READS`] open reads, and polls
+//! for everything else. The result of a watch is only a hint, and no lease depends on it.
+
+mod refresh;
+mod stream;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::Either;
+use tokio::sync::{Notify, Semaphore, SetOnce};
+use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::time::{Instant, sleep, timeout_at};
+use vip_base::lock::lock;
+use vip_core::election::call::{Answer, Call, Failure};
+
+use self::refresh::Refresh;
+use self::stream::Stream;
+use crate::Group as _;
+use crate::consul::binding::Binding;
+use crate::consul::blocking::{WATCH_TIMEOUT, WATCH_WAIT};
+use crate::consul::client::Client;
+use crate::consul::kv::{Entry, KeyRead, Listing, PrefixRead};
+use crate::folder::{Folder as Keys, Source, Update};
+
+/// The maximum number of open reads.
+const MAX_OPEN_READS: usize = 12;
+
+/// How many polls may run at the same time, and how long each watch pauses before the next one.
+const POLLS: usize = 2;
+const POLL_PAUSE: Duration = Duration::from_secs(1);
+
+/// How long to wait at least until any server shows the changes that the raft leader has, how much longer for each
+/// group that it has to list, and how often to check that.
+const SHOWN_WITHIN: Duration = Duration::from_millis(500);
+const SHOWN_FOR_EACH_GROUP: Duration = Duration::from_micros(500);
+const LOOK_PAUSE: Duration = Duration::from_millis(50);
+
+/// A listing that is longer than this, in bytes, is read on another thread. The elections would
+/// otherwise stand still for many milliseconds.
+const LONG_LISTING: usize = 512 * 1024;
+
+/// How many bytes a listing may have for each group, in addition to the limit for all answers.
+const ROOM: usize = 16 * 1024;
+
+/// What a group watches, with the index that it has already seen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Watch {
+    /// The trigger key.
+    Key(Source, u64),
+    /// The keys below the trigger key. With index 0, returns them as they are now.
+    Below(u64),
+}
+
+impl Watch {
+    /// Returns what is watched, if the call is a watch.
+    fn of(call: &Call) -> Option<Self> {
+        if let Call::Watch { index } = call {
+            Some(Self::Key(Source::Any, *index))
+        } else if let Call::WatchThroughLeader { index } = call {
+            Some(Self::Key(Source::Leader, *index))
+        } else if let Call::WatchGroup { index } = call {
+            Some(Self::Below(*index))
+        } else {
+            None
+        }
+    }
+
+    fn call(self) -> Call {
+        match self {
+            Self::Key(Source::Any, index) => Call::Watch { index },
+            Self::Key(Source::Leader, index) => Call::WatchThroughLeader { index },
+            Self::Below(index) => Call::WatchGroup { index },
+        }
+    }
+
+    fn source(self) -> Source {
+        match self {
+            Self::Key(source, _) => source,
+            Self::Below(_) => Source::Any,
+        }
+    }
+}
+
+/// All watches of a process.
+pub(super) struct FolderWatches {
+    client: Client,
+    folders: Mutex<BTreeMap<String, Arc<Folder>>>,
+    open: Arc<Semaphore>,
+    polls: Arc<Semaphore>,
+}
+
+/// The groups whose trigger keys differ only in their last part.
+struct Folder {
+    /// The name of the folder, with the slash at its end.
+    name: String,
+    keys: Mutex<Keys<Entry>>,
+    /// Locked while a listing is recorded, one at a time.
+    recording: Mutex<()>,
+    /// Notified when a group has news; by trigger key.
+    notifiers: Mutex<BTreeMap<String, Arc<Notify>>>,
+    /// The failures of the two open reads: from any server, and from the raft leader.
+    failures: [Mutex<Failures>; 2],
+    streams: Mutex<Vec<JoinHandle<()>>>,
+    /// Set by the first watch. Thousands of groups enter seconds before that, and nobody needs those listings.
+    is_watched: SetOnce<()>,
+    /// Whether Consul refuses to list the folder. Then each group has its own watch.
+    refused: AtomicBool,
+    refresh: Refresh,
+    /// The pause after the last listing, which depends on its length.
+    pause: Mutex<Duration>,
+}
+
+/// How often an open read has failed, and the last failure.
+#[derive(Default)]
+struct Failures {
+    count: u64,
+    last: Option<Failure>,
+}
+
+impl FolderWatches {
+    pub(super) fn new(client: Client) -> Self {
+        Self {
+            client,
+            folders: Mutex::default(),
+            open: Arc::new(Semaphore::new(MAX_OPEN_READS)),
+            polls: Arc::new(Semaphore::new(POLLS)),
+        }
+    }
+
+    /// Adds a group. From the second group on, the folder is shared.
+    pub(super) fn enter(&self, key: &str) {
+        let Some(name) = folder_of(key) else { return };
+        let mut folders = self.folders();
+        let folder = folders
+            .entry(name.to_owned())
+            .or_insert_with(|| Arc::new(Folder::new(name)));
+        folder.notifiers().entry(key.to_owned()).or_default();
+        let groups = folder.keys().enter(key);
+        folder.refresh.queue(key);
+        if groups >= 2 && folder.streams().is_empty() {
+            for source in [Source::Any, Source::Leader] {
+                let stream = Stream {
+                    client: self.client.clone(),
+                    folder: Arc::clone(folder),
+                    source,
+                    open: Arc::clone(&self.open),
+                    polls: Arc::clone(&self.polls),
+                };
+                folder.streams().push(self.client.spawn(stream.run()));
+            }
+        }
+    }
+
+    pub(super) fn depart(&self, key: &str) {
+        let Some(name) = folder_of(key) else { return };
+        let mut folders = self.folders();
+        let Some(folder) = folders.get(name) else {
+            return;
+        };
+        folder.notifiers().remove(key);
+        folder.refresh.forget(key);
+        if folder.keys().depart(key) == 0 {
+            for stream in folder.streams().drain(..) {
+                stream.abort();
+            }
+            folders.remove(name);
+        }
+    }
+
+    /// Carries out a watch.
+    pub(super) fn watch<'a>(
+        &'a self,
+        binding: &'a Binding,
+        call: Call,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<Answer, Failure>> + Send + 'a {
+        let Some(watch) = Watch::of(&call) else {
+            return Either::Left(binding.call(call, timeout).boxed());
+        };
+        let key = binding.key();
+        let shared = folder_of(key)
+            .and_then(|name| self.folders().get(name).cloned())
+            .filter(|folder| folder.is_shared());
+        match (shared, watch) {
+            (None, _) => Either::Left(self.alone(binding, watch, timeout).boxed()),
+            (Some(folder), Watch::Below(0)) => {
+                let fresh = async move {
+                    folder.refresh_from_leader(&self.client, key).await?;
+                    Ok(folder.group(binding, 0))
+                };
+                Either::Left(fresh.boxed())
+            }
+            (Some(folder), _) => {
+                let _ = folder.is_watched.set(());
+                // No request stays open for this group, so it may wait for longer than one does.
+                let until = Instant::now() + timeout.min(WATCH_WAIT.max(timeout * 3 / 4));
+                Either::Right(async move {
+                    folder.wait(key, watch, until).await?;
+                    Ok(match watch {
+                        Watch::Key(..) => folder.key(key),
+                        Watch::Below(index) => folder.group(binding, index),
+                    })
+                })
+            }
+        }
+    }
+
+    /// Carries out a watch for one group alone. If there are too many open reads, polls once a
+    /// second instead.
+    async fn alone(
+        &self,
+        binding: &Binding,
+        watch: Watch,
+        timeout: Duration,
+    ) -> Result<Answer, Failure> {
+        // A group may be willing to wait for longer, but a request that is not answered by then hangs.
+        let timeout = timeout.min(WATCH_TIMEOUT);
+        if watch == Watch::Below(0) {
+            let _turn = self.polls.acquire().await;
+            return binding.call(watch.call(), timeout).await;
+        }
+        if let Ok(_room) = self.open.try_acquire() {
+            return binding.call(watch.call(), timeout).await;
+        }
+        sleep(POLL_PAUSE.min(timeout / 2)).await;
+        let _turn = self.polls.acquire().await;
+        binding.call(watch.call(), Duration::from_millis(100)).await
+    }
+
+    fn folders(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Folder>>> {
+        lock(&self.folders)
+    }
+}
+
+impl Folder {
+    fn new(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            keys: Mutex::new(Keys::new(name.to_owned())),
+            recording: Mutex::default(),
+            notifiers: Mutex::default(),
+            failures: Default::default(),
+            streams: Mutex::default(),
+            is_watched: SetOnce::new(),
+            refused: AtomicBool::new(false),
+            refresh: Refresh::default(),
+            pause: Mutex::default(),
+        }
+    }
+
+    fn is_shared(&self) -> bool {
+        !self.streams().is_empty() && !self.refused.load(Ordering::Relaxed)
+    }
+
+    /// Returns the last known state of the trigger key.
+    fn key(&self, key: &str) -> Answer {
+        let (index, entry) = self.keys().key(key);
+        Answer::Lock(KeyRead { index, entry }.lock(key))
+    }
+
+    /// Returns the last known keys below the trigger key. The returned index is not lower than
+    /// `index`, which the caller has already seen.
+    fn group(&self, binding: &Binding, index: u64) -> Answer {
+        let (newest, entries) = self.keys().below(binding.key());
+        let mut group = binding.group(PrefixRead {
+            index: newest,
+            entries,
+        });
+        group.index = group.index.max(index);
+        Answer::Group(group)
+    }
+
+    /// Waits until there is news, the index falls, or the time is over. Fails if the open read
+    /// fails meanwhile.
+    async fn wait(&self, key: &str, watch: Watch, until: Instant) -> Result<(), Failure> {
+        let Some(bell) = self.notifiers().get(key).cloned() else {
+            return Ok(());
+        };
+        let falls = self.keys().falls();
+        let failed = self.failures(watch.source()).count;
+        loop {
+            let rung = bell.notified();
+            tokio::pin!(rung);
+            // From here on no notification is missed.
+            rung.as_mut().enable();
+            {
+                let keys = self.keys();
+                let news = match watch {
+                    Watch::Key(_, index) => keys.key_at(key) > index,
+                    Watch::Below(index) => keys.below_at(key) > index,
+                };
+                if news || keys.falls() != falls {
+                    return Ok(());
+                }
+            }
+            if let Some(failure) = self.failed_since(watch.source(), failed) {
+                return Err(failure);
+            }
+            if timeout_at(until, rung).await.is_err() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Records a listing, and notifies the groups that have news. Returns whether there are any.
+    async fn take(self: &Arc<Self>, listing: Listing, source: Source) -> Result<bool, Failure> {
+        let folder = Arc::clone(self);
+        let is_long = listing.length() > LONG_LISTING;
+        let record = move || {
+            let entries = listing.entries()?;
+            let mut update = Update::new(&folder.name, listing.index, &entries, source);
+            {
+                let _alone = lock(&folder.recording);
+                // The elections wait for the keys only as long as a step takes.
+                while !folder.keys().step(&mut update) {
+                    std::thread::yield_now();
+                }
+            }
+            folder.ring(&update.changes.changed);
+            match update.changes.unreadable {
+                Some(why) => Err(listing.absurd(&why)),
+                None => Ok(!update.changes.changed.is_empty()),
+            }
+        };
+        if !is_long {
+            return record();
+        }
+        // A panic in there has been reported, and the process ends.
+        spawn_blocking(record).await.unwrap_or(Ok(false))
+    }
+
+    fn ring(&self, keys: &[String]) {
+        let bells = self.notifiers();
+        for bell in keys.iter().filter_map(|key| bells.get(key)) {
+            bell.notify_waiters();
+        }
+    }
+
+    fn fail(&self, source: Source, failure: Failure) {
+        let mut failures = self.failures(source);
+        failures.count += 1;
+        failures.last = Some(failure);
+        drop(failures);
+        for bell in self.notifiers().values() {
+            bell.notify_waiters();
+        }
+    }
+
+    /// Returns the last failure, if there has been one since the number of failures was `count`.
+    fn failed_since(&self, source: Source, count: u64) -> Option<Failure> {
+        let failures = self.failures(source);
+        failures.last.clone().filter(|_| failures.count != count)
+    }
+
+    /// Waits a short time until the known state is as new as `index`. Returns whether it is. A long
+    /// folder is listed rarely, so that takes longer there.
+    async fn shows(&self, index: u64) -> bool {
+        let listed_at = Instant::now() + SHOWN_WITHIN + SHOWN_FOR_EACH_GROUP * self.groups();
+        while self.keys().index() < index {
+            if Instant::now() >= listed_at + *lock(&self.pause) * 2 {
+                return false;
+            }
+            sleep(LOOK_PAUSE).await;
+        }
+        true
+    }
+
+    fn groups(&self) -> u32 {
+        u32::try_from(self.keys().groups()).unwrap_or(u32::MAX)
+    }
+
+    fn room(&self) -> usize {
+        self.keys().groups() * ROOM
+    }
+
+    fn keys(&self) -> MutexGuard<'_, Keys<Entry>> {
+        lock(&self.keys)
+    }
+
+    fn notifiers(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Notify>>> {
+        lock(&self.notifiers)
+    }
+
+    fn failures(&self, source: Source) -> MutexGuard<'_, Failures> {
+        let [any, leader] = &self.failures;
+        let failures = match source {
+            Source::Any => any,
+            Source::Leader => leader,
+        };
+        lock(failures)
+    }
+
+    fn streams(&self) -> MutexGuard<'_, Vec<JoinHandle<()>>> {
+        lock(&self.streams)
+    }
+}
+
+/// Returns everything up to the last slash.
+fn folder_of(key: &str) -> Option<&str> {
+    key.rfind('/').map(|slash| &key[..=slash])
+}

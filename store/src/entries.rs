@@ -1,0 +1,465 @@
+//! Pure: the keys below the trigger key, and their format; and the key that drains a host everywhere.
+//!
+//! ```text
+//! <trigger key>/candidates/<trigger value>   a candidate, as JSON; held by its host's session
+//! <trigger key>/drain/<trigger value>        this host must not lead, whatever the key contains
+//! <trigger key>/members/<trigger value>      a host that is no candidate now, as JSON; held by no session
+//! <trigger key>/switchover                   the trigger value of the host that should lead;
+//!                                            empty for the best candidate
+//! <trigger key>/witnesses/<trigger value>    a host that vouches and never leads, like a candidate
+//! <trigger key>/voters                       the hosts that vouch for the leader, as JSON
+//! vip-elector/drain/<trigger value>          this host must not lead in any group
+//! ```
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::num::NonZero;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use serde::{Deserialize, Serialize};
+use vip_base::calendar::rfc3339;
+use vip_core::election::candidate::{
+    AddressesId, Candidate, Contact, GroupRead, Member, NamedVips, Request, Secret,
+};
+use vip_core::election::lease::MAX_LOCK_DELAY;
+use vip_core::election::session::SessionId;
+use vip_core::election::voters::{Host, ListNumber, MachineId, UNLISTED_WAIT, Voters, VotersRead};
+
+use crate::text::{is_name, shorten};
+
+/// How many candidates of a group are read at most. If there are more, those that come later by name
+/// are left out.
+pub const MAX_CANDIDATES: usize = GroupRead::MAX_CANDIDATES;
+
+/// The longest candidate entry that is read, in bytes. Without its virtual IPs, an entry has less than 400.
+const MAX_ENTRY: usize = 1024;
+
+/// How much of that the virtual IPs may take. Earlier versions would ignore a candidate with a longer entry.
+const MAX_VIPS: usize = 600;
+
+/// The longest list of voters that is read, in bytes. It has room for [`MAX_CANDIDATES`] hosts with
+/// the longest names.
+const MAX_VOTERS: usize = 160 * 1024;
+
+/// The longest wait that a list of voters can ask for.
+const MAX_UNLISTED_WAIT: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// The longest time in a list of voters, in bytes.
+const MAX_TIME: usize = 32;
+
+/// The longest trigger value, in bytes.
+const MAX_VALUE: usize = 256;
+
+/// Returns the prefix of all keys below the trigger key.
+pub fn prefix(trigger_key: &str) -> String {
+    format!("{trigger_key}/")
+}
+
+/// Returns the key of a host's candidate entry.
+pub fn candidate_key(trigger_key: &str, value: &str) -> String {
+    format!("{trigger_key}/{CANDIDATES}{value}")
+}
+
+/// Returns the key of a witness's entry.
+pub fn witness_key(trigger_key: &str, value: &str) -> String {
+    format!("{trigger_key}/{WITNESSES}{value}")
+}
+
+/// Returns the key of a member's entry.
+pub(crate) fn member_key(trigger_key: &str, value: &str) -> String {
+    format!("{trigger_key}/{MEMBERS}{value}")
+}
+
+/// Returns the key of the list of voters.
+pub fn voters_key(trigger_key: &str) -> String {
+    format!("{trigger_key}/{VOTERS}")
+}
+
+/// Returns the key of the switchover request.
+pub(crate) fn request_key(trigger_key: &str) -> String {
+    format!("{trigger_key}/{SWITCHOVER}")
+}
+
+/// Returns the key whose existence drains a host.
+pub fn drain_key(trigger_key: &str, value: &str) -> String {
+    format!("{trigger_key}/{DRAIN}{value}")
+}
+
+/// The prefix of the keys that drain a host in all its groups. It is at the top of Consul's KV, and not
+/// below a trigger key.
+pub const HOST_DRAINS: &str = "vip-elector/drain/";
+
+/// Returns the key whose existence drains a host in all its groups.
+pub fn host_drain_key(value: &str) -> String {
+    format!("{HOST_DRAINS}{value}")
+}
+
+/// A key below the trigger key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    /// The content of the key.
+    pub value: Vec<u8>,
+    /// The session that holds the key.
+    pub session: Option<SessionId>,
+    /// The index of its last change.
+    pub index: u64,
+}
+
+/// Returns the content of a candidate's entry. `since` is when the host became a candidate.
+pub fn describe(
+    candidate: &Candidate,
+    vips: &[IpAddr],
+    since: SystemTime,
+) -> serde_json::Result<Vec<u8>> {
+    let contact = candidate.contact;
+    serde_json::to_vec(&WireCandidate {
+        session: candidate.session.as_str(),
+        priority: candidate.priority,
+        lock_delay_ms: milliseconds(candidate.lock_delay),
+        version: env!("CARGO_PKG_VERSION"),
+        since: rfc3339(since),
+        peer: contact.map(|contact| contact.address),
+        secret: contact.map(|contact| hex(&contact.secret)),
+        machine: candidate.machine.map(machine_text),
+        addresses: candidate.addresses.map(|id| format!("{:016x}", id.0)),
+        vips: named(vips),
+    })
+}
+
+/// Returns all these addresses if there is room, or else none: by some of them, hosts might seem to differ.
+fn named(vips: &[IpAddr]) -> &[IpAddr] {
+    let fits = serde_json::to_vec(vips).is_ok_and(|text| text.len() <= MAX_VIPS);
+    if fits { vips } else { &[] }
+}
+
+/// Returns the content of a member's entry.
+pub(crate) fn describe_member(
+    contact: Contact,
+    machine: Option<MachineId>,
+) -> serde_json::Result<Vec<u8>> {
+    serde_json::to_vec(&WireMember {
+        peer: contact.address,
+        secret: hex(&contact.secret),
+        machine: machine.map(machine_text),
+    })
+}
+
+/// Returns the content of the list of voters. `since` is when the leader that writes it began to lead.
+pub(crate) fn describe_voters(
+    voters: &Voters,
+    vips: &[IpAddr],
+    since: Option<SystemTime>,
+) -> serde_json::Result<Vec<u8>> {
+    let hosts = voters.hosts.iter();
+    serde_json::to_vec(&WireVoters {
+        number: voters.number.0.get(),
+        lock_delay_ms: milliseconds(voters.lock_delay),
+        since: since.map(rfc3339),
+        vips: named(vips).to_vec(),
+        unlisted_wait_ms: Some(milliseconds(voters.unlisted_wait)),
+        peers: hosts
+            .clone()
+            .filter_map(|host| Some((host.value.clone(), host.address?)))
+            .collect(),
+        hosts: hosts
+            .map(|host| (host.value.clone(), machine_text(host.machine)))
+            .collect(),
+    })
+}
+
+/// Reads the keys below the trigger key. Also returns which of them were left out, each with the
+/// reason.
+pub fn read(
+    trigger_key: &str,
+    index: u64,
+    entries: impl IntoIterator<Item = (String, Entry)>,
+) -> (GroupRead, Vec<String>) {
+    let mut group = GroupRead {
+        index,
+        candidates: Vec::new(),
+        witnesses: Vec::new(),
+        members: Vec::new(),
+        request: None,
+        drained: Vec::new(),
+        voters: None,
+        vips: NamedVips::default(),
+    };
+    let mut ignored = Vec::new();
+    for (key, entry) in entries {
+        let Some(name) = key.strip_prefix(&prefix(trigger_key)) else {
+            continue;
+        };
+        let outcome = if name == SWITCHOVER {
+            request(&entry).map(|request| group.request = Some(request))
+        } else if name == VOTERS {
+            let (read, vips, problem) = voters(&entry);
+            group.vips.of_list = named(&vips).into();
+            group.voters = Some(read);
+            problem.map_or(Ok(()), Err)
+        } else if let Some(value) = name.strip_prefix(CANDIDATES) {
+            match entry.session.clone() {
+                // The session is gone, or there never was one: this host is not a candidate.
+                None => Ok(()),
+                Some(_) if group.candidates.len() == MAX_CANDIDATES => {
+                    Err(format!("there are {MAX_CANDIDATES} others"))
+                }
+                Some(session) => candidate(value, session, &entry).map(|(candidate, vips)| {
+                    if !vips.is_empty() {
+                        group
+                            .vips
+                            .of_candidates
+                            .push((candidate.session.clone(), vips.into()));
+                    }
+                    group.candidates.push(candidate);
+                }),
+            }
+        } else if let Some(value) = name.strip_prefix(WITNESSES) {
+            match entry.session.clone() {
+                Some(session) if group.witnesses.len() < MAX_CANDIDATES => {
+                    candidate(value, session, &entry)
+                        .map(|(witness, _)| group.witnesses.push(witness))
+                }
+                Some(_) => Err(format!("there are {MAX_CANDIDATES} others")),
+                None => Ok(()),
+            }
+        } else if let Some(value) = name.strip_prefix(MEMBERS) {
+            match group.members.len() {
+                MAX_CANDIDATES => Err(format!("there are {MAX_CANDIDATES} others")),
+                _ => member(value, &entry).map(|member| group.members.push(member)),
+            }
+        } else if let Some(value) = name.strip_prefix(DRAIN) {
+            trigger_value(value).map(|value| group.drained.push(value.to_owned()))
+        } else {
+            Ok(())
+        };
+        if let Err(why) = outcome {
+            ignored.push(format!("'{}': {why}", shorten(key.as_bytes())));
+        }
+    }
+    (group, ignored)
+}
+
+/// Returns whether a text is a valid trigger value.
+pub fn is_trigger_value(text: &str) -> bool {
+    !text.contains('/') && is_name(text, MAX_VALUE)
+}
+
+const CANDIDATES: &str = "candidates/";
+const DRAIN: &str = "drain/";
+const MEMBERS: &str = "members/";
+const SWITCHOVER: &str = "switchover";
+const VOTERS: &str = "voters";
+const WITNESSES: &str = "witnesses/";
+
+fn parse<'a, T: Deserialize<'a>>(entry: &'a Entry, longest: usize) -> Result<T, String> {
+    if entry.value.len() > longest {
+        return Err(format!("longer than {longest} bytes"));
+    }
+    serde_json::from_slice(&entry.value).map_err(|error| shorten(error.to_string().as_bytes()))
+}
+
+fn contact(address: SocketAddr, secret: &str) -> Result<Contact, String> {
+    let secret = unhex(secret).ok_or("the secret is not 64 hexadecimal digits")?;
+    Ok(Contact { address, secret })
+}
+
+fn member(value: &str, entry: &Entry) -> Result<Member, String> {
+    let wire: WireMember = parse(entry, MAX_ENTRY)?;
+    Ok(Member {
+        value: trigger_value(value)?.to_owned(),
+        index: entry.index,
+        contact: contact(wire.peer, &wire.secret)?,
+        machine: wire.machine.as_deref().and_then(machine),
+    })
+}
+
+fn candidate(
+    value: &str,
+    session: SessionId,
+    entry: &Entry,
+) -> Result<(Candidate, Vec<IpAddr>), String> {
+    let value = trigger_value(value)?;
+    let wire: WireCandidateRead = parse(entry, MAX_ENTRY)?;
+    let contact = match (wire.peer, wire.secret) {
+        (None, None) => None,
+        (Some(address), Some(secret)) => Some(contact(address, &secret)?),
+        (Some(_), None) | (None, Some(_)) => {
+            return Err("peer and secret go together".to_owned());
+        }
+    };
+    let candidate = Candidate {
+        value: value.to_owned(),
+        session,
+        priority: wire.priority,
+        lock_delay: Duration::from_millis(wire.lock_delay_ms).min(MAX_LOCK_DELAY),
+        contact,
+        machine: wire.machine.as_deref().and_then(machine),
+        addresses: wire.addresses.as_deref().and_then(addresses),
+    };
+    Ok((candidate, wire.vips))
+}
+
+/// Reads the list of voters. If it cannot be read, it names nobody, so that every host waits until
+/// the last leader has certainly given up. Also returns that leader's virtual IPs, and what is wrong with the list.
+fn voters(entry: &Entry) -> (VotersRead, Vec<IpAddr>, Option<String>) {
+    let (wire, problem) = match parse::<WireVoters>(entry, MAX_VOTERS) {
+        Ok(wire) => (wire, None),
+        Err(problem) => (WireVoters::default(), Some(problem)),
+    };
+    let host = |(value, text): (String, String)| {
+        let machine = machine(&text)?;
+        let address = wire.peers.get(&value).copied();
+        Some(Host {
+            value,
+            machine,
+            address,
+        })
+    };
+    let voters = Voters {
+        number: ListNumber(NonZero::new(wire.number).unwrap_or(NonZero::<u32>::MIN)),
+        lock_delay: Duration::from_millis(wire.lock_delay_ms).min(MAX_LOCK_DELAY),
+        unlisted_wait: wire
+            .unlisted_wait_ms
+            .map_or(UNLISTED_WAIT, Duration::from_millis)
+            .min(MAX_UNLISTED_WAIT),
+        hosts: wire.hosts.into_iter().filter_map(host).collect(),
+    };
+    let index = entry.index;
+    let since = wire.since.filter(|since| since.len() <= MAX_TIME);
+    let since = since.map(Arc::new);
+    let read = VotersRead {
+        index,
+        voters,
+        since,
+    };
+    (read, wire.vips, problem)
+}
+
+fn machine_text(machine: MachineId) -> String {
+    format!("{:016x}", machine.0)
+}
+
+fn machine(text: &str) -> Option<MachineId> {
+    number(text).map(MachineId)
+}
+
+fn addresses(text: &str) -> Option<AddressesId> {
+    number(text).map(AddressesId)
+}
+
+fn number(text: &str) -> Option<u64> {
+    let is_whole = text.len() == 16 && text.bytes().all(|digit| digit.is_ascii_hexdigit());
+    let number = u64::from_str_radix(text, 16).ok();
+    number.filter(|_| is_whole)
+}
+
+fn milliseconds(time: Duration) -> u64 {
+    time.as_nanos()
+        .div_ceil(1_000_000)
+        .try_into()
+        .unwrap_or(u64::MAX)
+}
+
+fn trigger_value(text: &str) -> Result<&str, String> {
+    if is_trigger_value(text) {
+        Ok(text)
+    } else {
+        Err("no trigger value".to_owned())
+    }
+}
+
+fn request(entry: &Entry) -> Result<Request, String> {
+    let text = entry.value.as_slice();
+    if text.len() > MAX_VALUE {
+        return Err(format!("longer than {MAX_VALUE} bytes"));
+    }
+    let to = std::str::from_utf8(text)
+        .map_err(|error| error.to_string())?
+        .trim();
+    if !to.is_empty() && !is_name(to, MAX_VALUE) {
+        return Err("no trigger value".to_owned());
+    }
+    Ok(Request {
+        index: entry.index,
+        to: (!to.is_empty()).then(|| to.to_owned()),
+    })
+}
+
+#[derive(Serialize)]
+struct WireCandidate<'a> {
+    session: &'a str,
+    priority: i32,
+    lock_delay_ms: u64,
+    version: &'static str,
+    since: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    peer: Option<SocketAddr>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    secret: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    machine: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    addresses: Option<String>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    vips: &'a [IpAddr],
+}
+
+#[derive(Deserialize, Serialize)]
+struct WireMember {
+    peer: SocketAddr,
+    secret: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    machine: Option<String>,
+}
+
+/// The list of voters: its number, how long others wait, since when the leader leads, and the machine and the
+/// address of each host. The time is only for people.
+#[derive(Default, Deserialize, Serialize)]
+struct WireVoters {
+    number: u32,
+    lock_delay_ms: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    since: Option<String>,
+    hosts: BTreeMap<String, String>,
+    #[serde(default)]
+    peers: BTreeMap<String, SocketAddr>,
+    unlisted_wait_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    vips: Vec<IpAddr>,
+}
+
+/// The fields of a candidate entry that are read. The session is not one of them, because the store
+/// itself says more reliably which session holds the entry. The version and the time are only for
+/// people.
+#[derive(Deserialize)]
+struct WireCandidateRead {
+    priority: i32,
+    lock_delay_ms: u64,
+    peer: Option<SocketAddr>,
+    secret: Option<String>,
+    machine: Option<String>,
+    addresses: Option<String>,
+    #[serde(default)]
+    vips: Vec<IpAddr>,
+}
+
+fn hex(secret: &Secret) -> String {
+    secret.0.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn unhex(text: &str) -> Option<Secret> {
+    let mut secret = [0; 32];
+    if text.len() != 2 * secret.len() {
+        return None;
+    }
+    for (byte, digits) in secret.iter_mut().zip(text.as_bytes().chunks(2)) {
+        for digit in digits {
+            *byte = *byte * 16 + u8::try_from(char::from(*digit).to_digit(16)?).ok()?;
+        }
+    }
+    Some(Secret(secret))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,306 @@
+//! Driver: the access to the store that all groups of a process share.
+//!
+//! A [`Hub`] sends the requests that [`Sharing`] makes from the calls of all groups. It has no task
+//! of its own: each call spawns a task that sends the requests that are due. All calls that groups make
+//! before that task first runs can go into the same request. In this way, calls that are due at the same
+//! instant are combined. Calls that have waited for another request are sent when that is answered.
+
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::Either;
+use tokio::sync::oneshot;
+use vip_base::clock;
+use vip_base::lock::lock;
+use vip_core::election::call::{Call, Change, Failure, FailureKind};
+use vip_core::election::note::PreviousSession;
+use vip_core::sharing::{Batch, BatchKind, LocalGroupId, SessionClass, Sharing, Ticket};
+
+use crate::{Backend, Group, Outcome, Store};
+
+/// How long a task on another thread waits for further calls. It would otherwise send the first one alone, while
+/// the other groups that are due are still making theirs.
+const GATHER: Duration = Duration::from_millis(1);
+
+/// The access to the store for all groups of a process. Clones share it.
+pub struct Hub<B: Backend>(Arc<Inner<B>>);
+
+struct Inner<B: Backend> {
+    backend: B,
+    state: Mutex<State<B::Group>>,
+}
+
+struct State<G> {
+    sharing: Sharing,
+    groups: BTreeMap<LocalGroupId, Arc<G>>,
+    /// The first group of each session class. The sessions of the class are created with its
+    /// settings.
+    classes: Vec<Arc<G>>,
+    waiting: BTreeMap<Ticket, oneshot::Sender<Outcome>>,
+    next_id: u64,
+    /// Groups that have ended. Some may still have to detach from a session.
+    departed: Vec<LocalGroupId>,
+    /// Whether a task has been spawned that will send the requests that are due.
+    sending: bool,
+}
+
+/// One group's access to the store. Dropping it removes the group.
+pub struct GroupClient<B: Backend> {
+    hub: Hub<B>,
+    id: LocalGroupId,
+    group: Arc<B::Group>,
+}
+
+impl<B: Backend> Clone for Hub<B> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl<B: Backend> Hub<B> {
+    /// Creates a hub without groups.
+    pub fn new(backend: B) -> Self {
+        let state = Mutex::new(State {
+            sharing: Sharing::default(),
+            groups: BTreeMap::new(),
+            classes: Vec::new(),
+            waiting: BTreeMap::new(),
+            next_id: 0,
+            departed: Vec::new(),
+            sending: false,
+        });
+        Self(Arc::new(Inner { backend, state }))
+    }
+
+    /// Adds a group, with the session that the previous process has left for it. At the start of
+    /// the process, all groups must be added before any of them makes a call, so that several
+    /// groups can adopt the same session.
+    pub fn enter(&self, mut group: B::Group, previous: &PreviousSession) -> GroupClient<B> {
+        let mut state = self.state();
+        state.next_id += 1;
+        let id = LocalGroupId(state.next_id);
+        let same_key = |first: &&Arc<B::Group>| first.key() == group.key();
+        let earlier = state.classes.iter().filter(same_key).count();
+        let class = state
+            .classes
+            .iter()
+            .position(|first| first.can_share_session(&group));
+        if class.is_none() {
+            group.begins_class(earlier);
+        }
+        let group = Arc::new(group);
+        let class = class.unwrap_or_else(|| {
+            state.classes.push(Arc::clone(&group));
+            state.classes.len() - 1
+        });
+        if let Some(first) = state
+            .classes
+            .get(class)
+            .filter(|it| !Arc::ptr_eq(it, &group))
+        {
+            first.add_to_class(&group);
+        }
+        let class = SessionClass(u64::try_from(class).unwrap_or(u64::MAX));
+        state.sharing.enter(id, group.key(), class, previous);
+        state.groups.insert(id, Arc::clone(&group));
+        self.0.backend.enter(&group);
+        drop(state);
+        GroupClient {
+            hub: self.clone(),
+            id,
+            group,
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State<B::Group>> {
+        lock(&self.0.state)
+    }
+
+    /// Passes the answers that have arrived to their callers.
+    fn deliver(state: &mut State<B::Group>) {
+        for (ticket, answer) in state.sharing.answers() {
+            if let Some(waiting) = state.waiting.remove(&ticket) {
+                // The caller may have been dropped meanwhile.
+                let _ = waiting.send(answer);
+            }
+        }
+    }
+
+    /// Forgets the groups that have ended and need not detach from any session any more.
+    fn forget_departed(state: &mut State<B::Group>) {
+        let State {
+            sharing,
+            groups,
+            departed,
+            ..
+        } = state;
+        departed.retain(|id| {
+            let detaches = sharing.is_detaching(*id);
+            if !detaches {
+                groups.remove(id);
+            }
+            detaches
+        });
+    }
+
+    /// Spawns a task that sends the requests that are due.
+    fn send_soon(&self, state: &mut State<B::Group>) {
+        if !std::mem::replace(&mut state.sending, true) {
+            let hub = self.clone();
+            self.0.backend.spawn(async move {
+                if hub.0.backend.has_own_thread() {
+                    tokio::time::sleep(GATHER).await;
+                }
+                let mut state = hub.state();
+                state.sending = false;
+                hub.send(&mut state);
+            });
+        }
+    }
+
+    fn send(&self, state: &mut State<B::Group>) {
+        while let Some(batch) = state.sharing.next_batch() {
+            let work = self.clone().work(state, batch);
+            self.0.backend.spawn(work);
+        }
+    }
+
+    /// Returns a future that carries out a batch and passes the results to [`Sharing`].
+    fn work(
+        self,
+        state: &State<B::Group>,
+        batch: Batch,
+    ) -> impl Future<Output = ()> + Send + use<B> {
+        let group = |id: &LocalGroupId| state.groups.get(id).cloned();
+        let (count, work) = match batch.kind {
+            BatchKind::Read(ids) => {
+                let groups: Option<_> = ids.iter().map(group).collect();
+                (ids.len(), groups.map(Work::Read))
+            }
+            BatchKind::Change(changes) => {
+                let count = changes.len();
+                let with = |(id, change)| Some((group(&id)?, change));
+                let changes: Option<_> = changes.into_iter().map(with).collect();
+                (count, changes.map(Work::Change))
+            }
+            BatchKind::One(id, call) => {
+                let group = group(&id).map(|own| {
+                    let first = state.classes.iter().find(|it| it.can_share_session(&own));
+                    first.cloned().unwrap_or(own)
+                });
+                (1, group.map(|group| Work::One(group, call)))
+            }
+        };
+        async move {
+            let results = match work {
+                Some(work) => work.carry_out(&self.0.backend, batch.timeout).await,
+                None => {
+                    let gone = unanswered::<B>("asking", "the group has ended");
+                    vec![Err(gone); count]
+                }
+            };
+            let mut state = self.state();
+            state.sharing.done(clock::now(), batch.id, results);
+            Self::deliver(&mut state);
+            Self::forget_departed(&mut state);
+            self.send(&mut state);
+        }
+    }
+}
+
+enum Work<G> {
+    Read(Vec<Arc<G>>),
+    Change(Vec<(Arc<G>, Change)>),
+    One(Arc<G>, Call),
+}
+
+impl<G: Group> Work<G> {
+    async fn carry_out<B: Backend<Group = G>>(
+        self,
+        backend: &B,
+        timeout: Duration,
+    ) -> Vec<Outcome> {
+        match self {
+            Self::Read(groups) => backend.read(&groups, timeout).await,
+            Self::Change(changes) => backend.change(&changes, timeout).await,
+            Self::One(group, call) => vec![backend.call(&group, call, timeout).await],
+        }
+    }
+}
+
+impl<B: Backend> Store for GroupClient<B> {
+    const NAME: &'static str = B::NAME;
+
+    fn call(&self, call: Call, timeout: Duration) -> impl Future<Output = Outcome> + Send {
+        if call.is_watch() {
+            // Each group has three watches open at any time, so this future is kept small.
+            Either::Left(self.hub.0.backend.watch(&self.group, call, timeout))
+        } else {
+            Either::Right(self.ask(call, timeout).boxed())
+        }
+    }
+
+    fn known(&self, call: &Call, timeout: Duration) -> Option<Outcome> {
+        let mut state = self.hub.state();
+        state.sharing.known(clock::now(), self.id, call, timeout)
+    }
+}
+
+impl<B: Backend> GroupClient<B> {
+    async fn ask(&self, call: Call, timeout: Duration) -> Outcome {
+        let what = call.to_string();
+        let (answer, answered) = oneshot::channel();
+        let ticket = {
+            let mut state = self.hub.state();
+            let ticket = state.sharing.ask(clock::now(), self.id, call, timeout);
+            state.waiting.insert(ticket, answer);
+            Hub::<B>::deliver(&mut state);
+            self.hub.send_soon(&mut state);
+            ticket
+        };
+        let _forgets = ForgetOnDrop {
+            hub: &self.hub,
+            ticket,
+        };
+        let lost = |_| Err(unanswered::<B>(&what, "the request was given up"));
+        answered.await.unwrap_or_else(lost)
+    }
+}
+
+impl<B: Backend> Drop for GroupClient<B> {
+    fn drop(&mut self) {
+        let mut state = self.hub.state();
+        let mut classes = state.classes.iter();
+        if let Some(first) = classes.find(|first| first.can_share_session(&self.group)) {
+            first.remove_from_class(&self.group);
+        }
+        state.sharing.depart(self.id);
+        state.departed.push(self.id);
+        self.hub.0.backend.leave(&self.group);
+    }
+}
+
+/// Withdraws a call when its caller is dropped before the answer has come.
+struct ForgetOnDrop<'a, B: Backend> {
+    hub: &'a Hub<B>,
+    ticket: Ticket,
+}
+
+impl<B: Backend> Drop for ForgetOnDrop<'_, B> {
+    fn drop(&mut self) {
+        let mut state = self.hub.state();
+        if state.waiting.remove(&self.ticket).is_some() {
+            state.sharing.forget(self.ticket);
+        }
+    }
+}
+
+fn unanswered<B: Backend>(what: &str, why: &str) -> Failure {
+    Failure {
+        kind: FailureKind::Unavailable,
+        message: format!("{what}: no answer from {}: {why}", B::NAME),
+    }
+}

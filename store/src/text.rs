@@ -1,0 +1,117 @@
+//! Pure: checks text from outside, such as names in the store's answers, before it goes into log
+//! lines, paths and files.
+
+use vip_core::election::session::SessionId;
+
+/// The longest session id that is accepted, in bytes. A real one is a UUID, which is shorter.
+const MAX_SESSION: usize = 64;
+
+/// The longest node name that is accepted, in bytes. No real one is longer.
+const MAX_NODE: usize = 256;
+
+/// How many characters of a text from outside are shown at most.
+pub const SHOWN: usize = 200;
+
+/// Checks a session id.
+///
+/// # Errors
+/// What is wrong with the id, for an operator.
+pub fn session(text: &str) -> Result<SessionId, String> {
+    let fits = (1..=MAX_SESSION).contains(&text.len());
+    if fits && text.bytes().all(|byte| byte.is_ascii_graphic()) {
+        Ok(SessionId::new(text))
+    } else {
+        Err(format!(
+            "the answer has a session that no id names: '{}'",
+            shorten(text.as_bytes())
+        ))
+    }
+}
+
+/// Checks the name of a node.
+///
+/// # Errors
+/// What is wrong with the name, for an operator.
+pub fn node(text: String) -> Result<String, String> {
+    if is_name(&text, MAX_NODE) {
+        Ok(text)
+    } else {
+        Err(format!(
+            "the answer has a node that no name names: '{}'",
+            shorten(text.as_bytes())
+        ))
+    }
+}
+
+/// Returns whether a text is a valid name: not blank, at most `most` bytes long, and without
+/// control characters.
+pub fn is_name(text: &str, most: usize) -> bool {
+    !text.trim().is_empty() && text.len() <= most && !text.chars().any(char::is_control)
+}
+
+/// Returns a text from outside as one short line.
+pub fn shorten(text: &[u8]) -> String {
+    let text = String::from_utf8_lossy(&text[..text.len().min(4 * SHOWN)]);
+    let printable = printable(&text);
+    let words: Vec<&str> = printable.split_whitespace().collect();
+    cut(&words.join(" "), SHOWN)
+}
+
+/// Returns a text as one word of a command that an operator may paste into a shell.
+pub fn shell_word(text: &str) -> String {
+    match text
+        .chars()
+        .all(|c| c.is_alphanumeric() || "/_-.,:@=+%".contains(c))
+    {
+        true => text.to_owned(),
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    }
+}
+
+pub fn printable(text: &str) -> String {
+    let shown = |c: char| if c.is_control() { ' ' } else { c };
+    text.chars().map(shown).collect()
+}
+
+pub fn cut(line: &str, most: usize) -> String {
+    match line.char_indices().nth(most) {
+        Some((end, _)) => format!("{}…", &line[..end]),
+        None => line.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_one_word_for_a_shell() {
+        assert_eq!(shell_word("vip/db:1@a"), "vip/db:1@a");
+        assert_eq!(shell_word("a b;'c"), r"'a b;'\''c'");
+    }
+
+    #[test]
+    fn names_fit_into_a_line() {
+        for good in ["565fe19a-7a4f-4a3e-9d8b-5d0c3f1e2a4b", "s1"] {
+            assert_eq!(session(good), Ok(SessionId::new(good)));
+        }
+        for bad in ["", "a b", "a\nb", "é", &"x".repeat(65)] {
+            session(bad).unwrap_err();
+        }
+        for good in ["web1", "web 1.example", "wéb"] {
+            assert_eq!(node(good.to_owned()), Ok(good.to_owned()));
+        }
+        for bad in ["", " ", "a\x1b[31mb", "a\nb", &"x".repeat(257)] {
+            node(bad.to_owned()).unwrap_err();
+        }
+    }
+
+    #[test]
+    fn a_foreign_text_becomes_one_short_line() {
+        assert_eq!(shorten(b" a\r\n\tb\x1b[31m\0 "), "a b [31m");
+        let long = shorten("ä".repeat(10_000).as_bytes());
+        assert_eq!(long.chars().count(), SHOWN + 1);
+        assert!(long.ends_with('…'));
+        assert_eq!(shorten(b"\xff\xfe"), "\u{fffd}\u{fffd}");
+    }
+}
