@@ -119,7 +119,7 @@ impl Reloading {
         error!(
             target: TRANSITION,
             "not reloaded; nothing has changed, and the configuration that was in force stays; mend it and \
-             reload again, or restart"
+             reload again"
         );
         self.refused.send_replace(Some(RefusedReload {
             at: rfc3339(SystemTime::now()),

@@ -150,7 +150,7 @@ impl Prober {
                 false => network.ask(own, address, PROXY_ANSWER).await,
             }
         };
-        let [first, second] = far_from(vip.address);
+        let [first, second] = far_from(vip.address, |it| lock(&self.vips).contains(it));
         let (for_own, first, second) = tokio::join!(for_own, for_other(first), for_other(second));
         let [for_own, first, second] = [for_own, first, second].map(Result::unwrap_or_default);
         machines
@@ -202,21 +202,40 @@ fn manager(group: &Group) -> Option<(Option<IpAddr>, Duration)> {
 }
 
 /// Returns two addresses that differ from this one and from each other by a third of the last byte's range, so that no
-/// machine is likely to have all three.
-pub(crate) fn far_from(address: IpAddr) -> [IpAddr; 2] {
-    [85, 170].map(|distance| {
-        let shift = |last: &mut u8| *last = last.wrapping_add(distance).clamp(1, 254);
-        match address {
-            IpAddr::V4(address) => {
-                let mut bytes = address.octets();
-                shift(&mut bytes[3]);
-                bytes.into()
-            }
-            IpAddr::V6(address) => {
-                let mut bytes = address.octets();
-                shift(&mut bytes[15]);
-                bytes.into()
-            }
-        }
+/// machine is likely to have all three. A leader may have all virtual IPs, so the next address stands in for one of those.
+pub(crate) fn far_from(address: IpAddr, is_vip: impl Fn(&IpAddr) -> bool) -> [IpAddr; 2] {
+    [85, 170].map(|distance: u8| {
+        let mut further = (0..=u8::MAX).map(|more| shifted(address, distance.wrapping_add(more)));
+        further.find(|it| !is_vip(it)).unwrap_or(address)
     })
+}
+
+fn shifted(address: IpAddr, distance: u8) -> IpAddr {
+    let shift = |last: &mut u8| *last = last.wrapping_add(distance).clamp(1, 254);
+    match address {
+        IpAddr::V4(address) => {
+            let mut bytes = address.octets();
+            shift(&mut bytes[3]);
+            bytes.into()
+        }
+        IpAddr::V6(address) => {
+            let mut bytes = address.octets();
+            shift(&mut bytes[15]);
+            bytes.into()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_gateway_is_asked_for_addresses_that_are_no_virtual_ips() {
+        let at = |last| IpAddr::from([10, 0, 0, last]);
+        assert_eq!(far_from(at(100), |it| *it == at(100)), [at(185), at(14)]);
+        let is_vip = |it: &IpAddr| (at(100)..at(200)).contains(it);
+        assert_eq!(far_from(at(100), is_vip), [at(200), at(14)]);
+        assert_eq!(far_from(at(190), is_vip), [at(19), at(200)]);
+    }
 }

@@ -350,7 +350,13 @@ fn deleted(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
 
 fn silent_consul(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     // The liveness check is off because it would end the session that the daemon is to continue
-    // with.
+    // with. Without it, the first leader of a key would wait for twice the TTL.
+    let released = format!(
+        "/v1/kv/{}?flags={}",
+        cluster.key(),
+        vip_store::consul::lock::LOCK_FLAG
+    );
+    host.agent().put(&released, "")?;
     let daemon = lead(host, &["--lock-delay=3s", "--liveness-ttl=0s"])?;
     let session = host.agent().key(cluster.key())?.and_then(|key| key.session);
     let mark = daemon.log.len();

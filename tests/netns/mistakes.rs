@@ -22,7 +22,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         Setup::new().servers(1).consul_apart().daemon(daemon)
     };
     let slow = || three(&["--lock-delay=3s"]);
-    let tests: [(&str, Setup, Test); 5] = [
+    let tests: [(&str, Setup, Test); 6] = [
         (
             "a_host_with_a_wrong_address_leads_last",
             three(&["--preempt", "--preempt-delay=1s"]),
@@ -37,6 +37,11 @@ pub(crate) fn trials() -> Vec<Trial> {
             "a_host_with_a_wrong_key_that_starts_in_a_failover_waits",
             slow().ipv6(),
             starts_in_failover,
+        ),
+        (
+            "a_wrong_key_waits_for_a_failover_that_needs_the_liveness_check",
+            three(&["--lock-delay=3s", "--peer-watch=off"]),
+            starts_in_slow_failover,
         ),
         (
             "a_wrong_key_is_seen_behind_a_gateway_that_answers_for_all",
@@ -94,7 +99,7 @@ fn wrong_key(cluster: &mut Cluster, [leader, wrong, right]: [&str; 3]) -> Outcom
     // This failover takes longer than the first wait of a new key.
     cluster.freeze_daemon(right)?;
     die(cluster, leader)?;
-    sleep(Duration::from_secs(5));
+    sleep(Duration::from_secs(8));
     cluster.thaw_daemon(right)?;
     wait_until_named(cluster, wrong, right)?;
     assert!(!has_added(cluster, wrong, began)?);
@@ -105,6 +110,18 @@ fn starts_in_failover(cluster: &mut Cluster, [leader, wrong, right]: [&str; 3]) 
     // The standby must be a voter, and have heard its leader.
     sleep(Duration::from_secs(3));
     die(cluster, leader)?;
+    let began = start_with_key(cluster, wrong, "typo")?;
+    wait_until_named(cluster, wrong, right)?;
+    assert!(!has_added(cluster, wrong, began)?);
+    Ok(())
+}
+
+fn starts_in_slow_failover(cluster: &mut Cluster, [leader, wrong, right]: [&str; 3]) -> Outcome {
+    cluster.kill_daemon(leader)?;
+    // Otherwise the address would answer for the rest of its lifetime.
+    let vip = cluster.vip().to_string();
+    let flush = ["address", "flush", "dev", "eth0", "to", &vip];
+    cluster.host(leader)?.namespace().ip(&flush)?;
     let began = start_with_key(cluster, wrong, "typo")?;
     wait_until_named(cluster, wrong, right)?;
     assert!(!has_added(cluster, wrong, began)?);

@@ -62,7 +62,7 @@ pub(super) async fn refusals(vips: &[&VirtualIp]) -> BTreeMap<IpAddr, Refusal> {
 }
 
 async fn ask(vips: &[&VirtualIp]) -> Result<BTreeMap<IpAddr, Refusal>, Error> {
-    let ways = |tables: &Tables| vips.iter().map(|vip| way(tables, vip)).collect();
+    let ways = |tables: &Tables| vips.iter().map(|vip| way(tables, vip, vips)).collect();
     let ways: Vec<_> = Netlink::open()?.look(ways).await?;
     let mut questions = BTreeMap::new();
     for way in &ways {
@@ -92,7 +92,7 @@ async fn ask(vips: &[&VirtualIp]) -> Result<BTreeMap<IpAddr, Refusal>, Error> {
     Ok(join_all(refusals).await.into_iter().flatten().collect())
 }
 
-fn way(tables: &Tables, vip: &VirtualIp) -> Result<Way, Refusal> {
+fn way(tables: &Tables, vip: &VirtualIp, all: &[&VirtualIp]) -> Result<Way, Refusal> {
     let address = vip.address;
     let cannot = |why: &str| Refusal::CannotAsk(address, why.to_owned());
     if tables.count(address) > 0 {
@@ -120,7 +120,8 @@ fn way(tables: &Tables, vip: &VirtualIp) -> Result<Way, Refusal> {
     };
     let mut own = own_addresses(tables, link.index).map(|own| own.address);
     let own = own.find(|own| own.is_ipv4() == address.is_ipv4());
-    let named = [address].into_iter().chain(far_from(address));
+    let is_vip = |other: &IpAddr| all.iter().any(|vip| vip.address == *other);
+    let named = [address].into_iter().chain(far_from(address, is_vip));
     let named = named.filter_map(|address| {
         Some(Question {
             source: own.filter(IpAddr::is_ipv4)?,

@@ -10,8 +10,8 @@ use super::{Action, Core, DeadlineReason};
 use crate::election::status::{Doing, Occupant};
 use crate::election::time::Timestamp;
 
-/// How much longer than its lock-delay a failover takes, if heartbeats show that the leader is dead.
-const DETECTION: Duration = Duration::from_secs(1);
+/// What a failover takes besides the end of the leader's session and the lock-delay.
+const MARGIN: Duration = Duration::from_secs(1);
 
 /// How often a free address is asked for, as in RFC 5227.
 const PROBES: u32 = 3;
@@ -24,7 +24,7 @@ pub(super) struct FirstLeader {
     asked_at: Option<Timestamp>,
     /// How many probes were made in a row.
     probes: u32,
-    /// When the first probe was asked for since which nobody has answered.
+    /// When the first probe ended since which nobody has answered.
     silent_since: Option<Timestamp>,
     /// Since when that has lasted for long enough.
     unused_at: Option<Timestamp>,
@@ -89,11 +89,12 @@ impl Core {
             return;
         };
         own.probes = own.probes.saturating_add(1);
-        own.due = Some(now.max(asked_at + interval));
+        own.due = Some(now + interval);
         if found.is_some() {
             (own.occupant, own.silent_since, own.unused_at) = (found, None, None);
             own.answered.get_or_insert((now, now)).1 = now;
-        } else if asked_at >= *own.silent_since.get_or_insert(asked_at) + needed {
+        // A question may leave long after it was asked for, so the silence counts from its end.
+        } else if asked_at >= *own.silent_since.get_or_insert(now) + needed {
             own.unused_at.get_or_insert(now);
         }
     }
@@ -106,21 +107,25 @@ impl Core {
             && !self.troubles.contains_key(&Doing::Renewing)
     }
 
-    /// Returns how long a failover may take in a group with this host's settings. Once that group is known to be there,
-    /// that is at least until the store ends a session, after twice its TTL. The longer it has been there, the less likely
+    /// Once the other group is known to be there, its slowest failover counts. The longer it has been there, the less likely
     /// it has gone for good: its hosts may wait for a service to be promoted, or for a leader whose voters are lost.
     fn needed_silence(&self) -> Duration {
-        let usual = self.probe_interval() * (PROBES - 1);
-        let terms = &self.params.terms;
         match self.first_leader.answered {
             Some((first, last)) => {
-                usual + terms.ttl() * 2 + last.since(first).min(terms.unlisted_wait())
+                self.failover_time(None) + last.since(first).min(self.params.terms.unlisted_wait())
             }
-            None => usual,
+            None => self.failover_time(self.params.options.liveness_ttl),
         }
     }
 
+    /// Returns how long a group with this host's settings takes to replace a daemon that only the store finds dead: by its
+    /// liveness check, or else after twice the TTL.
+    fn failover_time(&self, liveness_ttl: Option<Duration>) -> Duration {
+        let terms = &self.params.terms;
+        liveness_ttl.unwrap_or(terms.ttl() * 2) + terms.lock_delay() + MARGIN
+    }
+
     fn probe_interval(&self) -> Duration {
-        (self.params.terms.lock_delay() + DETECTION) / (PROBES - 1)
+        self.failover_time(self.params.options.liveness_ttl) / (PROBES - 1)
     }
 }

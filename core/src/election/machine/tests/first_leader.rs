@@ -6,11 +6,19 @@ use crate::election::lock::{FORCED, VACANT};
 use crate::election::status::Occupant;
 
 fn seeing(lock: LockRead) -> Bench {
+    seeing_with(lock, Some(D))
+}
+
+fn seeing_with(lock: LockRead, liveness_ttl: Option<Duration>) -> Bench {
     let mut params = params(LeaseTerms::managed(D, T));
     params.options.probes = true;
+    params.options.liveness_ttl = liveness_ttl;
     let mut bench = Bench::of(params);
     bench.off();
     bench.answer_read(lock.clone());
+    if liveness_ttl.is_some() {
+        bench.answer("RegisterLivenessCheck", Ok(Answer::Done));
+    }
     bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("ours"))));
     bench.answer_read(lock);
     bench
@@ -37,8 +45,19 @@ fn asks_within(bench: &mut Bench, millis: u64, answers: bool) -> bool {
 
 #[test]
 fn a_free_address_is_taken_when_a_failover_would_be_over() {
+    for (liveness_ttl, failover) in [(Some(D), 7_000), (None, 24_000)] {
+        let mut bench = seeing_with(left(5, VACANT, None), liveness_ttl);
+        assert!(!asks_within(&mut bench, failover - 100, false));
+        assert!(asks_within(&mut bench, 200, false));
+    }
+}
+
+#[test]
+fn the_time_before_a_late_question_was_answered_is_no_silence() {
     let mut bench = first();
-    assert!(!asks_within(&mut bench, 3_900, false));
+    assert!(bench.probe.is_some());
+    bench.pass(T);
+    assert!(!asks_within(&mut bench, 6_900, false));
     assert!(asks_within(&mut bench, 200, false));
 }
 
@@ -49,7 +68,7 @@ fn an_address_that_has_answered_must_be_silent_for_the_slowest_failover() {
         assert!(!asks_within(&mut bench, answers * 1_000, true));
         assert!(!asks_within(&mut bench, silent * 1_000, false));
         assert!(bench.machine.status().occupant.is_some());
-        assert!(asks_within(&mut bench, 2_000, false));
+        assert!(asks_within(&mut bench, 7_000, false));
         assert_eq!(bench.machine.status().occupant, None);
     }
 }
@@ -59,7 +78,7 @@ fn a_time_in_which_this_host_was_frozen_is_no_silence() {
     let mut bench = first();
     assert!(!asks_within(&mut bench, 3_000, false));
     bench.now = bench.now + T;
-    assert!(!asks_within(&mut bench, 3_900, false));
+    assert!(!asks_within(&mut bench, 6_900, false));
     assert!(asks_within(&mut bench, 200, false));
 }
 
@@ -71,7 +90,7 @@ fn a_time_without_the_store_is_no_silence() {
     assert!(!asks_within(&mut bench, 60_000, false));
     bench.answer("RenewSession", Ok(Answer::Done));
     assert!(!asks_within(&mut bench, 25_000, false));
-    assert!(asks_within(&mut bench, 5_000, false));
+    assert!(asks_within(&mut bench, 7_000, false));
 }
 
 #[test]
