@@ -41,7 +41,6 @@ use std::{fmt, io};
 use nix::ifaddrs::getifaddrs;
 use tracing::Level;
 use vip_store::access::Access;
-use vip_store::consul::{BuildError, Transport};
 #[doc(hidden)]
 pub use {vip_core::vip::announce::Announcing, vip_store::access as consul};
 
@@ -360,12 +359,6 @@ fn with_unknown_keys(mut problems: Vec<Problem>, warnings: Vec<Warning>) -> Vec<
 }
 
 impl Config {
-    /// Prepares what requests to the store need, without connecting.
-    pub(crate) fn transport(&self) -> Result<Transport, BuildError> {
-        let keys = self.groups.iter().map(|group| group.trigger_key.clone());
-        Transport::of(&self.access, self.borrows_token().then(|| keys.collect()))
-    }
-
     /// Returns whether the token is `consul-token` of a file, which is meant for vip-manager.
     pub(crate) const fn borrows_token(&self) -> bool {
         self.borrows_token

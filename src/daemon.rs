@@ -12,6 +12,7 @@ mod reload;
 mod reservations;
 mod spread;
 mod stop;
+pub(crate) mod store;
 mod supervisor;
 mod threads;
 mod words;
@@ -31,9 +32,7 @@ use vip_base::clock::BootClock;
 use vip_base::runtime_thread::RuntimeThread;
 use vip_core::election::health::Health;
 use vip_core::election::voters::MachineId;
-use vip_store::consul::owner::SharedLooks;
-use vip_store::consul::{BuildError, Client, ConsulBackend, token};
-use vip_store::hub::Hub;
+use vip_store::connection::Connection;
 
 use self::common::Common;
 pub(crate) use self::common::terms;
@@ -47,6 +46,7 @@ use self::reload::Reloading;
 pub use self::reload::Reread;
 use self::reservations::AddressReservations;
 use self::stop::{Stop, stalled};
+use self::store::AccessError;
 use self::supervisor::FailurePolicy;
 use self::threads::CrowdThreads;
 pub use self::threads::set_up_heap;
@@ -73,9 +73,9 @@ const CLIENTS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Why the daemon could not start, or ended by itself.
 #[derive(Debug, Error)]
 pub enum Error {
-    /// The Consul client could not be created from the configuration.
+    /// The connection to the store could not be prepared from the configuration.
     #[error("preparing the connection to consul")]
-    Client(#[from] BuildError),
+    Client(#[from] AccessError),
     /// No netlink socket or no packet socket could be opened.
     #[error("opening the connection to the kernel's addresses")]
     Netlink(#[source] vip_netlink::Error),
@@ -177,7 +177,7 @@ async fn supervise(
         Some(presence) => presence.lock_directory(&config, &directory).await?,
         None => None,
     };
-    let client = Client::of(config.transport()?, network.clone());
+    let store = store::connect(&config, network.clone())?;
     let (health_tx, health) = watch::channel(Health::Unknown);
     let checks = health::GroupChecks::default();
     let (hooks_tx, hooks) = watch::channel(config.hooks.clone());
@@ -193,7 +193,7 @@ async fn supervise(
         false => None,
     };
     let clients = kernel.as_ref().and_then(|kernel| kernel.clients.clone());
-    let peer_network = PeerNetwork::open(&config, client.clone(), kernel.as_ref()).await;
+    let peer_network = PeerNetwork::open(&config, store.clone(), kernel.as_ref()).await;
     if let Some(delivering) = peer_network.deliver() {
         match &network {
             Some(network) => beside.spawn_on(delivering, network.runtime()),
@@ -213,9 +213,7 @@ async fn supervise(
         directory,
         prober: Arc::new(Prober::new(kernel.clone())),
         disk: Disk::start().map_err(Error::Threads)?,
-        client: client.clone(),
-        hub: Hub::new(ConsulBackend::new(client.clone())),
-        owner_looks: SharedLooks::new(client.clone()),
+        store: store.clone(),
         process: group_runtime::random(),
         machine: machine(&config),
         kernel,
@@ -240,7 +238,7 @@ async fn supervise(
         (_, _) => ("all".to_owned(), FailurePolicy::IsTriedAgain),
     };
     let (health, sources) = watch::channel(health::Sources::of(&config));
-    let asked = client.clone();
+    let asked = store.clone();
     beside.spawn(
         async move { health::run_for_groups(&name, sources, &checks, asked, health_tx).await },
     );
@@ -249,20 +247,20 @@ async fn supervise(
     if network.is_some() {
         beside.spawn(threads::trim_heap());
     }
-    beside.spawn(token::follow(client.clone()));
+    beside.spawn(store.clone().follow_credentials());
     beside.spawn(logging.repeats().clone().run());
     beside.spawn(systemd.clone().show(board.clone()));
     beside.spawn(systemd.clone().feed(board.clone()));
     let (spread, spreads) = watch::channel(config.spread);
-    beside.spawn(spread::run(board.clone(), client.clone(), spreads));
-    beside.spawn(words::run(board.words(), client.clone()));
+    beside.spawn(spread::run(board.clone(), store.clone(), spreads));
+    beside.spawn(words::run(board.words(), store.clone()));
     let (listen, listened) = watch::channel(config.listen);
     beside.spawn(serve::serve_tcp(listened, board));
     let (wanted, mut newest) = watch::channel(config.groups.clone());
     let reloading = Reloading {
         reread,
         in_force: config,
-        client,
+        store,
         groups: wanted,
         health,
         hooks: hooks_tx,

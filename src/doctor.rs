@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use thiserror::Error;
 use vip_store::access::Endpoint;
-use vip_store::consul::{BuildError, Client, GOES_WITHOUT_TOKEN};
+use vip_store::consul::{BuildError, GOES_WITHOUT_TOKEN};
 
 use self::consul::Wanted;
 use self::report::{Findings, Report};
@@ -75,7 +75,7 @@ pub fn run(
         .enable_all()
         .build()
         .map_err(Error::Runtime)?;
-    let client = Client::of(config.transport()?, None);
+    let client = crate::daemon::store::client(config)?;
     let facts = runtime.block_on(gather::look(config, &client, host_name));
     runtime.shutdown_background();
     let health = gather::health::look(config, &facts.host, user).map_err(Error::Runtime)?;

@@ -10,7 +10,6 @@
 //! takes. If the timeout is longer than the interval, a try that runs into it counts with the
 //! timeout instead.
 
-mod agent;
 mod checks;
 mod command;
 mod drain;
@@ -19,6 +18,7 @@ mod poll;
 mod polled;
 mod probe;
 mod rise;
+mod store_checks;
 mod url;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,16 +26,17 @@ use std::future;
 
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
-use vip_core::election::call::Failure;
 use vip_core::election::check::GRACE;
 use vip_core::election::health::Health;
-use vip_store::consul::Client;
+use vip_store::connection::Connection;
 
+pub use self::checks::{look_for_maintenance, run};
 use self::command::CommandProbe;
 use self::judge::Wanted;
 pub(crate) use self::poll::GroupChecks;
 pub use self::probe::ProbeResult;
 use self::probe::{Ask, report_change};
+use self::store_checks::{Report, StoreChecks};
 use self::url::UrlProbe;
 use crate::config::{CheckMode, Config, Probe, ProbeTarget};
 use crate::logging::TRANSITION;
@@ -76,31 +77,17 @@ impl Sources {
     }
 }
 
-/// Publishes this host's health until all receivers are gone. If it is aborted, it leaves no
-/// process behind.
-///
-/// The sources may change meanwhile. A new probe starts with the last known health, so that its
-/// first answer alone decides nothing.
-pub async fn run(
-    group: &str,
-    sources: watch::Receiver<Sources>,
-    client: Client,
-    sender: watch::Sender<Health>,
-) {
-    run_for_groups(group, sources, &GroupChecks::default(), client, sender).await;
-}
-
 /// Does the same as [`run`], and also publishes the health of the groups that have subscribed to a
 /// check.
 pub(crate) async fn run_for_groups(
     group: &str,
     sources: watch::Receiver<Sources>,
     groups: &GroupChecks,
-    client: Client,
+    store: impl Connection + StoreChecks,
     sender: watch::Sender<Health>,
 ) {
     let (probed, probe) = watch::channel(Health::Unknown);
-    let catalog = checks::Report::default();
+    let catalog = Report::default();
     let (drained, drains) = watch::channel(Health::Unknown);
     let (polled, checks) = watch::channel(BTreeMap::new());
     let parts = [probe, catalog.maintenance.subscribe(), drains];
@@ -109,9 +96,9 @@ pub(crate) async fn run_for_groups(
         // Each part runs before those that read it, so that no sum is published of half a change.
         biased;
         () = follow_probes(sources.clone(), &probed) => {}
-        () = follow_checks(group, sources.clone(), &client, &catalog) => {}
-        () = follow_drains(group, sources.clone(), &client, &drained) => {}
-        () = poll::follow(wanted, groups, catalog.check.subscribe(), &client, &polled) => {}
+        () = follow_checks(group, sources.clone(), &store, &catalog) => {}
+        () = follow_drains(group, sources.clone(), &store, &drained) => {}
+        () = poll::follow(wanted, groups, catalog.check.subscribe(), store.agent(), &polled) => {}
         () = publish_sums(group, sources.clone(), parts, checks, groups, &sender) => {}
         () = sender.closed() => {}
     }
@@ -129,22 +116,6 @@ pub async fn try_once(probe: &Probe, user: Option<(u32, u32)>) -> ProbeResult {
     }
 }
 
-/// Asks Consul once whether this host's node, or the service of this check, is in maintenance. The
-/// state of the check itself does not matter.
-///
-/// # Errors
-/// As [`Failure`] says.
-pub async fn look_for_maintenance(
-    check_id: Option<&str>,
-    client: &Client,
-) -> Result<Health, Failure> {
-    let wanted = Wanted {
-        check_id: check_id.map(str::to_owned),
-        mode: CheckMode::Session,
-    };
-    checks::look(&wanted, client).await
-}
-
 async fn follow_probes(mut sources: watch::Receiver<Sources>, report: &watch::Sender<Health>) {
     loop {
         let probe = sources.borrow_and_update().probe.clone();
@@ -158,13 +129,13 @@ async fn follow_probes(mut sources: watch::Receiver<Sources>, report: &watch::Se
 async fn follow_checks(
     group: &str,
     mut sources: watch::Receiver<Sources>,
-    client: &Client,
-    report: &checks::Report,
+    store: &impl StoreChecks,
+    report: &Report,
 ) {
     loop {
         let now = sources.borrow_and_update().wanted();
         tokio::select! {
-            () = checks::follow(group, &now, client, report) => {}
+            () = store.follow_catalog(group, &now, report) => {}
             () = until(&mut sources, |sources| sources.wanted() != now) => {}
         }
     }
@@ -173,13 +144,13 @@ async fn follow_checks(
 async fn follow_drains(
     group: &str,
     mut sources: watch::Receiver<Sources>,
-    client: &Client,
+    store: &impl Connection,
     report: &watch::Sender<Health>,
 ) {
     loop {
         let values = sources.borrow_and_update().trigger_values.clone();
         tokio::select! {
-            () = drain::follow(group, &values, client, report) => {}
+            () = drain::follow(group, &values, store, report) => {}
             () = until(&mut sources, |sources| sources.trigger_values != values) => {}
         }
     }

@@ -51,7 +51,7 @@ use std::time::Duration;
 use thiserror::Error;
 use tokio::signal::ctrl_c;
 use vip_core::election::call::{Failure, FailureKind};
-use vip_store::consul::{BuildError, Client};
+use vip_store::consul::BuildError;
 
 pub use self::consent::Consent;
 pub use self::daemon_files::configuration_in_force;
@@ -232,7 +232,7 @@ pub fn run(
     }
     let operator = Operator {
         inspector: Inspector {
-            client: Client::of(config.transport()?, None),
+            client: crate::daemon::store::client(config)?,
             directories,
         },
         groups: &groups,

@@ -15,15 +15,13 @@ use vip_core::election::machine::Options;
 use vip_core::election::note::PreviousSession;
 use vip_core::election::voters::MachineId;
 use vip_core::sharing::{CHANGES, OPERATIONS};
-use vip_store::consul::head_start::ProvenLock;
-use vip_store::consul::owner::{Guarded, SharedLooks};
-use vip_store::consul::{Binding, BindingSettings, Client, ConsulBackend};
-use vip_store::hub::Hub;
+use vip_store::connection::{BindingSettings, Connection, ProvenLock, Published};
 
 use super::group_runtime::GroupRuntime;
 use super::host::HostLocks;
 use super::peer_network::PeerNetwork;
 use super::reservations::{AddressReservation, AddressReservations};
+use super::store::StoreConnection;
 use super::{Error, setup};
 use crate::config::{
     CheckMode, Config, Group, Hooks, KernelLease, LongTimes, MOST_PROMPT_GROUPS,
@@ -60,9 +58,7 @@ pub(super) struct Common {
     pub(super) config: Config,
     pub(super) directory: RuntimeDirectory,
     pub(super) disk: Disk,
-    pub(super) client: Client,
-    pub(super) hub: Hub<ConsulBackend>,
-    pub(super) owner_looks: Arc<SharedLooks>,
+    pub(super) store: StoreConnection,
     /// A random number of this process, which is part of its session names.
     pub(super) process: u64,
     /// The machine that this host runs on, if its groups vouch for leaders and rely on that.
@@ -189,22 +185,19 @@ impl Common {
             machine: self.machine(),
             witness: self.config.address_options.is_witness,
         };
-        let binding = Binding::new(self.client.clone(), terms_of_session)
-            .with_reason_source(move || seen.borrow().public_reason())
-            .with_since_source(move || role.borrow().since)
-            .with_addresses(options.addresses)
-            .with_vips(Arc::clone(&options.vips));
+        let published = Published {
+            addresses: options.addresses,
+            vips: Arc::clone(&options.vips),
+            reason: Box::new(move || seen.borrow().public_reason()),
+            since: Box::new(move || role.borrow().since),
+        };
         Ok(GroupRuntime {
             group: Arc::clone(configured),
             terms,
             options,
             peers,
             health: self.health_of(group),
-            store: Guarded::new(
-                self.hub.enter(binding, &before),
-                group.name(),
-                &self.owner_looks,
-            ),
+            store: self.store.bind(terms_of_session, published, &before),
             memory,
             previous_session: before,
             process: self.process,

@@ -15,15 +15,13 @@ use vip_core::election::lease::LeaseTerms;
 use vip_core::election::machine::{Options, Params};
 use vip_core::election::note::PreviousSession;
 use vip_core::election::status::{Occupant, Outcome};
-use vip_store::consul::ConsulBackend;
-use vip_store::consul::head_start::ProvenLock;
-use vip_store::consul::owner::Guarded;
-use vip_store::hub::GroupClient;
+use vip_store::connection::ProvenLock;
 use vip_store::session_name::session_name;
 
 use super::Error;
 use super::peer_network::GroupPeers;
 use super::reservations::AddressReservation;
+use super::store::GroupStore;
 use crate::clients;
 use crate::config::Group;
 use crate::driver::{self, Environment};
@@ -50,7 +48,7 @@ pub(super) struct GroupRuntime {
     pub(super) options: Options,
     pub(super) peers: Option<GroupPeers>,
     pub(super) health: watch::Receiver<Health>,
-    pub(super) store: Guarded<GroupClient<ConsulBackend>>,
+    pub(super) store: GroupStore,
     pub(super) memory: Option<SessionWriter>,
     /// What the previous process on this host left of the group's session.
     pub(super) previous_session: PreviousSession,

@@ -9,10 +9,11 @@ use tokio::task::{JoinSet, consume_budget};
 use tokio::time::timeout;
 use tracing::{info, warn};
 use vip_base::clock;
-use vip_store::consul::head_start::{self, ProvenLock};
+use vip_store::connection::{Connection, ProvenLock};
 
 use super::common::Common;
 use super::stop::Stop;
+use super::store::StoreConnection;
 use super::supervisor::{FailurePolicy, GroupSupervisor, about};
 use super::{Error, stop};
 use crate::config::{Group, Hooks};
@@ -134,7 +135,7 @@ impl Groups {
     async fn prepare(&mut self, new: &mut [GroupSupervisor]) -> Result<(), Error> {
         let is_starting = std::mem::take(&mut self.is_starting);
         let mut taken = Vec::new();
-        for some in new.chunks_mut(head_start::LOCKS) {
+        for some in new.chunks_mut(StoreConnection::LOCKS_PER_PROOF) {
             let mut locks = Vec::new();
             for supervisor in some {
                 taken.extend(supervisor.prepare().await?);
@@ -168,12 +169,12 @@ impl Groups {
         if !self.common.is_crowded() {
             return;
         }
-        let (client, looks) = (self.common.client.clone(), Arc::clone(&self.looks));
-        self.common.client.spawn(async move {
+        let (store, looks) = (self.common.store.clone(), Arc::clone(&self.looks));
+        self.common.store.spawn(async move {
             let _turn = looks.acquire().await;
             // Groups that run by now have dropped theirs, and look themselves.
             if locks.iter().any(|lock| Arc::strong_count(&lock.proof) > 1) {
-                head_start::prove(&client, &locks).await;
+                store.prove_abandoned(&locks).await;
             }
         });
     }

@@ -19,8 +19,9 @@ use vip_core::election::peer::{self, Datagram};
 use vip_core::election::session::SessionId;
 use vip_core::election::time::Timestamp;
 use vip_netlink::Netlink;
-use vip_store::consul::Client;
+use vip_store::connection::Connection;
 
+use super::store::StoreConnection;
 use crate::config::{Config, Group, Vip};
 use crate::peers::contact::{self, OwnAddress};
 use crate::peers::own;
@@ -35,7 +36,7 @@ use crate::vip::shared_kernel::SharedKernel;
 /// checks at once.
 const ADDRESS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often to look whether Consul's own leader runs on this host.
+/// How often to look whether the store's own leader runs on this host.
 const STORE_LEADER_INTERVAL: Duration = Duration::from_secs(2);
 
 /// What the groups of a process share to talk to other hosts.
@@ -58,8 +59,8 @@ struct OwnContact {
     managed: Option<(Arc<Netlink>, Arc<Reach>)>,
     /// The virtual IPs, which are never published.
     vips: Mutex<Arc<BTreeSet<IpAddr>>>,
-    consul: Vec<IpAddr>,
-    client: Client,
+    store_addresses: Vec<IpAddr>,
+    store: StoreConnection,
     /// Whether this host only vouches for leaders. It need not be on the network of the address.
     is_witness: bool,
     /// What each running group publishes.
@@ -77,7 +78,7 @@ struct Published {
 impl PeerNetwork {
     pub(super) async fn open(
         config: &Config,
-        client: Client,
+        store: StoreConnection,
         kernel: Option<&Arc<SharedKernel>>,
     ) -> Self {
         let socket = match config.peers {
@@ -107,7 +108,7 @@ impl PeerNetwork {
             Some(clients) => socket.with_lists(move |part| clients.heard(part)),
             None => socket,
         });
-        let consul = config.access.endpoints.iter();
+        let endpoints = config.access.endpoints.iter();
         let interval = config.peers.map(|peers| peers.interval);
         let managed = kernel.map(|kernel| {
             let reach = Reach::new(
@@ -130,9 +131,9 @@ impl PeerNetwork {
                 listen: socket.as_ref().map(PeerSocket::listen),
                 managed,
                 vips: Mutex::default(),
-                client,
+                store,
                 is_witness: config.address_options.is_witness,
-                consul: consul.filter_map(|endpoint| endpoint.ip()).collect(),
+                store_addresses: endpoints.filter_map(|endpoint| endpoint.ip()).collect(),
                 published: Mutex::default(),
             }),
             socket,
@@ -241,12 +242,8 @@ impl PeerNetwork {
         };
         let look = async move {
             loop {
-                let client = own.client.clone();
-                let leader = client.raft_leader(STORE_LEADER_INTERVAL).await;
-                let leader = leader.ok().flatten();
-                let leader = leader.and_then(|leader| leader.parse::<SocketAddr>().ok());
-                if let Some(leader) = leader {
-                    looks.set_beside_store_leader(own::has_address(leader.ip()));
+                if let Ok(Some(leader)) = own.store.store_leader(STORE_LEADER_INTERVAL).await {
+                    looks.set_beside_store_leader(own::has_address(leader));
                 }
                 tokio::time::sleep(STORE_LEADER_INTERVAL).await;
             }
@@ -259,7 +256,7 @@ impl OwnContact {
     /// Returns the addresses that this host's own one is looked up by. A witness may have its Consul
     /// on the same machine and no default route, but it reaches the hosts that have the virtual IP.
     fn towards(&self) -> Vec<IpAddr> {
-        let mut towards = self.consul.clone();
+        let mut towards = self.store_addresses.clone();
         if self.is_witness {
             towards.extend(lock(&self.vips).iter());
         }
@@ -434,9 +431,9 @@ impl Peers for GroupPeers {
                 // answers. A leader is deposed only after Consul has shown it as the leader during
                 // its silence, so Consul has answered in that time.
                 Some(peer::Neighbours::Nobody) | None => {
-                    let consul = own.client.answered_from();
-                    consul
-                        .filter(|consul| own::goes_through(interface, consul.ip()))
+                    let store = own.store.answered_from();
+                    store
+                        .filter(|store| own::goes_through(interface, store.ip()))
                         .map(|_| peer::Neighbours::Others(clock::now()))
                         .or(found)
                 }

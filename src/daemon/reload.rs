@@ -1,6 +1,6 @@
 //! Applier: applies a new configuration while the elections run, either completely or not at all.
 //!
-//! A reload can change the groups, the access to Consul, the source of this host's health, the
+//! A reload can change the groups, the access to the store, the source of this host's health, the
 //! hooks, whether groups are spread, the address that serves the status, what the metrics say, and the
 //! format and level of the log. A group that has not changed keeps its session, lock and address.
 
@@ -14,9 +14,10 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tracing::{error, info, warn};
 use vip_base::calendar::rfc3339;
 use vip_base::error_chain::Chain;
-use vip_store::consul::{BuildError, Client, Transport};
+use vip_store::connection::Connection;
 
 use super::descriptors::OpenFiles;
+use super::store::{self, AccessError, StoreAccess, StoreConnection};
 use crate::config::{Config, Group, Hooks, MetricsDetail, Texts};
 use crate::health;
 use crate::logging::{Logging, TRANSITION};
@@ -33,7 +34,7 @@ pub(super) type ReloadRequest = oneshot::Sender<Result<(), Vec<String>>>;
 pub(super) struct Reloading {
     pub(super) reread: Reread,
     pub(super) in_force: Config,
-    pub(super) client: Client,
+    pub(super) store: StoreConnection,
     pub(super) groups: watch::Sender<Vec<Arc<Group>>>,
     pub(super) health: watch::Sender<health::Sources>,
     pub(super) hooks: watch::Sender<Hooks>,
@@ -67,7 +68,7 @@ impl Reloading {
             // On another thread, because a disk may be slow and a lease cannot wait.
             let reading = tokio::task::spawn_blocking(move || read(&reread));
             let outcome = match reading.await {
-                Ok(Ok((config, way))) => self.put_into_force(config, way),
+                Ok(Ok((config, access))) => self.put_into_force(config, access),
                 Ok(Err(refused)) => Err(refused.lines()),
                 Err(error) => Err(vec![format!("reading the configuration failed: {error}")]),
             };
@@ -81,7 +82,7 @@ impl Reloading {
         }
     }
 
-    fn put_into_force(&mut self, config: Config, way: Transport) -> Result<(), Vec<String>> {
+    fn put_into_force(&mut self, config: Config, access: StoreAccess) -> Result<(), Vec<String>> {
         let changes = self.in_force.restart_for(&config);
         if !changes.is_empty() {
             let changes = changes.into_iter();
@@ -92,7 +93,7 @@ impl Reloading {
             return Err(vec![too_few.to_string()]);
         }
         self.logging.change(&config.log);
-        self.client.replace_transport(way);
+        self.store.replace_access(access);
         self.groups.send_replace(config.groups.clone());
         self.health.send_replace(health::Sources::of(&config));
         self.hooks.send_replace(config.hooks.clone());
@@ -131,7 +132,7 @@ impl Reloading {
 /// Why a configuration cannot be used at all.
 enum Refused {
     Problems(Box<dyn Error + Send + Sync>),
-    Way(BuildError),
+    Access(AccessError),
 }
 
 impl Refused {
@@ -142,13 +143,13 @@ impl Refused {
                 let problems = Chain(problems.as_ref()).to_string();
                 problems.lines().map(str::to_owned).collect()
             }
-            Self::Way(error) => vec![Chain(error).to_string()],
+            Self::Access(error) => vec![Chain(error).to_string()],
         }
     }
 }
 
-fn read(reread: &Reread) -> Result<(Config, Transport), Refused> {
+fn read(reread: &Reread) -> Result<(Config, StoreAccess), Refused> {
     let config = reread().map_err(Refused::Problems)?;
-    let way = config.transport().map_err(Refused::Way)?;
-    Ok((config, way))
+    let access = store::access(&config).map_err(Refused::Access)?;
+    Ok((config, access))
 }

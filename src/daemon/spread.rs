@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info};
 use vip_core::election::balance::{self, Move, Placement};
-use vip_store::consul::Client;
+use vip_store::connection::Connection;
 
 use crate::status::Role;
 use crate::status::board::Board;
@@ -34,7 +34,7 @@ const SHARE: usize = 16;
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Keeps the groups spread for as long as it is polled, whenever `wanted` says so.
-pub(super) async fn run(board: Board, client: Client, mut wanted: watch::Receiver<bool>) {
+pub(super) async fn run(board: Board, store: impl Connection, mut wanted: watch::Receiver<bool>) {
     let (mut balancer, mut next) = (Balancer::default(), Instant::now());
     // A configuration that never changes again drops the sender.
     while *wanted.borrow_and_update() || wanted.changed().await.is_ok() {
@@ -56,7 +56,7 @@ pub(super) async fn run(board: Board, client: Client, mut wanted: watch::Receive
                 group,
                 to, "handing this group over, because {to} leads fewer than {from}"
             );
-            let asked = client.ask_for_switchover(&group, Some(&to), CALL_TIMEOUT);
+            let asked = store.request_switchover(&group, &to, CALL_TIMEOUT);
             if let Err(error) = asked.await {
                 debug!(group, error = error.message, "cannot ask for the handover");
             }

@@ -16,7 +16,7 @@ use tracing::error;
 use vip_base::clock;
 use vip_base::error_chain::Chain;
 use vip_core::election::note::PreviousSession;
-use vip_store::consul::head_start::ProvenLock;
+use vip_store::connection::{GuardedStore, ProvenLock};
 
 use super::Error;
 use super::common::Common;
@@ -169,7 +169,7 @@ impl GroupSupervisor {
             }
         };
         let (stop, stopping) = oneshot::channel();
-        let foreign = Box::pin(member.store.until_foreign());
+        let foreign = GuardedStore::until_foreign(&member.store);
         let mut running = Box::pin(member.run(stopping));
         tokio::select! {
             ended = &mut running => {

@@ -21,7 +21,7 @@ use crate::config::{Config, MOST_PROMPT_GROUPS};
 use crate::process::privileges;
 
 /// The number of threads. Each kind of work that may hang has its share, so that nothing else waits
-/// for it: four for name lookups (`consul/names.rs`), one to start commands (`command.rs`), one for
+/// for it: four for name lookups (`store/src/names.rs`), one to start commands (`command.rs`), one for
 /// the token file and one for the configuration. The last one is left for short work.
 const COUNT: usize = 8;
 

@@ -1,4 +1,4 @@
-//! Applier: follows the checks that Consul's catalog has for this host's node.
+//! Applier: follows the checks that Consul has for this host's node.
 //!
 //! While Consul cannot be reached, its last answer stays valid: an outage of Consul concerns the
 //! session and the lease, not this host's health.
@@ -10,11 +10,15 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, warn};
 use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::health::Health;
-use vip_store::consul::Client;
 use vip_store::consul::agent::Check;
+use vip_store::consul::own_agent::OwnAgent;
+use vip_store::consul::{Client, ConsulConnection};
 
-use super::judge::{self, Listed, Wanted};
+use super::judge::{self, Listed, Shown, Wanted};
+use super::poll::GroupChecks;
 use super::probe::report_change;
+use super::store_checks::{Agent, Answer, Report, StoreChecks};
+use super::{Sources, run_for_groups};
 use crate::config::CheckMode;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -36,12 +40,61 @@ const TRIES: u32 = 3;
 /// token.
 const LONG_PAUSE: Duration = Duration::from_secs(5);
 
-/// What the catalog says.
-#[derive(Default)]
-pub(super) struct Report {
-    /// This host's health by the maintenance of its node and of the check's service.
-    pub(super) maintenance: watch::Sender<Health>,
-    pub(super) check: watch::Sender<Listed>,
+/// Publishes this host's health until all receivers are gone. If it is aborted, it leaves no
+/// process behind.
+///
+/// The sources may change meanwhile. A new probe starts with the last known health, so that its
+/// first answer alone decides nothing.
+pub async fn run(
+    group: &str,
+    sources: watch::Receiver<Sources>,
+    client: Client,
+    sender: watch::Sender<Health>,
+) {
+    let store = ConsulConnection::new(client);
+    run_for_groups(group, sources, &GroupChecks::default(), store, sender).await;
+}
+
+/// Asks Consul once whether this host's node, or the service of this check, is in maintenance. The
+/// state of the check itself does not matter.
+///
+/// # Errors
+/// As [`Failure`] says.
+pub async fn look_for_maintenance(
+    check_id: Option<&str>,
+    client: &Client,
+) -> Result<Health, Failure> {
+    let wanted = Wanted {
+        check_id: check_id.map(str::to_owned),
+        mode: CheckMode::Session,
+    };
+    let node = own_node(&wanted, client, &Report::default()).await?;
+    let read = client.node_checks(&node, 0, WATCH_WAIT, CALL_TIMEOUT);
+    Ok(judge::checks(&read.await?.checks, &wanted))
+}
+
+impl StoreChecks for ConsulConnection {
+    async fn follow_catalog(&self, group: &str, wanted: &Wanted, report: &Report) {
+        follow(group, wanted, self.client(), report).await;
+    }
+
+    fn agent(&self) -> impl Agent {
+        OwnAgent::new(self.client().clone())
+    }
+}
+
+impl Agent for OwnAgent {
+    fn ask(&mut self) {
+        Self::ask(self);
+    }
+
+    async fn answer(&mut self) -> Answer {
+        let answer = Self::answer(self).await;
+        Answer {
+            shown: answer.shown.as_ref().map(Shown::of),
+            was_interrupted: answer.was_interrupted,
+        }
+    }
 }
 
 impl Report {
@@ -60,7 +113,7 @@ impl Report {
 }
 
 /// Follows the checks for ever. If it is aborted, nothing is lost.
-pub(super) async fn follow(group: &str, wanted: &Wanted, client: &Client, report: &Report) {
+async fn follow(group: &str, wanted: &Wanted, client: &Client, report: &Report) {
     let mut known = Known::default();
     let mut tries = 0;
     loop {
@@ -98,13 +151,6 @@ pub(super) async fn follow(group: &str, wanted: &Wanted, client: &Client, report
             }
         }
     }
-}
-
-/// Reads the checks once.
-pub(super) async fn look(wanted: &Wanted, client: &Client) -> Result<Health, Failure> {
-    let node = own_node(wanted, client, &Report::default()).await?;
-    let read = client.node_checks(&node, 0, WATCH_WAIT, CALL_TIMEOUT);
-    Ok(judge::checks(&read.await?.checks, wanted))
 }
 
 fn warn_hidden(group: &str, error: &str) {

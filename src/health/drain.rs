@@ -1,6 +1,6 @@
 //! Applier: follows whether an operator has drained this host for all of its groups at once.
 //!
-//! While Consul cannot be reached, its last answer stays valid.
+//! While the store cannot be reached, its last answer stays valid.
 
 use std::collections::BTreeSet;
 use std::future;
@@ -11,9 +11,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, info};
 use vip_core::election::call::Failure;
 use vip_core::election::health::Health;
-use vip_store::consul::Client;
-use vip_store::consul::kv::Consistency;
-use vip_store::entries::{HOST_DRAINS, host_drain_key};
+use vip_store::connection::Connection;
 
 use super::probe::report_change;
 
@@ -26,14 +24,14 @@ const WATCH_TIMEOUT: Duration = Duration::from_secs(23);
 /// Consul ends the wait.
 const PACE: Duration = Duration::from_secs(1);
 
-/// The pause after Consul could not be asked.
+/// The pause after the store could not be asked.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// How many tries the first answer has before this host goes on without it. If nobody leads, that is
 /// worse than if a drained host does.
 const TRIES: u32 = 3;
 
-/// The pause after Consul refused to answer. A person has to change the token first.
+/// The pause after the store refused to answer. A person has to change the token first.
 const LONG_PAUSE: Duration = Duration::from_secs(60);
 
 /// Follows the drains of the host with these trigger values for ever. If it is aborted, nothing is
@@ -41,7 +39,7 @@ const LONG_PAUSE: Duration = Duration::from_secs(60);
 pub(super) async fn follow(
     group: &str,
     values: &BTreeSet<String>,
-    client: &Client,
+    store: &impl Connection,
     report: &watch::Sender<Health>,
 ) {
     if values.is_empty() {
@@ -50,7 +48,7 @@ pub(super) async fn follow(
     }
     let (mut tries, mut is_refused) = (0, false);
     loop {
-        let failure = read_on(values, client, report).await;
+        let failure = read_on(values, store, report).await;
         let is_unknown = *report.borrow() == Health::Unknown;
         if failure.is_final() {
             if !std::mem::replace(&mut is_refused, true) {
@@ -77,25 +75,18 @@ pub(super) async fn follow(
 /// Reads the drains until a read fails.
 async fn read_on(
     values: &BTreeSet<String>,
-    client: &Client,
+    store: &impl Connection,
     report: &watch::Sender<Health>,
 ) -> Failure {
     let (mut index, mut timeout) = (0, CALL_TIMEOUT);
     loop {
         let next = Instant::now() + PACE;
-        let read = client.watch_prefix(
-            HOST_DRAINS,
-            index,
-            WATCH_WAIT,
-            Consistency::Default,
-            timeout,
-        );
+        let read = store.watch_host_drains(index, WATCH_WAIT, timeout);
         let drains = match read.await {
             Ok(drains) => drains,
             Err(failure) => return failure,
         };
-        let keys: BTreeSet<String> = values.iter().map(|value| host_drain_key(value)).collect();
-        let is_drained = drains.entries.iter().any(|(key, _)| keys.contains(key));
+        let is_drained = !drains.hosts.is_disjoint(values);
         let health = if is_drained {
             Health::Drained
         } else {

@@ -1,15 +1,17 @@
 //! Pure: derives this host's health from its checks in Consul.
 
+use std::collections::BTreeMap;
+
 use vip_core::election::check::Seen;
 use vip_core::election::health::Health;
-use vip_store::consul::agent::{Check, CheckState};
+use vip_store::consul::agent::{AgentChecks, Check, CheckState};
 use vip_store::consul::rule::Rule;
 
 use crate::config::CheckMode;
 
 /// Which checks matter.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Wanted {
+pub(crate) struct Wanted {
     pub(super) check_id: Option<String>,
     pub(super) mode: CheckMode,
 }
@@ -51,6 +53,24 @@ impl Listed {
             id: wanted.check_id.clone(),
             health: hidden(wanted),
             seen: None,
+        }
+    }
+}
+
+/// The checks that this host's agent shows.
+pub(super) struct Shown {
+    /// Their states, by ID.
+    pub(super) states: BTreeMap<String, Seen>,
+    /// Differs between two answers if other checks may be hidden in one of them.
+    pub(super) rights: u64,
+}
+
+impl Shown {
+    pub(super) fn of(answer: &AgentChecks) -> Self {
+        let checks = answer.checks.iter();
+        Self {
+            states: checks.map(|it| (it.id.clone(), state(it))).collect(),
+            rights: answer.rights,
         }
     }
 }
@@ -109,10 +129,12 @@ pub(super) fn checks(checks: &[Check], wanted: &Wanted) -> Health {
 }
 
 /// Returns the state of one of these checks.
-pub(super) fn seen(checks: &[Check], id: &str) -> Seen {
-    let Some(check) = checks.iter().find(|check| check.id == id) else {
-        return Seen::Missing;
-    };
+fn seen(checks: &[Check], id: &str) -> Seen {
+    let check = checks.iter().find(|check| check.id == id);
+    check.map_or(Seen::Missing, state)
+}
+
+fn state(check: &Check) -> Seen {
     match check.state {
         CheckState::Passing | CheckState::Warning => Seen::Passing,
         CheckState::Critical => Seen::Critical {

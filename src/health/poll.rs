@@ -9,12 +9,11 @@ use tokio::time::{MissedTickBehavior, interval};
 use vip_base::clock;
 use vip_core::election::check::POLL_INTERVAL;
 use vip_core::election::health::Health;
-use vip_store::consul::Client;
 
-use super::agent::{Answer, OwnAgent};
 use super::judge::{Listed, Wanted};
 use super::polled::PolledCheck;
 use super::probe::report_change;
+use super::store_checks::{Agent, Answer};
 use crate::config::CheckMode;
 
 /// The checks that groups depend on, by ID. Each has a channel for the health of these groups.
@@ -49,10 +48,9 @@ pub(super) async fn follow(
     wanted: impl Fn() -> Wanted,
     groups: &GroupChecks,
     mut catalog: watch::Receiver<Listed>,
-    client: &Client,
+    mut agent: impl Agent,
     report: &watch::Sender<BTreeMap<String, Health>>,
 ) {
-    let mut agent = OwnAgent::new(client.clone());
     let mut subscriptions = groups.0.subscribe();
     let mut polls = interval(POLL_INTERVAL);
     polls.set_missed_tick_behavior(MissedTickBehavior::Delay);

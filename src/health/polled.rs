@@ -5,9 +5,8 @@ use std::time::Duration;
 use vip_core::election::check::{CheckJudge, Seen, Verdict};
 use vip_core::election::health::Health;
 use vip_core::election::time::Timestamp;
-use vip_store::consul::agent::AgentChecks;
 
-use super::judge::{self, Listed};
+use super::judge::{self, Listed, Shown};
 use crate::config::CheckMode;
 
 /// How long a check that passed may be missing, or critical without output, before that counts. An
@@ -19,7 +18,7 @@ pub(super) struct PolledCheck {
     id: String,
     judge: CheckJudge,
     blip_since: Option<Timestamp>,
-    /// The [`AgentChecks::rights`] with which the check was last visible.
+    /// The [`Shown::rights`] with which the check was last visible.
     rights: Option<u64>,
 }
 
@@ -39,14 +38,14 @@ impl PolledCheck {
     }
 
     /// Takes an answer of the agent; `None` if it has refused to show its checks.
-    pub(super) fn take(&mut self, now: Timestamp, shown: Option<&AgentChecks>, listed: &Listed) {
+    pub(super) fn take(&mut self, now: Timestamp, shown: Option<&Shown>, listed: &Listed) {
         let Some(shown) = shown else {
             if !self.judge.was_seen() {
                 self.judge.saw(now, Seen::Missing);
             }
             return;
         };
-        let seen = judge::seen(&shown.checks, &self.id);
+        let seen = shown.states.get(&self.id).cloned().unwrap_or(Seen::Missing);
         if seen != Seen::Missing {
             self.rights = Some(shown.rights);
         } else if self.rights.take_if(|old| *old != shown.rights).is_some() {
@@ -98,7 +97,6 @@ impl PolledCheck {
 #[cfg(test)]
 mod tests {
     use vip_core::election::check::POLL_INTERVAL;
-    use vip_store::consul::agent::{Check, CheckState};
 
     use super::*;
 
@@ -110,14 +108,6 @@ mod tests {
             health: judge::missing("db"),
             seen: in_catalog,
         };
-        let check = |state| Check {
-            id: "db".to_owned(),
-            node: "n".to_owned(),
-            service: None,
-            state,
-            output: String::new(),
-            notes: String::new(),
-        };
         let mut now = Timestamp::ZERO;
         let mut polled = PolledCheck::new("db", now);
         let play = |answer| {
@@ -125,13 +115,16 @@ mod tests {
             if answer == 'r' {
                 polled.interrupted(now);
             }
-            let checks = match answer {
-                'p' => vec![check(CheckState::Passing)],
-                's' => vec![check(CheckState::Critical)],
-                _ => Vec::new(),
+            let state = match answer {
+                'p' => Some(Seen::Passing),
+                's' => Some(Seen::Critical {
+                    output: String::new(),
+                }),
+                _ => None,
             };
+            let states = state.into_iter().map(|it| ("db".to_owned(), it)).collect();
             let rights = u64::from(answer == 't');
-            polled.take(now, Some(&AgentChecks { checks, rights }), &listed);
+            polled.take(now, Some(&Shown { states, rights }), &listed);
             match polled.health(now, mode, &listed) {
                 Health::Good => '+',
                 Health::Unknown | Health::Stale => '?',

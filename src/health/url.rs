@@ -7,7 +7,7 @@ use std::time::Duration;
 use reqwest::redirect;
 use tokio::task::spawn_blocking;
 use url::{Host, Url};
-use vip_store::consul::NamedHost;
+use vip_store::names::NamedHost;
 
 use super::probe::{Ask, ProbeResult, too_late};
 

@@ -6,22 +6,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
+pub use vip_store::reason::HostWord;
 
 /// How long what was read counts.
 const FRESH: Duration = Duration::from_secs(60);
-
-/// What a host says about itself.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HostWord {
-    /// Its trigger value.
-    pub host: String,
-    /// The group that it speaks of. A process that takes part in several may name only one of them.
-    pub group: String,
-    /// Whether its daemon lives, as far as Consul knows.
-    pub is_alive: bool,
-    /// Why it would not lead, if it says so.
-    pub why: Option<String>,
-}
 
 /// What all hosts say about themselves.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -12,6 +12,7 @@ mod binding;
 mod blocking;
 mod client;
 mod connect;
+mod connection;
 mod deadline;
 mod endpoint;
 mod error;
@@ -19,8 +20,8 @@ mod exchange;
 pub mod head_start;
 pub mod kv;
 pub mod lock;
-mod names;
 mod orders;
+pub mod own_agent;
 pub mod owner;
 pub mod probe;
 mod reload;
@@ -40,13 +41,17 @@ mod transport;
 pub mod txn;
 
 pub use backend::ConsulBackend;
-pub use binding::{Binding, BindingSettings};
+pub use binding::Binding;
 pub use blocking::WATCH_TIMEOUT;
 pub use client::Client;
 pub use client::borrowed_token::GOES_WITHOUT_TOKEN;
+pub use connection::ConsulConnection;
 pub use endpoint::BuildError;
-pub use names::NamedHost;
 pub use transport::Transport;
+
+pub use crate::connection::BindingSettings;
+#[doc(hidden)]
+pub use crate::names::NamedHost;
 
 /// The name of the services whose check is the liveness check of a daemon.
 pub const LIVENESS_SERVICE: &str = "vip-elector";

@@ -3,17 +3,20 @@
 //! The driver of a group only uses the trait [`Store`]. All groups of a process share their access
 //! to the store: [`vip_core::sharing`] combines their calls into fewer requests, and [`hub`] sends these
 //! requests through a [`Backend`]. There is one backend for each kind of store; the one for Consul
-//! is in [`crate::consul`].
+//! is in [`crate::consul`]. What a daemon needs beside the calls of its elections is in
+//! [`connection::Connection`].
 //!
 //! The keys below a trigger key have the same format in every store; `entries.rs` reads and writes
 //! it. `folder.rs` caches what a store that can list keys has shown about many groups at once.
 #![forbid(unsafe_code)]
 
 pub mod access;
+pub mod connection;
 pub mod consul;
 pub mod entries;
 mod folder;
 pub mod hub;
+pub mod names;
 pub mod reason;
 pub mod secret;
 pub mod session_name;

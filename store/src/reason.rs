@@ -8,3 +8,25 @@ pub struct NotLeadingReason {
     /// Since when the reason applies, even if its wording has changed since; in RFC 3339.
     pub since: String,
 }
+
+/// What a host says about itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HostWord {
+    /// Its trigger value.
+    pub host: String,
+    /// The group that it speaks of. A process that takes part in several may name only one of them.
+    pub group: String,
+    /// Whether its daemon lives, as far as the store knows.
+    pub is_alive: bool,
+    /// Why it would not lead, if it says so.
+    pub why: Option<String>,
+}
+
+/// What a store lists about all hosts.
+#[derive(Clone, Debug)]
+pub struct ListedHosts {
+    /// What each host says.
+    pub words: Vec<HostWord>,
+    /// How many records were read for that, including those that name no host.
+    pub records: usize,
+}

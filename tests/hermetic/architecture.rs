@@ -223,7 +223,10 @@ fn every_library_has_one_home() {
             "src/operate/failover/addresses.rs",
         ],
     );
-    only("reqwest", &["src/consul", "src/health/url.rs"]);
+    only(
+        "reqwest",
+        &["src/consul", "store/src/names.rs", "src/health/url.rs"],
+    );
     only("anyhow", &["src/main.rs"]);
     only("httparse", &["src/status/http.rs"]);
     only("caps", &["src/process/privileges.rs"]);

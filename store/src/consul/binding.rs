@@ -9,14 +9,13 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
-use tokio::sync::watch;
 use tracing::debug;
 use vip_core::election::call::{Answer, Call, Failure, FailureKind};
-use vip_core::election::candidate::{AddressesId, Contact, GroupRead};
+use vip_core::election::candidate::{AddressesId, GroupRead};
 use vip_core::election::session::SessionId;
-use vip_core::election::voters::MachineId;
 
 use self::liveness::{Liveness, ReasonSource};
+use crate::connection::BindingSettings;
 use crate::consul::blocking::WATCH_WAIT;
 use crate::consul::client::Client;
 use crate::consul::deadline::Deadline;
@@ -24,37 +23,6 @@ use crate::consul::error;
 use crate::consul::kv::{Consistency, PrefixRead};
 use crate::entries;
 use crate::reason::NotLeadingReason;
-
-/// The settings that determine a group's keys, sessions and entries.
-#[derive(Clone, Debug)]
-pub struct BindingSettings {
-    /// The trigger key, without a leading slash.
-    pub key: String,
-    /// The trigger value.
-    pub value: String,
-    /// The TTL of the session.
-    pub ttl: Duration,
-    /// The lock-delay that this host's candidate entry says. Who finds no list of voters waits for it.
-    pub lock_delay: Duration,
-    /// The lock-delay that Consul keeps after the end of a session.
-    pub session_lock_delay: Duration,
-    /// The id of a check of the node or of one of its services. The session ends when the check
-    /// becomes critical.
-    pub check_id: Option<String>,
-    /// The priority as a candidate; higher is better.
-    pub priority: i32,
-    /// Where this host listens for heartbeats as a candidate; `None` if it does not. Code that
-    /// changes this must also have the candidate registered again.
-    pub contact: watch::Receiver<Option<Contact>>,
-    /// How long after the last [`Call::PassLivenessCheck`] our own check ends the session; `None`
-    /// if there is no such check.
-    pub liveness_ttl: Option<Duration>,
-    /// The machine that this host runs on, if it vouches for leaders. The key of a session that ends
-    /// stays then, so that its leader can take it again.
-    pub machine: Option<MachineId>,
-    /// Whether it only does that, and is no candidate.
-    pub witness: bool,
-}
 
 /// Carries out the calls of one group in Consul.
 pub struct Binding {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tower::BoxError;
 
-use crate::consul::names::NamedHost;
+use crate::names::NamedHost;
 
 tokio::task_local! {
     static SHARE: Duration;

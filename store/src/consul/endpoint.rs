@@ -13,8 +13,8 @@ use url::{Host, Url};
 use crate::access::{Endpoint as Address, Tls};
 use crate::consul::connect;
 use crate::consul::error::PresentedIdentity;
-use crate::consul::names::NamedHost;
 use crate::consul::request::Request;
+use crate::names::NamedHost;
 
 /// How long a pooled connection is idle before the kernel checks whether the other side is alive.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);

@@ -5,7 +5,6 @@
 //! that a group makes itself before its process is frozen for a while. For that, no other process of this host may
 //! run for the group any more when the proof is made: it could vouch for the last leader.
 
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use vip_base::clock;
@@ -14,6 +13,7 @@ use vip_core::election::lock::{LockProof, LockState, VACANT};
 use vip_core::election::time::Timestamp;
 use vip_core::sharing::OPERATIONS;
 
+pub use crate::connection::ProvenLock;
 use crate::consul::client::Client;
 use crate::consul::kv::{Entry, KeyRead};
 use crate::consul::lock::LOCK_FLAG;
@@ -32,15 +32,6 @@ const LOOKS: u32 = 4;
 
 /// How many operations it takes to mark a missing key.
 const TO_MARK: usize = 2;
-
-/// A lock that is looked at, and what is found.
-#[derive(Clone, Debug)]
-pub struct ProvenLock {
-    /// The trigger key.
-    pub key: Arc<str>,
-    /// Set if the lock is abandoned.
-    pub proof: Arc<OnceLock<LockProof>>,
-}
 
 /// Looks at some locks, at most [`LOCKS`], and marks those that are missing as abandoned. If Consul refuses
 /// that or does not answer, nothing is proven: the groups find out themselves, and say so.

@@ -12,23 +12,24 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::debug;
 use vip_core::election::call::{Failure, FailureKind};
-use vip_store::consul::Client;
-use vip_store::consul::agent::AgentChecks;
+
+use crate::consul::agent::AgentChecks;
+use crate::consul::client::Client;
 
 /// While the servers are silent, an agent with ACLs waits 7 s for them (`rpc_hold_timeout`) before it
 /// goes by what it remembers of the token.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An answer of the own agent.
-pub(super) struct Answer {
+pub struct Answer {
     /// `None` if the agent refuses to show its checks.
-    pub(super) shown: Option<AgentChecks>,
+    pub shown: Option<AgentChecks>,
     /// Whether the agent may have restarted since its previous answer.
-    pub(super) was_interrupted: bool,
+    pub was_interrupted: bool,
 }
 
 /// The requests to the own agent: at most one at a time through each endpoint.
-pub(super) struct OwnAgent {
+pub struct OwnAgent {
     client: Client,
     requests: JoinSet<(Client, Result<AgentChecks, Failure>)>,
     /// By the label of the endpoint.
@@ -48,7 +49,8 @@ struct Endpoint {
 }
 
 impl OwnAgent {
-    pub(super) fn new(client: Client) -> Self {
+    /// Sends nothing yet.
+    pub fn new(client: Client) -> Self {
         Self {
             client,
             requests: JoinSet::new(),
@@ -59,7 +61,7 @@ impl OwnAgent {
     }
 
     /// Asks the agent, unless it still owes an answer.
-    pub(super) fn ask(&mut self) {
+    pub fn ask(&mut self) {
         for client in self.client.clients_per_endpoint() {
             let endpoint = entry(&mut self.endpoints, &client);
             if endpoint.asked.is_none() {
@@ -76,7 +78,7 @@ impl OwnAgent {
     }
 
     /// Waits for the next answer. Cancel safe.
-    pub(super) async fn answer(&mut self) -> Answer {
+    pub async fn answer(&mut self) -> Answer {
         while let Some(Ok((client, result))) = self.requests.join_next().await {
             let asked = entry(&mut self.endpoints, &client).asked.take();
             let answer = self.accept(&client, result);

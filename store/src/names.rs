@@ -86,7 +86,7 @@ impl NamedHost {
     /// the result of a look-up, but not longer than `until`. If some addresses were tried, it waits
     /// only for [`HEALTHY_LOOKUP_TIME`], because they may work the next time. Returns no address if there is no
     /// new one.
-    pub(super) async fn addresses(&self, tried: &[SocketAddr], until: Instant) -> Vec<SocketAddr> {
+    pub(crate) async fn addresses(&self, tried: &[SocketAddr], until: Instant) -> Vec<SocketAddr> {
         let has_new = |known: &Known| known.addresses.iter().any(|one| !tried.contains(one));
         if !has_new(&self.0.known.borrow()) {
             self.look_up();
@@ -106,7 +106,7 @@ impl NamedHost {
     }
 
     /// Returns what is wrong with the name service, if anything is.
-    pub(super) fn trouble(&self) -> Option<String> {
+    pub(crate) fn trouble(&self) -> Option<String> {
         let known = self.0.known.borrow();
         let trouble = match &known.trouble {
             _ if known.under_way => "no name server has answered yet",
@@ -120,7 +120,7 @@ impl NamedHost {
     }
 
     /// Makes later connections try another address first, if `first` is still the first one.
-    pub(super) fn turn_from(&self, first: SocketAddr) {
+    pub(crate) fn turn_from(&self, first: SocketAddr) {
         self.0.known.send_if_modified(|known| {
             known.turn_from(first);
             false
@@ -129,7 +129,7 @@ impl NamedHost {
 
     /// Records whether a request was answered while `first` was the first address. If there has
     /// been no answer for [`MAX_AGENT_SILENCE`], puts another address first.
-    pub(super) fn record_request(&self, first: SocketAddr, answered: bool) {
+    pub(crate) fn record_request(&self, first: SocketAddr, answered: bool) {
         self.0.known.send_if_modified(|known| {
             let since = *known.answered_at.get_or_insert_with(Instant::now);
             if !answered && since.elapsed() > MAX_AGENT_SILENCE {
@@ -143,7 +143,7 @@ impl NamedHost {
     }
 
     /// Waits until the name has none of its current addresses any more.
-    pub(super) async fn wait_until_moved(&self) {
+    pub(crate) async fn wait_until_moved(&self) {
         let mut known = self.0.known.subscribe();
         let before = known.borrow().addresses.clone();
         let stays = |known: &Known| known.addresses.iter().any(|one| before.contains(one));
