@@ -41,8 +41,6 @@ use std::{fmt, io};
 use nix::ifaddrs::getifaddrs;
 use tracing::Level;
 use vip_store::access::Access;
-#[doc(hidden)]
-pub use {vip_core::vip::announce::Announcing, vip_store::access as consul};
 
 pub use self::address_options::AddressOptions;
 pub use self::choices::CHOICES;
@@ -59,6 +57,8 @@ pub use self::scale::{LongTimes, MANY_GROUPS, MOST_GROUPS, most_quick_hosts, qui
 pub(crate) use self::texts::Texts;
 pub use self::usable::load_usable;
 use crate::cli::Cli;
+#[doc(hidden)]
+pub use crate::compat::renamed::config::*;
 
 /// How many groups of a process hear and answer every heartbeat of another host. For more, that would
 /// cost too much.

@@ -28,6 +28,8 @@ use vip_store::Store;
 pub use self::actions::Memory;
 pub(crate) use self::actions::Probes;
 use self::actions::{ActionRunner, next_answer, next_known};
+#[doc(hidden)]
+pub use crate::compat::renamed::driver::*;
 use crate::peers::{Heard, News, Peers};
 use crate::status::snapshot::{
     EventSummary, MAX_LOOP_INTERVAL, MAX_LOOP_INTERVAL_IN_CROWD, Snapshot,

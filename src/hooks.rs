@@ -19,6 +19,8 @@ use tracing::{info, warn};
 
 use self::output::Output;
 use self::state::{Follower, HookState};
+#[doc(hidden)]
+pub use crate::compat::renamed::hooks::*;
 use crate::config::duration::Go;
 use crate::config::{HookKind, Hooks};
 use crate::process::command::{Running, check_exit_status};

@@ -6,6 +6,7 @@
 
 pub mod cli;
 pub mod clients;
+mod compat;
 pub mod config;
 pub mod daemon;
 pub mod doctor;
@@ -21,18 +22,5 @@ pub mod status;
 pub mod systemd;
 pub mod vip;
 
-// The paths that released versions have exported. Nothing in this workspace uses them.
 #[doc(hidden)]
-pub use {
-    self::cli::{output, style},
-    self::doctor::acl,
-    self::process::{crash, orphans, privileges},
-    vip_base::{calendar, clock, runtime_thread},
-    vip_core::election,
-    vip_store::consul,
-};
-#[doc(hidden)]
-pub mod store {
-    pub use vip_core::sharing;
-    pub use vip_store::{Backend, Group, Outcome, Store, hub};
-}
+pub use self::compat::moved::*;

@@ -75,8 +75,9 @@ pub use self::survey::survey;
 pub use self::table::show;
 pub(crate) use self::text::seconds;
 pub use self::view::{GroupView, HostRole, HostView, Lock, Note, Survey};
-use crate::cli::output;
-use crate::cli::style::Style;
+use crate::cli::{output, style};
+#[doc(hidden)]
+pub use crate::compat::renamed::operate::*;
 use crate::config::{Config, Group, Problems};
 use crate::runtime::RuntimeDirectory;
 
@@ -128,7 +129,7 @@ pub struct CommandContext<'a> {
     /// Whether standard output is a terminal.
     pub terminal: bool,
     /// Whether to print colours.
-    pub style: Style,
+    pub style: style::Style,
     /// Whether the command may take an address away from all hosts.
     pub consent: Consent,
     /// The user and the host that run the command, for the note of a drain.

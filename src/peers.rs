@@ -13,6 +13,8 @@ use std::future::{Future, pending};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+#[doc(hidden)]
+pub use crate::compat::renamed::peers::*;
 use vip_core::election::candidate::Contact;
 use vip_core::election::peer::{Datagram, Neighbours, Reachability, VoterAnswer};
 use vip_core::election::session::SessionId;

@@ -19,4 +19,4 @@ pub mod task;
 pub(crate) mod unmarked;
 
 #[doc(hidden)]
-pub use vip_core::vip::{aggregate, announce, answer, carrier, conflict, pace, reconcile};
+pub use crate::compat::renamed::vip::*;

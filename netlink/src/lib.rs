@@ -43,6 +43,8 @@ pub mod sysctl;
 pub mod tables;
 pub mod wire;
 
+#[doc(hidden)]
+pub use address::Manner;
 pub use address::{Address, Ipv6Options, Label, Lifetime, PROTOCOL_MARK, Vip};
 pub use announce::Announcer;
 pub use changes::Changes;

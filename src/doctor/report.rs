@@ -7,6 +7,8 @@ use serde::Serialize;
 use super::arrange::{Section, one_by_one, summarized};
 pub use super::finding::{Finding, Findings, Level};
 use crate::cli::style::Style;
+#[doc(hidden)]
+pub use crate::compat::renamed::doctor_report::*;
 
 /// All findings, in the order in which they are shown.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]

@@ -8,6 +8,8 @@ use vip_base::calendar::rfc3339;
 use vip_base::clock;
 use vip_core::election::time::Timestamp;
 
+#[doc(hidden)]
+pub use crate::compat::renamed::status_board::*;
 use crate::config::MetricsDetail;
 use crate::status::overview::{LastSummary, Overview};
 use crate::status::snapshot::Snapshot;

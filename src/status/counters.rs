@@ -9,6 +9,8 @@ use std::time::{Duration, SystemTime};
 use vip_core::election::call::{Call, Change, FailureKind};
 use vip_core::election::time::Timestamp;
 
+#[doc(hidden)]
+pub use crate::compat::renamed::status_counters::*;
 use crate::config::HookKind;
 use crate::status::Role;
 use crate::status::change::Cause;

@@ -22,6 +22,8 @@ use vip_core::election::target::VipReport;
 use vip_core::election::time::Timestamp;
 use vip_store::reason::NotLeadingReason;
 
+#[doc(hidden)]
+pub use crate::compat::renamed::status_snapshot::*;
 use crate::config::Vip;
 use crate::status::change::{self, Change};
 use crate::status::counters::{AddressCounters, Counters, HookRuns, Timed};

@@ -8,9 +8,9 @@ use vip_core::election::health::Health;
 use vip_core::election::lock::NotALock;
 use vip_core::election::status::{Ending, LockDelay, Occupant, Outcome, Phase, Status, Trouble};
 use vip_core::election::target::Blocker;
-#[doc(hidden)]
-pub use vip_store::reason::NotLeadingReason;
 
+#[doc(hidden)]
+pub use crate::compat::renamed::status_why::*;
 use crate::status::change::stopped;
 
 /// Why a host does not lead; its `Display` text is a sentence.

@@ -91,7 +91,10 @@ fn modules(folder: &Path, path: &str) -> BTreeMap<String, BTreeSet<String>> {
         let code = code.collect::<Vec<_>>().join("\n");
         let climbs = "super::".repeat(inside.len());
         let named = named_after(&code, path).chain(named_after(&code, &climbs));
-        let others = named.filter(|name| *name != module).collect::<Vec<_>>();
+        // The old names stand apart, and living modules only re-export them.
+        let others = named
+            .filter(|name| *name != module && name != "compat")
+            .collect::<Vec<_>>();
         modules.entry(module).or_default().extend(others);
     }
     modules

@@ -4,6 +4,8 @@
 
 mod c22e87ab;
 mod consul;
+#[path = "../released/paths.rs"]
+mod paths;
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,0 +1,6 @@
+//! The Rust paths that released versions have exported, and whose items have moved or were renamed since.
+//!
+//! Nothing else in this workspace uses them. `tests/released/paths.rs` lists them all.
+
+pub(crate) mod moved;
+pub(crate) mod renamed;
