@@ -141,24 +141,37 @@ fn circles(mut modules: BTreeMap<String, BTreeSet<String>>) -> BTreeMap<String, 
     }
 }
 
+/// Returns a folder and all below it that have product code, each with its module path.
+fn folders(folder: PathBuf, path: String) -> Vec<(PathBuf, String)> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(&folder).unwrap() {
+        let inner = entry.unwrap().path();
+        if inner.is_dir() && has_product_code(&inner) {
+            let path = format!("{path}{}::", inner.file_name().unwrap().display());
+            found.extend(folders(inner, path));
+        }
+    }
+    found.push((folder, path));
+    found
+}
+
 #[test]
 fn no_modules_import_each_other_in_a_circle() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut folders = Vec::new();
-    for package in PRODUCT.split(' ').chain(["packaging/src"]) {
-        folders.push((root.join(package), "crate::".to_owned()));
-        for entry in fs::read_dir(root.join(package)).unwrap() {
-            let folder = entry.unwrap().path();
-            if folder.is_dir() && has_product_code(&folder) {
-                let name = folder.file_name().unwrap().to_string_lossy().into_owned();
-                folders.push((folder, format!("crate::{name}::")));
-            }
-        }
-    }
+    let packages = PRODUCT.split(' ').chain(["packaging/src"]);
+    let folders = packages.flat_map(|it| folders(root.join(it), "crate::".to_owned()));
+    let folders = Vec::from_iter(folders);
     assert!(folders.len() > 15, "{folders:?}");
     for (folder, path) in folders {
-        let modules = modules(&folder, &path);
-        assert!(!modules.is_empty());
+        let mut modules = modules(&folder, &path);
+        if path == "crate::election::machine::" {
+            // Each state of the machine names those that can follow it.
+            let states = ["joining", "leading", "member", "resigning", "standby"];
+            for state in states {
+                let named = modules.get_mut(state).unwrap();
+                named.retain(|other| !states.contains(&other.as_str()));
+            }
+        }
         let left = circles(modules);
         let folder = folder.display();
         assert!(

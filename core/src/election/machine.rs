@@ -48,6 +48,7 @@ mod standby;
 mod tenure;
 #[cfg(test)]
 mod tests;
+mod times;
 mod troubles;
 mod vacating;
 mod vouching;
@@ -70,14 +71,14 @@ use self::resigning::Resigning;
 use self::session::Session;
 use self::shared::{Core, Leftover};
 use self::standby::Standby;
-use self::vouching::RECOVERY;
+use self::times::RECOVERY;
 use crate::election::call::{Answer, Failure, OpId};
 use crate::election::note::PreviousSession;
 use crate::election::peer::{Datagram, Message, VoterAnswer};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
 use crate::election::status::Outcome;
-use crate::election::target::VipOrder;
+use crate::election::target::{VipOrder, VipTarget};
 use crate::election::time::Timestamp;
 use crate::election::voters::LOYALTY;
 
@@ -423,7 +424,24 @@ impl Machine {
     }
 
     fn order(&mut self) {
-        self.core.order(&self.state, &self.member.position);
+        let target = match (&self.core.carried, &self.state) {
+            (Some(carried), _) => VipTarget::HeldUntil(carried.tenure.lease),
+            (None, State::InSession(_)) => match &self.member.position {
+                Position::Leading(leading) => VipTarget::HeldUntil(leading.tenure.lease),
+                Position::Standby(standby) if standby.keeps_address() => VipTarget::Kept,
+                Position::Standby(_) => VipTarget::Absent,
+            },
+            (None, State::Adopting(_)) => VipTarget::Kept,
+            (
+                None,
+                State::Clearing
+                | State::Preflight(_)
+                | State::Joining(_)
+                | State::Resigning(_)
+                | State::Stopped(_),
+            ) => VipTarget::Absent,
+        };
+        self.core.order(target);
     }
 
     const fn is_voter(&self) -> bool {

@@ -2,7 +2,7 @@
 
 use super::attempt::Attempt;
 use super::group::Drain;
-use super::member::{WATCH_DELAY_AFTER_NEWS, WATCH_PACE};
+use super::times::{WATCH_DELAY_AFTER_NEWS, WATCH_PACE};
 use super::{CALL_TIMEOUT, Core, DeadlineReason};
 use crate::election::backoff::Backoff;
 use crate::election::call::{Answer, Call, Failure, OpId};

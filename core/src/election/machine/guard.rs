@@ -3,7 +3,7 @@
 
 use core::time::Duration;
 
-use super::standby::WAIT_EXTRA;
+use super::times::WAIT_EXTRA;
 use super::{Core, Params};
 use crate::election::call::VotersChange;
 use crate::election::rules::Rule;

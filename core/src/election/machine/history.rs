@@ -12,7 +12,7 @@
 
 use alloc::collections::VecDeque;
 
-use super::standby::WAIT_EXTRA;
+use super::times::WAIT_EXTRA;
 use super::{CALL_TIMEOUT, Core};
 use crate::election::call::Call;
 use crate::election::lease::MAX_LOCK_DELAY;

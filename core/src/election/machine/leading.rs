@@ -10,7 +10,7 @@ use super::attempt::{Attempt, Series};
 use super::member::Next;
 use super::standby::Standby;
 use super::tenure::Tenure;
-use super::vouching::RECOVERY;
+use super::times::RECOVERY;
 use super::{CALL_TIMEOUT, Core, DeadlineReason};
 use crate::election::backoff::jitter;
 use crate::election::call::{Answer, Call, Change, Failure, OpId, Pending};

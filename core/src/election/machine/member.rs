@@ -4,7 +4,6 @@
 //! It needs a session only to be a candidate, and to take the lock.
 
 use alloc::vec::Vec;
-use core::time::Duration;
 
 use super::group_watch::GroupWatch;
 use super::leading::{HandoverPlan, Leading};
@@ -13,6 +12,7 @@ use super::resigning::Resigning;
 use super::session::Session;
 use super::standby::Standby;
 use super::tenure::Tenure;
+use super::times::DELAY_AFTER_SETBACK;
 use super::watch::{Hint, Watches};
 use super::{Core, DeadlineReason, State};
 use crate::election::backoff::jitter;
@@ -21,20 +21,6 @@ use crate::election::session::SessionId;
 use crate::election::status::{Doing, Ending};
 use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
-
-/// How long a watch may stay open before it is sent again. This covers the seconds of Consul's
-/// `wait`, its jitter of a sixteenth, and the way there and back.
-pub(super) const WATCH_TIMEOUT: Duration = Duration::from_secs(13);
-
-/// The shortest time between sending a watch that returns without news and sending the next one.
-pub(super) const WATCH_PACE: Duration = Duration::from_millis(200);
-
-/// The pause before the next watch if the last one returned with news. The requests that follow
-/// from the news go first, and meet less traffic that way. A change during the pause is not missed.
-pub(super) const WATCH_DELAY_AFTER_NEWS: Duration = Duration::from_millis(10);
-
-/// How long a host that could not hold the address lets others go first.
-pub(super) const DELAY_AFTER_SETBACK: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(super) struct Member {

@@ -26,8 +26,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::heartbeat_monitor::{HeartbeatMonitor, Verdict};
-use super::standby::KnownLeader;
-use super::vouching::RECOVERY;
+use super::times::RECOVERY;
 use super::{Action, Core, DeadlineReason};
 use crate::election::call::{Answer, Call, Failure, FailureKind, OpId, Pending};
 use crate::election::candidate::Contact;
@@ -152,6 +151,15 @@ impl Peers {
     pub(super) fn hold_off(&mut self, now: Timestamp) {
         self.not_before = now + HOLD_OFF;
     }
+}
+
+/// The leader, as far as a standby knows.
+#[derive(Debug)]
+pub(super) enum KnownLeader {
+    /// The standby is still finding out.
+    Unknown,
+    Nobody,
+    Leader(Holder),
 }
 
 impl Core {

@@ -11,14 +11,14 @@ use super::first_leader::FirstLeader;
 use super::group::Group;
 use super::history::History;
 use super::liveness::Liveness;
-use super::member::{Position, WATCH_TIMEOUT};
 use super::peers::Peers;
 use super::question::Question;
 use super::reachability::AddressReachability;
 use super::setback::Setbacks;
 use super::tenure::Carried;
+use super::times::WATCH_TIMEOUT;
 use super::vouching::Vouching;
-use super::{Action, Params, State};
+use super::{Action, Params};
 use crate::election::call::{Call, OpId, Pending};
 use crate::election::candidate::Contact;
 use crate::election::health::Health;
@@ -206,31 +206,14 @@ impl Core {
         core::mem::take(&mut self.actions)
     }
 
-    /// Makes the order for the address follow the role.
-    pub(super) fn order(&mut self, role: &State, position: &Position) {
+    /// Sets the order for the address.
+    pub(super) fn order(&mut self, target: VipTarget) {
         let Some(vip) = &mut self.vip else { return };
         // The address can only stay as it is if that was so from the start: once it was ordered
         // off, it stays off.
-        let kept = match vip.order.target {
-            VipTarget::Kept => VipTarget::Kept,
-            VipTarget::Absent | VipTarget::HeldUntil(_) => VipTarget::Absent,
-        };
-        let carried = self.carried.as_ref();
-        let target = match role {
-            _ if carried.is_some() => carried.map_or(VipTarget::Absent, |carried| {
-                VipTarget::HeldUntil(carried.tenure.lease)
-            }),
-            State::InSession(_) => match position {
-                Position::Leading(leading) => VipTarget::HeldUntil(leading.tenure.lease),
-                Position::Standby(standby) if standby.keeps_address() => kept,
-                Position::Standby(_) => VipTarget::Absent,
-            },
-            State::Adopting(_) => kept,
-            State::Clearing
-            | State::Preflight { .. }
-            | State::Joining(_)
-            | State::Resigning(_)
-            | State::Stopped(_) => VipTarget::Absent,
+        let target = match (target, &vip.order.target) {
+            (VipTarget::Kept, VipTarget::Absent | VipTarget::HeldUntil(_)) => VipTarget::Absent,
+            (target, _) => target,
         };
         let kind = |target: &VipTarget| {
             let terms = match target {

@@ -2,6 +2,7 @@
 
 mod answers;
 mod turn;
+mod voter;
 mod wait;
 
 use alloc::borrow::ToOwned;
@@ -13,8 +14,10 @@ use core::time::Duration;
 use self::turn::AFTER_ALL_RANKS;
 use super::agreement::GIVES_WAY_FOR;
 use super::leading::Leading;
-use super::member::{DELAY_AFTER_SETBACK, Next};
+use super::member::Next;
+use super::peers::KnownLeader;
 use super::tenure::Tenure;
+use super::times::{DELAY_AFTER_SETBACK, WAIT_EXTRA};
 use super::{CALL_TIMEOUT, Core, DeadlineReason};
 use crate::election::backoff::Backoff;
 use crate::election::call::{Call, Change, Pending, VotersChange};
@@ -25,20 +28,8 @@ use crate::election::session::SessionId;
 use crate::election::status::Holder;
 use crate::election::time::Timestamp;
 
-/// Added to every wait for another host's lease to end.
-pub(super) const WAIT_EXTRA: Duration = Duration::from_millis(10);
-
 /// How many proofs in a row may come too late to hold the address before another host should try.
 const LATE_PROOFS: u32 = 3;
-
-/// The leader, as far as a standby knows.
-#[derive(Debug)]
-pub(super) enum KnownLeader {
-    /// The standby is still finding out.
-    Unknown,
-    Nobody,
-    Leader(Holder),
-}
 
 #[derive(Debug)]
 pub(super) struct Standby {

@@ -10,7 +10,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::attempt::Attempt;
-use super::member::{WATCH_DELAY_AFTER_NEWS, WATCH_PACE};
+use super::times::{WATCH_DELAY_AFTER_NEWS, WATCH_PACE};
 use super::{Core, DeadlineReason};
 use crate::election::backoff::Backoff;
 use crate::election::call::{Answer, Call, Failure, OpId};

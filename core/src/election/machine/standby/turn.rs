@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use crate::election::machine::agreement::GIVES_WAY_FOR;
-use crate::election::machine::member::DELAY_AFTER_SETBACK;
+use crate::election::machine::times::DELAY_AFTER_SETBACK;
 use crate::election::machine::{Core, Params};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
