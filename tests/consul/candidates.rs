@@ -2,7 +2,6 @@
 //! handover between candidates.
 
 use std::net::SocketAddr;
-use std::num::NonZero;
 use std::time::Duration;
 
 use libtest_mimic::Trial;
@@ -10,7 +9,6 @@ use tokio::sync::watch;
 use vip_core::election::call::{Answer, Call, Change, FailureKind, Successor};
 use vip_core::election::candidate::{Candidate, Contact, GroupRead, Secret};
 use vip_core::election::session::SessionId;
-use vip_core::election::voters::{ListNumber, MachineId, Voters};
 use vip_store::access::Access;
 use vip_store::consul::kv::Entry;
 use vip_store::consul::lock::LOCK_FLAG;
@@ -28,10 +26,6 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial(
             "a_candidate_goes_with_its_session",
             a_candidate_goes_with_its_session,
-        ),
-        trial(
-            "a_list_of_voters_changes_only_with_its_lock",
-            a_list_of_voters_changes_only_with_its_lock,
         ),
         trial("a_member_needs_no_session", a_member_needs_no_session),
         trial("a_handover_is_one_commit", a_handover_is_one_commit),
@@ -324,44 +318,6 @@ async fn a_refused_handover_changes_nothing() {
     let late = from(&s2, successor("host1", &s3), false);
     two.fails(late, FailureKind::LockDelayed).await;
     assert_eq!(two.read().await.entry, None);
-}
-
-async fn a_list_of_voters_changes_only_with_its_lock() {
-    let agent = Agent::server();
-    let settings = BindingSettings {
-        machine: Some(MachineId(1)),
-        ..crate::terms("host1", LONG)
-    };
-    let one = Host::of(&access(&[agent.url()]), settings);
-    let session = one.session("one").await;
-    agent.ask(
-        "PUT",
-        &format!("kv/{}?acquire={session}", encoded(KEY)),
-        "host1",
-    );
-    let index = one.read().await.entry.unwrap().modify_index;
-    let list = |number| Voters {
-        number: ListNumber(NonZero::new(number).unwrap()),
-        lock_delay: LONG,
-        unlisted_wait: LONG,
-        hosts: Vec::new(),
-    };
-    let write = |number| {
-        Call::Change(Change::SetVoters {
-            session: session.clone(),
-            index,
-            voters: Some(list(number)),
-        })
-    };
-    one.done(write(1)).await;
-    one.fails(write(2), FailureKind::Changed).await;
-    assert_eq!(group(&one, 0).await.voters.unwrap().voters, list(1));
-    one.done(Call::Change(Change::Release {
-        session,
-        registered: true,
-    }))
-    .await;
-    assert_eq!(group(&one, 0).await.voters, None);
 }
 
 async fn a_member_needs_no_session() {

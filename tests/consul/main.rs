@@ -24,6 +24,9 @@ mod odd_keys;
 mod operate;
 mod secrets;
 mod security;
+mod server;
+#[path = "../store/suite.rs"]
+mod store;
 mod together;
 mod tokens;
 mod unheard;
@@ -48,6 +51,7 @@ pub(crate) const KEY: &str = "service/pg cluster/leader";
 
 fn main() -> ExitCode {
     let trials = [
+        store::trials::<agent::Agent>(),
         election::trials(),
         candidates::trials(),
         together::trials(),

@@ -1,0 +1,31 @@
+//! Consul, as the tests of every store need it.
+
+use vip_store::consul::{Client, ConsulConnection};
+
+use crate::access;
+use crate::agent::Agent;
+use crate::store::Server;
+
+impl Server for Agent {
+    type Connection = ConsulConnection;
+
+    fn start() -> Self {
+        Self::server()
+    }
+
+    fn connect(&self) -> ConsulConnection {
+        ConsulConnection::new(Client::new(&access(&[self.url()])).unwrap())
+    }
+
+    fn put(&self, key: &str, value: &str) {
+        assert_eq!(self.ask("PUT", &format!("kv/{key}"), value).trim(), "true");
+    }
+
+    fn delete(&self, key: &str) {
+        self.ask("DELETE", &format!("kv/{key}"), "");
+    }
+
+    fn sessions(&self) -> usize {
+        self.get("session/list").as_array().map_or(0, Vec::len)
+    }
+}

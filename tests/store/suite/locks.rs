@@ -1,0 +1,188 @@
+//! Tests of what docs/safety.md assumes of the sessions and the lock of one group.
+
+use std::num::NonZero;
+use std::time::Duration;
+
+use vip_core::election::call::{Answer, Call, Change, FailureKind, Successor, VotersChange};
+use vip_core::election::candidate::Secret;
+use vip_core::election::lock::LockState;
+use vip_core::election::peer::{Datagram, Message};
+use vip_core::election::session::SessionId;
+use vip_core::election::voters::{ListNumber, MachineId, Voters};
+use vip_elector::peers::wire::Key;
+use vip_store::connection::{BindingSettings, Connection};
+
+use super::calls::{LIMIT, SESSION_NAME, ask, candidates, holder, lead, lock, refusal, session};
+use super::{Host, Server};
+
+const KEY: &str = "vip/a";
+
+fn acquire(session: &SessionId, index: u64) -> Call {
+    Call::Change(Change::Acquire {
+        session: session.clone(),
+        index,
+        voters: VotersChange::Ignored,
+    })
+}
+
+fn release(session: &SessionId) -> Call {
+    Call::Change(Change::Release {
+        session: session.clone(),
+        registered: true,
+    })
+}
+
+/// A datagram has room for a UUID only. With another kind of id, no heartbeat would be sent.
+pub(super) async fn the_id_of_a_session_fits_into_a_heartbeat(server: impl Server) {
+    let id = session(&Host::new(&server, "host1").group(KEY)).await;
+    let datagram = Datagram {
+        from: id.clone(),
+        leader: id.clone(),
+        sequence: 1,
+        message: Message::Question,
+    };
+    assert!(Key::new(&Secret([0; 32])).seal(&datagram).is_some(), "{id}");
+}
+
+pub(super) async fn a_session_is_found_and_renewed_until_it_is_ended(server: impl Server) {
+    let [ours, theirs] = ["host1", "host2"].map(|value| Host::new(&server, value).group(KEY));
+    let id = session(&ours).await;
+    let find = || Call::FindSession {
+        name: SESSION_NAME.to_owned(),
+        id: Some(id.clone()),
+    };
+    let next_process = || Host::new(&server, "host1").group(KEY);
+    assert_eq!(
+        ask(&next_process(), find()).await,
+        Answer::Found(Some(id.clone()))
+    );
+    ask(&ours, Call::RenewSession(id.clone())).await;
+    ask(&theirs, Call::Depose(id.clone())).await;
+    assert_eq!(ask(&next_process(), find()).await, Answer::Found(None));
+    let renewal = Call::RenewSession(id.clone());
+    assert_eq!(
+        refusal(&next_process(), renewal).await,
+        FailureKind::SessionGone
+    );
+}
+
+pub(super) async fn an_acquire_fails_if_anybody_has_led_since_its_read(server: impl Server) {
+    let [ours, theirs] = ["host1", "host2"].map(|value| Host::new(&server, value).group(KEY));
+    let (s, t) = (session(&ours).await, session(&theirs).await);
+    let (index, voters) = (None, VotersChange::Ignored);
+    let mark = Call::Change(Change::MarkAbandoned { index, voters });
+    ask(&ours, mark.clone()).await;
+    let before = lock(&ours).await.index().unwrap();
+    lead(&theirs, &t).await;
+    let held = lock(&ours).await.index().unwrap();
+    assert_eq!(refusal(&ours, mark).await, FailureKind::Changed);
+    assert_eq!(refusal(&ours, acquire(&s, held)).await, FailureKind::Held);
+    assert_eq!(holder(&ours).await, Some(t.clone()));
+    ask(&theirs, release(&t)).await;
+    assert_eq!(
+        refusal(&ours, acquire(&s, before)).await,
+        FailureKind::Changed
+    );
+    let LockState::Released { index } = lock(&ours).await else {
+        panic!("a release must not be waited out")
+    };
+    ask(&ours, acquire(&s, index)).await;
+    assert_eq!(holder(&theirs).await, Some(s));
+}
+
+pub(super) async fn the_end_of_a_session_does_not_look_like_a_release(server: impl Server) {
+    for (key, machine) in [("vip/a", None), ("vip/b", Some(MachineId(1)))] {
+        let host = Host::new(&server, "host1");
+        let ours = host.group_with(BindingSettings {
+            machine,
+            ..host.settings(key)
+        });
+        let theirs = Host::new(&server, "host2").group(key);
+        let id = session(&ours).await;
+        lead(&ours, &id).await;
+        ask(&theirs, Call::Depose(id)).await;
+        match lock(&theirs).await {
+            // A leader for whom others vouch must find its name there, to take the lock again.
+            LockState::Abandoned { value, .. } => assert_eq!(value, "host1"),
+            left => assert_eq!((left, machine), (LockState::Missing, None)),
+        }
+        assert_eq!(candidates(&theirs).await.candidates, []);
+    }
+}
+
+pub(super) async fn only_the_holder_hands_over_and_only_to_a_candidate(server: impl Server) {
+    let [ours, theirs] = ["host1", "host2"].map(|value| Host::new(&server, value).group(KEY));
+    let (s, t) = (session(&ours).await, session(&theirs).await);
+    let handover = |from: &SessionId| {
+        Call::Change(Change::HandOver {
+            session: from.clone(),
+            registered: true,
+            successor: Successor {
+                session: t.clone(),
+                value: "host2".to_owned(),
+            },
+            requested: false,
+        })
+    };
+    lead(&ours, &s).await;
+    assert_eq!(refusal(&ours, handover(&s)).await, FailureKind::Changed);
+    ask(&theirs, Call::Change(Change::RegisterCandidate(t.clone()))).await;
+    refusal(&theirs, handover(&t)).await;
+    refusal(&theirs, release(&t)).await;
+    assert_eq!(holder(&theirs).await, Some(s.clone()));
+    ask(&ours, handover(&s)).await;
+    let LockState::Held { by, value, .. } = lock(&theirs).await else {
+        panic!("nobody has the lock")
+    };
+    assert_eq!((by, value.as_str()), (t, "host2"));
+}
+
+pub(super) async fn a_list_of_voters_changes_only_with_its_lock(server: impl Server) {
+    let host = Host::new(&server, "host1");
+    let machine = Some(MachineId(1));
+    let group = host.group_with(BindingSettings {
+        machine,
+        ..host.settings(KEY)
+    });
+    let id = session(&group).await;
+    lead(&group, &id).await;
+    let index = lock(&group).await.index().unwrap();
+    let list = |number| Voters {
+        number: ListNumber(NonZero::new(number).unwrap()),
+        lock_delay: Duration::from_secs(3),
+        unlisted_wait: Duration::from_secs(600),
+        hosts: Vec::new(),
+    };
+    let write = |number| {
+        Call::Change(Change::SetVoters {
+            session: id.clone(),
+            index,
+            voters: Some(list(number)),
+        })
+    };
+    ask(&group, write(1)).await;
+    assert_eq!(refusal(&group, write(2)).await, FailureKind::Changed);
+    assert_eq!(lock(&group).await.list(), Some(list(1).number));
+    assert_eq!(candidates(&group).await.voters.unwrap().voters, list(1));
+    ask(&group, release(&id)).await;
+    assert_eq!(candidates(&group).await.voters, None);
+}
+
+pub(super) async fn a_request_for_a_switchover_is_not_overwritten(server: impl Server) {
+    let host = Host::new(&server, "host1");
+    let request = |to| host.connection.request_switchover(KEY, to, LIMIT);
+    request("host2").await.unwrap();
+    assert_eq!(
+        request("host3").await.unwrap_err().kind,
+        FailureKind::Changed
+    );
+    let group = host.group(KEY);
+    let found = candidates(&group).await.request.unwrap();
+    assert_eq!(found.to.as_deref(), Some("host2"));
+    ask(
+        &group,
+        Call::Change(Change::DropSwitchover { index: found.index }),
+    )
+    .await;
+    request("host3").await.unwrap();
+}
