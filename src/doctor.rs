@@ -10,9 +10,9 @@ pub mod agent;
 mod arrange;
 pub mod consul;
 mod deregistration;
+pub(crate) mod election;
 mod finding;
 mod gather;
-pub mod group;
 pub mod health;
 pub mod host;
 mod owner;
@@ -25,11 +25,14 @@ use std::time::Duration;
 
 use thiserror::Error;
 use vip_store::access::Endpoint;
-use vip_store::consul::{BuildError, GOES_WITHOUT_TOKEN};
+use vip_store::admin::Ownership;
 
 use self::consul::Wanted;
 use self::report::{Findings, Report};
+#[doc(hidden)]
+pub use crate::compat::doctor_group as group;
 use crate::config::{Config, ProbeTarget, Problems};
+use crate::daemon::store::{self, AccessError};
 use crate::daemon::{OpenFiles, terms};
 use crate::status::GroupReport;
 
@@ -45,7 +48,7 @@ pub const AS_ROOT: &str = "look as root: sudo vip-elector doctor, with the same 
 pub enum Error {
     /// The Consul client could not be created from the configuration.
     #[error("preparing the connection to consul")]
-    Client(#[from] BuildError),
+    Client(#[from] AccessError),
     /// No thread could be started to look up host names.
     #[error(
         "looking up names of hosts takes a thread, and this user may start none: see that processes can be started (ulimit -u), or \
@@ -75,7 +78,7 @@ pub fn run(
         .enable_all()
         .build()
         .map_err(Error::Runtime)?;
-    let client = crate::daemon::store::client(config)?;
+    let client = store::client(config)?;
     let facts = runtime.block_on(gather::look(config, &client, host_name));
     runtime.shutdown_background();
     let health = gather::health::look(config, &facts.host, user).map_err(Error::Runtime)?;
@@ -92,8 +95,7 @@ pub fn run(
     let daemon = groups.find_map(|(group, _)| group.daemon.as_ref());
     judge_loading(config, daemon, &mut shared);
     if client.goes_without_token() {
-        let (what, remedy) = GOES_WITHOUT_TOKEN;
-        shared.warning("token", what, remedy);
+        consul::warn_of_unused_token(&mut shared);
     }
     consul::judge(&facts.consul, &wanted, &mut shared);
     if config
@@ -117,8 +119,8 @@ pub fn run(
     for ((group, addresses), whose) in facts.groups.iter().zip(&facts.owners) {
         let mut own = Findings::of(Some(&group.key));
         owner::judge(&group.key, whose, &mut own);
-        if !matches!(whose, owner::Facts::Foreign(_)) {
-            group::judge(group, &mut own);
+        if !matches!(whose, Ok(Ownership::Foreign { .. })) {
+            election::judge(group, &mut own);
         }
         for address in addresses {
             match address {

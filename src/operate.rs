@@ -1,5 +1,5 @@
 //! Driver: the commands for operators: `status`, `switchover`, `failover`, `drain`, `resume` and `rebalance`. They
-//! work on any host that reaches Consul.
+//! work on any host that reaches the store, and use it through [`Admin`].
 //!
 //! Each command is a process of its own that ends by itself. None of this code runs in a daemon,
 //! and only the hosts that take part in a group need a daemon. A command writes the operator's
@@ -51,7 +51,8 @@ use std::time::Duration;
 use thiserror::Error;
 use tokio::signal::ctrl_c;
 use vip_core::election::call::{Failure, FailureKind};
-use vip_store::consul::BuildError;
+use vip_store::admin::Admin;
+pub use vip_store::admin::Note;
 
 pub use self::consent::Consent;
 pub use self::daemon_files::configuration_in_force;
@@ -74,11 +75,12 @@ pub(crate) use self::summary::FEW;
 pub use self::survey::survey;
 pub use self::table::show;
 pub(crate) use self::text::seconds;
-pub use self::view::{GroupView, HostRole, HostView, Lock, Note, Survey};
+pub use self::view::{GroupView, HostRole, HostView, Lock, Survey};
 use crate::cli::{output, style};
 #[doc(hidden)]
 pub use crate::compat::renamed::operate::*;
 use crate::config::{Config, Group, Problems};
+use crate::daemon::store::{self, AccessError};
 use crate::runtime::RuntimeDirectory;
 
 /// How long to wait between two reads if nothing else determines when to read again.
@@ -143,7 +145,7 @@ pub struct CommandContext<'a> {
 pub enum Error {
     /// The Consul client could not be created from the configuration.
     #[error("preparing the connection to consul")]
-    Client(#[from] BuildError),
+    Client(#[from] AccessError),
     /// The runtime could not be started, or the output could not be written.
     #[error("{what}")]
     Io {
@@ -233,7 +235,7 @@ pub fn run(
     }
     let operator = Operator {
         inspector: Inspector {
-            client: crate::daemon::store::client(config)?,
+            client: store::client(config)?,
             directories,
         },
         groups: &groups,
@@ -271,14 +273,14 @@ impl OperatorCommand {
     }
 }
 
-struct Operator<'a> {
-    inspector: Inspector,
+struct Operator<'a, S> {
+    inspector: Inspector<S>,
     groups: &'a [Arc<Group>],
     place: &'a CommandContext<'a>,
     who: &'a str,
 }
 
-impl Operator<'_> {
+impl<S: Admin> Operator<'_, S> {
     async fn carry_out(&self, order: &OperatorCommand) -> Result<bool, Error> {
         if !order.moves_leaders() {
             return self.obey(order).await;
@@ -360,6 +362,10 @@ impl Operator<'_> {
             Some(named) => BTreeSet::from([named]),
             None => own.collect(),
         }
+    }
+
+    const fn store(&self) -> &S {
+        &self.inspector.client
     }
 
     fn say(&self, line: &str) {

@@ -15,6 +15,9 @@ pub(super) type GroupStore = <StoreConnection as Connection>::Group;
 /// The endpoints and credentials of a configuration, ready for use.
 pub(super) type StoreAccess = <StoreConnection as Connection>::Access;
 
+/// The same store for a command, which uses it through [`Admin`](vip_store::admin::Admin).
+pub(crate) type AdminClient = Client;
+
 /// Why the endpoints or credentials of a configuration cannot be used.
 pub(crate) type AccessError = BuildError;
 
@@ -27,7 +30,7 @@ pub(super) fn connect(
 }
 
 /// Returns a client for a command, which takes part in no election.
-pub(crate) fn client(config: &Config) -> Result<Client, AccessError> {
+pub(crate) fn client(config: &Config) -> Result<AdminClient, AccessError> {
     Ok(Client::of(access(config)?, None))
 }
 

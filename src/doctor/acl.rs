@@ -45,6 +45,11 @@ const AGENT_TOKEN: &str = "
 # daemon that has stopped stays in the catalog.
 ";
 
+/// Returns the rule that the agent's own token needs on this node.
+pub(super) fn agent_rule(node: &str) -> Rule {
+    Rule::write("node", node)
+}
+
 /// A rule, its purpose, and what happens without it.
 pub(crate) struct Need {
     pub(crate) rule: Rule,

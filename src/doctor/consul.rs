@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use vip_core::election::call::Failure;
 use vip_core::election::health::Health;
-use vip_store::consul::agent::{Check, CheckState};
+use vip_store::admin::{Check, CheckState};
+use vip_store::consul::GOES_WITHOUT_TOKEN;
 use vip_store::consul::probe::{AgentSettings, CheckSettings, Token, Verdict};
 
 use super::report::Findings;
@@ -106,6 +107,12 @@ pub fn judge(facts: &Facts, wanted: &Wanted, findings: &mut Findings) {
         judge_check(id, check, facts, findings);
     }
     judge_maintenance(&facts.maintenance, findings);
+}
+
+/// Warns that Consul was asked without vip-manager's token, because only that works.
+pub(super) fn warn_of_unused_token(findings: &mut Findings) {
+    let (what, remedy) = GOES_WITHOUT_TOKEN;
+    findings.warning("token", what, remedy);
 }
 
 fn judge_endpoint(one: &Endpoint, reached: bool, wanted: &Wanted, findings: &mut Findings) {

@@ -1,7 +1,6 @@
 //! Pure: says what the agent's own token needs to remove the service of the liveness check.
 
-use vip_store::consul::rule::Rule;
-
+use super::acl;
 use super::consul::Facts;
 use super::report::Findings;
 
@@ -11,7 +10,7 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
     if !matches!(facts.token, Ok(Some(_))) || agent.is_some_and(|it| is_older(&it.version)) {
         return;
     }
-    let rule = Rule::write("node", agent.map_or("NODE", |agent| &agent.node));
+    let rule = acl::agent_rule(agent.map_or("NODE", |agent| &agent.node));
     findings.unknown(
         "agent",
         "from consul 1.15 on, the agent deregisters the service vip-elector with its own token, whose rights cannot be seen here",

@@ -1,9 +1,10 @@
-//! Applier: collects the facts. It changes nothing on this host, on its network or in Consul,
+//! Applier: collects the facts. It changes nothing on this host, on its network or in the store,
 //! except that the kernel's neighbour table may get a new entry.
 
 mod address;
 mod agent;
 mod consul;
+mod election;
 pub(super) mod health;
 mod host;
 
@@ -12,11 +13,11 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
-use vip_store::consul::Client;
 
 use crate::config::Config;
-use crate::doctor::group::Vouching;
-use crate::doctor::{self, DaemonProcess, group};
+use crate::daemon::store::AdminClient;
+use crate::doctor::election::Vouching;
+use crate::doctor::{self, DaemonProcess};
 use crate::peers::own;
 use crate::status::GroupReport;
 
@@ -28,7 +29,7 @@ const SETTLED: Duration = Duration::from_secs(5);
 /// more than a second to find out, and a place in the kernel's neighbour table.
 const GROUPS_AT_ONCE: usize = 64;
 
-/// How many of them ask Consul at the same time.
+/// How many of them ask the store at the same time.
 const READS_AT_ONCE: usize = 16;
 
 /// What is known about a virtual IP, or why nothing could be found out.
@@ -41,31 +42,37 @@ pub(super) struct Facts {
     pub(super) agent: Option<doctor::agent::Facts>,
     pub(super) host: doctor::host::Facts,
     /// The facts about each group, with those about its virtual IPs if this host manages them.
-    pub(super) groups: Vec<(group::Facts, Vec<Address>)>,
+    pub(super) groups: Vec<(doctor::election::Facts, Vec<Address>)>,
     /// Whose the trigger key of each group is.
     pub(super) owners: Vec<doctor::owner::Facts>,
 }
 
 /// Collects all facts.
-pub(super) async fn look(config: &Config, client: &Client, host_name: &str) -> Facts {
+pub(super) async fn look(config: &Config, store: &AdminClient, host_name: &str) -> Facts {
     let host = host::look(config);
     let netlink = &address::open();
     let own = address::addresses(netlink).await;
     let runs = |(_, daemon): &(String, DaemonProcess)| matches!(daemon, Ok(Some(_)) | Err(_));
     let lacks_token = config.access.token.is_none() && host.daemons.iter().any(runs);
-    let consul = consul::shared(config, client, own.as_deref(), lacks_token).await;
+    let consul = consul::shared(config, store, own.as_deref(), lacks_token).await;
     let vouching = match (config.vouches(), own::machine()) {
         (true, Some(_)) => Vouching::On,
         (true, None) => Vouching::NoMachineId,
         (false, _) if config.manage_vip => Vouching::Off,
         (false, _) => Vouching::NotNeeded,
     };
-    let patience = consul::patience(&consul.endpoints);
+    let reader = &election::Reader {
+        store,
+        patience: consul::patience(&consul.endpoints),
+        host_name,
+        lacks_daemons_token: lacks_token,
+        vouching,
+    };
     let turns = &Semaphore::new(READS_AT_ONCE);
     let looks = config.groups.iter().zip(&host.daemons);
     let looks = looks.map(|(group, (_, daemon))| async move {
         let turn = turns.acquire().await;
-        let facts = consul::group(group, host_name, client, lacks_token, vouching, patience).await;
+        let facts = reader.look(group).await;
         drop(turn);
         let leader = facts.leader().or(facts.leader_without_session());
         let leader = leader.map(|leader| {
@@ -100,12 +107,10 @@ pub(super) async fn look(config: &Config, client: &Client, host_name: &str) -> F
     }
     for (group, (facts, _)) in config.groups.iter().zip(&mut groups) {
         if facts.unheard_leader().is_some() {
-            *facts = consul::group(group, host_name, client, lacks_token, vouching, patience).await;
+            *facts = reader.look(group).await;
         }
     }
-    let owners = groups
-        .iter()
-        .map(|(facts, _)| consul::owner(facts, client, patience));
+    let owners = groups.iter().map(|(facts, _)| reader.owner(facts));
     let owners = stream::iter(owners).buffered(READS_AT_ONCE).collect().await;
     Facts {
         owners,

@@ -1,46 +1,28 @@
 //! Pure: judges whether a trigger key belongs to another program.
 
-use vip_store::consul::owner::{Owner, patroni_siblings};
-use vip_store::consul::rule::Rule;
+use vip_core::election::call::Failure;
+use vip_store::admin::Ownership;
 
 use super::report::Findings;
 
-/// Whose a trigger key is.
-#[derive(Clone, Debug)]
-pub(super) enum Facts {
-    /// Nothing shows another program.
-    Ours,
-    Foreign(Owner),
-    /// The token may not read the keys beside it.
-    Hidden,
-    /// Consul has not answered. Contains the reason.
-    Unanswered(String),
-}
+/// Whose a trigger key is, or why the store has not said that.
+pub(super) type Facts = Result<Ownership, Failure>;
 
 /// Adds the findings that follow from the facts.
 pub(super) fn judge(key: &str, facts: &Facts, findings: &mut Findings) {
     match facts {
-        Facts::Ours => {}
-        Facts::Foreign(owner) => {
-            let (whose, instead) = owner.words(key);
-            findings.problem("lock", whose, instead);
-        }
-        Facts::Hidden => {
-            let siblings = patroni_siblings(key).into_iter().flatten();
-            let rules: Vec<_> = siblings
-                .map(|it| Rule::read("key", it).to_string())
-                .collect();
-            findings.unknown(
-                "lock",
-                format!(
-                    "could not look whether {key} is Patroni's: the token may not read `initialize` and `config` beside it"
-                ),
-                format!("make sure that it is not, or add {}", rules.join(" and ")),
-            );
-        }
-        Facts::Unanswered(why) => findings.unknown(
+        Ok(Ownership::Ours) => {}
+        Ok(Ownership::Foreign { whose, instead }) => findings.problem("lock", whose, *instead),
+        Ok(Ownership::Hidden { rights }) => findings.unknown(
             "lock",
-            format!("could not look whether {key} is another program's: {why}"),
+            format!(
+                "could not look whether {key} is Patroni's: the token may not read `initialize` and `config` beside it"
+            ),
+            format!("make sure that it is not, or add {}", rights.join(" and ")),
+        ),
+        Err(Failure { message, .. }) => findings.unknown(
+            "lock",
+            format!("could not look whether {key} is another program's: {message}"),
             "see what is said of consul above",
         ),
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io::{self, BufRead};
 
 use tokio::time::Instant;
+use vip_store::admin::Admin;
 
 use super::pick::listed;
 use super::switchover::UNTIL_READY;
@@ -23,7 +24,7 @@ pub enum Consent {
     Refused,
 }
 
-impl Operator<'_> {
+impl<S: Admin> Operator<'_, S> {
     /// Returns the state of the groups before a host is drained. If nobody else can lead one of them, waits a
     /// moment for hosts that have just been started.
     pub(super) async fn before_drain(&self, host: &str) -> Result<Vec<GroupView>, Error> {

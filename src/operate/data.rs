@@ -6,13 +6,10 @@ use std::sync::Arc;
 use vip_core::election::candidate::{Candidate, GroupRead};
 use vip_core::election::lock::LockState;
 use vip_core::election::session::SessionId;
-use vip_store::consul::agent::Check;
-use vip_store::consul::service::Instance;
-use vip_store::consul::session::Session;
+use vip_store::admin::{Check, Instance, Note, Session};
 use vip_store::reason::NotLeadingReason;
 use vip_store::session_name::value_of;
 
-use super::view::Note;
 use crate::status::GroupReport;
 
 /// Everything that was read about one group.

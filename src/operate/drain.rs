@@ -5,13 +5,13 @@ use std::time::{Duration, SystemTime};
 use tokio::time::{Instant, timeout};
 use vip_base::calendar::rfc3339;
 use vip_core::election::candidate::GroupRead;
-use vip_store::consul::kv::Consistency;
+use vip_store::admin::{Admin, Note};
 use vip_store::entries;
 
 use super::handover_timer::HandoverTimer;
 use super::inspect::PATIENCE;
 use super::text::one_line;
-use super::view::{GroupView, HostRole, Note};
+use super::view::{GroupView, HostRole};
 use super::{Error, Operator, refuse};
 use crate::config::Group;
 
@@ -22,7 +22,7 @@ const LIMIT: Duration = Duration::from_secs(15);
 /// How often the drain of another host may come between the look and the write.
 const TRIES: usize = 10;
 
-impl Operator<'_> {
+impl<S: Admin> Operator<'_, S> {
     /// Drains a host. Decides anew if a host that was to lead instead has been drained meanwhile.
     pub(super) async fn drain(&self, host: &str) -> Result<(), Error> {
         for _ in 0..TRIES {
@@ -52,10 +52,10 @@ impl Operator<'_> {
         let mut timer = HandoverTimer::new(view.session, Duration::ZERO);
         let began = Instant::now();
         if !already {
-            let note = serde_json::to_vec(&self.note()).unwrap_or_default();
-            let client = &self.inspector.client;
+            let note = self.note();
+            let store = self.store();
             let stand_ins = self.stand_ins(host, &views);
-            let written = client.drain(name, host, &note, &stand_ins, PATIENCE).await;
+            let written = store.drain(name, host, &note, &stand_ins, PATIENCE).await;
             written.map_err(Error::of_drain)?;
         }
         let been = if already {
@@ -118,7 +118,7 @@ impl Operator<'_> {
             self.say(&format!("{name}: {host} is not drained"));
             return Ok(());
         }
-        self.inspector.client.resume(name, host, PATIENCE).await?;
+        self.store().resume(name, host, PATIENCE).await?;
         if view
             .host(host)
             .is_some_and(|host| host.role == HostRole::Absent && host.node.is_none())
@@ -172,7 +172,7 @@ impl Operator<'_> {
     ) -> Result<(), Error> {
         let mut index = 0;
         loop {
-            let (below, _) = self.watch_below(group, index).await?;
+            let below = self.watch_below(group, index).await?;
             if done(&below) {
                 return Ok(());
             }
@@ -184,21 +184,12 @@ impl Operator<'_> {
     }
 
     /// Waits until something below the trigger key has changed since `index`, for at most 5 s.
-    pub(super) async fn watch_below(
-        &self,
-        group: &Group,
-        index: u64,
-    ) -> Result<(GroupRead, Vec<String>), Error> {
+    pub(super) async fn watch_below(&self, group: &Group, index: u64) -> Result<GroupRead, Error> {
         let wait = Duration::from_secs(5);
-        let prefix = entries::prefix(group.name());
-        let read = self.inspector.client.watch_prefix(
-            &prefix,
-            index,
-            wait,
-            Consistency::Default,
-            wait + PATIENCE,
-        );
-        Ok(read.await?.group(group.name()))
+        let read = self
+            .store()
+            .watch_entries(group.name(), index, wait, wait + PATIENCE);
+        Ok(read.await?.read)
     }
 
     /// Returns the note of who drains a host now.

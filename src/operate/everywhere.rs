@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use vip_core::election::call::FailureKind;
-use vip_core::election::candidate::GroupRead;
 use vip_core::election::lock::LockState;
+use vip_store::admin::{Admin, GroupState, Note};
 
-use super::handovers::{pause, state};
+use super::handovers::pause;
 use super::inspect::PATIENCE;
 use super::pick::listed;
 use super::reasons::Reasons;
@@ -38,7 +38,7 @@ struct Draining<'a> {
     needs_leader: bool,
 }
 
-impl Operator<'_> {
+impl<S: Admin> Operator<'_, S> {
     /// Drains a host in all groups, waits until it neither leads nor is a candidate in any, and prints who
     /// leads then.
     pub(super) async fn drain_everywhere(&self, host: &str) -> Result<(), Error> {
@@ -46,10 +46,10 @@ impl Operator<'_> {
         refuse::drain_everywhere(&views, host).map_err(Error::Refused)?;
         self.agree_to_no_leader(host, &views)?;
         let began = Instant::now();
-        let note = serde_json::to_vec(&self.note()).unwrap_or_default();
-        let client = &self.inspector.client;
+        let note = self.note();
+        let store = self.store();
         let stand_ins = self.stand_ins(host, &views);
-        let written = client
+        let written = store
             .drain_everywhere(host, &note, &stand_ins, PATIENCE)
             .await;
         // A policy of the version before does not allow this key.
@@ -97,7 +97,7 @@ impl Operator<'_> {
         &self,
         views: &[GroupView],
         host: &str,
-        note: &[u8],
+        note: &Note,
         knows: bool,
     ) -> Result<(), Error> {
         let began = Instant::now();
@@ -116,8 +116,8 @@ impl Operator<'_> {
             let is_ignored = !knows || now > 0 && followed.elapsed() > UNTIL_IGNORED;
             if is_ignored && !has_own_keys {
                 let groups = unproven(views, host, &open);
-                let client = &self.inspector.client;
-                client.drain_each(&groups, host, note, PATIENCE).await?;
+                let store = self.store();
+                store.drain_each(&groups, host, note, PATIENCE).await?;
                 has_own_keys = true;
             }
             pause(looked).await;
@@ -142,14 +142,11 @@ impl Operator<'_> {
         host: &str,
     ) -> Result<Vec<Draining<'a>>, Error> {
         let names: Vec<&str> = open.iter().map(|one| one.group).collect();
-        let read = self.inspector.keys(&names).await?;
-        let read = open.into_iter().zip(read).map(|(one, keys)| {
-            let (lock, below) = state(one.group, keys);
-            Draining {
-                takes_part: takes_part(host, &lock, &below),
-                needs_leader: one.needs_leader && lock.holder().is_none(),
-                ..one
-            }
+        let read = self.inspector.states(&names).await?;
+        let read = open.into_iter().zip(read).map(|(one, state)| Draining {
+            takes_part: takes_part(host, &state),
+            needs_leader: one.needs_leader && state.lock.holder().is_none(),
+            ..one
         });
         Ok(read
             .filter(|one| one.takes_part || one.needs_leader)
@@ -162,13 +159,12 @@ impl Operator<'_> {
         let began = Instant::now();
         loop {
             let looked = Instant::now();
-            let read = groups.iter().zip(self.inspector.keys(groups).await?);
-            let read: Vec<_> = read.map(|(group, keys)| state(group, keys)).collect();
-            let is_passing = |(lock, below): &(LockState, GroupRead)| {
-                lock.holder().is_none() && !below.candidates.is_empty()
+            let read = self.inspector.states(groups).await?;
+            let is_passing = |state: &GroupState| {
+                state.lock.holder().is_none() && !state.entries.read.candidates.is_empty()
             };
             if !read.iter().any(is_passing) || began.elapsed() > UNTIL_QUIET {
-                return Ok(read.into_iter().map(|(lock, _)| lock).collect());
+                return Ok(read.into_iter().map(|state| state.lock).collect());
             }
             pause(looked).await;
         }
@@ -202,15 +198,15 @@ impl Operator<'_> {
         let is_drained = |view: &&GroupView| view.host(host).is_some_and(|host| host.drained);
         let drained = views.iter().filter(is_drained);
         let drained: Vec<&str> = drained.map(|view| view.group.as_str()).collect();
-        let client = &self.inspector.client;
+        let store = self.store();
         if host_drains.contains_key(host) {
-            client.resume_everywhere(host, PATIENCE).await?;
+            store.resume_everywhere(host, PATIENCE).await?;
         } else if drained.is_empty() {
             refuse::resume_everywhere(&views, host).map_err(Error::Refused)?;
             self.say(&format!("{host} is not drained"));
             return Ok(());
         }
-        client.resume_each(&drained, host, PATIENCE).await?;
+        store.resume_each(&drained, host, PATIENCE).await?;
         let mut there = views.iter().filter_map(|view| view.host(host));
         if there.all(|host| host.node.is_none()) {
             self.say(&format!("{host} is drained no more; it takes no part now"));
@@ -256,12 +252,9 @@ impl Operator<'_> {
         let (mut missing, mut changed) = (groups.to_vec(), began);
         while !missing.is_empty() && changed.elapsed() < UNTIL_QUIET && began.elapsed() < LIMIT {
             let (looked, count) = (Instant::now(), missing.len());
-            let read = self.inspector.keys(&missing).await?;
+            let read = self.inspector.states(&missing).await?;
             let read = missing.into_iter().zip(read);
-            let gone = read.filter(|(group, keys)| {
-                let (lock, below) = state(group, keys.clone());
-                !takes_part(host, &lock, &below)
-            });
+            let gone = read.filter(|(_, state)| !takes_part(host, state));
             missing = gone.map(|(group, _)| group).collect();
             if missing.len() < count {
                 changed = Instant::now();
@@ -304,12 +297,18 @@ fn unproven<'a>(views: &'a [GroupView], host: &str, open: &[Draining<'_>]) -> Ve
 
 /// Returns whether a host leads a group, or can lead it next. It may lead after its session has ended, as
 /// long as others vouch for it.
-fn takes_part(host: &str, lock: &LockState, below: &GroupRead) -> bool {
+fn takes_part(host: &str, state: &GroupState) -> bool {
     let leads = matches!(
-        lock,
+        &state.lock,
         LockState::Held { value, .. } | LockState::Abandoned { value, list: Some(_), .. } if value == host
     );
-    leads || below.candidates.iter().any(|one| one.value == host)
+    leads
+        || state
+            .entries
+            .read
+            .candidates
+            .iter()
+            .any(|one| one.value == host)
 }
 
 fn stands(host: &str) -> String {

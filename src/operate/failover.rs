@@ -15,6 +15,7 @@ use futures_util::{StreamExt, stream};
 use tokio::time::{Instant, sleep};
 use vip_core::election::call::FailureKind;
 use vip_core::election::lock::LockState;
+use vip_store::admin::Admin;
 
 use self::plan::{Refusal, Wait};
 use super::inspect::PATIENCE;
@@ -39,7 +40,7 @@ const LIMIT: Duration = Duration::from_secs(15);
 /// A trigger key, and a sentence about its group.
 type Line<'a> = (&'a str, String);
 
-impl Operator<'_> {
+impl<S: Admin> Operator<'_, S> {
     /// Ends the wait of those groups that have one, or only explains that without `force`.
     pub(super) async fn fail_over(&self, groups: &[Arc<Group>], force: bool) -> Result<(), Error> {
         let (waits, mut failed) = self.waits(groups).await?;
@@ -80,17 +81,15 @@ impl Operator<'_> {
         groups: &'a [Arc<Group>],
     ) -> Result<(Vec<(&'a str, Wait)>, Vec<Line<'a>>), Error> {
         let keys: Vec<&str> = groups.iter().map(|group| group.name()).collect();
-        let read = self.inspector.keys(&keys).await?;
+        let read = self.inspector.states(&keys).await?;
         let daemons = local::reports(&self.inspector.directories, &keys);
         let (mut waits, mut failed, mut held) = (Vec::new(), Vec::new(), Vec::new());
         for (group, read) in groups.iter().zip(read) {
             let key = group.name();
-            let mut lock = read.key.lock(key).state;
-            let client = &self.inspector.client;
-            client
-                .mark_foreign(vec![(key, &mut lock)], PATIENCE)
-                .await?;
-            let voters = read.below.group(key).0.voters.map(|read| read.voters);
+            let mut lock = read.lock;
+            let store = self.store();
+            store.mark_foreign(vec![(key, &mut lock)], PATIENCE).await?;
+            let voters = read.entries.read.voters.map(|read| read.voters);
             match plan::wait(
                 &lock,
                 voters.as_ref(),
@@ -136,11 +135,7 @@ impl Operator<'_> {
                 None => silent.push((*key, wait.index)),
             }
         }
-        let written = self
-            .inspector
-            .client
-            .force_failovers(&silent, PATIENCE)
-            .await;
+        let written = self.store().force_failovers(&silent, PATIENCE).await;
         let mut forced = Vec::new();
         for ((key, _), written) in silent.into_iter().zip(written) {
             match written {
@@ -160,11 +155,11 @@ impl Operator<'_> {
         let mut lines = Vec::new();
         while !open.is_empty() && Instant::now() < until {
             sleep(PACE).await;
-            let Ok(read) = self.inspector.keys(&open).await else {
+            let Ok(read) = self.inspector.states(&open).await else {
                 continue;
             };
             for (key, read) in std::mem::take(&mut open).into_iter().zip(read) {
-                if let LockState::Held { value, .. } = read.key.lock(key).state {
+                if let LockState::Held { value, .. } = read.lock {
                     lines.push((key, format!("{} leads now", one_line(&value))));
                 } else {
                     open.push(key);

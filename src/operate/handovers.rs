@@ -7,7 +7,7 @@ use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::candidate::GroupRead;
 use vip_core::election::lock::LockState;
 use vip_core::election::session::SessionId;
-use vip_store::consul::txn::GroupKeys;
+use vip_store::admin::Admin;
 
 use super::inspect::PATIENCE;
 use super::text::one_line;
@@ -72,7 +72,7 @@ struct Progress {
     done: Vec<Outcome>,
 }
 
-impl Operator<'_> {
+impl<S: Admin> Operator<'_, S> {
     /// Carries out the orders, and returns what has come of each.
     pub(super) async fn hand_over(&self, orders: Vec<Order>) -> Result<Vec<Outcome>, Error> {
         let mut progress = Progress::default();
@@ -112,8 +112,8 @@ impl Operator<'_> {
             .iter()
             .map(|order| (order.group.as_str(), order.to.as_deref()))
             .collect();
-        let client = &self.inspector.client;
-        let written = client.ask_for_switchovers(&wanted, PATIENCE).await;
+        let store = self.store();
+        let written = store.ask_for_switchovers(&wanted, PATIENCE).await;
         let asked = Instant::now();
         for (order, written) in orders.into_iter().zip(written) {
             match written {
@@ -131,12 +131,11 @@ impl Operator<'_> {
     async fn settle(&self, progress: &mut Progress) -> Result<(), Failure> {
         let open = progress.open.iter();
         let groups: Vec<&str> = open.map(|request| request.order.group.as_str()).collect();
-        let read = self.inspector.keys(&groups).await?;
+        let read = self.inspector.states(&groups).await?;
         let open = std::mem::take(&mut progress.open);
         let mut late = Vec::new();
-        for (request, keys) in open.into_iter().zip(read) {
-            let (state, below) = state(&request.order.group, keys);
-            match outcome(&request, &state, &below) {
+        for (request, group) in open.into_iter().zip(read) {
+            match outcome(&request, &group.lock, &group.entries.read) {
                 Some(outcome) => progress.done.push((request.order, outcome)),
                 None if request.asked.elapsed() > LIMIT => late.push(request),
                 None => progress.open.push(request),
@@ -158,8 +157,8 @@ impl Operator<'_> {
     async fn withdraw(&self, requests: &[Request]) {
         for Request { order, index, .. } in requests {
             // If this fails, the leader has followed the request, or Consul does not answer.
-            let client = &self.inspector.client;
-            let _ = client
+            let store = self.store();
+            let _ = store
                 .withdraw_switchover(&order.group, *index, PATIENCE)
                 .await;
         }
@@ -169,11 +168,6 @@ impl Operator<'_> {
 /// Waits before the groups are looked at again.
 pub(super) async fn pause(looked: Instant) {
     tokio::time::sleep(PACE.max(looked.elapsed() * SHARE)).await;
-}
-
-/// Returns the lock and the keys below it.
-pub(super) fn state(group: &str, keys: GroupKeys) -> (LockState, GroupRead) {
-    (keys.key.lock(group).state, keys.below.group(group).0)
 }
 
 /// Returns what has come of a request, if that is clear. A leader that hands over deletes the request in

@@ -1,4 +1,4 @@
-//! Driver: reads everything that Consul and this host's daemon say about groups.
+//! Driver: reads everything that the store and this host's daemon say about groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,22 +6,17 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream;
-use serde::Deserialize;
 use vip_core::election::call::Failure;
-use vip_store::consul::agent::Check;
-use vip_store::consul::kv::{Consistency, PrefixRead};
-use vip_store::consul::service::Instance;
-use vip_store::consul::session::Session;
-use vip_store::consul::txn::GroupKeys;
-use vip_store::consul::{Client, LIVENESS_SERVICE};
-use vip_store::entries::{self, HOST_DRAINS, is_trigger_value};
+use vip_store::admin::{Admin, Check, Freshness, GroupState, Instance, Note, Session};
+use vip_store::entries;
 use vip_store::session_name::value_of;
 
 use super::data::GroupData;
 use super::local;
 use super::survey::{show_host_drains, survey};
-use super::view::{GroupView, Note};
+use super::view::GroupView;
 use crate::config::Group;
+use crate::daemon::store::AdminClient;
 use crate::runtime::RuntimeDirectory;
 use crate::status::GroupReport;
 
@@ -36,9 +31,9 @@ pub(super) type HostDrains = Arc<BTreeMap<String, Note>>;
 
 /// Reads the state of groups.
 #[derive(Clone)]
-pub struct Inspector {
-    /// The Consul client.
-    pub client: Client,
+pub struct Inspector<S = AdminClient> {
+    /// The store.
+    pub client: S,
     /// The directories where the daemons of this host may have their sockets.
     pub directories: Vec<RuntimeDirectory>,
 }
@@ -50,11 +45,11 @@ struct Common {
     host_drains: HostDrains,
 }
 
-impl Inspector {
+impl<S: Admin> Inspector<S> {
     /// Returns the present state of one group.
     ///
     /// # Errors
-    /// When Consul does not show the trigger key or the keys below it.
+    /// When the store does not show the trigger key or the keys below it.
     pub(super) async fn look(&self, group: &Group) -> Result<GroupView, Failure> {
         let mut seen = self.see(group).await?;
         let locks = vec![(group.name(), &mut seen.lock)];
@@ -66,7 +61,7 @@ impl Inspector {
     /// Everything that concerns all groups is read once.
     ///
     /// # Errors
-    /// When Consul does not show a trigger key or the keys below it.
+    /// When the store does not show a trigger key or the keys below it.
     pub(super) async fn look_at_all(
         &self,
         groups: &[Arc<Group>],
@@ -76,12 +71,12 @@ impl Inspector {
         }
         let keys: Vec<&str> = groups.iter().map(|group| group.name()).collect();
         let common = async { Ok(self.common().await) };
-        let (read, common) = tokio::try_join!(self.keys(&keys), common)?;
+        let (read, common) = tokio::try_join!(self.states(&keys), common)?;
         let mut daemons = local::reports(&self.directories, &keys);
         let host_drains = Arc::clone(&common.host_drains);
-        let seen = groups.iter().zip(read).map(|(group, keys)| {
+        let seen = groups.iter().zip(read).map(|(group, state)| {
             let daemon = daemons.remove(group.name());
-            (group, combine(group.name(), keys, &common, daemon))
+            (group, combine(state, &common, daemon))
         });
         let mut seen: Vec<(&Arc<Group>, GroupData)> = seen.collect();
         let locks = seen
@@ -98,75 +93,40 @@ impl Inspector {
     /// Reads everything about a group.
     ///
     /// # Errors
-    /// When Consul does not show the trigger key or the keys below it.
+    /// When the store does not show the trigger key or the keys below it.
     pub async fn see(&self, group: &Group) -> Result<GroupData, Failure> {
         let name = group.name();
-        let key = &group.trigger_key;
-        let key = self.client.read(key, Consistency::Consistent, PATIENCE);
-        let key = key.await?;
-        let below = self.below(&entries::prefix(name)).await?;
+        let key = self.client.read_lock(name, Freshness::Confirmed, PATIENCE);
+        let lock = key.await?.lock;
+        let entries = self.client.read_entries(name, PATIENCE).await?;
         let common = self.common().await;
         let daemon = local::report(&self.directories, name);
-        let mut seen = combine(name, GroupKeys { key, below }, &common, daemon);
+        let mut seen = combine(GroupState { lock, entries }, &common, daemon);
         if let Some(id) = &group.session.check_id {
             seen.checks = self.checks(id, nodes(name, &seen)).await;
         }
         Ok(seen)
     }
 
-    /// Reads the keys of several groups.
+    /// Reads the locks and the entries of several groups.
     ///
     /// # Errors
-    /// When Consul does not show a trigger key or the keys below it.
-    pub(super) async fn keys(&self, groups: &[&str]) -> Result<Vec<GroupKeys>, Failure> {
-        let read = self.client.read_groups(groups, PATIENCE).await?;
-        // A transaction does not say that it has hidden keys. A request for the keys of one group does,
-        // and each leader has one below its trigger key.
-        let bare = |keys: &GroupKeys| {
-            let held = keys
-                .key
-                .entry
-                .as_ref()
-                .is_some_and(|key| key.session.is_some());
-            held && keys.below.entries.is_empty()
-        };
-        if let Some((group, _)) = groups.iter().zip(&read).find(|(_, keys)| bare(keys)) {
-            self.below(&entries::prefix(group)).await?;
-        }
-        Ok(read)
+    /// When the store does not show a trigger key or the keys below it.
+    pub(super) async fn states(&self, groups: &[&str]) -> Result<Vec<GroupState>, Failure> {
+        self.client.read_groups(groups, PATIENCE).await
     }
 
     async fn common(&self) -> Common {
         let say = |failure: Failure| failure.message;
-        let sessions = self.client.sessions(None, PATIENCE).await;
-        let services = self.client.instances(LIVENESS_SERVICE, PATIENCE).await;
+        let sessions = self.client.list_sessions(PATIENCE).await;
+        let services = self.client.list_daemons(PATIENCE).await;
+        // A token that may not read these drains may belong to hosts that do not know them.
+        let host_drains = self.client.read_host_drains(PATIENCE).await;
         Common {
             sessions: sessions.map(Arc::new).map_err(say),
             services: services.map(Arc::new).map_err(say),
-            host_drains: Arc::new(self.host_drains().await),
+            host_drains: Arc::new(host_drains.unwrap_or_default()),
         }
-    }
-
-    /// Reads which hosts are drained in all their groups. A token that may not read that may belong to
-    /// hosts that do not know these keys.
-    async fn host_drains(&self) -> BTreeMap<String, Note> {
-        let read = self.below(HOST_DRAINS).await;
-        let entries = read.into_iter().flat_map(|read| read.entries);
-        let drains = entries.filter_map(|(key, entry)| {
-            let value = key.strip_prefix(HOST_DRAINS)?;
-            let note = entry.value.as_deref().and_then(note);
-            is_trigger_value(value).then(|| (value.to_owned(), note.unwrap_or_default()))
-        });
-        drains.collect()
-    }
-
-    /// Reads the keys with a prefix. If the token may not read them, Consul before 1.11 shows none;
-    /// with later versions, this is an error.
-    async fn below(&self, prefix: &str) -> Result<PrefixRead, Failure> {
-        let now = Duration::ZERO;
-        self.client
-            .watch_prefix(prefix, 0, now, Consistency::Default, PATIENCE)
-            .await
     }
 
     /// Reads the check of `--check-id` on each node that takes part. Checks that cannot be read are
@@ -174,7 +134,7 @@ impl Inspector {
     async fn checks(&self, id: &str, nodes: BTreeSet<String>) -> BTreeMap<String, Option<Check>> {
         let mut checks = BTreeMap::new();
         for node in nodes.into_iter().take(entries::MAX_CANDIDATES) {
-            if let Ok(check) = self.client.check(id, Some(&node), PATIENCE).await {
+            if let Ok(check) = self.client.read_check(&node, id, PATIENCE).await {
                 checks.insert(node, check);
             }
         }
@@ -190,14 +150,13 @@ impl Inspector {
         let nodes: BTreeSet<String> = checked
             .flat_map(|(group, seen)| nodes(group.name(), seen))
             .collect();
-        let read = nodes.into_iter().map(|node| async {
-            let (now, node) = (Duration::ZERO, node);
-            let read = self
+        let read = nodes.into_iter().map(|node| async move {
+            let checks = self
                 .client
-                .node_checks(&node, 0, now, PATIENCE)
+                .list_checks(&node, PATIENCE)
                 .await
-                .ok()?;
-            let checks = read.checks.into_iter();
+                .ok()?
+                .into_iter();
             let checks = checks.map(|check| (check.id.clone(), check));
             Some((node, checks.collect::<BTreeMap<String, Check>>()))
         });
@@ -217,21 +176,14 @@ fn view(group: &Group, seen: GroupData) -> GroupView {
     survey(group.name(), own, check_id, seen)
 }
 
-fn combine(
-    group: &str,
-    keys: GroupKeys,
-    common: &Common,
-    daemon: Option<GroupReport>,
-) -> GroupData {
-    let (since, notes) = (since(group, &keys.below), notes(group, &keys.below));
-    let list = each(&keys.below, &entries::voters_key(group), time);
-    let (below, _) = keys.below.group(group);
+fn combine(state: GroupState, common: &Common, daemon: Option<GroupReport>) -> GroupData {
+    let GroupState { lock, entries } = state;
     GroupData {
-        lock: keys.key.lock(group).state,
-        below,
-        since,
-        led_since: list.into_values().next(),
-        notes,
+        lock,
+        below: entries.read,
+        since: entries.since,
+        led_since: entries.led_since,
+        notes: entries.notes,
         host_drains: Arc::clone(&common.host_drains),
         sessions: common.sessions.clone(),
         services: common.services.clone(),
@@ -250,42 +202,4 @@ fn nodes(group: &str, seen: &GroupData) -> BTreeSet<String> {
         .map(|service| service.node.clone())
         .chain(sessions.map(|session| session.node.clone()))
         .collect()
-}
-
-#[derive(Deserialize)]
-struct Since {
-    since: String,
-}
-
-fn since(group: &str, read: &PrefixRead) -> BTreeMap<String, String> {
-    let mut since = each(read, &entries::witness_key(group, ""), time);
-    since.extend(each(read, &entries::candidate_key(group, ""), time));
-    since
-}
-
-/// Returns the time that an entry says.
-fn time(entry: &[u8]) -> Option<String> {
-    let Since { since } = serde_json::from_slice(entry).ok()?;
-    Some(since)
-}
-
-/// Returns the notes of the drains. A key without a readable note still drains its host.
-fn notes(group: &str, read: &PrefixRead) -> BTreeMap<String, Note> {
-    each(read, &entries::drain_key(group, ""), note)
-}
-
-fn note(text: &[u8]) -> Option<Note> {
-    serde_json::from_slice(text).ok()
-}
-
-fn each<T>(
-    read: &PrefixRead,
-    prefix: &str,
-    parse: impl Fn(&[u8]) -> Option<T>,
-) -> BTreeMap<String, T> {
-    let entries = read.entries.iter().filter_map(|(key, entry)| {
-        let value = key.strip_prefix(prefix)?.to_owned();
-        Some((value, parse(entry.value.as_deref()?)?))
-    });
-    entries.collect()
 }

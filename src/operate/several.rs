@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio::time::Instant;
+use vip_store::admin::Admin;
 
 use super::handovers::{Order, Outcome};
 use super::pick::listed;
@@ -13,7 +14,7 @@ use super::view::GroupView;
 use super::{Error, NAMED, Operator, balance, refuse, text};
 use crate::config::Group;
 
-impl Operator<'_> {
+impl<S: Admin> Operator<'_, S> {
     /// Asks the leaders of several groups to hand over, and prints what has come of it. Returns whether it
     /// has worked in each group.
     pub(super) async fn switch_over_each(

@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use vip_core::election::call::Failure;
+use vip_store::admin::Admin;
 
 use super::find::{Found, find};
 use super::inspect::HostDrains;
@@ -72,7 +73,7 @@ pub fn status_without_configuration(
     Ok(survey.groups.iter().all(leads))
 }
 
-impl Operator<'_> {
+impl<S: Admin> Operator<'_, S> {
     /// Prints the state of the groups. Returns whether each has a leader.
     pub(super) async fn status(&self, wanted: &StatusOptions) -> Result<bool, Error> {
         let StatusOptions {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use vip_store::admin::Note;
+
 use super::balance;
 use super::layout::Layout;
 use super::reasons::Reasons;
@@ -9,7 +11,7 @@ use super::refuse::TAKES_NO_PART;
 use super::survey::drained;
 use super::table::{aligned, refused_reloads, unseen};
 use super::text::sentence;
-use super::view::{GroupView, HostRole, HostView, Lock, Note};
+use super::view::{GroupView, HostRole, HostView, Lock};
 use crate::cli::style::Colour;
 
 /// How many groups are shown one by one. If there are more, they are summarized.

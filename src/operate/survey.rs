@@ -1,4 +1,4 @@
-//! Pure: combines what Consul and this host's daemon say about a group.
+//! Pure: combines what the store and this host's daemon say about a group.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,13 +7,12 @@ use vip_core::election::candidate::{Candidate, GroupRead, differ};
 use vip_core::election::lock::{LockState, VACANT};
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::{ListNumber, Voters};
-use vip_store::consul::agent::CheckState;
-use vip_store::consul::rule::Rule;
+use vip_store::admin::{CheckState, Note, READ_SESSIONS};
 
 use super::data::{GroupData, HostData, parts};
 use super::remarks::{faults, why_not_here};
 use super::text::{moment, named, one_line, sentence, since_when, with};
-use super::view::{GroupView, HostRole, HostView, Lock, Note};
+use super::view::{GroupView, HostRole, HostView, Lock};
 use crate::status::{GroupReport, Role as Own, mistakes};
 
 /// Combines the data about a group into one view. `own` is this host's trigger value.
@@ -387,8 +386,7 @@ fn unseen(seen: &GroupData) -> Vec<String> {
     // Consul before 1.11 leaves out what a token may not read, and does not say so.
     let hidden = held && seen.sessions.as_ref().is_ok_and(|all| all.is_empty());
     let hidden = hidden.then(|| {
-        let rule = Rule::read("session_prefix", "");
-        format!("somebody holds the lock by a session that is not shown: the token needs {rule}")
+        format!("somebody holds the lock by a session that is not shown: the token needs {READ_SESSIONS}")
     });
     [sessions, services, hidden].into_iter().flatten().collect()
 }

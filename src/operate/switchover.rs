@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use vip_core::election::call::FailureKind;
-use vip_store::consul::kv::{Consistency, KeyRead};
+use vip_core::election::lock::LockRead;
+use vip_store::admin::Admin;
 
 use super::handover_timer::{Handover, HandoverTimer};
 use super::inspect::PATIENCE;
@@ -25,15 +26,15 @@ pub(super) const UNTIL_READY: Duration = Duration::from_secs(5);
 /// commit, but different watches show them.
 const GRACE: Duration = Duration::from_secs(1);
 
-impl Operator<'_> {
+impl<S: Admin> Operator<'_, S> {
     /// Asks the leader to hand over, waits until it has, and prints who leads then.
     pub(super) async fn switch_over(&self, group: &Group, to: Option<&str>) -> Result<(), Error> {
         let view = self.ready(group, to).await?;
         let leader = view.leader.clone().unwrap_or_default();
-        let client = &self.inspector.client;
+        let store = self.store();
         let timer = HandoverTimer::new(view.session, Duration::ZERO);
         let began = Instant::now();
-        let index = match client.ask_for_switchover(group.name(), to, PATIENCE).await {
+        let index = match store.ask_for_switchover(group.name(), to, PATIENCE).await {
             Ok(index) => index,
             Err(failure) if failure.kind == FailureKind::Changed => {
                 return Err(Error::Refused(format!(
@@ -54,7 +55,7 @@ impl Operator<'_> {
         };
         // If the leader has followed the request, it is gone already. If not, the next leader must
         // not follow it.
-        let withdrawn = client
+        let withdrawn = store
             .withdraw_switchover(group.name(), index, PATIENCE)
             .await;
         let passed = outcome.map_err(|error| match withdrawn {
@@ -125,8 +126,7 @@ impl Operator<'_> {
                 tokio::time::sleep(super::PACE).await;
             }
             index = read.index;
-            let state = read.lock(&group.trigger_key).state;
-            if let Some(passed) = timer.see(began.elapsed(), &state) {
+            if let Some(passed) = timer.see(began.elapsed(), &read.state) {
                 return Ok(passed);
             }
         }
@@ -141,15 +141,15 @@ impl Operator<'_> {
                 Ok(read) => read,
                 Err(error) => return error,
             };
-            let there = read.0.request.is_some_and(|one| one.index == request);
+            let there = read.request.is_some_and(|one| one.index == request);
             // A server that is behind may not show the request yet.
-            if !there && read.0.index > request {
+            if !there && read.index > request {
                 break;
             }
-            if read.0.index == index {
+            if read.index == index {
                 tokio::time::sleep(super::PACE).await;
             }
-            index = read.0.index;
+            index = read.index;
         }
         // A leader that hands over deletes the request in the same commit. In that case, the other
         // watch shows the handover any moment now.
@@ -164,15 +164,11 @@ impl Operator<'_> {
         ))
     }
 
-    async fn watch_key(&self, group: &Group, index: u64) -> Result<KeyRead, Error> {
+    async fn watch_key(&self, group: &Group, index: u64) -> Result<LockRead, Error> {
         let wait = Duration::from_secs(5);
-        let read = self.inspector.client.watch(
-            &group.trigger_key,
-            index,
-            wait,
-            Consistency::Default,
-            wait + PATIENCE,
-        );
+        let read = self
+            .store()
+            .watch_lock(group.name(), index, wait, wait + PATIENCE);
         Ok(read.await?)
     }
 }

@@ -10,11 +10,9 @@ use vip_core::election::candidate::{Candidate, GroupRead, Request};
 use vip_core::election::lock::{LockState, VACANT};
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::{Host, ListNumber, MachineId, Voters, VotersRead};
-use vip_store::consul::agent::{Check, CheckState};
+use vip_store::admin::{Check, CheckState, Instance, Session};
 use vip_store::consul::kv::{Entry, KeyRead};
 use vip_store::consul::lock::LOCK_FLAG;
-use vip_store::consul::service::Instance;
-use vip_store::consul::session::Session;
 use vip_store::reason::NotLeadingReason;
 
 use super::status::{WATCH_PACE, leads, pace};

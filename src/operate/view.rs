@@ -4,21 +4,11 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use vip_core::election::session::SessionId;
+use vip_store::admin::Note;
 
 use crate::status::GroupReport;
-
-/// Who has drained a host, and when.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Note {
-    /// The user and the host that ran the command.
-    #[serde(default)]
-    pub by: String,
-    /// The time of the command, in RFC 3339.
-    #[serde(default)]
-    pub since: String,
-}
 
 /// The state of all groups of a configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

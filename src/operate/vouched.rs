@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
+use vip_store::admin::Admin;
 
 use super::{GroupView, HostRole, Operator, PACE};
 use crate::config::Group;
@@ -14,7 +15,7 @@ use crate::config::Group;
 /// How long to wait for that. Hundreds of groups that have moved at once need a second or two.
 const LIMIT: Duration = Duration::from_secs(5);
 
-impl Operator<'_> {
+impl<S: Admin> Operator<'_, S> {
     /// Returns the groups whose leader other hosts vouch for.
     pub(super) async fn vouched_groups(&self) -> Vec<Arc<Group>> {
         let views = self.inspector.look_at_all(self.groups).await;

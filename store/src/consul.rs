@@ -6,6 +6,7 @@
 //! [`Failure`](vip_core::election::call::Failure); they are classified in `error.rs` and nowhere else.
 //! Every call is limited in time, and every answer in size.
 
+mod admin;
 pub mod agent;
 mod backend;
 mod binding;
@@ -40,6 +41,7 @@ pub mod token;
 mod transport;
 pub mod txn;
 
+pub use admin::trigger_key;
 pub use backend::ConsulBackend;
 pub use binding::Binding;
 pub use blocking::WATCH_TIMEOUT;
@@ -49,9 +51,7 @@ pub use connection::ConsulConnection;
 pub use endpoint::BuildError;
 pub use transport::Transport;
 
+pub use crate::admin::LIVENESS_SERVICE;
 pub use crate::connection::BindingSettings;
 #[doc(hidden)]
 pub use crate::names::NamedHost;
-
-/// The name of the services whose check is the liveness check of a daemon.
-pub const LIVENESS_SERVICE: &str = "vip-elector";

@@ -6,11 +6,14 @@
 //! is in [`crate::consul`]. What a daemon needs beside the calls of its elections is in
 //! [`connection::Connection`].
 //!
+//! The commands of operators use the trait [`admin::Admin`].
+//!
 //! The keys below a trigger key have the same format in every store; `entries.rs` reads and writes
 //! it. `folder.rs` caches what a store that can list keys has shown about many groups at once.
 #![forbid(unsafe_code)]
 
 pub mod access;
+pub mod admin;
 pub mod connection;
 pub mod consul;
 pub mod entries;

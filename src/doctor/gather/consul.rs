@@ -1,28 +1,19 @@
-//! Applier: queries Consul, and changes nothing there.
+//! Applier: asks Consul about itself, the token and the checks, and changes nothing there.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-use vip_core::election::call::{Failure, FailureKind};
+use vip_core::election::call::Failure;
 use vip_store::access;
+use vip_store::admin::Check;
 use vip_store::consul::Client;
-use vip_store::consul::agent::Check;
-use vip_store::consul::kv::Consistency;
-use vip_store::consul::kv::Entry;
-use vip_store::consul::lock;
-use vip_store::consul::owner::patroni_siblings;
 use vip_store::consul::probe::Verdict;
-use vip_store::entries;
 
-use crate::config::{Config, Group};
+use crate::config::Config;
 use crate::doctor::acl::{self, Need};
 use crate::doctor::consul::{Endpoint, Facts, Right};
-use crate::doctor::group::{self, Candidate, Vouching};
-use crate::doctor::owner;
 use crate::health::look_for_maintenance;
-use crate::operate::ask_daemon;
-use crate::runtime::RuntimeDirectory;
 
 /// The timeout of one request: longer than a leading daemon would wait.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -66,8 +57,10 @@ pub(super) async fn shared(
     let patience = patience(&endpoints);
     let agent = client.agent_settings(patience).await;
     let checks = checks(config, client, patience).await;
-    let named = agent.as_ref().ok().map(|agent| agent.node.clone());
-    let node = node(client, named, patience).await;
+    let node = match &agent {
+        Ok(agent) => Some(agent.node.clone()),
+        Err(_) => client.node_of_checks(patience).await.ok().flatten(),
+    };
     let (session, ttl_bounds) = {
         let node = node.as_deref().unwrap_or(ANY_NODE);
         client.may_create_session(node, patience).await
@@ -101,103 +94,6 @@ pub(super) async fn shared(
     }
 }
 
-/// Asks Consul for the keys of one group.
-pub(super) async fn group(
-    group: &Group,
-    host_name: &str,
-    client: &Client,
-    lacks_daemons_token: bool,
-    vouching: Vouching,
-    patience: Duration,
-) -> group::Facts {
-    let agent = client.agent_settings(patience).await.ok();
-    let node = node(client, agent.map(|agent| agent.node), patience).await;
-    let sessions = client.sessions(None, patience).await.unwrap_or_default();
-    let nodes: BTreeMap<_, _> = sessions
-        .into_iter()
-        .map(|session| (session.id, session.node))
-        .collect();
-    let key = &group.trigger_key;
-    let lock = client.read(key, Consistency::Default, patience).await;
-    let lock = lock.map(|read| {
-        let entry = read.entry?;
-        let session = entry.session.as_ref();
-        let node = session.and_then(|session| nodes.get(session)).cloned();
-        Some((entry, node))
-    });
-    let prefix = entries::candidate_key(key, "");
-    let below = client
-        .watch_prefix(
-            &entries::prefix(key),
-            0,
-            Duration::ZERO,
-            Consistency::Default,
-            patience,
-        )
-        .await;
-    let mut members = Vec::new();
-    let candidates = below.map(|read| {
-        let (described, _) = read.clone().group(key);
-        members.extend(described.members.iter().map(|member| Candidate {
-            value: member.value.clone(),
-            node: None,
-            vouches: member.machine.is_some(),
-        }));
-        let can_vouch = |value: &str| {
-            let mut candidates = described.candidates.iter();
-            candidates.any(|it| it.value == value && it.machine.is_some() && it.contact.is_some())
-        };
-        let candidate = |(name, entry): (String, Entry)| {
-            let value = name.strip_prefix(&prefix)?;
-            Some(Candidate {
-                value: value.to_owned(),
-                node: nodes.get(entry.session.as_ref()?).cloned(),
-                vouches: can_vouch(value),
-            })
-        };
-        read.entries.into_iter().filter_map(candidate).collect()
-    });
-    let variable = RuntimeDirectory::variable();
-    group::Facts {
-        key: key.clone(),
-        value: group.trigger_value.clone(),
-        host_name: host_name.to_owned(),
-        node,
-        lacks_daemons_token,
-        lock,
-        candidates,
-        members,
-        vouching,
-        daemon: ask_daemon(&RuntimeDirectory::all(variable.as_deref()), group.name()),
-    }
-}
-
-/// Finds out whose a trigger key is.
-pub(super) async fn owner(
-    group: &group::Facts,
-    client: &Client,
-    patience: Duration,
-) -> owner::Facts {
-    // A key that cannot be read is a finding of its own.
-    let Ok(entry) = &group.lock else {
-        return owner::Facts::Ours;
-    };
-    let state = lock::state(&group.key, entry.as_ref().map(|(entry, _)| entry));
-    let owners = client.owners(&[(&group.key, &state)], patience).await;
-    match owners.map(|mut one| one.pop().flatten()) {
-        Ok(Some(owner)) => return owner::Facts::Foreign(owner),
-        Ok(None) => {}
-        Err(failure) => return owner::Facts::Unanswered(failure.message),
-    }
-    for sibling in patroni_siblings(&group.key).into_iter().flatten() {
-        let read = client.read(&sibling, Consistency::Default, patience).await;
-        if read.is_err_and(|failure| failure.kind == FailureKind::Denied) {
-            return owner::Facts::Hidden;
-        }
-    }
-    owner::Facts::Ours
-}
-
 async fn checks(
     config: &Config,
     client: &Client,
@@ -212,15 +108,6 @@ async fn checks(
         checks.push((id.clone(), client.check(id, None, patience).await));
     }
     checks
-}
-
-/// Returns the name of the agent's node: the one from the agent's settings, or else from its
-/// checks, whichever the token may read.
-async fn node(client: &Client, told: Option<String>, patience: Duration) -> Option<String> {
-    match told {
-        Some(node) => Some(node),
-        None => client.node_of_checks(patience).await.ok().flatten(),
-    }
 }
 
 /// What is needed to test the token's rights.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use vip_core::election::call::Failure;
 
+pub use crate::admin::{Check, CheckState};
 use crate::consul::client::Client;
 use crate::consul::deadline::Deadline;
 use crate::consul::request::{Operation, Request};
@@ -28,23 +29,6 @@ pub struct Agent {
     pub session_ttl_min: Option<String>,
 }
 
-/// A health check.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Check {
-    /// The id of the check, unique on its node.
-    pub id: String,
-    /// The name of the node.
-    pub node: String,
-    /// The id of the service that the check belongs to; `None` if it belongs to the whole node.
-    pub service: Option<String>,
-    /// The state of the check.
-    pub state: CheckState,
-    /// What the check printed last.
-    pub output: String,
-    /// The notes of the check. For maintenance, they contain the reason.
-    pub notes: String,
-}
-
 /// The answer to one read of a node's checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeChecks {
@@ -60,18 +44,6 @@ pub struct AgentChecks {
     pub checks: Vec<Check>,
     /// Differs between two answers if the token is another, or if Consul hides checks in only one.
     pub rights: u64,
-}
-
-/// The state of a check.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum CheckState {
-    /// The check passes.
-    Passing,
-    /// Something is wrong, but no session is invalidated.
-    Warning,
-    /// Something is wrong, and the sessions that are bound to the check are invalidated.
-    Critical,
 }
 
 impl Client {

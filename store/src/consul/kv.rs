@@ -70,6 +70,11 @@ impl PrefixRead {
     /// Returns what hosts and operators have written below a trigger key. Also returns a text for
     /// each entry that had to be ignored, with the reason.
     pub fn group(self, trigger_key: &str) -> (GroupRead, Vec<String>) {
+        entries::read(trigger_key, self.index, self.into_entries())
+    }
+
+    /// Returns the keys in the form that all stores have in common.
+    pub(super) fn into_entries(self) -> Vec<(String, entries::Entry)> {
         let entries = self.entries.into_iter().map(|(name, entry)| {
             let entry = entries::Entry {
                 value: entry.value.unwrap_or_default(),
@@ -78,7 +83,7 @@ impl PrefixRead {
             };
             (name, entry)
         });
-        entries::read(trigger_key, self.index, entries)
+        entries.collect()
     }
 }
 

@@ -6,14 +6,13 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use vip_core::election::call::Failure;
 
-use crate::consul::LIVENESS_SERVICE;
+pub use crate::admin::Instance;
 use crate::consul::agent::CheckState;
 use crate::consul::client::Client;
 use crate::consul::deadline::Deadline;
 use crate::consul::error;
 use crate::consul::request::{Operation, Request};
 use crate::consul::session::SERF_HEALTH;
-use crate::entries::is_trigger_value;
 use crate::reason::NotLeadingReason;
 use crate::text as name;
 use crate::text::shorten;
@@ -47,57 +46,6 @@ pub struct NewService<'a> {
     pub ttl: Duration,
     /// How long after that Consul removes the service. Consul accepts one minute or more.
     pub abandoned_after: Duration,
-}
-
-/// A service as the catalog lists it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Instance {
-    /// The id of the service, unique on its node.
-    pub id: String,
-    /// The name of its node.
-    pub node: String,
-    /// Whether it is tagged as leader.
-    pub leads: bool,
-    /// Since when the service has had its tag, as its owner says.
-    pub since: Option<String>,
-    /// Why the owner would not lead; `None` if it gives no reason or an empty one.
-    pub not_leading: Option<NotLeadingReason>,
-    /// Whether neither its own check nor its node's is critical. The agent of a lost node cannot change
-    /// the first one any more.
-    pub alive: bool,
-}
-
-/// Returns the id of the service whose check is the liveness check of a group on a host.
-///
-/// A process that gives the same group a second service numbers it, because sessions may still be
-/// bound to the check of the first one.
-pub(crate) fn service_id(key: &str, value: &str, number: usize) -> String {
-    match number {
-        1 => format!("{LIVENESS_SERVICE}/{key}/{value}"),
-        _ => format!("{LIVENESS_SERVICE}/{key}#{number}/{value}"),
-    }
-}
-
-impl Instance {
-    /// Returns the trigger value of the host that it belongs to, if it is a liveness check of this
-    /// group, and its number.
-    pub fn host_of(&self, key: &str) -> Option<(&str, usize)> {
-        let rest = self.id.strip_prefix(LIVENESS_SERVICE)?.strip_prefix('/')?;
-        let rest = rest.strip_prefix(key)?;
-        let (number, value) = match rest.strip_prefix('#') {
-            Some(rest) => {
-                let (number, value) = rest.split_once('/')?;
-                (number.parse().ok()?, value)
-            }
-            None => (1, rest.strip_prefix('/')?),
-        };
-        is_trigger_value(value).then_some((value, number))
-    }
-
-    /// Returns the trigger value of the host that it belongs to, whatever the group.
-    pub fn host(&self) -> Option<&str> {
-        self.id.rsplit_once('/').map(|(_, value)| value)
-    }
 }
 
 impl Client {

@@ -7,6 +7,7 @@ use vip_core::election::call::Failure;
 use vip_core::election::lease::MAX_LOCK_DELAY;
 use vip_core::election::session::SessionId;
 
+pub use crate::admin::Session;
 use crate::consul::client::Client;
 use crate::consul::deadline::Deadline;
 use crate::consul::error;
@@ -51,21 +52,6 @@ pub enum BoundCheck<'a> {
     Node(&'a str),
     /// One that belongs to a service of the node.
     Service(&'a str),
-}
-
-/// A live session.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Session {
-    /// Its id.
-    pub id: SessionId,
-    /// The name that its creator gave it.
-    pub name: String,
-    /// The node that it belongs to.
-    pub node: String,
-    /// How long nobody can lock its keys after its death.
-    pub lock_delay: Duration,
-    /// The checks of services that end the session when they become critical.
-    pub checks: Vec<String>,
 }
 
 impl Client {

@@ -24,11 +24,11 @@ use vip_base::lock::lock;
 use vip_core::election::call::{Failure, FailureKind};
 
 use super::BindingSettings;
-use crate::consul::LIVENESS_SERVICE;
+use crate::admin::{LIVENESS_SERVICE, service_id};
 use crate::consul::client::Client;
 use crate::consul::deadline::Deadline;
 use crate::consul::error;
-use crate::consul::service::{LEADER, NewService, service_id};
+use crate::consul::service::{LEADER, NewService};
 use crate::reason::NotLeadingReason;
 
 const NOTES: &str = "passing while this host's vip-elector runs and hears from Consul";

@@ -1,11 +1,9 @@
-//! Pure: judges one group's keys in Consul: the lock and the candidates.
+//! Pure: judges the election of one group: its lock and its candidates.
 
 use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::lock::LockState;
 use vip_core::election::status::Unbacked;
-use vip_store::consul::kv::Entry;
-use vip_store::consul::lock::{self, LOCK_FLAG, is_lock};
-use vip_store::consul::rule::Rule;
+use vip_store::admin::{READ_SESSIONS, RegularKey, TriggerKey};
 
 use super::consul::GIVE_TOKEN;
 use super::report::Findings;
@@ -13,21 +11,21 @@ use crate::operate::{bring_back, lost_leader, seconds, way_out};
 use crate::status::mistakes::{IF_MISMATCHED, IF_OCCUPIED};
 use crate::status::{GroupReport, Role, twin_words};
 
-/// What Consul contains about the group.
+/// What the store contains about the group.
 #[derive(Clone, Debug)]
-pub struct Facts {
+pub(crate) struct Facts {
     /// The trigger key.
     pub key: String,
     /// The trigger value: what this host writes into the trigger key.
     pub value: String,
     /// This host's name according to the kernel.
     pub host_name: String,
-    /// The Consul node of this host; `None` where it is not known.
+    /// The store's name for this host; `None` where it is not known.
     pub node: Option<String>,
     /// Whether the doctor has no token while a daemon, which may have one, is running on this host.
     pub lacks_daemons_token: bool,
-    /// The trigger key's entry, with the node of the session that holds it.
-    pub lock: Result<Option<(Entry, Option<String>)>, Failure>,
+    /// What the trigger key holds, with the node of the session that holds it.
+    pub lock: Result<(TriggerKey, Option<String>), Failure>,
     /// All candidates, each with the node of its session.
     pub candidates: Result<Vec<Candidate>, Failure>,
     /// The hosts whose daemon runs, but that are no candidates. They vouch, too.
@@ -64,23 +62,19 @@ pub enum Vouching {
 
 impl Facts {
     /// Returns the trigger value of the leader, if there is one.
-    pub fn leader(&self) -> Option<String> {
-        let Ok(Some((entry, _))) = &self.lock else {
-            return None;
-        };
-        entry.session.as_ref()?;
-        let value = entry.value.as_deref().unwrap_or_default();
-        Some(String::from_utf8_lossy(value).into_owned())
+    pub(crate) fn leader(&self) -> Option<String> {
+        let (key, _) = self.lock.as_ref().ok()?;
+        key.lock.holder().map(|_| key.value.clone())
     }
 
     /// Returns the last leader, if its session has ended and nobody has said that its address is off.
-    pub fn lost_leader(&self) -> Option<String> {
-        lost_leader(&self.lock_state()?).map(str::to_owned)
+    pub(crate) fn lost_leader(&self) -> Option<String> {
+        lost_leader(self.lock_state()?).map(str::to_owned)
     }
 
     /// Returns the leader that goes on although its session has ended. Its own daemon knows that, and
     /// so do those that vouch for it.
-    pub fn leader_without_session(&self) -> Option<String> {
+    pub(crate) fn leader_without_session(&self) -> Option<String> {
         let leader = self.daemon.as_ref()?.leader.as_ref();
         self.lost_leader().filter(|lost| Some(lost) == leader)
     }
@@ -88,7 +82,7 @@ impl Facts {
     /// Returns the leader if no other host vouches for it, although all of them can: they do not reach
     /// one another. The leader's own daemon says so. Elsewhere, the lock shows it: no list of voters
     /// guards it.
-    pub fn unheard_leader(&self) -> Option<String> {
+    pub(crate) fn unheard_leader(&self) -> Option<String> {
         let candidates = self.candidates.as_ref().ok()?;
         let leader = self.leader()?;
         let is_ready = candidates.iter().any(|it| it.value == leader);
@@ -105,14 +99,14 @@ impl Facts {
         is_unheard.then_some(leader)
     }
 
-    fn lock_state(&self) -> Option<LockState> {
-        let (entry, _) = self.lock.as_ref().ok()?.as_ref()?;
-        Some(lock::state(&self.key, Some(entry)))
+    /// Returns the state of the lock, if it could be read.
+    pub(super) fn lock_state(&self) -> Option<&LockState> {
+        self.lock.as_ref().ok().map(|(key, _)| &key.lock)
     }
 }
 
 /// Adds the findings that follow from the facts.
-pub fn judge(facts: &Facts, findings: &mut Findings) {
+pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
     judge_lock(facts, findings);
     if facts.daemon.as_ref().is_some_and(|daemon| daemon.drained) {
         findings.warning(
@@ -155,7 +149,7 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
 
 fn judge_lock(facts: &Facts, findings: &mut Findings) {
     let key = &facts.key;
-    let (entry, node) = match &facts.lock {
+    let (found, node) = match &facts.lock {
         Err(failure) if facts.lacks_daemons_token && failure.kind == FailureKind::Denied => {
             return findings.unknown("lock", &failure.message, GIVE_TOKEN);
         }
@@ -166,35 +160,42 @@ fn judge_lock(facts: &Facts, findings: &mut Findings) {
                 "see what is said of consul and of the token above",
             );
         }
-        Ok(None) => {
+        Ok((
+            TriggerKey {
+                lock: LockState::Missing,
+                ..
+            },
+            _,
+        )) => {
             return findings.ok(
                 "lock",
                 format!("{key} is not there yet, the daemon makes it"),
             );
         }
-        Ok(Some((entry, node))) => (entry, node),
+        Ok((found, node)) => (found, node),
     };
-    if !is_lock(entry.flags) {
+    if let Some(RegularKey {
+        mark,
+        lock_mark,
+        delete,
+    }) = &found.regular
+    {
         return findings.problem(
             "lock",
-            format!(
-                "{key} is a regular key (flags {}), and no lock (flags {LOCK_FLAG})",
-                entry.flags
-            ),
-            match &entry.session {
+            format!("{key} is a regular key ({mark}), and no lock ({lock_mark})"),
+            match found.lock.holder() {
                 Some(_) => {
                     "another program elects by it, as Patroni does; write a trigger-key of its own"
                         .to_owned()
                 }
                 None => format!(
-                    "{}, unless another program has it, and never make it with consul kv put",
-                    lock::delete_command(key)
+                    "{delete}, unless another program has it, and never make it with consul kv put"
                 ),
             },
         );
     }
     let Some(leader) = facts.leader() else {
-        return judge_free(facts, &lock::state(key, Some(entry)), findings);
+        return judge_free(facts, &found.lock, findings);
     };
     findings.ok("lock", format!("{key} is held by {leader}"));
     if leader == facts.value && is_elsewhere(facts, node.as_ref()) {
@@ -277,10 +278,7 @@ fn judge_candidates(facts: &Facts, candidates: &[Candidate], findings: &mut Find
                 "{} takes part, and whether that is this host is not to be seen",
                 facts.value
             ),
-            format!(
-                "see that no other host is called that, or give the token {}",
-                Rule::read("session_prefix", "")
-            ),
+            format!("see that no other host is called that, or give the token {READ_SESSIONS}"),
         );
     } else if alone {
         judge_name(facts, &values, findings);
@@ -344,7 +342,7 @@ fn is_elsewhere(facts: &Facts, node: Option<&String>) -> bool {
 /// one.
 fn is_unclear(facts: &Facts, candidates: &[Candidate]) -> bool {
     let leader = facts.leader().filter(|leader| *leader == facts.value);
-    let lock = facts.lock.as_ref().ok().and_then(Option::as_ref);
+    let lock = facts.lock.as_ref().ok();
     let leads_on = leader.and(lock).map(|(_, node)| node);
     let same = candidates.iter().filter(|one| one.value == facts.value);
     let mut nodes = same.map(|one| &one.node).chain(leads_on);

@@ -2,7 +2,9 @@ use std::num::NonZero;
 
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::ListNumber;
-use vip_store::consul::lock::guard_flags;
+use vip_store::consul::kv::Entry;
+use vip_store::consul::lock::{LOCK_FLAG, guard_flags};
+use vip_store::consul::trigger_key;
 
 use super::*;
 use crate::doctor::report::{Finding, Level};
@@ -19,6 +21,7 @@ fn facts(lock: Option<(u64, &str, Option<&str>)>, candidates: &[(&str, Option<&s
         };
         (entry, node.map(str::to_owned))
     });
+    let (entry, node) = lock.unzip();
     let candidates = candidates.iter().map(|(value, node)| Candidate {
         value: (*value).to_owned(),
         node: node.map(str::to_owned),
@@ -30,7 +33,7 @@ fn facts(lock: Option<(u64, &str, Option<&str>)>, candidates: &[(&str, Option<&s
         host_name: "web1.example.com".to_owned(),
         node: Some("n1".to_owned()),
         lacks_daemons_token: false,
-        lock: Ok(lock),
+        lock: Ok((trigger_key("k", entry.as_ref()), node.flatten())),
         candidates: Ok(candidates.collect()),
         members: Vec::new(),
         vouching: Vouching::On,
@@ -111,11 +114,18 @@ fn a_guarded_lock_is_a_lock() {
 /// The session of web2 has ended. Its lock is guarded by a list of voters.
 fn lost(daemon: Option<GroupReport>) -> Facts {
     let flags = guard_flags(ListNumber(NonZero::new(7).expect("not zero")));
-    let mut facts = facts(Some((flags, "web2", None)), &[]);
-    if let Ok(Some((entry, _))) = &mut facts.lock {
-        entry.session = None;
+    let entry = Entry {
+        value: Some(b"web2".to_vec()),
+        flags,
+        session: None,
+        create_index: 1,
+        modify_index: 7,
+    };
+    Facts {
+        lock: Ok((trigger_key("k", Some(&entry)), None)),
+        daemon,
+        ..facts(None, &[])
     }
-    Facts { daemon, ..facts }
 }
 
 /// Returns the only finding that is not "ok", with its remedy.

@@ -1,0 +1,186 @@
+//! What the commands of operators need from a store: to read groups, and to write drains, switchovers and
+//! forced failovers.
+//!
+//! A command only writes a request. The daemons, which watch their groups anyway, carry it out.
+
+mod group;
+mod hosts;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use vip_core::election::call::Failure;
+use vip_core::election::lock::{LockRead, LockState};
+
+pub use self::group::{GroupEntries, GroupState, Note, Ownership, RegularKey, TriggerKey};
+pub(crate) use self::hosts::service_id;
+pub use self::hosts::{Check, CheckState, Instance, LIVENESS_SERVICE, READ_SESSIONS, Session};
+
+/// How old a read may be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Freshness {
+    /// A majority of the store's servers has confirmed that nothing is newer.
+    Confirmed,
+    /// It is what the store's leader knows, which may just have been replaced.
+    Recent,
+}
+
+/// One kind of store, as `status`, `doctor` and the commands that move leaders see it.
+///
+/// A `group` is named by its trigger key, and a `host` by its trigger value. Each request to the store ends
+/// within `timeout`. Every error is a [`Failure`]; a method only names the kinds that mean something special.
+#[expect(async_fn_in_trait, reason = "a command runs on one thread")]
+pub trait Admin {
+    /// Reads the lock of a group.
+    async fn read_lock(
+        &self,
+        group: &str,
+        freshness: Freshness,
+        timeout: Duration,
+    ) -> Result<TriggerKey, Failure>;
+
+    /// Reads the candidates, drains and requests of a group.
+    async fn read_entries(&self, group: &str, timeout: Duration) -> Result<GroupEntries, Failure>;
+
+    /// Reads several groups with few requests, and returns them in the same order. The lock and the entries of
+    /// one group are from the same moment, and [confirmed](Freshness::Confirmed).
+    async fn read_groups(
+        &self,
+        groups: &[&str],
+        timeout: Duration,
+    ) -> Result<Vec<GroupState>, Failure>;
+
+    /// Returns the lock of a group when it has changed since `index`, or after `wait`.
+    async fn watch_lock(
+        &self,
+        group: &str,
+        index: u64,
+        wait: Duration,
+        timeout: Duration,
+    ) -> Result<LockRead, Failure>;
+
+    /// Returns the entries of a group when one has changed since `index`, or after `wait`. With index 0, it
+    /// returns at once.
+    async fn watch_entries(
+        &self,
+        group: &str,
+        index: u64,
+        wait: Duration,
+        timeout: Duration,
+    ) -> Result<GroupEntries, Failure>;
+
+    /// Returns the hosts that are drained in all their groups.
+    async fn read_host_drains(&self, timeout: Duration) -> Result<BTreeMap<String, Note>, Failure>;
+
+    /// Finds out whether a trigger key, which was seen in this state, belongs to another program.
+    async fn ownership(
+        &self,
+        group: &str,
+        lock: &LockState,
+        timeout: Duration,
+    ) -> Result<Ownership, Failure>;
+
+    /// Replaces the state of each lock that belongs to another program by [`LockState::NotALock`].
+    async fn mark_foreign(
+        &self,
+        locks: Vec<(&str, &mut LockState)>,
+        timeout: Duration,
+    ) -> Result<(), Failure>;
+
+    /// Lists the live sessions of all hosts, as far as this client may see them.
+    async fn list_sessions(&self, timeout: Duration) -> Result<Vec<Session>, Failure>;
+
+    /// Lists what the daemons of all hosts have registered about themselves, in a store that has a place for it.
+    async fn list_daemons(&self, timeout: Duration) -> Result<Vec<Instance>, Failure>;
+
+    /// Returns the store's name for this host, if it has one and shows it.
+    async fn own_node(&self, timeout: Duration) -> Option<String>;
+
+    /// Reads one of the health checks that the store runs on a node; `None` if it shows no such check.
+    async fn read_check(
+        &self,
+        node: &str,
+        id: &str,
+        timeout: Duration,
+    ) -> Result<Option<Check>, Failure>;
+
+    /// Lists the health checks that the store runs on a node.
+    async fn list_checks(&self, node: &str, timeout: Duration) -> Result<Vec<Check>, Failure>;
+
+    /// Asks the leader of a group to hand over to the host `to`, or else to the best candidate. Returns the index
+    /// of the request. Fails with `Changed` if there is a request already.
+    async fn ask_for_switchover(
+        &self,
+        group: &str,
+        to: Option<&str>,
+        timeout: Duration,
+    ) -> Result<u64, Failure>;
+
+    /// Does the same for several groups, each with its next leader, with few requests. Returns a result for each.
+    async fn ask_for_switchovers(
+        &self,
+        orders: &[(&str, Option<&str>)],
+        timeout: Duration,
+    ) -> Vec<Result<u64, Failure>>;
+
+    /// Withdraws the request with this index. Fails with `Changed` if it is gone.
+    async fn withdraw_switchover(
+        &self,
+        group: &str,
+        index: u64,
+        timeout: Duration,
+    ) -> Result<(), Failure>;
+
+    /// Drains a host in one group. Fails with `Changed`, and writes nothing, if one of the hosts that are to
+    /// stand in for it is drained in this group.
+    async fn drain(
+        &self,
+        group: &str,
+        host: &str,
+        note: &Note,
+        stand_ins: &[&str],
+        timeout: Duration,
+    ) -> Result<(), Failure>;
+
+    /// Drains a host in each of these groups. After a failure, it may be drained in some of them.
+    async fn drain_each(
+        &self,
+        groups: &[&str],
+        host: &str,
+        note: &Note,
+        timeout: Duration,
+    ) -> Result<(), Failure>;
+
+    /// Drains a host in all its groups, whichever they are. Fails with `Changed`, and writes nothing, if one of the
+    /// hosts that are to stand in for it is drained in the same way.
+    async fn drain_everywhere(
+        &self,
+        host: &str,
+        note: &Note,
+        stand_ins: &[&str],
+        timeout: Duration,
+    ) -> Result<(), Failure>;
+
+    /// Ends the drain of a host in one group, if there is one.
+    async fn resume(&self, group: &str, host: &str, timeout: Duration) -> Result<(), Failure>;
+
+    /// Ends the drains of a host in each of these groups. After a failure, some of them may have ended.
+    async fn resume_each(
+        &self,
+        groups: &[&str],
+        host: &str,
+        timeout: Duration,
+    ) -> Result<(), Failure>;
+
+    /// Ends what [`drain_everywhere`](Self::drain_everywhere) did, if that was done.
+    async fn resume_everywhere(&self, host: &str, timeout: Duration) -> Result<(), Failure>;
+
+    /// Takes the guard and the list of voters from free locks, so that hosts wait only for the lock-delay. Each group
+    /// comes with the index at which its lock was seen, or `None` if it was missing. Returns a result for each:
+    /// `Changed` if the lock is no longer as it was seen.
+    async fn force_failovers(
+        &self,
+        locks: &[(&str, Option<u64>)],
+        timeout: Duration,
+    ) -> Vec<Result<(), Failure>>;
+}

@@ -1,0 +1,271 @@
+//! Driver: Consul as the store of the operators' commands.
+//!
+//! The transactions of the orders are in `orders.rs`. Where a method of [`Client`] has the name of one of
+//! [`Admin`], `Client::name` means the former.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use vip_core::election::call::{Failure, FailureKind};
+use vip_core::election::lock::{LockRead, LockState};
+
+use crate::admin::{
+    Admin, Check, Freshness, GroupEntries, GroupState, Instance, LIVENESS_SERVICE, Note, Ownership,
+    RegularKey, Session, TriggerKey,
+};
+use crate::consul::client::Client;
+use crate::consul::kv::{Consistency, Entry, PrefixRead};
+use crate::consul::lock::{self, LOCK_FLAG};
+use crate::consul::owner::patroni_siblings;
+use crate::consul::rule::Rule;
+use crate::consul::txn::GroupKeys;
+use crate::entries::{self, HOST_DRAINS};
+
+impl Admin for Client {
+    async fn read_lock(
+        &self,
+        group: &str,
+        freshness: Freshness,
+        timeout: Duration,
+    ) -> Result<TriggerKey, Failure> {
+        let consistency = match freshness {
+            Freshness::Confirmed => Consistency::Consistent,
+            Freshness::Recent => Consistency::Default,
+        };
+        let read = self.read(group, consistency, timeout).await?;
+        Ok(trigger_key(group, read.entry.as_ref()))
+    }
+
+    async fn read_entries(&self, group: &str, timeout: Duration) -> Result<GroupEntries, Failure> {
+        self.watch_entries(group, 0, Duration::ZERO, timeout).await
+    }
+
+    async fn read_groups(
+        &self,
+        groups: &[&str],
+        timeout: Duration,
+    ) -> Result<Vec<GroupState>, Failure> {
+        let read = Client::read_groups(self, groups, timeout).await?;
+        // A transaction does not say that it has hidden keys. A request for the keys of one group does,
+        // and each leader has one below its trigger key.
+        let is_bare = |keys: &GroupKeys| {
+            let entry = keys.key.entry.as_ref();
+            entry.is_some_and(|key| key.session.is_some()) && keys.below.entries.is_empty()
+        };
+        if let Some((group, _)) = groups.iter().zip(&read).find(|(_, keys)| is_bare(keys)) {
+            self.read_entries(group, timeout).await?;
+        }
+        let states = groups.iter().zip(read).map(|(group, keys)| GroupState {
+            lock: keys.key.lock(group).state,
+            entries: group_entries(group, keys.below),
+        });
+        Ok(states.collect())
+    }
+
+    async fn watch_lock(
+        &self,
+        group: &str,
+        index: u64,
+        wait: Duration,
+        timeout: Duration,
+    ) -> Result<LockRead, Failure> {
+        let read = self.watch(group, index, wait, Consistency::Default, timeout);
+        Ok(read.await?.lock(group))
+    }
+
+    /// If the token may not read the entries, Consul before 1.11 shows none; with later versions, this fails.
+    async fn watch_entries(
+        &self,
+        group: &str,
+        index: u64,
+        wait: Duration,
+        timeout: Duration,
+    ) -> Result<GroupEntries, Failure> {
+        let prefix = entries::prefix(group);
+        let read = self.watch_prefix(&prefix, index, wait, Consistency::Default, timeout);
+        Ok(group_entries(group, read.await?))
+    }
+
+    async fn read_host_drains(&self, timeout: Duration) -> Result<BTreeMap<String, Note>, Failure> {
+        let now = Duration::ZERO;
+        let read = self.watch_prefix(HOST_DRAINS, 0, now, Consistency::Default, timeout);
+        Ok(Note::of_host_drains(&read.await?.into_entries()))
+    }
+
+    async fn ownership(
+        &self,
+        group: &str,
+        lock: &LockState,
+        timeout: Duration,
+    ) -> Result<Ownership, Failure> {
+        if let Some(owner) = self
+            .owners(&[(group, lock)], timeout)
+            .await?
+            .pop()
+            .flatten()
+        {
+            let (whose, instead) = owner.words(group);
+            return Ok(Ownership::Foreign { whose, instead });
+        }
+        let siblings = Vec::from_iter(patroni_siblings(group).into_iter().flatten());
+        for sibling in &siblings {
+            let read = self.read(sibling, Consistency::Default, timeout).await;
+            if read.is_err_and(|failure| failure.kind == FailureKind::Denied) {
+                let rights = siblings.iter().map(|it| Rule::read("key", it).to_string());
+                let rights = rights.collect();
+                return Ok(Ownership::Hidden { rights });
+            }
+        }
+        Ok(Ownership::Ours)
+    }
+
+    async fn mark_foreign(
+        &self,
+        locks: Vec<(&str, &mut LockState)>,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        Client::mark_foreign(self, locks, timeout).await
+    }
+
+    async fn list_sessions(&self, timeout: Duration) -> Result<Vec<Session>, Failure> {
+        self.sessions(None, timeout).await
+    }
+
+    async fn list_daemons(&self, timeout: Duration) -> Result<Vec<Instance>, Failure> {
+        self.instances(LIVENESS_SERVICE, timeout).await
+    }
+
+    /// The agent's settings name the node, and so do its checks. A token may be allowed to read only one of them.
+    async fn own_node(&self, timeout: Duration) -> Option<String> {
+        match self.agent_settings(timeout).await {
+            Ok(agent) => Some(agent.node),
+            Err(_) => self.node_of_checks(timeout).await.ok().flatten(),
+        }
+    }
+
+    async fn read_check(
+        &self,
+        node: &str,
+        id: &str,
+        timeout: Duration,
+    ) -> Result<Option<Check>, Failure> {
+        self.check(id, Some(node), timeout).await
+    }
+
+    async fn list_checks(&self, node: &str, timeout: Duration) -> Result<Vec<Check>, Failure> {
+        let read = self.node_checks(node, 0, Duration::ZERO, timeout);
+        Ok(read.await?.checks)
+    }
+
+    async fn ask_for_switchover(
+        &self,
+        group: &str,
+        to: Option<&str>,
+        timeout: Duration,
+    ) -> Result<u64, Failure> {
+        Client::ask_for_switchover(self, group, to, timeout).await
+    }
+
+    async fn ask_for_switchovers(
+        &self,
+        orders: &[(&str, Option<&str>)],
+        timeout: Duration,
+    ) -> Vec<Result<u64, Failure>> {
+        Client::ask_for_switchovers(self, orders, timeout).await
+    }
+
+    async fn withdraw_switchover(
+        &self,
+        group: &str,
+        index: u64,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        Client::withdraw_switchover(self, group, index, timeout).await
+    }
+
+    async fn drain(
+        &self,
+        group: &str,
+        host: &str,
+        note: &Note,
+        stand_ins: &[&str],
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        Client::drain(self, group, host, &note.to_bytes(), stand_ins, timeout).await
+    }
+
+    async fn drain_each(
+        &self,
+        groups: &[&str],
+        host: &str,
+        note: &Note,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        Client::drain_each(self, groups, host, &note.to_bytes(), timeout).await
+    }
+
+    async fn drain_everywhere(
+        &self,
+        host: &str,
+        note: &Note,
+        stand_ins: &[&str],
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        Client::drain_everywhere(self, host, &note.to_bytes(), stand_ins, timeout).await
+    }
+
+    async fn resume(&self, group: &str, host: &str, timeout: Duration) -> Result<(), Failure> {
+        Client::resume(self, group, host, timeout).await
+    }
+
+    async fn resume_each(
+        &self,
+        groups: &[&str],
+        host: &str,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        Client::resume_each(self, groups, host, timeout).await
+    }
+
+    async fn resume_everywhere(&self, host: &str, timeout: Duration) -> Result<(), Failure> {
+        Client::resume_everywhere(self, host, timeout).await
+    }
+
+    async fn force_failovers(
+        &self,
+        locks: &[(&str, Option<u64>)],
+        timeout: Duration,
+    ) -> Vec<Result<(), Failure>> {
+        Client::force_failovers(self, locks, timeout).await
+    }
+}
+
+/// Describes what a trigger key holds; `entry` is `None` if it is missing.
+pub fn trigger_key(key: &str, entry: Option<&Entry>) -> TriggerKey {
+    let value = entry.and_then(|entry| entry.value.as_deref());
+    let regular = entry.filter(|entry| !lock::is_lock(entry.flags));
+    TriggerKey {
+        lock: lock::state(key, entry),
+        value: String::from_utf8_lossy(value.unwrap_or_default()).into_owned(),
+        regular: regular.map(|entry| RegularKey {
+            mark: format!("flags {}", entry.flags),
+            lock_mark: format!("flags {LOCK_FLAG}"),
+            delete: lock::delete_command(key),
+        }),
+    }
+}
+
+fn group_entries(group: &str, read: PrefixRead) -> GroupEntries {
+    GroupEntries::parse(group, read.index, read.into_entries())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admin::READ_SESSIONS;
+
+    #[test]
+    fn the_right_to_read_sessions_is_a_rule_of_a_policy() {
+        assert_eq!(READ_SESSIONS, Rule::read("session_prefix", "").to_string());
+    }
+}
