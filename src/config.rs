@@ -28,6 +28,7 @@ mod relations;
 mod report;
 mod scale;
 mod session;
+mod short_lease;
 mod text;
 mod texts;
 mod usable;
@@ -53,20 +54,16 @@ pub use self::probe::{Probe, ProbeTarget};
 use self::process::Process;
 use self::report::Findings;
 pub use self::report::{Caution, Fault, Problem, Problems, Report, Warning};
-pub use self::scale::{LongTimes, MANY_GROUPS, MOST_GROUPS, most_quick_hosts, quick_limit};
+pub use self::scale::{
+    LongTimes, MANY_GROUPS, MOST_GROUPS, MOST_PROMPT_GROUPS, MOST_VOUCHING_GROUPS,
+    most_quick_hosts, quick_limit,
+};
+pub(crate) use self::short_lease::ShortLeaseObstacle;
 pub(crate) use self::texts::Texts;
 pub use self::usable::load_usable;
 use crate::cli::Cli;
 #[doc(hidden)]
 pub use crate::compat::renamed::config::*;
-
-/// How many groups of a process hear and answer every heartbeat of another host. For more, that would
-/// cost too much.
-pub const MOST_PROMPT_GROUPS: usize = 100;
-
-/// How many groups of a process vouch for leaders and rely on that. With more, the lists of voters would
-/// be more work for Consul than the elections.
-pub const MOST_VOUCHING_GROUPS: usize = 2000;
 
 /// A valid configuration.
 #[derive(Clone, Debug)]

@@ -1,5 +1,6 @@
 //! Wires the parts of the daemon together, and shuts them down in order.
 
+mod addresses;
 mod common;
 mod control;
 mod descriptors;
@@ -8,6 +9,7 @@ mod groups;
 mod host;
 mod ownership;
 mod peer_network;
+mod plan;
 mod reload;
 mod reservations;
 mod spread;
@@ -18,7 +20,6 @@ mod threads;
 mod words;
 
 use std::io;
-use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
@@ -35,13 +36,14 @@ use vip_core::election::voters::MachineId;
 use vip_store::connection::Connection;
 
 use self::common::Common;
-pub(crate) use self::common::terms;
 use self::control::ControlSocket;
 pub use self::descriptors::{OpenFiles, TooFewFiles};
 use self::groups::Groups;
 use self::host::HostLocks;
 pub(crate) use self::host::claimed_by;
 use self::peer_network::PeerNetwork;
+use self::plan::Scale;
+pub(crate) use self::plan::terms;
 use self::reload::Reloading;
 pub use self::reload::Reread;
 use self::reservations::AddressReservations;
@@ -225,8 +227,7 @@ async fn supervise(
         reservations: AddressReservations::new(),
         presence,
         socket: StatusSocket::new(board.clone()),
-        groups: AtomicUsize::new(0),
-        long_times: Mutex::default(),
+        scale: Mutex::new(Scale::of(&config, &config.groups)),
         turns: Arc::new(Semaphore::new(common::HANDOVERS)),
     };
     let (reloads, reload_requests) = mpsc::channel(1);

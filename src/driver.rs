@@ -20,6 +20,7 @@ use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, oneshot, watch}
 use vip_base::clock::Clock;
 use vip_core::election::health::Health;
 use vip_core::election::machine::{DeadlineReason, Event, Machine, Params};
+use vip_core::election::pacing::Pacing;
 use vip_core::election::status::{Outcome, Phase, Status};
 use vip_core::election::target::{VipOrder, VipReport};
 use vip_core::election::time::Timestamp;
@@ -31,18 +32,7 @@ use self::actions::{ActionRunner, next_answer, next_known};
 #[doc(hidden)]
 pub use crate::compat::renamed::driver::*;
 use crate::peers::{Heard, News, Peers};
-use crate::status::snapshot::{
-    EventSummary, MAX_LOOP_INTERVAL, MAX_LOOP_INTERVAL_IN_CROWD, Snapshot,
-};
-
-/// How late the status of one of many groups may be if only heartbeats and their answers have come since: there are
-/// thousands of them a second, and they rarely change anything that can be seen.
-const GOSSIP: Duration = Duration::from_millis(250);
-
-/// The longest time for which one of several groups goes on vouching after a request to stop. A quick leader that misses a
-/// voter needs each answer of the store within a third of a second, and a host that stops and starts with all its groups
-/// is what makes the store slow. So the leader is first given time to lengthen its lease.
-const NOTICE: Duration = Duration::from_secs(2);
+use crate::status::snapshot::{EventSummary, Snapshot};
 
 /// How many calls in a row are answered without a wait. One may follow from another, but not for ever.
 const KNOWN_AT_ONCE: usize = 4;
@@ -89,13 +79,15 @@ pub fn run<S: Store, C: Clock, M: Memory, O: Peers>(
     seed: u64,
     world: Environment<S, C, M, O>,
 ) -> impl Future<Output = Outcome> + Send + use<S, C, M, O> {
-    run_with_probes(group, params, seed, world, None)
+    let pacing = Arc::new(params.options.pacing());
+    run_with_probes(group, params, pacing, seed, world, None)
 }
 
-/// Does the same for a group that can find out who has its addresses.
+/// Does the same with a pacing, for a group that can find out who has its addresses.
 pub(crate) fn run_with_probes<S: Store, C: Clock, M: Memory, O: Peers>(
     group: &str,
     mut params: Params,
+    pacing: Arc<Pacing>,
     seed: u64,
     world: Environment<S, C, M, O>,
     probes: Option<Box<dyn Probes>>,
@@ -112,8 +104,7 @@ pub(crate) fn run_with_probes<S: Store, C: Clock, M: Memory, O: Peers>(
         snapshot_tx: snapshot,
         turns,
     } = world;
-    let (one_of_many, in_crowd) = (params.options.one_of_many, params.options.in_crowd);
-    let (machine, actions) = Machine::start(params, clock.now(), seed);
+    let (machine, actions) = Machine::start_paced(params, Arc::clone(&pacing), clock.now(), seed);
     let mut runner = ActionRunner::new(group, store, memory, peers, probes);
     runner.carry_out(actions);
     runner.write_note();
@@ -127,8 +118,7 @@ pub(crate) fn run_with_probes<S: Store, C: Clock, M: Memory, O: Peers>(
         stopping: false,
         notice_ends: None,
         has_withdrawn: false,
-        one_of_many,
-        in_crowd,
+        pacing,
         published_at: Timestamp::ZERO,
         countdown: journal::Countdown::default(),
         snapshot_tx: snapshot,
@@ -149,14 +139,11 @@ struct Driver<S, C, M, O> {
     stop: oneshot::Receiver<()>,
     /// Whether the request to stop has come.
     stopping: bool,
-    /// When the machine gets that request at the latest, if it is held back: see [`NOTICE`].
+    /// When the machine gets that request at the latest, if it is held back: see [`Pacing::stop_notice`].
     notice_ends: Option<Timestamp>,
     /// Whether the machine knows that it will get it.
     has_withdrawn: bool,
-    /// Whether the process has several groups, so that not everything is published at once.
-    one_of_many: bool,
-    /// Whether it has so many that they do not hear every heartbeat.
-    in_crowd: bool,
+    pacing: Arc<Pacing>,
     published_at: Timestamp,
     countdown: journal::Countdown,
     snapshot_tx: watch::Sender<Snapshot>,
@@ -174,16 +161,9 @@ enum Turn {
 }
 
 impl<S: Store, C: Clock, M: Memory, O: Peers> Driver<S, C, M, O> {
-    const fn loop_interval(&self) -> Duration {
-        match self.in_crowd {
-            true => MAX_LOOP_INTERVAL_IN_CROWD,
-            false => MAX_LOOP_INTERVAL,
-        }
-    }
-
     async fn run(&mut self) -> Outcome {
         self.snapshot_tx.send_if_modified(|snapshot| {
-            snapshot.loop_interval = self.loop_interval();
+            snapshot.loop_interval = self.pacing.loop_interval;
             false
         });
         self.publish(EventSummary::default(), self.machine.status());
@@ -244,7 +224,7 @@ impl<S: Store, C: Clock, M: Memory, O: Peers> Driver<S, C, M, O> {
     /// Waits for an event, but not longer than until the deadline or the next pulse. Returns `None`
     /// if there is no event by then.
     async fn next_event(&mut self, deadline: Option<Timestamp>) -> Option<Event> {
-        let pulse = self.clock.now() + self.loop_interval();
+        let pulse = self.clock.now() + self.pacing.loop_interval;
         let wake_at = [deadline, self.notice_ends].into_iter().flatten();
         let wake_at = wake_at.fold(pulse, Timestamp::min);
         let listens_to = self.machine.listens_to().cloned();
@@ -288,11 +268,11 @@ impl<S: Store, C: Clock, M: Memory, O: Peers> Driver<S, C, M, O> {
     /// Holds the request to stop back until it is known that the leader needs no notice, or none any more.
     /// Returns the leader's newest heartbeat, which tells that: the group may have slept through many.
     fn give_notice(&mut self) -> Option<Event> {
-        if !self.one_of_many {
+        let Some(notice) = self.pacing.stop_notice else {
             return Some(Event::Stop);
-        }
+        };
         self.runner.peers.give_notice();
-        self.notice_ends = Some(self.clock.now() + NOTICE);
+        self.notice_ends = Some(self.clock.now() + notice);
         let leader = self.machine.listens_to()?;
         self.runner.peers.unheard(leader).map(Event::from)
     }
@@ -327,11 +307,15 @@ impl<S: Store, C: Clock, M: Memory, O: Peers> Driver<S, C, M, O> {
             false
         });
         let Some(event) = event else { return };
-        // The answers of voters prolong a lease, which is so short outside of a crowd that it is shown at once.
-        let is_gossip = matches!(event, Event::Heard { .. }) && self.one_of_many
-            || matches!(event, Event::Vouched(_)) && self.in_crowd;
+        let status_delay = if matches!(event, Event::Heard { .. }) {
+            self.pacing.heard_status_delay
+        } else if matches!(event, Event::Vouched(_)) {
+            self.pacing.vouched_status_delay
+        } else {
+            Duration::ZERO
+        };
         self.step(now, event);
-        if is_gossip && now < self.published_at + GOSSIP {
+        if !status_delay.is_zero() && now < self.published_at + status_delay {
             return;
         }
         self.published_at = now;

@@ -14,6 +14,7 @@ pub mod lease;
 pub mod lock;
 pub mod machine;
 pub mod note;
+pub mod pacing;
 pub mod peer;
 pub mod rules;
 pub mod session;

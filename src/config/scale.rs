@@ -1,4 +1,4 @@
-//! Pure: how many groups a process may have, and the longer default times of one with many.
+//! Pure: how many groups a process may have, and how its pace and its default times depend on their number.
 //!
 //! Each lease needs proofs from Consul, and the kernel has to prolong its address. Linux looks at all addresses
 //! of the interface for that, and takes much longer with those of IPv6. A host that cannot keep up loses
@@ -8,7 +8,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Group, MOST_PROMPT_GROUPS, Session};
+use vip_core::election::pacing::{Pacing, SETTLE_TIME};
+use vip_core::sharing::OPERATIONS;
+
+use super::{Config, Group, Session};
+
+/// How many groups of a process hear and answer every heartbeat of another host. For more, that would
+/// cost too much.
+pub const MOST_PROMPT_GROUPS: usize = 100;
+
+/// How many groups of a process vouch for leaders and rely on that. With more, the lists of voters would
+/// be more work for Consul than the elections.
+pub const MOST_VOUCHING_GROUPS: usize = 2000;
 
 /// The highest number of groups in a process. Every host lists the keys of all of them, and more would keep Consul
 /// from its other clients.
@@ -24,6 +35,12 @@ pub(super) const MANY_IPV6_ADDRESSES: usize = 500;
 /// host reads the entries of all hosts in all groups. More can keep voters and store busy for as long as a short lease lasts.
 const MOST_QUICK_ENTRIES: usize = 500;
 
+/// How many groups confirm at the same instant. The proof of a new leader waits behind their requests.
+const CONFIRMS_AT_ONCE: usize = 4 * OPERATIONS;
+
+/// How many lists of voters are written in one transaction. Each takes four operations.
+const LISTS_AT_ONCE: usize = OPERATIONS / 4;
+
 /// Few groups have so many hosts.
 const MANY_HOSTS: usize = 50;
 
@@ -33,6 +50,34 @@ const STEPS: [(usize, usize, LongTimes); 3] = [
     (MANY_GROUPS, MANY_IPV6_ADDRESSES, LongTimes::seconds(10, 9)),
     (250, 125, LongTimes::seconds(5, 0)),
 ];
+
+impl Config {
+    /// Returns the pacing of a process that runs the groups of this configuration.
+    pub(crate) fn pacing(&self) -> Pacing {
+        self.pacing_of(self.groups.len())
+    }
+
+    /// Returns the pacing of a process that has started with this configuration, and has so many groups now.
+    pub(crate) fn pacing_of(&self, groups: usize) -> Pacing {
+        pacing(groups, self.has_many_groups())
+    }
+}
+
+fn pacing(groups: usize, may_be_several: bool) -> Pacing {
+    let usual = match (groups > MOST_PROMPT_GROUPS, may_be_several) {
+        (true, _) => Pacing::LARGE,
+        (false, true) => Pacing::SEVERAL,
+        (false, false) => Pacing::SINGLE,
+    };
+    let slots = groups.div_ceil(CONFIRMS_AT_ONCE);
+    Pacing {
+        confirm_slots: u32::try_from(slots).unwrap_or(u32::MAX).max(1),
+        vouches: groups <= MOST_VOUCHING_GROUPS,
+        most_quick_hosts: most_quick_hosts(groups),
+        settle_time: (groups > LISTS_AT_ONCE).then_some(SETTLE_TIME),
+        ..usual
+    }
+}
 
 /// Returns how many hosts a group may have for a leader to be quick, in a process with so many groups.
 pub fn most_quick_hosts(groups: usize) -> usize {
@@ -106,6 +151,19 @@ impl LongTimes {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_rule_of_the_pace_begins_at_its_number_of_groups() {
+        let first = |applies: fn(Pacing) -> bool| {
+            (0..=MOST_GROUPS).find(|groups| applies(pacing(*groups, true)))
+        };
+        assert_eq!(first(|it| it.shares_heartbeats), Some(0));
+        assert_eq!(first(|it| it.settle_time.is_some()), Some(17));
+        assert_eq!(first(|it| !it.allows_short_lease), Some(101));
+        assert_eq!(first(|it| it.confirm_slots == 2), Some(257));
+        assert_eq!(first(|it| !it.vouches), Some(2001));
+        assert!(!pacing(1, false).shares_heartbeats);
+    }
 
     #[test]
     fn the_limit_of_quick_leaders_is_named_where_it_is_near() {

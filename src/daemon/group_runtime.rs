@@ -1,17 +1,17 @@
-//! Wires the driver and the VIP task of one group together.
+//! Runs the election of one group, which gives the orders for its addresses.
 
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::{Semaphore, oneshot, watch};
-use tokio::task::JoinSet;
 use tracing::warn;
 use vip_base::clock::BootClock;
+use vip_core::election::candidate::Contact;
 use vip_core::election::health::Health;
-use vip_core::election::lease::LeaseTerms;
 use vip_core::election::machine::{Options, Params};
 use vip_core::election::note::PreviousSession;
 use vip_core::election::status::{Occupant, Outcome};
@@ -19,22 +19,16 @@ use vip_store::connection::ProvenLock;
 use vip_store::session_name::session_name;
 
 use super::Error;
+use super::addresses::GroupAddresses;
 use super::peer_network::GroupPeers;
-use super::reservations::AddressReservation;
+use super::plan::GroupPlan;
 use super::store::GroupStore;
-use crate::clients;
 use crate::config::Group;
 use crate::driver::{self, Environment};
 use crate::peers::wire::group_id;
-use crate::runtime::RuntimeDirectory;
-use crate::runtime::address::AddressFile;
 use crate::runtime::session::SessionWriter;
 use crate::status::snapshot::Snapshot;
-use crate::vip::conflict_monitor::MonitoredGroup;
-use crate::vip::kernel::LinkKernel;
 use crate::vip::probe::Prober;
-use crate::vip::shared_kernel::SharedKernel;
-use crate::vip::task;
 
 /// Returns a random number. No other process, and no other group of this process, has the same one.
 pub(super) fn random() -> u64 {
@@ -43,9 +37,10 @@ pub(super) fn random() -> u64 {
 
 /// One group on this host, ready to run.
 pub(super) struct GroupRuntime {
-    pub(super) group: Arc<Group>,
-    pub(super) terms: LeaseTerms,
-    pub(super) options: Options,
+    pub(super) plan: GroupPlan,
+    pub(super) addresses: GroupAddresses,
+    /// How other hosts reach this one when the group begins, if they can.
+    pub(super) first_contact: Option<Contact>,
     pub(super) peers: Option<GroupPeers>,
     pub(super) health: watch::Receiver<Health>,
     pub(super) store: GroupStore,
@@ -54,11 +49,8 @@ pub(super) struct GroupRuntime {
     pub(super) previous_session: PreviousSession,
     /// A random number of this process, which is part of its session names.
     pub(super) process: u64,
-    pub(super) directory: RuntimeDirectory,
-    pub(super) kernel: Option<Arc<SharedKernel>>,
     pub(super) prober: Arc<Prober>,
     pub(super) clock: BootClock,
-    pub(super) reservation: AddressReservation,
     pub(super) snapshot_tx: watch::Sender<Snapshot>,
     /// Permits to give up locks, shared by all groups of the process.
     pub(super) turns: Arc<Semaphore>,
@@ -73,29 +65,31 @@ impl GroupRuntime {
         stopping: oneshot::Receiver<()>,
     ) -> impl Future<Output = Result<(), Error>> + Send + use<> {
         let Self {
-            group,
-            terms,
-            mut options,
+            plan,
+            addresses,
+            first_contact,
             peers,
             mut health,
             store,
             memory,
             previous_session: before,
             process,
-            directory,
-            kernel: shared,
             prober,
             clock,
-            reservation,
             snapshot_tx,
             turns,
             lock,
         } = self;
+        let group = plan.configured;
         let name = group.name().to_owned();
         let seed = random();
-        options.health = health.borrow_and_update().clone();
+        let options = Options {
+            first_contact,
+            health: health.borrow_and_update().clone(),
+            ..plan.options
+        };
         let params = Params {
-            terms,
+            terms: plan.terms,
             session_name: session_name(&name, &group.trigger_value, process, seed),
             group: group_id(&name),
             value: group.trigger_value.clone(),
@@ -103,49 +97,8 @@ impl GroupRuntime {
             previous_session: before,
             proven: lock.proof.get().cloned(),
         };
-        let mut tasks = JoinSet::new();
-        let link = match shared {
-            Some(shared) => {
-                let (orders, orders_seen) = watch::channel(params.first_order());
-                let (reports, reports_seen) = watch::channel(None);
-                if let Some(clients) = &shared.clients {
-                    let of_group = clients::Group {
-                        id: params.group,
-                        listeners: peers.as_ref().map(GroupPeers::audience),
-                        snapshot: snapshot_tx.subscribe(),
-                    };
-                    clients.set_addresses(of_group, group.addresses());
-                }
-                let counters = Arc::clone(&snapshot_tx.borrow().about.address_counters);
-                let of = name.as_str().into();
-                let monitored = MonitoredGroup {
-                    group: of,
-                    counters,
-                };
-                let kernels = group.vips.iter().cloned().map(|vip| {
-                    let (address, announcing) = (vip.address, vip.announcing);
-                    let shared = Arc::clone(&shared);
-                    let file = AddressFile::of(&directory, &name, address);
-                    let kernel = LinkKernel::new(vip, shared, file, monitored.clone());
-                    (address, announcing, kernel)
-                });
-                let kernels = kernels.collect();
-                let ends = task::Link {
-                    orders: orders_seen,
-                    reports,
-                    counters: Arc::clone(&snapshot_tx.borrow().about.address_counters),
-                };
-                let (name, clock) = (name.clone(), shared.clock.clone());
-                let turns = shared.add_turns.clone();
-                let task = async move { task::run(&name, kernels, turns, clock, ends).await };
-                tasks.spawn_on(task, &shared.runtime);
-                Some(driver::Link {
-                    orders,
-                    reports: reports_seen,
-                })
-            }
-            None => None,
-        };
+        let listeners = peers.as_ref().map(GroupPeers::audience);
+        let (addresses, link) = addresses.start(params.first_order(), listeners, &snapshot_tx);
         let world = Environment {
             store: Arc::new(store),
             clock,
@@ -158,41 +111,18 @@ impl GroupRuntime {
             turns,
         };
         let probes = Box::new(GroupProbes { prober, group });
-        let mut driver = Box::pin(driver::run_with_probes(
-            &name,
-            params,
-            seed,
-            world,
-            Some(probes),
-        ));
-        async move {
-            let outcome = tokio::select! {
-                outcome = &mut driver => outcome,
-                // Without the VIP task nothing is known about the address: it is better to start
-                // over.
-                Some(_) = tasks.join_next() => return Err(Error::Crashed(name)),
-            };
-            // Dropping the driver closes the order channel. The VIP task then removes the address,
-            // if it is still there, and ends.
-            drop(driver);
-            while let Some(done) = tasks.join_next().await {
-                if done.is_err() {
-                    return Err(Error::Crashed(name));
-                }
+        let driver = driver::run_with_probes(&name, params, plan.pacing, seed, world, Some(probes));
+        addresses.serve(driver).map(move |outcome| match outcome? {
+            Outcome::Stopped => Ok(()),
+            Outcome::SessionLeft => {
+                warn!(
+                    group = name,
+                    "consul did not take the session back; it ends with its ttl"
+                );
+                Ok(())
             }
-            drop(reservation);
-            match outcome {
-                Outcome::Stopped => Ok(()),
-                Outcome::SessionLeft => {
-                    warn!(
-                        group = name,
-                        "consul did not take the session back; it ends with its ttl"
-                    );
-                    Ok(())
-                }
-                Outcome::NotALock(found) => Err(Error::NotALock(found.message.clone())),
-            }
-        }
+            Outcome::NotALock(found) => Err(Error::NotALock(found.message.clone())),
+        })
     }
 }
 

@@ -117,7 +117,7 @@ impl Groups {
         // A group that may still have its address must not wait for another one.
         let is_adopting = new.iter().any(GroupSupervisor::is_adopting);
         let mut new = new.into_iter();
-        if self.common.is_crowded()
+        if self.common.pacing().staggers_start
             && !is_adopting
             && new.len() > 1
             && let Some(first) = new.next()
@@ -166,7 +166,7 @@ impl Groups {
 
     /// Looks at the locks of some groups while the others are prepared. A few groups run soon enough.
     fn look_at(&self, locks: Vec<ProvenLock>) {
-        if !self.common.is_crowded() {
+        if !self.common.pacing().staggers_start {
             return;
         }
         let (store, looks) = (self.common.store.clone(), Arc::clone(&self.looks));
@@ -255,7 +255,8 @@ impl Groups {
     /// Adds a group, and returns its supervisor, which does not run yet.
     fn begin(&mut self, group: &Arc<Group>) -> GroupSupervisor {
         let common = Arc::clone(&self.common);
-        let begun = Snapshot::new(about(&common, group), SystemTime::now(), clock::now());
+        let plan = common.plan(group);
+        let begun = Snapshot::new(about(&common, &plan), SystemTime::now(), clock::now());
         let (snapshot_tx, seen) = watch::channel(begun);
         let (wanted, newest) = watch::channel(Some(Arc::clone(group)));
         let mut handle = GroupHandle {
@@ -266,7 +267,7 @@ impl Groups {
         };
         handle.tell(&common.hooks, &mut self.hooks, FirstReport::TheBeginning);
         self.groups.push(handle);
-        GroupSupervisor::new(common, newest, snapshot_tx, self.failing)
+        GroupSupervisor::new(common, plan, newest, snapshot_tx, self.failing)
     }
 
     fn spawn(&mut self, mut supervisor: GroupSupervisor) {

@@ -15,6 +15,7 @@ use vip_base::clock;
 use vip_base::error_chain::Chain;
 use vip_base::lock::lock;
 use vip_core::election::candidate::{Contact, Secret};
+use vip_core::election::pacing::Pacing;
 use vip_core::election::peer::{self, Datagram};
 use vip_core::election::session::SessionId;
 use vip_core::election::time::Timestamp;
@@ -139,7 +140,7 @@ impl PeerNetwork {
             socket,
             answers,
             shared: interval
-                .filter(|_| config.has_many_groups())
+                .filter(|_| config.pacing().shares_heartbeats)
                 .map(|interval| (interval, OnceLock::new())),
         }
     }
@@ -166,7 +167,7 @@ impl PeerNetwork {
         &self,
         group: &Group,
         kept: Option<Secret>,
-        in_crowd: bool,
+        pacing: &Pacing,
     ) -> Option<GroupPeers> {
         let socket = self.socket.as_ref()?;
         let name = group.name();
@@ -188,9 +189,9 @@ impl PeerNetwork {
             Some((interval, shared)) => {
                 let secret = *shared.get_or_init(|| secret);
                 let id = group_id(name);
-                let inbox = match in_crowd {
-                    true => socket.open_in_crowd(&secret, *interval, id),
-                    false => socket.open_shared(&secret, *interval, id),
+                let inbox = match pacing.own_beat_interval {
+                    Some(_) => socket.open_sparse(&secret, *interval, id),
+                    None => socket.open_shared(&secret, *interval, id),
                 };
                 (secret, inbox)
             }

@@ -22,6 +22,7 @@ use super::Error;
 use super::common::Common;
 use super::group_runtime::GroupRuntime;
 use super::ownership::{Claim, Ownership};
+use super::plan::GroupPlan;
 use super::reservations::AddressReservation;
 use crate::config::Group;
 use crate::status::Role;
@@ -59,6 +60,8 @@ pub(super) struct GroupSupervisor {
     /// The first attempt to take the group, until it is waited for.
     claim: Option<Claim>,
     ownership: Option<Ownership>,
+    /// The plan of the first runtime, until that is prepared.
+    first_plan: Option<Box<GroupPlan>>,
     /// The first runtime, created before any group starts.
     first: Option<Box<GroupRuntime>>,
 }
@@ -67,6 +70,7 @@ impl GroupSupervisor {
     /// Begins to take the group on this host.
     pub(super) fn new(
         common: Arc<Common>,
+        plan: GroupPlan,
         wanted: watch::Receiver<Option<Arc<Group>>>,
         snapshot_tx: watch::Sender<Snapshot>,
         failing: FailurePolicy,
@@ -80,6 +84,7 @@ impl GroupSupervisor {
             wanted,
             snapshot_tx,
             ownership: None,
+            first_plan: Some(Box::new(plan)),
             first: None,
         }
     }
@@ -92,11 +97,10 @@ impl GroupSupervisor {
     ///
     /// If a failure of the group ends the process.
     pub(super) async fn prepare(&mut self) -> Result<Option<Error>, Error> {
-        let group = self.wanted.borrow().clone();
-        if let Some(group) = group
-            && let Some(reservation) = self.common.reservations.take(&group.addresses())
+        if let Some(plan) = self.first_plan.take()
+            && let Some(reservation) = self.common.reservations.take(&plan.group.addresses())
         {
-            match self.create_runtime(&group, reservation).await {
+            match self.create_runtime(*plan, reservation).await {
                 Ok(member) => self.first = Some(Box::new(member)),
                 Err(error) if self.failing == FailurePolicy::EndsTheProcess => return Err(error),
                 Err(taken @ Error::AlreadyRunning(_)) => return Ok(Some(taken)),
@@ -164,8 +168,7 @@ impl GroupSupervisor {
                 let Some(reservation) = Box::pin(self.reservation(group)).await else {
                     return Ok(());
                 };
-                self.begin_again(group);
-                Box::pin(self.create_runtime(group, reservation)).await?
+                Box::pin(self.begin_again(group, reservation)).await?
             }
         };
         let (stop, stopping) = oneshot::channel();
@@ -214,7 +217,7 @@ impl GroupSupervisor {
 
     async fn create_runtime(
         &mut self,
-        group: &Arc<Group>,
+        plan: GroupPlan,
         mut reservation: AddressReservation,
     ) -> Result<GroupRuntime, Error> {
         let Self {
@@ -236,12 +239,12 @@ impl GroupSupervisor {
         };
         if let Some(presence) = &common.presence {
             reservation
-                .hold(presence, group, &common.config.access)
+                .hold(presence, &plan.configured, &common.config.access)
                 .await?;
         }
         let last = ownership.last_record(common, name).await;
         common
-            .create_group_runtime(group, reservation, last, snapshot_tx)
+            .create_group_runtime(plan, reservation, last, snapshot_tx)
             .await
     }
 
@@ -260,16 +263,23 @@ impl GroupSupervisor {
         }
     }
 
-    fn begin_again(&self, group: &Arc<Group>) {
+    /// Plans the group anew, and creates another runtime for it.
+    async fn begin_again(
+        &mut self,
+        group: &Arc<Group>,
+        reservation: AddressReservation,
+    ) -> Result<GroupRuntime, Error> {
+        let plan = self.common.plan(group);
         let before = self.snapshot_tx.borrow().about.clone();
         let about = About {
             address_counters: before.address_counters,
             hooks: before.hooks,
-            ..about(&self.common, group)
+            ..about(&self.common, &plan)
         };
         self.snapshot_tx.send_modify(|snapshot_tx| {
             snapshot_tx.begin_again(about, SystemTime::now(), clock::now())
         });
+        self.create_runtime(plan, reservation).await
     }
 
     fn fail(&self, why: &str) {
@@ -295,18 +305,19 @@ fn has_standby(seen: &Snapshot) -> bool {
 }
 
 /// Returns what is known of a group before it runs.
-pub(super) fn about(common: &Common, group: &Arc<Group>) -> About {
+pub(super) fn about(common: &Common, plan: &GroupPlan) -> About {
+    let group = &plan.configured;
     About {
         group: group.name().to_owned(),
         value: group.trigger_value.clone(),
         priority: group.priority,
-        terms: common.terms(&common.with_times(group), common.is_crowded()),
+        terms: plan.terms,
         vips: group.vips.clone(),
         address_counters: Arc::new(AddressCounters::default()),
         hooks: Arc::new(HookRuns::default()),
         obstacles: match &common.kernel {
             Some(kernel) => Obstacles {
-                setting: takeover::setting(&common.config, group, common.is_crowded()),
+                setting: plan.obstacle.map(takeover::name_setting),
                 no_fence: kernel.no_fence.clone(),
                 beside_store_leader: common.peer_network.beside_store_leader(),
             },

@@ -17,7 +17,7 @@ use vip_base::clock;
 use vip_base::runtime_thread::RuntimeThread;
 use vip_netlink::heap;
 
-use crate::config::{Config, MOST_PROMPT_GROUPS};
+use crate::config::Config;
 use crate::process::privileges;
 
 /// The number of threads. Each kind of work that may hang has its share, so that nothing else waits
@@ -51,14 +51,14 @@ pub(super) struct CrowdThreads {
 impl CrowdThreads {
     /// Starts those that this configuration needs.
     pub(super) fn start(config: &Config) -> io::Result<Self> {
-        let is_crowded = is_crowded(config);
+        let are_needed = config.pacing().has_worker_threads;
         let network =
             || RuntimeThread::start("network", runtime()?, privileges::drop_thread_capabilities);
         // It keeps the capabilities. Its only work that blocks is to close packet sockets.
         let addresses = || RuntimeThread::start("addresses", runtime_with(1)?, || ());
         Ok(Self {
-            network: is_crowded.then(network).transpose()?,
-            addresses: (is_crowded && config.manage_vip)
+            network: are_needed.then(network).transpose()?,
+            addresses: (are_needed && config.manage_vip)
                 .then(addresses)
                 .transpose()?,
         })
@@ -69,7 +69,7 @@ impl CrowdThreads {
 pub fn set_up_heap(config: &Config) {
     heap::return_large_blocks();
     // Fewer groups need little memory, and their leases may be too short to wait for another thread.
-    if is_crowded(config) {
+    if config.pacing().has_worker_threads {
         heap::share_among_threads();
     }
 }
@@ -83,10 +83,6 @@ pub(super) async fn trim_heap() {
         let worked = clock::worked().saturating_sub(begun);
         tokio::time::sleep(TRIM_INTERVAL.max(worked * TRIM_REST)).await;
     }
-}
-
-fn is_crowded(config: &Config) -> bool {
-    config.groups.len() > MOST_PROMPT_GROUPS
 }
 
 /// Creates a runtime, and starts its threads.

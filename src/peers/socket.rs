@@ -273,8 +273,13 @@ impl PeerSocket {
 
     /// Opens the inbox of one of many groups that share this secret. It is woken only for some of the
     /// heartbeats.
-    pub fn open_in_crowd(&self, secret: &Secret, interval: Duration, group: GroupId) -> Inbox {
+    pub fn open_sparse(&self, secret: &Secret, interval: Duration, group: GroupId) -> Inbox {
         self.open_inbox(secret, Some(interval), InboxState::of(group, false, false))
+    }
+
+    #[doc(hidden)]
+    pub fn open_in_crowd(&self, secret: &Secret, interval: Duration, group: GroupId) -> Inbox {
+        self.open_sparse(secret, interval, group)
     }
 
     fn open_inbox(&self, secret: &Secret, interval: Option<Duration>, state: InboxState) -> Inbox {

@@ -16,6 +16,7 @@ use vip_core::election::candidate::GroupRead;
 use vip_core::election::lease::{Lease, LeaseTerms};
 use vip_core::election::lock::LockState;
 use vip_core::election::machine::Event;
+use vip_core::election::pacing::Pacing;
 use vip_core::election::session::SessionId;
 use vip_core::election::status::{Backing, LockDelay, Phase, Status};
 use vip_core::election::target::VipReport;
@@ -101,11 +102,11 @@ pub struct Snapshot {
     failed: Option<String>,
 }
 
-/// The longest time that the driver's loop waits.
-pub const MAX_LOOP_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest time that the driver's loop waits, unless hundreds of groups share the process.
+pub const MAX_LOOP_INTERVAL: Duration = Pacing::SINGLE.loop_interval;
 
-/// The same if hundreds of groups share the process: it would do little else.
-pub const MAX_LOOP_INTERVAL_IN_CROWD: Duration = Duration::from_secs(5);
+#[doc(hidden)]
+pub const MAX_LOOP_INTERVAL_IN_CROWD: Duration = Pacing::LARGE.loop_interval;
 
 /// What an event means for the report, kept while the election handles the event.
 #[derive(Debug, Default)]

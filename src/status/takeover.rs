@@ -9,10 +9,7 @@ use tokio::sync::watch;
 use vip_core::election::lease::{LeaseTerms, QUICK_LOCK_DELAY};
 use vip_core::election::status::{Backing, Caution, Phase, Status};
 
-use crate::config::{Config, Group, KernelLease, quick_limit};
-
-/// Voters answer once for each heartbeat. With a longer interval, a short lease would end between two answers.
-const LONGEST_QUICK_INTERVAL: Duration = Duration::from_millis(300);
+use crate::config::{Config, Group, ShortLeaseObstacle, quick_limit};
 
 /// What may keep the leaders of a group on this host from being quick.
 #[derive(Clone, Debug)]
@@ -46,24 +43,20 @@ impl Default for Obstacles {
 }
 
 /// Returns the setting that keeps the leaders of a group from being quick, whatever the kernel can do
-/// and the other hosts say. `is_crowded` says whether the process has more than
-/// [`MOST_PROMPT_GROUPS`](crate::config::MOST_PROMPT_GROUPS).
-pub fn setting(config: &Config, group: &Group, is_crowded: bool) -> Option<&'static str> {
-    if config.kernel_lease == KernelLease::Off {
-        Some("--kernel-lease=off")
-    } else if is_crowded {
-        Some(
-            "this process had more than 100 groups when the group began; with fewer, a restart ends that",
-        )
-    } else if group.session.chose_lock_delay {
-        Some("--lock-delay is set")
-    } else if config
-        .peers
-        .is_some_and(|peers| peers.interval > LONGEST_QUICK_INTERVAL)
-    {
-        Some("--peer-interval is longer than 300ms")
-    } else {
-        None
+/// and the other hosts say. `has_too_many_groups` says whether the pacing rules that out.
+pub fn setting(config: &Config, group: &Group, has_too_many_groups: bool) -> Option<&'static str> {
+    ShortLeaseObstacle::of(config, group, !has_too_many_groups).map(name_setting)
+}
+
+/// Returns how reports name an obstacle.
+pub(crate) const fn name_setting(obstacle: ShortLeaseObstacle) -> &'static str {
+    match obstacle {
+        ShortLeaseObstacle::NoKernelLease => "--kernel-lease=off",
+        ShortLeaseObstacle::TooManyGroups => {
+            "this process had more than 100 groups when the group began; with fewer, a restart ends that"
+        }
+        ShortLeaseObstacle::ChosenLockDelay => "--lock-delay is set",
+        ShortLeaseObstacle::RareHeartbeats => "--peer-interval is longer than 300ms",
     }
 }
 

@@ -55,6 +55,7 @@ mod vouching;
 mod watch;
 
 use alloc::boxed::Box;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -74,6 +75,7 @@ use self::standby::Standby;
 use self::times::RECOVERY;
 use crate::election::call::{Answer, Failure, OpId};
 use crate::election::note::PreviousSession;
+use crate::election::pacing::Pacing;
 use crate::election::peer::{Datagram, Message, VoterAnswer};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
@@ -126,6 +128,17 @@ impl Machine {
     /// machine looks for that first. Otherwise, if this daemon manages the address, it sends
     /// nothing before a report says that no address of ours is up.
     pub fn start(params: Params, now: Timestamp, seed: u64) -> (Self, Vec<Action>) {
+        let pacing = Arc::new(params.options.pacing());
+        Self::start_paced(params, pacing, now, seed)
+    }
+
+    /// Does the same for a group that may share its process with others.
+    pub fn start_paced(
+        params: Params,
+        pacing: Arc<Pacing>,
+        now: Timestamp,
+        seed: u64,
+    ) -> (Self, Vec<Action>) {
         let (role, leftover) = match params.previous_session.clone() {
             PreviousSession::Nothing => (State::Clearing, None),
             PreviousSession::Leftover { name, session } => (State::Clearing, Some((name, session))),
@@ -133,7 +146,7 @@ impl Machine {
                 (State::Adopting(Adopting::new(name, session, now)), None)
             }
         };
-        let mut core = Core::new(params, now, seed, leftover);
+        let mut core = Core::new(params, pacing, now, seed, leftover);
         let member = Box::new(Member::new(&mut core, now));
         let mut machine = Self {
             core,

@@ -16,7 +16,7 @@ use nix::unistd::{AccessFlags, Uid, access};
 use vip_base::error_chain::Chain;
 use vip_netlink::{Error, Fence};
 
-use crate::config::{Config, Group, KernelLease, MOST_PROMPT_GROUPS};
+use crate::config::{Config, Group, KernelLease};
 use crate::doctor::DaemonProcess;
 use crate::doctor::host::{Facts, Process, Takeover, is_rival};
 use crate::process::privileges;
@@ -136,8 +136,8 @@ fn takeover(config: &Config) -> Option<Takeover> {
         return None;
     }
     let mut groups = config.groups.iter();
-    let is_crowded = config.groups.len() > MOST_PROMPT_GROUPS;
-    if let Some(setting) = groups.find_map(|group| takeover::setting(config, group, is_crowded)) {
+    let too_many = !config.pacing().allows_short_lease;
+    if let Some(setting) = groups.find_map(|group| takeover::setting(config, group, too_many)) {
         return Some(Takeover::Setting(setting));
     }
     Some(match Fence::check() {

@@ -195,7 +195,7 @@ async fn of_the_groups_that_share_a_secret_one_hears_that_the_lock_is_its_own() 
 async fn who_is_asked_about_a_leader_hears_its_newest_heartbeat_first() {
     let Host { contact, post, .. } = Host::new().await;
     // Of the crowd, it is this group's turn.
-    let mut asked = post.open_in_crowd(&contact.secret, Duration::from_secs(60), GroupId(13));
+    let mut asked = post.open_sparse(&contact.secret, Duration::from_secs(60), GroupId(13));
     // To the socket, each of these looks like a process of its own.
     let mut others: Vec<_> = (0..3)
         .map(|_| post.open(&own::fresh_secret().unwrap(), GroupId(1)))
@@ -225,7 +225,7 @@ async fn of_a_crowd_a_few_groups_are_asked_and_others_the_next_time() {
     let interval = Duration::from_secs(60);
     let listens_to = Some(heartbeat(1).leader);
     let mut crowd: Vec<_> = (0..32)
-        .map(|group| post.open_in_crowd(&contact.secret, interval, GroupId(group)))
+        .map(|group| post.open_sparse(&contact.secret, interval, GroupId(group)))
         .collect();
     for one in &mut crowd {
         assert_eq!(heard(one, listens_to.clone()).now_or_never(), None);
@@ -255,7 +255,7 @@ async fn a_few_groups_are_woken_for_every_heartbeat_and_a_crowd_for_some() {
     let Host { contact, post, .. } = Host::new().await;
     let interval = Duration::from_secs(60);
     let mut few = post.open_shared(&contact.secret, interval, GroupId(1));
-    let mut crowd = post.open_in_crowd(&contact.secret, interval, GroupId(2));
+    let mut crowd = post.open_sparse(&contact.secret, interval, GroupId(2));
     let mut leader = Host::new().await.letterbox;
     let task = tokio::spawn(post.clone().deliver());
     let listens_to = Some(heartbeat(1).leader);
@@ -281,8 +281,8 @@ async fn a_few_groups_are_woken_for_every_heartbeat_and_a_crowd_for_some() {
 async fn a_crowd_is_told_when_its_leader_falls_silent() {
     let Host { contact, post, .. } = Host::new().await;
     let interval = Duration::from_millis(50);
-    let mut crowd = post.open_in_crowd(&contact.secret, interval, GroupId(1));
-    let mut other = post.open_in_crowd(&contact.secret, interval, GroupId(2));
+    let mut crowd = post.open_sparse(&contact.secret, interval, GroupId(1));
+    let mut other = post.open_sparse(&contact.secret, interval, GroupId(2));
     let mut leader = Host::new().await.letterbox;
     let session = heartbeat(1).leader;
     assert!(!crowd.reports_silence_of(&session), "it was never heard");

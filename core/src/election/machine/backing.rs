@@ -12,7 +12,7 @@ use core::num::NonZero;
 use core::time::Duration;
 
 use self::hosts::KnownHost;
-use super::{CALL_TIMEOUT, Core, Options};
+use super::{CALL_TIMEOUT, Core};
 use crate::election::call::{Answer, Call, Change, Failure, OpId, Pending};
 use crate::election::candidate::Contact;
 use crate::election::lock::LockState;
@@ -28,9 +28,6 @@ const SILENT_FOR: Duration = Duration::from_secs(2);
 
 /// The shortest time between two changes of the list.
 const LIST_PACE: Duration = Duration::from_secs(1);
-
-/// How much longer both times are in a crowd, whose voters answer more rarely.
-const CROWD_FACTOR: u32 = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Backing {
@@ -127,12 +124,6 @@ impl Backing {
     }
 }
 
-impl Options {
-    const fn crowd_factor(&self) -> u32 {
-        if self.in_crowd { CROWD_FACTOR } else { 1 }
-    }
-}
-
 impl Core {
     /// Returns when the oldest question was sent that the voters have answered, if all of them have:
     /// those on the list that is in force, and those on every list that may be.
@@ -181,7 +172,7 @@ impl Core {
     /// Records that a proof has shown the lock as ours.
     pub(super) fn observe_lock(&mut self, now: Timestamp, index: u64, list: Option<ListNumber>) {
         let backing = &mut self.backing;
-        if backing.in_force.is_none() && list.is_some() && !self.params.options.waits_for_calm {
+        if backing.in_force.is_none() && list.is_some() && self.pacing.settle_time.is_none() {
             // The first list is long, and a short one follows at once.
             backing.change_at = now;
         }
@@ -234,7 +225,7 @@ impl Core {
         if let Some(other) = mute.find(|other| other.value != *value) {
             return Err(Unbacked::CannotVouch(other.value.clone()));
         }
-        let silent_for = SILENT_FOR * self.params.options.crowd_factor();
+        let silent_for = SILENT_FOR * self.pacing.voter_time_factor;
         let answering = |known: &&KnownHost| known.answered.is_some_and(|at| now < at + silent_for);
         let mut voters: Vec<&KnownHost> = self.backing.known.iter().collect();
         voters.retain(answering);
@@ -333,7 +324,7 @@ impl Core {
         };
         let pending = self.call(now, CALL_TIMEOUT, Call::Change(change));
         self.backing.writing = Some(pending);
-        self.backing.change_at = now + LIST_PACE * self.params.options.crowd_factor();
+        self.backing.change_at = now + LIST_PACE * self.pacing.voter_time_factor;
     }
 
     /// Handles an answer. Returns whether `op` is the id of the request that writes the list.

@@ -4,7 +4,7 @@ use alloc::format;
 use core::time::Duration;
 
 use super::attempt::Attempt;
-use super::{CALL_TIMEOUT, Core, DeadlineReason};
+use super::{Core, DeadlineReason};
 use crate::election::backoff::{Backoff, jitter};
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind, OpId};
 use crate::election::candidate::GroupRead;
@@ -14,9 +14,6 @@ use crate::election::time::Timestamp;
 
 /// The pause before trying again to write our entry, if another session still holds it.
 const ENTRY_PAUSE: Duration = Duration::from_millis(500);
-
-/// How long the request for an entry may take in a crowd, whose entries are all written at once.
-const TIMEOUT_IN_CROWD: Duration = Duration::from_secs(5);
 
 /// The candidate entry of one session.
 #[derive(Debug)]
@@ -62,10 +59,7 @@ impl Candidacy {
         if self.is_wrong(core)
             && let Attempt::Due(_) = self.entry
         {
-            let timeout = match core.params.options.in_crowd {
-                true => core.queued_timeout(TIMEOUT_IN_CROWD),
-                false => CALL_TIMEOUT,
-            };
+            let timeout = core.queued_timeout(core.pacing.entry_timeout);
             self.entry.send_if_due(core, now, timeout, || {
                 if stands {
                     Call::Change(Change::RegisterCandidate(own.clone()))

@@ -239,9 +239,7 @@ impl Leading {
             self.confirm.hurry(now);
         }
         let terms = *self.tenure.lease.terms();
-        // With several groups, a confirm may have to wait for the requests of the others. It gets
-        // twice the time before another one is sent.
-        let pace = terms.confirm_interval() * (1 + u32::from(core.params.options.one_of_many));
+        let pace = terms.confirm_interval() * core.pacing.confirm_patience;
         let by_read = terms.keeps(Rule::ConfirmByConsistentRead);
         let (at, _) = self.confirm.deadline(DeadlineReason::Confirm);
         if self.shared_confirm_time(core, at) <= now {
@@ -410,7 +408,7 @@ impl Leading {
     /// Returns when to send a confirm that is due at `at`. With several groups, that is a little
     /// earlier, at an instant at which the other groups of the process can confirm, too.
     fn shared_confirm_time(&self, core: &Core, at: Timestamp) -> Timestamp {
-        if !core.params.options.one_of_many {
+        if !core.pacing.aligns_confirms {
             return at;
         }
         core.shared_instant(at, self.tenure.lease.terms().confirm_interval())
@@ -441,9 +439,8 @@ impl Leading {
             self.confirmed_since = now;
         }
         self.tenure.prove(lease, sent.issued_at);
-        // The voters of a crowd answer too rarely for that.
         let is_backed = core.backed().is_some_and(|at| now < self.missed_at(at));
-        self.relaxed = is_backed && !core.params.options.in_crowd && !core.lease_is_to_grow();
+        self.relaxed = is_backed && core.pacing.relaxes_confirms && !core.lease_is_to_grow();
         let interval = match self.relaxed {
             true => terms.relaxed_interval(),
             false => terms.confirm_interval(),

@@ -225,7 +225,7 @@ impl Member {
                 Some(give_up(HandoverPlan::default()))
             }
             Position::Standby(standby) if core.stopping => {
-                if core.params.options.in_crowd {
+                if core.pacing.leaving_needs_permit {
                     core.take_turn(session.is_proof_old(core, now))?;
                 }
                 core.ending = Some(Ending::Stopping);

@@ -10,6 +10,7 @@ use crate::election::health::Health;
 use crate::election::lease::LeaseTerms;
 use crate::election::lock::LockProof;
 use crate::election::note::PreviousSession;
+use crate::election::pacing::{Pacing, SETTLE_TIME};
 use crate::election::peer::GroupId;
 use crate::election::target::{VipOrder, VipTarget};
 use crate::election::voters::MachineId;
@@ -54,18 +55,16 @@ pub struct Options {
     pub machine: Option<MachineId>,
     /// Whether it only does that, and never leads.
     pub witness: bool,
-    /// Whether this is one of several groups of its process. Then the process's UDP socket repeats
-    /// heartbeats for all of them, and the groups confirm at the same instants, so that their reads
-    /// travel together.
+    // Released versions have exported these five. Only `Options::pacing` reads them.
+    #[doc(hidden)]
     pub one_of_many: bool,
-    /// At how many instants in each confirm interval these groups confirm. With one, all reads travel
-    /// together; with more, many groups do not all ask at once. A crowd renews in the same way.
+    #[doc(hidden)]
     pub confirm_slots: u32,
-    /// Whether there are so many of them that a leader is quick only after a calm time.
+    #[doc(hidden)]
     pub waits_for_calm: bool,
-    /// How many hosts the group may have for a leader to be quick. The more groups, the fewer.
+    #[doc(hidden)]
     pub most_quick_hosts: usize,
-    /// Whether there are so many of them that each sends only some of its heartbeats itself.
+    #[doc(hidden)]
     pub in_crowd: bool,
     /// Which virtual IPs this host would hold, if it manages any.
     pub addresses: Option<AddressesId>,
@@ -102,6 +101,26 @@ impl Default for Options {
             probes: false,
             gives_up_unanswered: false,
             health: Health::Good,
+        }
+    }
+}
+
+impl Options {
+    /// Returns the pacing of a machine that is started without one. By default it is [`Pacing::SINGLE`].
+    pub const fn pacing(&self) -> Pacing {
+        let usual = match (self.in_crowd, self.one_of_many) {
+            (true, _) => Pacing::LARGE,
+            (false, true) => Pacing::SEVERAL,
+            (false, false) => Pacing::SINGLE,
+        };
+        Pacing {
+            confirm_slots: self.confirm_slots,
+            most_quick_hosts: self.most_quick_hosts,
+            settle_time: match self.waits_for_calm {
+                true => Some(SETTLE_TIME),
+                false => None,
+            },
+            ..usual
         }
     }
 }

@@ -53,10 +53,8 @@ const CUT_OFF_PACE: Duration = Duration::from_secs(1);
 /// through.
 const UNHEARD_PACE: Duration = Duration::from_secs(60);
 
-/// The time from one heartbeat of a group to its next, if it shares the process's UDP socket with a
-/// crowd. The socket repeats the heartbeat in between. A group with a long lock-delay sends one for each
-/// confirm, and another if that is late.
-const CROWD_BEAT: Duration = Duration::from_millis(800);
+/// The longest time from one heartbeat of a group to its next, while the process's UDP socket repeats it in
+/// between. A group with a long lock-delay sends one for each confirm, and another if that is late.
 pub const LONGEST_CROWD_BEAT: Duration = Duration::from_millis(3400);
 
 /// How many heartbeats a leader of a crowd sends in a lock-delay while it needs the answers of its voters,
@@ -166,7 +164,7 @@ impl Core {
     /// Records whether this leader needs the answers of its voters from now on. Only one of a crowd has
     /// to know, because all others take note of each answer.
     pub(super) fn rely_on_voters(&mut self, now: Timestamp, needs_them: bool) {
-        if !self.params.options.in_crowd {
+        if self.pacing.own_beat_interval.is_none() {
             return;
         }
         if !core::mem::replace(&mut self.peers.needs_voters, needs_them) && needs_them {
@@ -201,10 +199,10 @@ impl Core {
         let message = Message::Heartbeat { patience, question };
         self.say_to_all(now, own, own, message);
         let lock_delay = self.params.terms.lock_delay();
-        let pause = match (self.params.options.in_crowd, self.peers.needs_voters) {
-            (false, _) => Duration::ZERO,
-            (true, false) => (lock_delay / 3).clamp(CROWD_BEAT, LONGEST_CROWD_BEAT),
-            (true, true) => CROWD_BEAT.min(lock_delay / BEATS_ON_VOTERS),
+        let pause = match (self.pacing.own_beat_interval, self.peers.needs_voters) {
+            (None, _) => Duration::ZERO,
+            (Some(usual), false) => usual.max((lock_delay / 3).min(LONGEST_CROWD_BEAT)),
+            (Some(usual), true) => usual.min(lock_delay / BEATS_ON_VOTERS),
         };
         self.peers.beat_at = now + interval.max(pause);
         self.peers.led_as = Some(own.clone());
@@ -216,7 +214,7 @@ impl Core {
     /// Handles that voters vouch for this host although it does not lead. They take the heartbeats of the other groups
     /// of its last session for this one's. It first has time to lead again, as after a lease that has run out.
     pub(super) fn decline_vouching(&mut self, now: Timestamp) {
-        if self.params.options.one_of_many && now >= self.peers.beat_at + RECOVERY {
+        if self.pacing.shares_heartbeats && now >= self.peers.beat_at + RECOVERY {
             self.say_giving_way(now);
         }
     }
@@ -232,11 +230,8 @@ impl Core {
         else {
             return;
         };
-        self.peers.give_way_at = now
-            + match self.params.options.in_crowd {
-                true => CROWD_BEAT,
-                false => self.peer_interval().unwrap_or_default(),
-            };
+        let pause = self.pacing.own_beat_interval.or(self.peer_interval());
+        self.peers.give_way_at = now + pause.unwrap_or_default();
         let group = self.params.group;
         self.say_to_all(now, &own, &own, Message::GivingWay { group });
     }

@@ -21,6 +21,7 @@ use super::{CALL_TIMEOUT, Core, DeadlineReason, LOW_PRIORITY_DELAY, State};
 use crate::election::backoff::Backoff;
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind, OpId, Successor};
 use crate::election::note::Note;
+use crate::election::pacing::Pacing;
 use crate::election::peer::Datagram;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
@@ -31,18 +32,9 @@ use crate::election::time::Timestamp;
 /// later.
 pub(super) const DEREGISTER_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// How long one of many groups waits for the answer to its handover or release. The process has
-/// only a limited number of requests under way at a time. Nobody has the address meanwhile, but if
-/// the group gave up earlier, everybody would have to wait for the lock-delay.
-const MANY_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// How long a candidate that stops waits for each of the two answers that show whether it has just
-/// been given the lock.
-const WITHDRAW_TIMEOUT: Duration = Duration::from_millis(300);
-
-/// The same for one of several groups, whose requests wait behind those of the others. If it gave up
-/// earlier, a lock that it was given would end with its session, and everybody would wait for the lock-delay.
-const MANY_WITHDRAW_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long one of several groups usually waits for the answer to its handover or release. It sends heartbeats for
+/// no longer, and no withdrawal waits longer.
+const MANY_TIMEOUT: Duration = Pacing::SEVERAL.handover_timeout;
 
 /// How often a process that is stopping tries to destroy its session.
 const STOPPING_TRIES: u32 = 2;
@@ -178,7 +170,7 @@ impl Resigning {
     /// this host may be cut off. The wait for vip-manager has its own limit.
     fn is_heard(&self, core: &Core, at: Timestamp) -> bool {
         let until = self.heard_until.filter(|_| self.holds_the_lock());
-        core.params.options.one_of_many && until.is_some_and(|until| at < until)
+        core.pacing.shares_heartbeats && until.is_some_and(|until| at < until)
             || matches!(self.step, Step::Vacate(_))
     }
 
@@ -248,11 +240,9 @@ impl Resigning {
             self.step = Step::Destroy(Attempt::Due(now));
         }
         let (session, registered) = (&self.session, self.registered);
-        let (timeout, withdraw_timeout) = match core.params.options.one_of_many {
-            true => (core.queued_timeout(MANY_TIMEOUT), MANY_WITHDRAW_TIMEOUT),
-            false => (CALL_TIMEOUT / 2, WITHDRAW_TIMEOUT),
-        };
-        let withdraw_timeout = core.queued_timeout(withdraw_timeout).min(MANY_TIMEOUT);
+        let timeout = core.queued_timeout(core.pacing.handover_timeout);
+        let withdraw_timeout = core.queued_timeout(core.pacing.withdraw_timeout);
+        let withdraw_timeout = withdraw_timeout.min(MANY_TIMEOUT);
         match &mut self.step {
             Step::AddressOff { .. } | Step::Spend(_) | Step::Receipt(_) => {}
             Step::Vacate(vacating) => vacating.send(core, now, session, timeout),

@@ -2,6 +2,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -25,6 +26,7 @@ use crate::election::health::Health;
 use crate::election::lease::LeaseTerms;
 use crate::election::lock::LockProof;
 use crate::election::note::Note;
+use crate::election::pacing::Pacing;
 use crate::election::peer::Datagram;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
@@ -33,13 +35,11 @@ use crate::election::target::{Blocker, VipOrder, VipReport, VipTarget};
 use crate::election::time::Timestamp;
 use crate::election::voters::ListNumber;
 
-/// How long a request may wait for those of other groups at most, with its answer.
-const LONGEST_QUEUE: Duration = Duration::from_secs(10);
-
 /// The state that all roles share.
 #[derive(Debug)]
 pub(super) struct Core {
     pub(super) params: Params,
+    pub(super) pacing: Arc<Pacing>,
     pub(super) rng: fastrand::Rng,
     pub(super) ops: u64,
     pub(super) sessions: u64,
@@ -114,6 +114,7 @@ impl Core {
     /// Returns the state before any event.
     pub(super) fn new(
         params: Params,
+        pacing: Arc<Pacing>,
         now: Timestamp,
         seed: u64,
         leftover: Option<Leftover>,
@@ -131,6 +132,7 @@ impl Core {
             twin: None,
             list_beside_twin: None,
             params,
+            pacing,
             rng: fastrand::Rng::with_seed(seed),
             ops: 0,
             sessions: 0,
@@ -229,37 +231,31 @@ impl Core {
     /// Returns the timeout of a request that usually has this one. In a crowd, it may wait behind those of all
     /// other groups. To give it up and ask again would only be more work for a store that is slow already.
     pub(super) fn queued_timeout(&self, usual: Duration) -> Duration {
-        match self.params.options.in_crowd {
-            true => usual
-                .max(self.params.terms.lock_delay() / 2)
-                .min(LONGEST_QUEUE),
-            false => usual,
+        match self.pacing.longest_queue {
+            Some(longest) => usual.max(self.params.terms.lock_delay() / 2).min(longest),
+            None => usual,
         }
     }
 
     /// Rounds `at` down to one of the few instants in each `interval` that all groups of the process use.
     pub(super) fn shared_instant(&self, at: Timestamp, interval: Duration) -> Timestamp {
-        let beat = interval / self.params.options.confirm_slots;
+        let beat = interval / self.pacing.confirm_slots;
         let past = at.since_boot().as_nanos() % beat.as_nanos().max(1);
         at.before(Duration::from_nanos(
             u64::try_from(past).unwrap_or_default(),
         ))
     }
 
-    /// Returns how long a watch may stay open. In a crowd, that grows with the lease: a watch that ends without news
-    /// is as much work as a confirm.
+    /// Returns how long a watch may stay open.
     pub(super) fn watch_timeout(&self) -> Duration {
-        match self.params.options.in_crowd {
-            true => WATCH_TIMEOUT.max(self.params.terms.lock_delay() * 3),
-            false => WATCH_TIMEOUT,
-        }
+        WATCH_TIMEOUT.max(self.params.terms.lock_delay() * self.pacing.watch_lock_delays)
     }
 
     /// Returns `None` if other groups of the process have to give up their locks first. A thousand locks are
     /// given up one after the other, and this host can lead until it is the turn of its own. While the store is
     /// silent, no lock can be handed over, so nobody waits: a process that stops must not leave its addresses.
     pub(super) fn take_turn(&mut self, is_store_silent: bool) -> Option<()> {
-        let may = self.has_turn || is_store_silent || !self.params.options.one_of_many;
+        let may = self.has_turn || is_store_silent || !self.pacing.handover_needs_permit;
         self.wants_turn = !may;
         may.then_some(())
     }

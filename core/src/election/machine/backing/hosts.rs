@@ -11,10 +11,8 @@ use crate::election::rules::Rule;
 use crate::election::time::Timestamp;
 use crate::election::voters::{Host, MachineId, VoterKind};
 
-/// How many heartbeats a host must have missed that another one has answered, before a handover avoids it. The
-/// voters of a crowd answer only some, so there it is a time.
+/// How many heartbeats a host must have missed that another one has answered, before a handover avoids it.
 const MISSED_BEATS: u32 = 4;
-const MISSED_IN_CROWD: Duration = Duration::from_secs(1);
 
 /// A host that is still a candidate after so long a silence is alive: only its datagrams are lost.
 const PRESUMED_DEAD_FOR: Duration = Duration::from_secs(30);
@@ -73,10 +71,7 @@ impl Core {
     ) -> bool {
         let (known, options) = (&self.backing.known, &self.params.options);
         let missed = options.peer_interval.unwrap_or_default() * MISSED_BEATS;
-        let missed = match options.in_crowd {
-            true => missed.max(MISSED_IN_CROWD),
-            false => missed,
-        };
+        let missed = missed.max(self.pacing.least_voter_silence);
         let newest = known.iter().filter_map(|known| known.answered).max();
         let last = self.backing.last_answer_of(value);
         let silence = newest.zip(last).map(|(newest, last)| newest.since(last));
@@ -101,7 +96,7 @@ impl Core {
             entered.extend(member);
         }
         entered.retain(|known| known.host.value != self.params.value);
-        let silent_for = SILENT_FOR * self.params.options.crowd_factor();
+        let silent_for = SILENT_FOR * self.pacing.voter_time_factor;
         let keeps_rule = self.params.terms.keeps(Rule::SecretHasOneHost);
         let Backing { known, lists, .. } = &mut self.backing;
         for old in known.drain(..) {

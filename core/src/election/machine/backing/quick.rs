@@ -16,11 +16,6 @@ use crate::election::status::Caution;
 use crate::election::time::Timestamp;
 use crate::election::voters::VoterKind;
 
-/// For how long a leader of many groups must have had all that it needs to be quick, before it is. After a handover or the
-/// restart of a host, the store is busy with the lists of all these groups, and the next host often follows. A short
-/// lease would run out then, and each change between the two leases is more work for the store.
-const CALM: Duration = Duration::from_secs(5);
-
 /// For how long a leader is not quick after a short lease has run out although it kept the lock. The hosts are too busy
 /// for such leases. With many groups, to take the addresses again is more work still: each loss would bring on the next.
 const WARY: Duration = Duration::from_secs(10 * 60);
@@ -66,19 +61,22 @@ impl Core {
 
     /// Returns why this leader is not to be quick even if the voters and the store allow it.
     fn caution(&self, now: Timestamp, own: &SessionId) -> Option<Caution> {
-        let (backing, options) = (&self.backing, &self.params.options);
+        let (backing, pacing) = (&self.backing, &self.pacing);
         let report = self.vip.as_ref().and_then(|vip| vip.report.as_ref());
         if report.is_some_and(|report| report.is_bypassed) {
             Some(Caution::Bypassed)
         } else if self.group.other_voters(own).count() + self.group.members.len()
-            >= options.most_quick_hosts
+            >= pacing.most_quick_hosts
         {
-            Some(Caution::TooManyHosts(options.most_quick_hosts))
+            Some(Caution::TooManyHosts(pacing.most_quick_hosts))
         } else if now < backing.wary_until {
             Some(Caution::Lapsed)
         } else {
-            let is_calming = backing.calm_since.is_none_or(|since| now < since + CALM);
-            (options.waits_for_calm && is_calming).then_some(Caution::Calming)
+            let settle_time = pacing.settle_time?;
+            let is_calming = backing
+                .calm_since
+                .is_none_or(|since| now < since + settle_time);
+            is_calming.then_some(Caution::Calming)
         }
     }
 
@@ -140,7 +138,7 @@ impl Core {
         let is_pending = |list: &SentList| {
             list.number != backing.in_force && list.lock_delay == params.terms.lock_delay()
         };
-        params.options.one_of_many
+        self.pacing.stop_notice.is_some()
             && backing.is_quick
             && backing.lists.last().is_some_and(is_pending)
     }

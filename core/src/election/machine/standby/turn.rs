@@ -12,12 +12,8 @@ use crate::election::time::Timestamp;
 /// candidate. So the better ones go first.
 const RANK_PAUSE: Duration = Duration::from_millis(30);
 
-/// The same for each equally good candidate whose turn comes before, in a crowd of groups. If all hosts
-/// asked for all locks at once, most of the requests would be in vain.
-const TURN_PAUSE: Duration = Duration::from_millis(200);
-
-/// The same for a key that was missing. The hosts may not have started at the same time, and the first one would take
-/// everything.
+/// The same for each equally good candidate whose turn comes before, if the key was missing and such candidates take
+/// turns at all. The hosts may not have started at the same time, and the first one would take everything.
 const TURN_PAUSE_IF_VACANT: Duration = Duration::from_secs(1);
 
 /// Where nobody was seen to lead yet, the pause is half a lock-delay, up to this. The more groups there are, the
@@ -56,13 +52,13 @@ impl Core {
             terms,
             ..
         } = &self.params;
-        if !options.in_crowd {
+        let Some(pause) = self.pacing.equal_candidate_pause else {
             return free_at;
-        }
+        };
         let ahead = self.group.ahead(own, value, options.priority, *group);
         let ahead = ahead.min(MAX_RANK);
         if !is_vacant {
-            return free_at + TURN_PAUSE * ahead;
+            return free_at + pause * ahead;
         }
         if self.has_seen_other_leader() || !self.has_candidates() {
             return free_at + TURN_PAUSE_IF_VACANT * ahead;

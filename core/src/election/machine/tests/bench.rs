@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use super::*;
 use crate::election::candidate::{Candidate, GroupRead, Request};
+use crate::election::pacing::Pacing;
 use crate::election::rules::Rule;
 
 /// A machine, its clock, and the requests that it waits for.
@@ -44,14 +46,24 @@ impl Bench {
 
     /// Returns a standby with the session `ours`, which sees `theirs` lead and these candidates.
     pub(super) fn with(options: Options, candidates: Vec<Candidate>) -> Self {
-        Self::with_terms(LeaseTerms::managed(D, T), options, candidates)
+        Self::paced_with(Pacing::SINGLE, options, candidates)
     }
 
-    fn with_terms(terms: LeaseTerms, options: Options, candidates: Vec<Candidate>) -> Self {
-        let mut bench = Self::of(Params {
+    pub(super) fn paced_with(pacing: Pacing, options: Options, candidates: Vec<Candidate>) -> Self {
+        Self::with_terms(LeaseTerms::managed(D, T), pacing, options, candidates)
+    }
+
+    fn with_terms(
+        terms: LeaseTerms,
+        pacing: Pacing,
+        options: Options,
+        candidates: Vec<Candidate>,
+    ) -> Self {
+        let params = Params {
             options,
             ..params(terms)
-        });
+        };
+        let mut bench = Self::paced(pacing, params);
         bench.off();
         bench.answer_read(held(5, "theirs"));
         if bench.asks("RegisterLivenessCheck") {
@@ -73,17 +85,25 @@ impl Bench {
         options: Options,
         candidates: Vec<Candidate>,
     ) -> Self {
-        let mut bench = Self::with_terms(terms, options, candidates);
-        bench.answer("Watch {", Ok(Answer::Lock(released(7))));
-        bench.answer("Acquire", Ok(Answer::Done));
-        bench.on();
-        assert!(bench.leads());
-        bench
+        Self::with_terms(terms, Pacing::SINGLE, options, candidates).elected()
+    }
+
+    /// Lets a standby take the lock that its leader has released.
+    pub(super) fn elected(mut self) -> Self {
+        self.answer("Watch {", Ok(Answer::Lock(released(7))));
+        self.answer("Acquire", Ok(Answer::Done));
+        self.on();
+        assert!(self.leads());
+        self
     }
 
     pub(super) fn of(params: Params) -> Self {
+        Self::paced(Pacing::SINGLE, params)
+    }
+
+    pub(super) fn paced(pacing: Pacing, params: Params) -> Self {
         let now = Timestamp::from_boot(Duration::from_secs(1000));
-        let (machine, actions) = Machine::start(params, now, 7);
+        let (machine, actions) = Machine::start_paced(params, Arc::new(pacing), now, 7);
         let mut bench = Self {
             machine,
             now,
@@ -118,6 +138,11 @@ impl Bench {
         assert!(bench.leads());
         bench.on();
         bench
+    }
+
+    /// Returns the pacing, so that a test can change it from now on.
+    pub(super) fn pacing(&mut self) -> &mut Pacing {
+        Arc::make_mut(&mut self.machine.core.pacing)
     }
 
     /// Breaks a rule from now on, so that a test can show that it would notice.

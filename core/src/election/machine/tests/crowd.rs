@@ -5,6 +5,7 @@ use super::takeover::{candidate, options, others, ours};
 use super::*;
 use crate::election::candidate::Candidate;
 use crate::election::lock::VACANT;
+use crate::election::pacing::Pacing;
 use crate::election::peer::Message;
 
 const GIVEN: Message = Message::Given { group: GroupId(1) };
@@ -12,10 +13,12 @@ const GIVEN: Message = Message::Given { group: GroupId(1) };
 fn crowd() -> Options {
     Options {
         peer_interval: Some(ms(100)),
-        one_of_many: true,
-        in_crowd: true,
         ..options()
     }
+}
+
+fn standby(candidates: Vec<Candidate>) -> Bench {
+    Bench::paced_with(Pacing::LARGE, crowd(), candidates)
 }
 
 fn registered(mut bench: Bench) -> Bench {
@@ -41,7 +44,7 @@ fn said_given(bench: &Bench) -> Vec<&str> {
 }
 
 fn handed_over() -> Bench {
-    let mut bench = Bench::leading(crowd(), others());
+    let mut bench = standby(others()).elected();
     bench.step(Event::Stop);
     bench.step(Event::Turn);
     bench.off();
@@ -52,7 +55,7 @@ fn handed_over() -> Bench {
 #[test]
 fn a_leader_that_waits_for_its_turn_leaves_its_entry_to_the_handover() {
     for reason in [Event::Stop, Event::Health(Health::Drained)] {
-        let mut bench = registered(Bench::leading(crowd(), others()));
+        let mut bench = registered(standby(others()).elected());
         bench.step(reason);
         bench.pass(ms(300));
         assert!(bench.leads() && !bench.asks("UnregisterCandidate"));
@@ -82,7 +85,7 @@ fn a_successor_that_says_nothing_is_told_again_and_not_waited_for_long() {
 
 #[test]
 fn a_successor_sends_one_receipt_when_it_has_the_address_even_to_a_leader_that_it_has_not_seen() {
-    let mut bench = Bench::with(crowd(), others());
+    let mut bench = standby(others());
     hear_given(&mut bench, "of a stranger", "ours");
     assert!(!bench.asks("Read"));
     hear_given(&mut bench, "of web2", "ours");
@@ -97,7 +100,7 @@ fn a_successor_sends_one_receipt_when_it_has_the_address_even_to_a_leader_that_i
 #[test]
 fn a_standby_that_stops_takes_no_lock_and_waits_for_its_turn_unless_the_store_is_silent() {
     for has_turn in [true, false] {
-        let mut bench = registered(Bench::with(crowd(), others()));
+        let mut bench = registered(standby(others()));
         bench.step(Event::Stop);
         bench.answer("Watch {", Ok(Answer::Lock(released(7))));
         assert!(!bench.asks("UnregisterCandidate") && !bench.asks("Acquire"));
@@ -111,11 +114,7 @@ fn a_standby_that_stops_takes_no_lock_and_waits_for_its_turn_unless_the_store_is
 
 #[test]
 fn one_of_several_that_stops_waits_for_a_slow_store_to_say_whether_it_was_given_the_lock() {
-    let options = Options {
-        in_crowd: false,
-        ..crowd()
-    };
-    let mut bench = registered(Bench::with(options, others()));
+    let mut bench = registered(Bench::paced_with(Pacing::SEVERAL, crowd(), others()));
     // No leader works with a store that takes longer.
     let slowest = bench.machine.core.params.terms.longest_answer();
     let newest_timeout = |bench: &Bench| *bench.timeouts.values().last().unwrap();
@@ -152,10 +151,13 @@ fn turn(mut bench: Bench) -> Duration {
 }
 
 fn turn_at_the_start(candidates: Vec<Candidate>) -> Duration {
-    let mut bench = Bench::of(Params {
-        options: crowd(),
-        ..params(LeaseTerms::managed(D, T))
-    });
+    let mut bench = Bench::paced(
+        Pacing::LARGE,
+        Params {
+            options: crowd(),
+            ..params(LeaseTerms::managed(D, T))
+        },
+    );
     bench.off();
     bench.answer_read(vacant());
     if bench.asks("RegisterLivenessCheck") {
@@ -181,7 +183,7 @@ fn a_new_lock_is_asked_for_in_turns_and_last_by_who_has_not_seen_the_candidates(
 
 #[test]
 fn the_lock_of_a_lost_leader_does_not_wait_until_the_candidates_are_seen() {
-    let mut bench = registered(Bench::with(crowd(), Vec::new()));
+    let mut bench = registered(standby(Vec::new()));
     bench.answer("Watch {", Ok(Answer::Lock(vacant())));
     bench.answer_read(vacant());
     assert_eq!(turn(bench), ms(10));
@@ -190,7 +192,7 @@ fn the_lock_of_a_lost_leader_does_not_wait_until_the_candidates_are_seen() {
 #[test]
 fn groups_that_have_joined_at_different_times_renew_at_the_same_instant() {
     let second_renewal = |late| {
-        let mut bench = registered(Bench::with(crowd(), others()));
+        let mut bench = registered(standby(others()));
         // The first renewal is sent late, as if the group had begun later.
         bench.now = bench.now + T / 3 + ms(late);
         for _ in 0..2 {

@@ -7,6 +7,7 @@ use super::vouching::{
 };
 use super::*;
 use crate::election::candidate::GroupRead;
+use crate::election::pacing::Pacing;
 use crate::election::peer::Message;
 use crate::election::rules::Rule;
 
@@ -160,7 +161,7 @@ fn a_promise_counts_from_no_earlier_than_its_question_came() {
 #[test]
 fn a_group_that_has_let_go_says_so_to_those_who_hear_the_other_groups_of_its_session() {
     let (mut bench, list) = backed();
-    bench.machine.core.params.options.one_of_many = true;
+    *bench.pacing() = Pacing::SEVERAL;
     end_session(&mut bench, list);
     bench.blocked();
     bench.sent.clear();

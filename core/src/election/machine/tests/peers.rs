@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use super::takeover::{options, others, ours};
 use super::*;
 use crate::election::candidate::Candidate;
+use crate::election::pacing::Pacing;
 use crate::election::peer::{Message, Neighbours};
 
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -554,19 +555,15 @@ fn a_leader_tells_whom_it_has_given_the_lock_to() {
 }
 
 #[test]
-fn one_of_many_is_heard_while_it_gives_its_lock_away_and_not_for_ever() {
+fn one_of_several_is_heard_while_it_gives_its_lock_away_and_not_for_ever() {
     let beats = |bench: &Bench| {
         let beat = |said: &&Datagram| matches!(said.message, Message::Heartbeat { .. });
         bench.sent.iter().filter(beat).count()
     };
-    for one_of_many in [true, false] {
-        let options = Options {
-            one_of_many,
-            ..listening()
-        };
-        let mut bench = Bench::leading(options, others());
+    for (pacing, has_others) in [(Pacing::SEVERAL, true), (Pacing::SINGLE, false)] {
+        let mut bench = Bench::paced_with(pacing, listening(), others()).elected();
         bench.step(Event::Stop);
-        if one_of_many {
+        if has_others {
             bench.pass(ms(500));
             assert!(bench.machine.wants_turn() && bench.leads());
             bench.step(Event::Turn);
@@ -575,10 +572,10 @@ fn one_of_many_is_heard_while_it_gives_its_lock_away_and_not_for_ever() {
         bench.sent.clear();
         bench.pass(ms(1_000));
         let first = beats(&bench);
-        assert_eq!(first > 0, one_of_many);
+        assert_eq!(first > 0, has_others);
         bench.off();
         bench.pass(ms(1_500));
-        assert!(!one_of_many || beats(&bench) > first);
+        assert!(!has_others || beats(&bench) > first);
         bench.pass(ms(500));
         bench.sent.clear();
         bench.pass(ms(3_000));

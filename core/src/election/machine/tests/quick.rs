@@ -3,6 +3,7 @@
 use super::vouching::{backed_by, guarded, leading_beside_voters, silence, vouches, written};
 use super::*;
 use crate::election::lease::QUICK_LOCK_DELAY;
+use crate::election::pacing::SETTLE_TIME;
 use crate::election::status::Caution;
 use crate::election::voters::{ListNumber, VoterKind};
 
@@ -128,7 +129,7 @@ fn seen(bench: &Bench) -> (Duration, Option<Caution>) {
 #[test]
 fn a_leader_of_many_groups_is_quick_only_after_a_calm_time() {
     let (mut bench, number) = backed_by(terms(), VoterKind::Seldom);
-    bench.machine.core.params.options.waits_for_calm = true;
+    bench.pacing().settle_time = Some(SETTLE_TIME);
     calm(&mut bench, number, ms(4_000), &[2, 3]);
     assert_eq!(seen(&bench), (D, Some(Caution::Calming)));
     // A voter is restarted.
@@ -145,7 +146,7 @@ fn a_leader_is_not_quick_with_more_hosts_than_its_number_of_groups_allows() {
     let too_many = (D, Some(Caution::TooManyHosts(2)));
     for (most, expected) in [(3, (QUICK_LOCK_DELAY, None)), (2, too_many)] {
         let (mut bench, number) = backed_by(terms(), VoterKind::Seldom);
-        bench.machine.core.params.options.most_quick_hosts = most;
+        bench.pacing().most_quick_hosts = most;
         calm(&mut bench, number, ms(1_000), &[2, 3]);
         assert_eq!(seen(&bench), expected);
     }
@@ -209,7 +210,7 @@ fn a_leader_whose_short_lease_has_run_out_keeps_a_long_one_for_ten_minutes() {
 fn a_list_that_was_lost_and_is_no_longer_wanted_is_made_void() {
     let (mut bench, number) = announcing();
     bench.answer("SetVoters", Err(failure(FailureKind::Unavailable)));
-    bench.machine.core.params.options.most_quick_hosts = 2;
+    bench.pacing().most_quick_hosts = 2;
     calm(&mut bench, number, ms(1_500), &[2, 3]);
     assert_eq!(announced(&bench), Some(D));
     assert_eq!(bench.lease().terms().lock_delay(), QUICK_LOCK_DELAY);
@@ -232,7 +233,7 @@ fn a_leader_that_has_lost_the_lock_as_well_may_be_quick_again() {
 #[test]
 fn a_leader_of_many_groups_does_not_skip_the_calm_time_after_a_long_lease_has_run_out() {
     let (mut bench, number) = backed_by(terms(), VoterKind::Seldom);
-    bench.machine.core.params.options.waits_for_calm = true;
+    bench.pacing().settle_time = Some(SETTLE_TIME);
     calm(&mut bench, number, ms(500), &[2, 3]);
     lapse(&mut bench, number);
     silence(&mut bench, ms(200), &[2, 3]);

@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use super::*;
 use crate::election::candidate::{AddressesId, Candidate, GroupRead, Request, Secret};
+use crate::election::pacing::Pacing;
 
 pub(super) fn options() -> Options {
     Options {
@@ -282,11 +283,7 @@ fn a_switchover_that_was_asked_of_this_leader_is_followed() {
 
 #[test]
 fn a_switchover_waits_for_the_turn_of_its_group() {
-    let options = Options {
-        one_of_many: true,
-        ..options()
-    };
-    let mut bench = Bench::leading(options, others());
+    let mut bench = Bench::paced_with(Pacing::SEVERAL, options(), others()).elected();
     bench.pass(ms(400));
     bench.answer_read(held(30, "ours"));
     let (index, to) = (35, Some("web2".to_owned()));
@@ -464,15 +461,14 @@ fn a_session_is_made_without_a_liveness_check_that_is_denied() {
 
 /// This lets the reads of many groups travel together.
 #[test]
-fn one_of_many_groups_confirms_at_instants_that_all_have_in_common() {
-    let many = Options {
-        one_of_many: true,
+fn one_of_several_groups_confirms_at_instants_that_all_have_in_common() {
+    let many = Pacing {
         confirm_slots: 4,
-        ..options()
+        ..Pacing::SEVERAL
     };
     let interval = LeaseTerms::managed(D, T).confirm_interval();
     for late in [0, 7, 61, 139] {
-        let mut bench = Bench::with(many.clone(), vec![]);
+        let mut bench = Bench::paced_with(many.clone(), options(), vec![]);
         bench.pass(ms(late));
         bench.answer("Watch {", Ok(Answer::Lock(released(7))));
         bench.answer("Acquire", Ok(Answer::Done));

@@ -8,6 +8,7 @@ use super::*;
 use crate::election::call::VotersChange;
 use crate::election::candidate::{Candidate, GroupRead, Secret};
 use crate::election::lock::{LockState, VACANT};
+use crate::election::pacing::Pacing;
 use crate::election::peer::{Message, VoterAnswer};
 use crate::election::status::{Backing, Unbacked};
 use crate::election::voters::{
@@ -197,7 +198,7 @@ fn a_leader_rides_out_a_silent_store_while_all_its_voters_answer() {
 #[test]
 fn who_stops_while_the_store_is_silent_waits_for_no_turn() {
     let (mut bench, _) = backed();
-    bench.machine.core.params.options.one_of_many = true;
+    *bench.pacing() = Pacing::SEVERAL;
     bench.step(Event::Stop);
     silence(&mut bench, ms(500), &[2, 3]);
     assert!(bench.leads() && bench.machine.wants_turn());

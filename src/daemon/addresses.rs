@@ -1,0 +1,140 @@
+//! Runs the VIP task of one group for as long as something gives it orders.
+
+use std::future::Future;
+use std::sync::Arc;
+
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use vip_core::election::target::VipOrder;
+
+use super::Error;
+use super::reservations::AddressReservation;
+use crate::clients;
+use crate::config::Group;
+use crate::driver::Link;
+use crate::peers::socket::Listeners;
+use crate::peers::wire::group_id;
+use crate::runtime::RuntimeDirectory;
+use crate::runtime::address::AddressFile;
+use crate::status::snapshot::Snapshot;
+use crate::vip::conflict_monitor::MonitoredGroup;
+use crate::vip::kernel::LinkKernel;
+use crate::vip::shared_kernel::SharedKernel;
+use crate::vip::task;
+
+/// The addresses of one group, before their task runs.
+pub(super) struct GroupAddresses {
+    pub(super) group: Arc<Group>,
+    /// `None` if this daemon does not manage the addresses. Then no task runs.
+    pub(super) kernel: Option<Arc<SharedKernel>>,
+    pub(super) directory: RuntimeDirectory,
+    pub(super) reservation: AddressReservation,
+}
+
+/// The addresses of one group, while their task runs.
+pub(super) struct RunningAddresses {
+    name: String,
+    tasks: JoinSet<()>,
+    reservation: AddressReservation,
+}
+
+impl GroupAddresses {
+    /// Starts the VIP task with its first order. Returns the link to it, if there is one. `listeners` are the
+    /// hosts that are told which clients this one has.
+    pub(super) fn start(
+        self,
+        first: VipOrder,
+        listeners: Option<Listeners>,
+        snapshot_tx: &watch::Sender<Snapshot>,
+    ) -> (RunningAddresses, Option<Link>) {
+        let Self {
+            group,
+            kernel,
+            directory,
+            reservation,
+        } = self;
+        let name = group.name().to_owned();
+        let mut tasks = JoinSet::new();
+        let link = kernel.map(|shared| {
+            let (orders, orders_seen) = watch::channel(first);
+            let (reports, reports_seen) = watch::channel(None);
+            if let Some(clients) = &shared.clients {
+                let of_group = clients::Group {
+                    id: group_id(&name),
+                    listeners,
+                    snapshot: snapshot_tx.subscribe(),
+                };
+                clients.set_addresses(of_group, group.addresses());
+            }
+            let counters = Arc::clone(&snapshot_tx.borrow().about.address_counters);
+            let monitored = MonitoredGroup {
+                group: name.as_str().into(),
+                counters: Arc::clone(&counters),
+            };
+            let kernels = group.vips.iter().cloned().map(|vip| {
+                let (address, announcing) = (vip.address, vip.announcing);
+                let file = AddressFile::of(&directory, &name, address);
+                let kernel = LinkKernel::new(vip, Arc::clone(&shared), file, monitored.clone());
+                (address, announcing, kernel)
+            });
+            let kernels = kernels.collect();
+            let ends = task::Link {
+                orders: orders_seen,
+                reports,
+                counters,
+            };
+            let (name, clock) = (name.clone(), shared.clock.clone());
+            let turns = shared.add_turns.clone();
+            let task = async move { task::run(&name, kernels, turns, clock, ends).await };
+            tasks.spawn_on(task, &shared.runtime);
+            Link {
+                orders,
+                reports: reports_seen,
+            }
+        });
+        let running = RunningAddresses {
+            name,
+            tasks,
+            reservation,
+        };
+        (running, link)
+    }
+}
+
+impl RunningAddresses {
+    /// Runs `driver`, which must own the link, until it ends. Then waits until the addresses are off, frees
+    /// them for other groups, and returns the driver's result.
+    ///
+    /// # Errors
+    ///
+    /// If the VIP task ends before the driver, or is aborted.
+    pub(super) fn serve<F: Future>(
+        self,
+        driver: F,
+    ) -> impl Future<Output = Result<F::Output, Error>> {
+        let Self {
+            name,
+            mut tasks,
+            reservation,
+        } = self;
+        let mut driver = Box::pin(driver);
+        async move {
+            let outcome = tokio::select! {
+                outcome = &mut driver => outcome,
+                // Without the VIP task nothing is known about the address: it is better to start
+                // over.
+                Some(_) = tasks.join_next() => return Err(Error::Crashed(name)),
+            };
+            // Dropping the driver closes the order channel. The VIP task then removes the address,
+            // if it is still there, and ends.
+            drop(driver);
+            while let Some(done) = tasks.join_next().await {
+                if done.is_err() {
+                    return Err(Error::Crashed(name));
+                }
+            }
+            drop(reservation);
+            Ok(outcome)
+        }
+    }
+}

@@ -1,0 +1,283 @@
+//! Pure: decides how a group runs on this host, from the configuration and the number of groups.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use tokio::sync::watch;
+use vip_core::election::candidate::{AddressesId, Contact};
+use vip_core::election::health::Health;
+use vip_core::election::lease::LeaseTerms;
+use vip_core::election::machine::Options;
+use vip_core::election::pacing::Pacing;
+use vip_core::election::voters::MachineId;
+use vip_store::connection::BindingSettings;
+
+use crate::config::{
+    CheckMode, Config, Group, KernelLease, LongTimes, Session, ShortLeaseObstacle,
+};
+use crate::runtime::checksum;
+
+/// What is the same for all groups of a process, for as long as it runs.
+#[derive(Clone, Copy)]
+pub(super) struct Host<'a> {
+    /// The configuration at the start. Only settings that no reload can change may be read from it.
+    pub(super) config: &'a Config,
+    /// The machine that this host runs on, if it vouches for leaders and relies on that.
+    pub(super) machine: Option<MachineId>,
+    /// Whether the kernel can mute an address when its lease ends.
+    pub(super) has_fence: bool,
+}
+
+/// What follows from the number of groups in a process.
+pub(super) struct Scale {
+    pub(super) pacing: Arc<Pacing>,
+    /// The longer times that so many groups need, if they do.
+    long_times: Option<LongTimes>,
+}
+
+impl Scale {
+    /// Returns the scale of a process that has started with `config`, and has these groups now.
+    pub(super) fn of(config: &Config, groups: &[Arc<Group>]) -> Self {
+        Self {
+            pacing: Arc::new(config.pacing_of(groups.len())),
+            long_times: LongTimes::of(groups).filter(|_| config.manage_vip),
+        }
+    }
+}
+
+/// How a group runs, from its start to its end.
+pub(super) struct GroupPlan {
+    /// The group as the configuration has it.
+    pub(super) configured: Arc<Group>,
+    /// The same with the times that it runs with.
+    pub(super) group: Arc<Group>,
+    pub(super) pacing: Arc<Pacing>,
+    pub(super) terms: LeaseTerms,
+    /// The setting that rules a short lease out, if one does.
+    pub(super) obstacle: Option<ShortLeaseObstacle>,
+    /// The machine's options, without this host's contact and health: those are known when it starts.
+    pub(super) options: Options,
+    /// The check that is polled for this group. A leader that nobody vouches for ends with its session, so a
+    /// check that is bound to the session need not be polled for it. A watched check is the same for all
+    /// groups, and part of the host's health.
+    pub(super) polled_check: Option<String>,
+    /// The check that is bound to the session.
+    bound_check: Option<String>,
+}
+
+impl GroupPlan {
+    /// Returns the plan of a group that starts at this scale.
+    pub(super) fn new(host: Host<'_>, scale: &Scale, configured: &Arc<Group>) -> Self {
+        let group = match scale.long_times {
+            Some(times) => times.apply(configured),
+            None => Arc::clone(configured),
+        };
+        let pacing = Arc::clone(&scale.pacing);
+        Self::decide(host, pacing, Arc::clone(configured), group)
+    }
+
+    /// Returns the group with each set of default times that a process may have given it.
+    pub(super) fn possible_times(&self) -> Vec<Arc<Group>> {
+        let longer = LongTimes::all().map(|times| times.apply(&self.configured));
+        let usual = Arc::clone(&self.configured);
+        [usual].into_iter().chain(longer).collect()
+    }
+
+    /// Returns the plan for one of the [`possible_times`](Self::possible_times).
+    pub(super) fn with_times(self, host: Host<'_>, group: Arc<Group>) -> Self {
+        Self::decide(host, self.pacing, self.configured, group)
+    }
+
+    /// Returns what the store has to know about the group. `contact` is where other hosts reach this one.
+    pub(super) fn binding_settings(
+        &self,
+        contact: watch::Receiver<Option<Contact>>,
+    ) -> BindingSettings {
+        let group = &self.group;
+        BindingSettings {
+            key: group.trigger_key.clone(),
+            value: group.trigger_value.clone(),
+            ttl: group.session.ttl,
+            lock_delay: group.session.lock_delay,
+            session_lock_delay: self.terms.session_lock_delay(),
+            check_id: self.bound_check.clone(),
+            priority: group.priority,
+            contact,
+            liveness_ttl: group.liveness_ttl,
+            machine: self.options.machine,
+            witness: self.options.witness,
+        }
+    }
+
+    fn decide(
+        host: Host<'_>,
+        pacing: Arc<Pacing>,
+        configured: Arc<Group>,
+        group: Arc<Group>,
+    ) -> Self {
+        let config = host.config;
+        let machine = host.machine.filter(|_| pacing.vouches);
+        let obstacle = ShortLeaseObstacle::of(config, &group, pacing.allows_short_lease);
+        let usual = terms(config, &group);
+        let terms = match (host.has_fence, machine.is_some() && obstacle.is_none()) {
+            (false, _) => usual,
+            (true, false) => usual.with_fence(),
+            (true, true) => usual.with_fence().with_quick_lock_delay(),
+        };
+        let is_bound = config.check_mode == CheckMode::Session;
+        let bound_check = group.session.check_id.clone().filter(|_| is_bound);
+        Self {
+            options: options(config, &group, machine),
+            polled_check: bound_check.clone().filter(|_| machine.is_some()),
+            bound_check,
+            configured,
+            group,
+            pacing,
+            terms,
+            obstacle,
+        }
+    }
+}
+
+fn options(config: &Config, group: &Group, machine: Option<MachineId>) -> Options {
+    Options {
+        candidates: true,
+        priority: group.priority,
+        preempt_after: group.preempt_after,
+        liveness_ttl: group.liveness_ttl,
+        peer_interval: config.peers.map(|peers| peers.interval),
+        machine,
+        witness: config.address_options.is_witness,
+        gives_up_unanswered: config.address_options.gives_up_unanswered,
+        addresses: addresses_id(group),
+        vips: group.vips.iter().map(|vip| vip.address).collect(),
+        probes: true,
+        health: Health::Unknown,
+        ..Options::default()
+    }
+}
+
+/// Returns what stands for the virtual IPs that this host manages in a group.
+fn addresses_id(group: &Group) -> Option<AddressesId> {
+    let addresses: BTreeSet<_> = group.vips.iter().map(|vip| vip.address).collect();
+    (!addresses.is_empty()).then(|| AddressesId(checksum(&format!("{addresses:?}"))))
+}
+
+/// Returns what a session was created for, as text. The next process adopts the session only if its
+/// own text is the same. If not, the address that belonged to the session is removed, or expires,
+/// while the old lock-delay runs. A change to this text therefore makes an upgrade cost a failover.
+pub(super) fn session_terms(config: &Config, group: &Group) -> String {
+    let Session {
+        ttl,
+        lock_delay,
+        chose_lock_delay: _,
+        chose_ttl: _,
+        check_id,
+    } = &group.session;
+    let vips = group.vips.iter();
+    let vips: Vec<_> = vips.map(|vip| (vip.address, &vip.interface)).collect();
+    format!(
+        "ttl={ttl:?} lock-delay={lock_delay:?} check-id={check_id:?} check-mode={} vips={vips:?} \
+         kernel-lease={} liveness-ttl={:?}",
+        config.check_mode.name(),
+        config.kernel_lease.name(),
+        group.liveness_ttl
+    )
+}
+
+/// Returns the terms of a group's lease, as far as the configuration has them.
+pub(crate) fn terms(config: &Config, group: &Group) -> LeaseTerms {
+    let Session {
+        lock_delay, ttl, ..
+    } = group.session;
+    match (config.manage_vip, config.kernel_lease) {
+        (false, _) => LeaseTerms::companion(lock_delay, ttl),
+        (true, KernelLease::Auto) => LeaseTerms::managed(lock_delay, ttl),
+        (true, KernelLease::Off) => LeaseTerms::managed(lock_delay, ttl).without_kernel_lease(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli;
+    use crate::config::{Sources, load};
+
+    fn config_with(address: &str) -> Config {
+        let file = format!(
+            "{{dcs-type: consul, trigger-key: service/db/leader, {address}, interface: eth0}}"
+        );
+        let arguments = ["vip-elector", "--vip-manager-config=/a.yml", "--manage-vip"];
+        let config = load(
+            &cli::parse(arguments.map(Into::into)).unwrap(),
+            &Sources {
+                environment: &|_| None,
+                read: &|_| Ok(file.clone().into()),
+                list: &|_| Ok(Vec::new()),
+                interface_exists: &|_| true,
+                networks: &[],
+                host_name: "web2",
+            },
+        );
+        config.unwrap()
+    }
+
+    /// Returns the plan of the configuration's group on a host that has a fence and so many groups.
+    fn plan(config: &Config, groups: usize) -> GroupPlan {
+        let host = Host {
+            config,
+            machine: Some(MachineId(1)),
+            has_fence: true,
+        };
+        let groups = vec![Arc::clone(&config.groups[0]); groups];
+        GroupPlan::new(host, &Scale::of(config, &groups), &groups[0])
+    }
+
+    #[test]
+    fn many_groups_lose_the_short_lease_first_and_then_their_voters() {
+        let config = config_with("ip: 10.77.0.100, netmask: 24");
+        let features = |groups| {
+            let plan = plan(&config, groups);
+            let is_quick = plan.terms != terms(&config, &plan.group).with_fence();
+            (is_quick, plan.options.machine.is_some())
+        };
+        assert_eq!([100, 101].map(features), [(true, true), (false, true)]);
+        assert_eq!([2000, 2001].map(features), [(false, true), (false, false)]);
+    }
+
+    #[test]
+    fn a_session_that_the_released_version_made_is_adopted_by_this_one() {
+        let config = config_with("ip: 10.77.0.100, netmask: 24");
+        let sample = include_str!("../../tests/released/live.session");
+        let sample: serde_json::Value = serde_json::from_str(sample).unwrap();
+        assert_eq!(session_terms(&config, &config.groups[0]), sample["terms"]);
+    }
+
+    #[test]
+    fn a_leader_with_rare_heartbeats_is_not_quick() {
+        let is_quick = |interval| {
+            let config = config_with(&format!(
+                "ip: 10.77.0.9, netmask: 24, vip-elector: {{peer-interval: {interval}}}"
+            ));
+            plan(&config, 1).obstacle.is_none()
+        };
+        assert_eq!(["300ms", "500ms"].map(is_quick), [true, false]);
+    }
+
+    #[test]
+    fn leases_get_longer_with_the_number_of_groups_and_of_ipv6_addresses() {
+        let span = |settings: &str, number: usize| {
+            let config = config_with(settings);
+            terms(&config, &plan(&config, number).group)
+                .span()
+                .as_secs()
+        };
+        let (ipv4, ipv6) = ("ip: 10.77.0.100, netmask: 24", "ip: 'fd00::9', netmask: 64");
+        for (address, limits) in [(ipv4, [250, 2000, 7500]), (ipv6, [125, 500, 2000])] {
+            assert_eq!(limits.map(|most| span(address, most)), [3, 5, 10]);
+            assert_eq!(limits.map(|most| span(address, most + 1)), [5, 10, 20]);
+        }
+        let chosen = |time: &str| span(&format!("{ipv4}, vip-elector: {{{time}}}"), 10_000);
+        assert_eq!(["lock-delay: 3s", "ttl: 10s"].map(chosen), [3, 10]);
+    }
+}
