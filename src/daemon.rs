@@ -54,7 +54,7 @@ use self::threads::CrowdThreads;
 pub use self::threads::set_up_heap;
 use crate::config::{Config, KernelLease};
 use crate::health;
-use crate::logging::Logging;
+use crate::logging::{Logging, code};
 use crate::peers::own;
 use crate::process::orphans;
 use crate::runtime::RuntimeDirectory;
@@ -305,7 +305,7 @@ async fn supervise(
                 if is_stopping {
                     return Err(Error::LeftAtOnce);
                 }
-                info!(signal = name, "stopping");
+                info!(name: code::STOPPING, signal = name, "stopping");
                 systemd.tell(&Notification::Stopping);
                 stop = Some(groups.stop());
             }

@@ -1,5 +1,6 @@
 //! Where log lines go, and what they look like.
 
+pub(crate) mod code;
 mod fields;
 mod go;
 mod journald;

@@ -23,6 +23,7 @@ use super::store::StoreConnection;
 use super::{Error, setup};
 use crate::config::{Config, Group, Hooks};
 use crate::health::GroupChecks;
+use crate::logging::code;
 use crate::runtime::RuntimeDirectory;
 use crate::runtime::disk::Disk;
 use crate::runtime::secret::SecretFile;
@@ -117,6 +118,7 @@ impl Common {
         let session = &group.session;
         let (seen, role) = (snapshot_tx.subscribe(), snapshot_tx.subscribe());
         info!(
+            name: code::GROUP_STARTED,
             group = group.name(),
             value = group.trigger_value,
             check_id = session.check_id,

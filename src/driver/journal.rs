@@ -9,7 +9,7 @@ use vip_core::election::status::{
 };
 use vip_core::election::time::Timestamp;
 
-use crate::logging::{REPEATED, TRANSITION};
+use crate::logging::{REPEATED, TRANSITION, code};
 use crate::status::mistakes::{IF_MISMATCHED, IF_OCCUPIED, list};
 
 /// How late a process must wake up to count as paused: most of what a short lease has to spare.
@@ -73,7 +73,7 @@ pub(super) fn log_pause(group: &str, late: Duration, before: &Status, after: &St
 pub(super) fn log(group: &str, now: Timestamp, before: &Status, after: &Status) {
     log_phase(group, now, before, after);
     if before.trouble != after.trouble {
-        log_trouble(group, before, after.trouble.as_ref());
+        log_trouble(group, before, after);
     }
     if let (holder, Some(now_holds)) = (&before.holder, &after.holder)
         && holder.as_ref() != Some(now_holds)
@@ -297,6 +297,7 @@ fn log_phase(group: &str, now: Timestamp, before: &Status, after: &Status) {
         (_, Phase::Leading(lease)) => {
             let session = after.session.as_ref().map(tracing::field::display);
             info!(
+                name: code::LOCK_ACQUIRED,
                 group,
                 session,
                 lease_ms = millis(lease.left(now)),
@@ -304,20 +305,8 @@ fn log_phase(group: &str, now: Timestamp, before: &Status, after: &Status) {
             );
         }
         (Phase::Leading(lease), _) => {
-            let session = before.session.as_ref().map(tracing::field::display);
-            let reason = after.ending.as_ref().map(tracing::field::display);
             let lease_ms = millis(lease.left(now));
-            // That the lease ran out only means that no proof came. So the error that came before
-            // is logged as well.
-            let trouble = before.trouble.as_ref();
-            let error = trouble
-                .filter(|_| after.ending == Some(Ending::LeaseExpired))
-                .map(|trouble| &trouble.message);
-            if after.ending.as_ref().is_some_and(Ending::is_intended) {
-                info!(target: TRANSITION, group, session, reason, lease_ms, "*** LOCK LOST ***");
-            } else {
-                warn!(target: TRANSITION, group, session, reason, error, lease_ms, "*** LOCK LOST ***");
-            }
+            log_lock_lost(group, lease_ms, before, after.ending.as_ref());
         }
         (Phase::Adopting, Phase::Standby) => {
             let session = after.session.as_ref().map(tracing::field::display);
@@ -335,18 +324,41 @@ fn log_phase(group: &str, now: Timestamp, before: &Status, after: &Status) {
         }
         (Phase::Joining, Phase::Standby) => {
             let session = after.session.as_ref().map(tracing::field::display);
-            info!(group, session, "session created, standing by");
+            info!(name: code::SESSION_CREATED, group, session, "session created, standing by");
         }
         (Phase::Standby, Phase::Resigning) if after.ending == Some(Ending::SessionGone) => {
             let session = before.session.as_ref().map(tracing::field::display);
-            info!(group, session, "consul ended the session, creating another");
+            info!(name: code::STANDBY_SESSION_LOST, group, session, "consul ended the session, creating another");
         }
         (_, _) => {}
     }
 }
 
-fn log_trouble(group: &str, before: &Status, trouble: Option<&Trouble>) {
-    let Some(trouble) = trouble else {
+/// The code and the level of an event are constants, so each pair of them needs a call of its own.
+fn log_lock_lost(group: &str, lease_ms: u64, before: &Status, ending: Option<&Ending>) {
+    const LOST: &str = "*** LOCK LOST ***";
+    let session = before.session.as_ref().map(tracing::field::display);
+    let reason = ending.map(tracing::field::display);
+    if ending == Some(&Ending::Stopping) {
+        info!(name: code::LEADER_STOPPING, target: TRANSITION, group, session, reason, lease_ms, "{LOST}");
+    } else if ending.is_some_and(Ending::is_intended) {
+        info!(name: code::LOCK_LOST, target: TRANSITION, group, session, reason, lease_ms, "{LOST}");
+    } else if ending == Some(&Ending::SessionGone) {
+        warn!(name: code::LEADER_SESSION_LOST, target: TRANSITION, group, session, reason, lease_ms, "{LOST}");
+    } else {
+        // That the lease ran out only means that no proof came. So the error that came before is
+        // logged as well.
+        let trouble = before.trouble.as_ref();
+        let error = trouble
+            .filter(|_| ending == Some(&Ending::LeaseExpired))
+            .map(|trouble| &trouble.message);
+        warn!(name: code::LOCK_LOST, target: TRANSITION, group, session, reason, error, lease_ms, "{LOST}");
+    }
+}
+
+fn log_trouble(group: &str, before: &Status, after: &Status) {
+    const RETRYING: &str = "consul does not answer as it should, trying again";
+    let Some(trouble) = &after.trouble else {
         if before
             .trouble
             .as_ref()
@@ -368,9 +380,11 @@ fn log_trouble(group: &str, before: &Status, trouble: Option<&Trouble>) {
         return;
     }
     match trouble.kind {
-        FailureKind::CheckMissing => warn!(group, error, "Health check verification failed"),
+        FailureKind::CheckMissing => {
+            warn!(name: code::CHECK_MISSING, group, error, "Health check verification failed");
+        }
         FailureKind::CheckCritical | FailureKind::CheckPending => {
-            info!(group, reason = error, "waiting for check")
+            info!(name: code::CHECK_FAILING, group, reason = error, "waiting for check");
         }
         FailureKind::Denied
         | FailureKind::Unavailable
@@ -380,18 +394,21 @@ fn log_trouble(group: &str, before: &Status, trouble: Option<&Trouble>) {
         | FailureKind::LockDelayed
         | FailureKind::Changed => match trouble.doing {
             Doing::Joining => error!(group, error, "Failed to create session"),
+            // Before there is a session, the liveness check is registered. Afterwards it is passed, which
+            // keeps the session alive as a renewal does.
+            Doing::Living if after.phase == Phase::Joining => {
+                warn!(name: code::REQUEST_FAILED, group, error, "{RETRYING}");
+            }
+            Doing::Renewing | Doing::Living => {
+                warn!(name: code::RENEW_FAILED, group, error, "{RETRYING}");
+            }
+            Doing::Leaving => warn!(name: code::DESTROY_FAILED, group, error, "{RETRYING}"),
             Doing::Reading
             | Doing::Watching
-            | Doing::Renewing
             | Doing::Locking
-            | Doing::Leaving
-            | Doing::Living
             | Doing::Standing
             | Doing::Deposing => {
-                warn!(
-                    group,
-                    error, "consul does not answer as it should, trying again"
-                );
+                warn!(name: code::REQUEST_FAILED, group, error, "{RETRYING}");
             }
         },
     }
@@ -418,3 +435,6 @@ fn is_outage(kind: FailureKind) -> bool {
 fn millis(duration: std::time::Duration) -> u64 {
     duration.as_millis().try_into().unwrap_or(u64::MAX)
 }
+
+#[cfg(test)]
+mod tests;

@@ -8,7 +8,7 @@ mod words;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::io::{self, Write};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::SystemTime;
 
 use serde::Serializer;
@@ -18,11 +18,12 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 use vip_base::calendar::rfc3339;
 use vip_base::error_chain::Chain;
+use vip_base::lock::lock;
 
-use self::words::{BEGINNING, Said, fatal, refused, to_go_lines};
+use self::words::{Said, fatal, refused, to_go_lines};
 use super::fields::Fields;
 use super::standard::{Standard, Writer};
-use super::{FATAL, LOST};
+use super::{FATAL, LOST, code};
 use crate::config::Problems;
 
 /// Fields, in the order in which they are written.
@@ -49,13 +50,14 @@ impl Go {
         let (message, fields) = Fields::of(event).json();
         let group = fields.iter().find(|(name, _)| *name == "group");
         let group = group.and_then(|(_, group)| group.as_str());
-        let beginnings = self.beginnings.lock();
-        let mut beginnings = beginnings.unwrap_or_else(PoisonError::into_inner);
-        if let Some(group) = group.filter(|_| message == BEGINNING) {
+        let code = event.metadata().name();
+        let mut beginnings = lock(&self.beginnings);
+        if let Some(group) = group.filter(|_| code == code::GROUP_STARTED) {
             beginnings.insert(group.to_owned(), fields.clone());
         }
         let beginning = group.and_then(|group| beginnings.get(group));
         Said {
+            code,
             level: *event.metadata().level(),
             beginning: beginning.cloned().unwrap_or_default(),
             message,

@@ -13,12 +13,12 @@ use vip_base::error_chain::Chain;
 
 use super::{Line, Named};
 use crate::config::{Origin, Problem, duration};
-
-/// Our message when a group starts.
-pub(super) const BEGINNING: &str = "taking part in the election";
+use crate::logging::code;
 
 /// One of our log events.
 pub(super) struct Said {
+    /// One of [`code`], or any other text if the Go tool has no such event.
+    pub(super) code: &'static str,
     pub(super) level: Level,
     pub(super) message: String,
     pub(super) fields: Named,
@@ -30,9 +30,8 @@ pub(super) struct Said {
 pub(super) fn to_go_lines(mut said: Said) -> Vec<Line> {
     const INFO: Level = Level::INFO;
     const WARN: Level = Level::WARN;
-    let message = std::mem::take(&mut said.message);
-    let mut lines = match message.as_str() {
-        BEGINNING => {
+    let mut lines = match said.code {
+        code::GROUP_STARTED => {
             let configuration = [
                 ("dcs_type", "consul".into()),
                 ("trigger_key", said.take("group")),
@@ -48,46 +47,58 @@ pub(super) fn to_go_lines(mut said: Said) -> Vec<Line> {
                 Line::new(INFO, "Attempting to create session and acquire lock", []),
             ]
         }
-        "session created, standing by" => {
+        code::SESSION_CREATED => {
             vec![Line::new(INFO, "Session created", [said.session()])]
         }
-        "*** LOCK ACQUIRED ***" => {
+        code::LOCK_ACQUIRED => {
             let who = [("hostname", said.take("value")), said.session()];
             let words = "LOCK ACQUIRED - This node is now the leader";
             vec![Line::new(INFO, words, who)]
         }
-        "*** LOCK LOST ***" if said.begins("reason", "stopping") => {
+        code::LEADER_STOPPING => {
             vec![Line::new(INFO, "Shutting down, releasing leadership", [])]
         }
-        "*** LOCK LOST ***" if said.begins("reason", "consul ended the session") => {
+        code::LEADER_SESSION_LOST => {
             let words = "SESSION LOST - Re-entering election";
             vec![Line::new(WARN, words, [said.session()])]
         }
-        "*** LOCK LOST ***" => vec![Line::new(WARN, "LOCK LOST - Re-entering election", [])],
-        "consul ended the session, creating another" => {
+        code::LOCK_LOST => vec![Line::new(WARN, "LOCK LOST - Re-entering election", [])],
+        code::STANDBY_SESSION_LOST => {
             let words = "Session lost while waiting for lock - Re-entering election";
             vec![Line::new(WARN, words, [said.session()])]
         }
-        "Health check verification failed" => {
+        code::CHECK_MISSING => {
             let error = said.take("error");
             // Some versions of the Go tool write the older message, others the newer one.
-            let older = Line::new(WARN, &message, [("error", error.clone())]);
+            let older = "Health check verification failed";
+            let older = Line::new(WARN, older, [("error", error.clone())]);
             let newer = "Health check not found on the local Consul agent";
             let newer = Line::new(WARN, newer, [("check_id", said.take("check_id"))]);
             let hint = "register the check on this host, which takes no part until then";
             vec![older, newer, no_session(error, hint)]
         }
-        "waiting for check" => {
+        code::CHECK_FAILING => {
             let hint = "this host takes no part until the check passes";
             vec![no_session(said.take("reason"), hint)]
         }
-        "consul does not answer as it should, trying again" => vec![outage(said.take("error"))],
-        "stopping" => {
+        code::RENEW_FAILED => {
+            let words = "Failed to renew session, retrying";
+            vec![Line::new(WARN, words, [said.error()])]
+        }
+        code::DESTROY_FAILED => {
+            let words = "Failed to destroy session";
+            vec![Line::new(Level::ERROR, words, [said.error()])]
+        }
+        code::REQUEST_FAILED => {
+            let fields = [("error_type", "consul_retryable".into()), said.error()];
+            vec![Line::new(WARN, "Lock acquisition failed", fields)]
+        }
+        code::STOPPING => {
             let words = "Received signal, initiating shutdown";
             let signal = number(said.take("signal"));
             vec![Line::new(INFO, words, [("signal", signal)])]
         }
-        _ => vec![Line::new(said.level, &message, [])],
+        _ => vec![Line::new(said.level, &said.message, [])],
     };
     if let Some(last) = lines.last_mut() {
         last.fields.append(&mut said.fields);
@@ -98,23 +109,6 @@ pub(super) fn to_go_lines(mut said: Said) -> Vec<Line> {
 fn no_session(error: Value, hint: &str) -> Line {
     let fields = [("error", error), ("hint", hint.into())];
     Line::new(Level::ERROR, "Failed to create session", fields)
-}
-
-/// Returns the line for a request that Consul has not carried out. The Go tool keeps a session
-/// alive by renewing it. We also pass a check for that, so both failures get the same message.
-fn outage(error: Value) -> Line {
-    let text = error.as_str().unwrap_or_default();
-    let what = text.strip_prefix("cannot ").unwrap_or(text);
-    if what.starts_with("renew") || what.starts_with("pass") {
-        let words = "Failed to renew session, retrying";
-        Line::new(Level::WARN, words, [("error", error)])
-    } else if what.starts_with("destroy") {
-        let words = "Failed to destroy session";
-        Line::new(Level::ERROR, words, [("error", error)])
-    } else {
-        let fields = [("error_type", "consul_retryable".into()), ("error", error)];
-        Line::new(Level::WARN, "Lock acquisition failed", fields)
-    }
 }
 
 /// Returns the last line that the Go tool writes when it cannot go on.
@@ -158,10 +152,8 @@ impl Said {
         ("session_id", self.take("session"))
     }
 
-    fn begins(&self, name: &str, with: &str) -> bool {
-        let mut fields = self.fields.iter();
-        let field = fields.find(|(known, _)| *known == name);
-        field.is_some_and(|(_, value)| value.as_str().is_some_and(|text| text.starts_with(with)))
+    fn error(&mut self) -> (&'static str, Value) {
+        ("error", self.take("error"))
     }
 }
 
@@ -180,55 +172,27 @@ fn number(name: Value) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use super::outage;
+    use super::*;
 
     #[test]
     fn an_outage_is_told_by_what_was_asked_of_consul() {
-        for (error, message) in [
-            (
-                "cannot renew session 5b0f: refused",
-                "Failed to renew session, retrying",
-            ),
-            (
-                "renewing the session: no answer",
-                "Failed to renew session, retrying",
-            ),
-            (
-                "cannot pass check 'c': no answer",
-                "Failed to renew session, retrying",
-            ),
-            (
-                "destroying the session: no answer",
-                "Failed to destroy session",
-            ),
-            ("cannot read key 'k': refused", "Lock acquisition failed"),
+        for (code, message) in [
+            (code::RENEW_FAILED, "Failed to renew session, retrying"),
+            (code::DESTROY_FAILED, "Failed to destroy session"),
+            (code::REQUEST_FAILED, "Lock acquisition failed"),
+            ("an event without a code", "our message"),
         ] {
-            let line = outage(error.into());
-            assert_eq!(line.message, message, "{error}");
-            assert!(line.fields.contains(&("error", error.into())), "{error}");
-        }
-    }
-
-    /// If one of our messages were changed only where it is logged, it would no longer be
-    /// translated, and nobody would notice.
-    #[test]
-    fn every_message_that_is_looked_for_is_logged() {
-        let here = include_str!("words.rs");
-        let logged = [
-            include_str!("../../driver/journal.rs"),
-            include_str!("../../daemon.rs"),
-            include_str!("../../daemon/common.rs"),
-        ]
-        .concat();
-        let arms = here.lines().filter_map(|line| {
-            let quoted = line.trim().strip_prefix('"')?;
-            let (message, rest) = quoted.split_once('"')?;
-            (rest.starts_with(" =>") || rest.starts_with(" if ")).then_some(message)
-        });
-        let arms: Vec<_> = arms.chain([super::BEGINNING]).collect();
-        assert!(arms.len() > 8, "{arms:?}");
-        for message in arms {
-            assert!(logged.contains(&format!("\"{message}\"")), "{message}");
+            let error = ("error", Value::from("no answer"));
+            let lines = to_go_lines(Said {
+                code,
+                level: Level::WARN,
+                message: "our message".to_owned(),
+                fields: vec![error.clone()],
+                beginning: Vec::new(),
+            });
+            assert_eq!(lines.len(), 1, "{code}");
+            assert_eq!(lines[0].message, message);
+            assert_eq!(lines[0].fields.last(), Some(&error), "{code}");
         }
     }
 }

@@ -1,0 +1,61 @@
+use std::sync::mpsc::{Sender, channel};
+
+use tracing::{Event, Subscriber};
+use tracing_subscriber::Layer;
+use tracing_subscriber::layer::{Context, SubscriberExt};
+
+use super::*;
+
+struct Codes(Sender<&'static str>);
+
+impl<S: Subscriber> Layer<S> for Codes {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        self.0.send(event.metadata().name()).unwrap();
+    }
+}
+
+/// Returns the code of each event that is logged.
+fn codes(log: impl FnOnce()) -> Vec<&'static str> {
+    let (sender, codes) = channel();
+    tracing::subscriber::with_default(tracing_subscriber::registry().with(Codes(sender)), log);
+    codes.try_iter().collect()
+}
+
+#[test]
+fn the_code_of_an_outage_follows_the_request_and_not_the_message() {
+    for (doing, phase, code) in [
+        (Doing::Renewing, Phase::Standby, code::RENEW_FAILED),
+        (Doing::Living, Phase::Standby, code::RENEW_FAILED),
+        (Doing::Living, Phase::Joining, code::REQUEST_FAILED),
+        (Doing::Leaving, Phase::Resigning, code::DESTROY_FAILED),
+        (Doing::Deposing, Phase::Standby, code::REQUEST_FAILED),
+        (Doing::Reading, Phase::Standby, code::REQUEST_FAILED),
+    ] {
+        let trouble = Trouble {
+            doing,
+            kind: FailureKind::Unavailable,
+            message: "no answer".to_owned(),
+        };
+        let after = Status {
+            phase,
+            trouble: Some(trouble),
+            ..Status::default()
+        };
+        let logged = codes(|| log_trouble("k", &Status::default(), &after));
+        assert_eq!(logged, [code], "{doing:?}");
+    }
+}
+
+#[test]
+fn the_code_of_a_lost_lock_follows_the_ending() {
+    for (ending, code) in [
+        (Some(Ending::Stopping), code::LEADER_STOPPING),
+        (Some(Ending::SessionGone), code::LEADER_SESSION_LOST),
+        (Some(Ending::Drained), code::LOCK_LOST),
+        (Some(Ending::KeyDeleted), code::LOCK_LOST),
+        (None, code::LOCK_LOST),
+    ] {
+        let logged = codes(|| log_lock_lost("k", 0, &Status::default(), ending.as_ref()));
+        assert_eq!(logged, [code], "{ending:?}");
+    }
+}
