@@ -10,7 +10,6 @@ mod address;
 mod address_options;
 mod announce;
 pub mod change;
-mod choices;
 mod credentials;
 mod describe;
 pub mod duration;
@@ -19,13 +18,14 @@ mod files;
 mod group;
 mod hooks;
 mod layers;
-mod option;
+pub(crate) mod options;
 mod origin;
 mod peers;
 mod probe;
 mod process;
 mod relations;
 mod report;
+mod resolver;
 mod scale;
 mod session;
 mod short_lease;
@@ -44,10 +44,10 @@ use tracing::Level;
 use vip_store::access::Access;
 
 pub use self::address_options::AddressOptions;
-pub use self::choices::CHOICES;
 use self::describe::Lines;
 pub use self::hooks::{HookKind, Hooks};
 use self::layers::ConfigLayers;
+pub use self::options::CHOICES;
 pub use self::origin::Origin;
 pub use self::peers::Peers;
 pub use self::probe::{Probe, ProbeTarget};
@@ -255,7 +255,7 @@ fn load_up_to(most: usize, cli: &Cli, sources: &Sources<'_>) -> Result<Config, P
     if files.len() > most {
         let groups = files.len();
         let fault = Fault::TooManyGroups { groups, most };
-        findings.problem_at("config-dir", &Origin::Default, fault);
+        findings.problem_at(options::CONFIG_DIR.name, &Origin::Default, fault);
     }
     let layers = ConfigLayers {
         flags: &cli.flags,
@@ -310,7 +310,7 @@ fn load_up_to(most: usize, cli: &Cli, sources: &Sources<'_>) -> Result<Config, P
             Some(log),
         ) if problems.is_empty() => Ok(Config {
             borrows_token: access.token_file.is_none()
-                && matches!(lines.origin("token"), Some(Origin::Key { .. })),
+                && matches!(lines.origin(options::TOKEN.name), Some(Origin::Key { .. })),
             groups,
             directory: files::directory(&cli.flags).map(Path::to_path_buf),
             access,

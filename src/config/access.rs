@@ -16,10 +16,14 @@ use vip_store::secret::{self, TokenFileError};
 use super::credentials;
 use super::describe::{Lines, MASK};
 use super::file::Entry;
-use super::layers::{ConfigLayers, filled_flag};
-use super::option::boolean;
+use super::layers::ConfigLayers;
+use super::options::{
+    ADDR, CA_FILE, CA_PATH, CLIENT_CERT, HTTP_AUTH_FILE, NAMESPACE, PARTITION, SSL_VERIFY,
+    TLS_SERVER_NAME, TOKEN, TOKEN_FILE,
+};
 use super::origin::{Origin, Sourced, Written};
 use super::report::{Caution, Fault, Findings};
+use super::resolver::boolean;
 
 /// Resolves everything that is needed to talk to Consul. Returns `None` only if a problem was
 /// reported.
@@ -30,19 +34,17 @@ pub(super) fn resolve(
 ) -> Option<Access> {
     let endpoints = endpoint::resolve(layers, findings);
     for endpoint in &endpoints {
-        lines.add("addr", Some(endpoint), endpoint::show);
+        lines.add(ADDR.name, Some(endpoint), endpoint::show);
     }
     let (token, token_file) = token(layers, findings);
-    lines.add("token", token.as_ref(), |_| MASK.to_owned());
+    lines.add(TOKEN.name, token.as_ref(), |_| MASK.to_owned());
     let http_auth = http_auth(layers, findings);
     lines.add("http-auth", http_auth.as_ref(), |_| MASK.to_owned());
     let tls = tls::resolve(layers, findings, lines);
-    let typed = filled_flag("--namespace", layers.flags.namespace.as_ref());
-    let namespace = layers.consul(typed, "CONSUL_NAMESPACE", "namespace", findings);
-    lines.add("namespace", namespace.as_ref(), Clone::clone);
-    let typed = filled_flag("--partition", layers.flags.partition.as_ref());
-    let partition = layers.consul(typed, "CONSUL_PARTITION", "partition", findings);
-    lines.add("partition", partition.as_ref(), Clone::clone);
+    let namespace = layers.consul(&NAMESPACE, "CONSUL_NAMESPACE", findings);
+    lines.add(NAMESPACE.name, namespace.as_ref(), Clone::clone);
+    let partition = layers.consul(&PARTITION, "CONSUL_PARTITION", findings);
+    lines.add(PARTITION.name, partition.as_ref(), Clone::clone);
 
     let endpoints: Vec<_> = endpoints
         .into_iter()
@@ -50,11 +52,16 @@ pub(super) fn resolve(
         .collect();
     if endpoints.iter().any(speaks_tls) {
         if let Some(unverified) = &tls.unverified {
-            findings.warning("ssl-verify", unverified, Caution::Unverified);
+            findings.warning(SSL_VERIFY.name, unverified, Caution::Unverified);
         }
     } else {
         // An operator who sets one of these expects that the connection uses TLS.
-        for setting in ["ca-file", "ca-path", "client-cert", "tls-server-name"] {
+        for setting in [
+            CA_FILE.name,
+            CA_PATH.name,
+            CLIENT_CERT.name,
+            TLS_SERVER_NAME.name,
+        ] {
             if let Some(origin) = lines.origin(setting) {
                 let without = "https:// in front of Consul's address";
                 findings.warning_at(setting, origin, Caution::Idle { without });
@@ -100,10 +107,10 @@ fn token(
     match written_token(layers, findings) {
         Some(Source::Value(token)) => {
             let fits = secret::check(&token.value);
-            (secret(&token, "token", fits, findings), None)
+            (secret(&token, TOKEN.name, fits, findings), None)
         }
         Some(Source::File(file)) => {
-            let token = secret_file(layers, &file, "token-file", secret::parse, findings);
+            let token = secret_file(layers, &file, TOKEN_FILE.name, secret::parse, findings);
             (token, Some(PathBuf::from(file.value)))
         }
         None => (None, None),
@@ -117,19 +124,18 @@ enum Source {
 }
 
 fn written_token(layers: &ConfigLayers<'_>, findings: &mut Findings) -> Option<Source> {
-    let flags = layers.flags;
-    let typed = flags.token.as_ref().map(SecretString::expose_secret);
+    let typed = layers.flags.token.as_ref().map(SecretString::expose_secret);
     if let Some(token) = typed.filter(|token| !token.is_empty()) {
-        let token = Written::new((*token).to_owned(), Origin::Flag("--token"));
-        findings.warning_at("token", &token.origin, Caution::InProcessList);
+        let token = Written::new((*token).to_owned(), Origin::Flag(TOKEN.flag));
+        findings.warning_at(TOKEN.name, &token.origin, Caution::InProcessList);
         return Some(Source::Value(token));
     }
-    if let Some(file) = filled_flag("--token-file", flags.token_file.as_ref()) {
+    if let Some(file) = layers.filled_flag(&TOKEN_FILE) {
         return Some(Source::File(file));
     }
     if let Some(token) = layers.environment("CONSUL_HTTP_TOKEN") {
         if token_file_differs(layers, &token.value) {
-            findings.warning_at("token", &token.origin, Caution::TokenFileDiffers);
+            findings.warning_at(TOKEN.name, &token.origin, Caution::TokenFileDiffers);
         }
         return Some(Source::Value(token));
     }
@@ -139,7 +145,7 @@ fn written_token(layers: &ConfigLayers<'_>, findings: &mut Findings) -> Option<S
     if let Some(token) = layers.vip_environment("consul-token", findings) {
         return Some(Source::Value(token));
     }
-    if let Some(file) = layers.option(None, "token-file", findings) {
+    if let Some(file) = layers.in_files(&TOKEN_FILE, findings) {
         return Some(Source::File(file));
     }
     if let Some(file) = layers.credential(credentials::TOKEN) {
@@ -164,16 +170,16 @@ fn token_file_differs(layers: &ConfigLayers<'_>, token: &str) -> bool {
 /// Returns the credentials for HTTP basic authentication. No flag takes the password itself,
 /// because every user of the host could read it in the process list.
 fn http_auth(layers: &ConfigLayers<'_>, findings: &mut Findings) -> Option<Sourced<SecretString>> {
-    let file = filled_flag("--http-auth-file", layers.flags.http_auth_file.as_ref());
+    let file = layers.filled_flag(&HTTP_AUTH_FILE);
     if file.is_none()
         && let Some(auth) = layers.environment("CONSUL_HTTP_AUTH")
     {
         let fits = secret::check_http_auth(&auth.value);
         return secret(&auth, "http-auth", fits, findings);
     }
-    let file = layers.option(file, "http-auth-file", findings)?;
+    let file = file.or_else(|| layers.in_files(&HTTP_AUTH_FILE, findings))?;
     let parse = secret::parse_http_auth;
-    secret_file(layers, &file, "http-auth-file", parse, findings)
+    secret_file(layers, &file, HTTP_AUTH_FILE.name, parse, findings)
 }
 
 fn secret_file(

@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use super::describe::Lines;
 use super::layers::ConfigLayers;
+use super::options::LABEL;
 use super::origin::{Origin, Sourced, Written};
 use super::report::{Caution, Fault, Findings};
 use super::{Vip, announce};
@@ -80,7 +81,7 @@ impl Reader<'_> {
             .filter(|address| self.is_one_hosts(address, prefix.as_ref(), interface.as_ref()));
         let label = label.and_then(|written| {
             let meaning = label_of(&written.value, wanted, named);
-            self.findings.accept("label", &written, meaning)
+            self.findings.accept(LABEL.name, &written, meaning)
         });
         Draft {
             address,
@@ -156,16 +157,16 @@ impl Draft {
 
     /// Describes the first address of a group, with one line for each of vip-manager's settings.
     pub(super) fn describe(&self, lines: &mut Lines) {
-        lines.add("  ip", self.address.as_ref(), IpAddr::to_string);
-        lines.add("  netmask", self.prefix.as_ref(), u8::to_string);
-        lines.add("  interface", self.interface.as_ref(), Clone::clone);
-        lines.add("  label", self.label.as_ref(), Clone::clone);
+        lines.add_to_group("ip", self.address.as_ref(), IpAddr::to_string);
+        lines.add_to_group("netmask", self.prefix.as_ref(), u8::to_string);
+        lines.add_to_group("interface", self.interface.as_ref(), Clone::clone);
+        lines.add_to_group(LABEL.name, self.label.as_ref(), Clone::clone);
         self.announcing.describe(lines);
     }
 
     /// Describes a further address on one line.
     pub(super) fn describe_briefly(&self, lines: &mut Lines) {
-        lines.add("  address", self.address.as_ref(), |address| {
+        lines.add_to_group("address", self.address.as_ref(), |address| {
             let mut text = address.to_string();
             if let Some(prefix) = &self.prefix {
                 text.push_str(&format!("/{}", prefix.value));

@@ -3,10 +3,14 @@
 use std::time::Duration;
 
 use super::describe::Lines;
-use super::layers::{ConfigLayers, flag};
-use super::option::{Resolver, Time, boolean, time_within};
+use super::layers::ConfigLayers;
+use super::options::{
+    CARRIER_DELAY, GIVE_UP_WHEN_UNREACHABLE, IPV6_DAD, MANAGE_VIP, PROBE_BEFORE_TAKEOVER,
+    RESET_CLIENTS, VIP_SOURCE, VOUCH, WITNESS,
+};
 use super::origin::Sourced;
-use super::report::{Fault, Findings};
+use super::report::Findings;
+use super::resolver::{Resolver, Time, boolean, time_within};
 
 /// How the virtual IPs of this host behave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +48,7 @@ pub(super) struct Draft {
     give_up: Option<Sourced<bool>>,
 }
 
-const CARRIER_DELAY: Duration = Duration::from_millis(300);
+const DEFAULT_CARRIER_DELAY: Duration = Duration::from_millis(300);
 const MAX_CARRIER_DELAY: Duration = Duration::from_secs(60);
 const MAX_PROBE: Duration = Duration::from_secs(2);
 
@@ -55,77 +59,38 @@ impl Draft {
         findings: &mut Findings,
         lines: &mut Lines,
     ) -> Self {
-        let flags = layers.flags;
         let mut resolver = Resolver { layers, findings };
         let asked = Self {
-            ipv6_dad: resolver.option(
-                flag("--ipv6-dad", flags.ipv6_dad.as_ref()),
-                "ipv6-dad",
-                false,
-                one_of("off", "on", "on or off"),
-            ),
-            vip_source: resolver.option(
-                flag("--vip-source", flags.vip_source.as_ref()),
-                "vip-source",
-                false,
-                one_of("avoid", "allow", "avoid or allow"),
-            ),
+            ipv6_dad: resolver.choice(&IPV6_DAD, false),
+            vip_source: resolver.choice(&VIP_SOURCE, false),
             carrier_delay: resolver.option(
-                flag("--carrier-delay", flags.carrier_delay.as_ref()),
-                "carrier-delay",
-                Time::default(CARRIER_DELAY),
+                &CARRIER_DELAY,
+                Time::default(DEFAULT_CARRIER_DELAY),
                 time_within(Duration::ZERO..=MAX_CARRIER_DELAY),
             ),
             probe: resolver.option(
-                flag(
-                    "--probe-before-takeover",
-                    flags.probe_before_takeover.as_ref(),
-                ),
-                "probe-before-takeover",
+                &PROBE_BEFORE_TAKEOVER,
                 Time::default(Duration::ZERO),
                 time_within(Duration::ZERO..=MAX_PROBE),
             ),
-            reset_clients: resolver.option(
-                flag("--reset-clients", flags.reset_clients.as_ref()),
-                "reset-clients",
-                true,
-                one_of("off", "on", "on or off"),
-            ),
-            vouch: resolver.option(
-                flag("--vouch", flags.vouch.as_ref()),
-                "vouch",
-                true,
-                one_of("off", "auto", "auto or off"),
-            ),
-            witness: resolver.option(
-                flag("--witness", flags.witness.as_ref()),
-                "witness",
-                false,
-                boolean,
-            ),
-            give_up: resolver.option(
-                flag(
-                    "--give-up-when-unreachable",
-                    flags.give_up_when_unreachable.as_ref(),
-                ),
-                "give-up-when-unreachable",
-                false,
-                boolean,
-            ),
+            reset_clients: resolver.choice(&RESET_CLIENTS, true),
+            vouch: resolver.choice(&VOUCH, true),
+            witness: resolver.option(&WITNESS, false, boolean),
+            give_up: resolver.option(&GIVE_UP_WHEN_UNREACHABLE, false, boolean),
         };
         if manage_vip {
             asked.describe(lines);
         } else {
-            let without = "manage-vip";
-            resolver.warn_without_effect("ipv6-dad", asked.ipv6_dad.as_ref(), without);
-            resolver.warn_without_effect("vip-source", asked.vip_source.as_ref(), without);
-            resolver.warn_without_effect("carrier-delay", asked.carrier_delay.as_ref(), without);
-            resolver.warn_without_effect("probe-before-takeover", asked.probe.as_ref(), without);
-            resolver.warn_without_effect("reset-clients", asked.reset_clients.as_ref(), without);
-            resolver.warn_without_effect("vouch", asked.vouch.as_ref(), without);
-            resolver.warn_without_effect("witness", asked.witness.as_ref(), without);
+            let without = MANAGE_VIP.name;
+            resolver.warn_without_effect(IPV6_DAD.name, asked.ipv6_dad.as_ref(), without);
+            resolver.warn_without_effect(VIP_SOURCE.name, asked.vip_source.as_ref(), without);
+            resolver.warn_without_effect(CARRIER_DELAY.name, asked.carrier_delay.as_ref(), without);
+            resolver.warn_without_effect(PROBE_BEFORE_TAKEOVER.name, asked.probe.as_ref(), without);
+            resolver.warn_without_effect(RESET_CLIENTS.name, asked.reset_clients.as_ref(), without);
+            resolver.warn_without_effect(VOUCH.name, asked.vouch.as_ref(), without);
+            resolver.warn_without_effect(WITNESS.name, asked.witness.as_ref(), without);
             let give_up = asked.give_up.as_ref();
-            resolver.warn_without_effect("give-up-when-unreachable", give_up, without);
+            resolver.warn_without_effect(GIVE_UP_WHEN_UNREACHABLE.name, give_up, without);
         }
         asked
     }
@@ -136,20 +101,17 @@ impl Draft {
     }
 
     fn describe(&self, lines: &mut Lines) {
-        let either = |no: &'static str, yes: &'static str| {
-            move |is: &bool| if *is { yes } else { no }.to_owned()
-        };
-        lines.add("ipv6-dad", self.ipv6_dad.as_ref(), either("off", "on"));
+        lines.add_choice(&IPV6_DAD, self.ipv6_dad.as_ref());
         let source = self.vip_source.as_ref();
-        lines.add("vip-source", source, either("avoid", "allow"));
-        lines.add("carrier-delay", self.carrier_delay.as_ref(), Time::show);
-        lines.add("probe-before-takeover", self.probe.as_ref(), Time::show);
+        lines.add_choice(&VIP_SOURCE, source);
+        lines.add(CARRIER_DELAY.name, self.carrier_delay.as_ref(), Time::show);
+        lines.add(PROBE_BEFORE_TAKEOVER.name, self.probe.as_ref(), Time::show);
         let resets = self.reset_clients.as_ref();
-        lines.add("reset-clients", resets, either("off", "on"));
-        lines.add("vouch", self.vouch.as_ref(), either("off", "auto"));
-        lines.add("witness", self.witness.as_ref(), bool::to_string);
+        lines.add_choice(&RESET_CLIENTS, resets);
+        lines.add_choice(&VOUCH, self.vouch.as_ref());
+        lines.add(WITNESS.name, self.witness.as_ref(), bool::to_string);
         let give_up = self.give_up.as_ref();
-        lines.add("give-up-when-unreachable", give_up, bool::to_string);
+        lines.add(GIVE_UP_WHEN_UNREACHABLE.name, give_up, bool::to_string);
     }
 
     /// Returns the options, or `None` if a problem was reported.
@@ -165,21 +127,5 @@ impl Draft {
             is_witness: self.witness.as_ref()?.value,
             gives_up_unanswered: self.give_up.as_ref()?.value,
         })
-    }
-}
-
-fn one_of(
-    no: &'static str,
-    yes: &'static str,
-    known: &'static str,
-) -> impl FnOnce(&str) -> Result<bool, Fault> {
-    move |text| {
-        if text == yes {
-            Ok(true)
-        } else if text == no {
-            Ok(false)
-        } else {
-            Err(Fault::NotOneOf { known })
-        }
     }
 }

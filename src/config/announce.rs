@@ -8,10 +8,10 @@ use vip_core::vip::announce::Announcing;
 
 use super::describe::Lines;
 use super::duration::Go;
-use super::file::{ANNOUNCE_COUNT, ANNOUNCE_INTERVAL, ANNOUNCE_REFRESH};
-use super::option::{Time, number_within, time_within};
+use super::options::{ANNOUNCE_COUNT, ANNOUNCE_INTERVAL, ANNOUNCE_REFRESH, MANAGE_VIP, OwnOption};
 use super::origin::{Sourced, Written};
 use super::report::{Caution, Fault, Findings};
+use super::resolver::{Time, number_within, time_within};
 
 const COUNTS: RangeInclusive<u32> = 1..=100;
 const INTERVALS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(60);
@@ -35,12 +35,12 @@ pub(super) struct Draft {
 }
 
 impl WrittenAnnouncing {
-    /// Collects the settings. `said` returns a setting by its name.
-    pub(super) fn new(mut said: impl FnMut(&'static str) -> Option<Written>) -> Self {
+    /// Collects the settings. `said` returns the value of an option.
+    pub(super) fn new(mut said: impl FnMut(&OwnOption) -> Option<Written>) -> Self {
         Self {
-            count: said(ANNOUNCE_COUNT),
-            interval: said(ANNOUNCE_INTERVAL),
-            refresh: said(ANNOUNCE_REFRESH),
+            count: said(&ANNOUNCE_COUNT),
+            interval: said(&ANNOUNCE_INTERVAL),
+            refresh: said(&ANNOUNCE_REFRESH),
         }
     }
 
@@ -56,11 +56,11 @@ impl WrittenAnnouncing {
     /// Warns about these settings where the daemon does not manage addresses, because they have no
     /// effect there.
     pub(super) fn warn_idle(&self, findings: &mut Findings) {
-        let without = "manage-vip";
+        let without = MANAGE_VIP.name;
         for (name, written) in [
-            (ANNOUNCE_COUNT, &self.count),
-            (ANNOUNCE_INTERVAL, &self.interval),
-            (ANNOUNCE_REFRESH, &self.refresh),
+            (ANNOUNCE_COUNT.name, &self.count),
+            (ANNOUNCE_INTERVAL.name, &self.interval),
+            (ANNOUNCE_REFRESH.name, &self.refresh),
         ] {
             if let Some(written) = written {
                 findings.warning(name, written, Caution::Idle { without });
@@ -72,14 +72,14 @@ impl WrittenAnnouncing {
     pub(super) fn read(self, findings: &mut Findings) -> Draft {
         let count = self.count.and_then(|written| {
             let meaning = number_within(COUNTS)(&written.value);
-            findings.accept(ANNOUNCE_COUNT, &written, meaning)
+            findings.accept(ANNOUNCE_COUNT.name, &written, meaning)
         });
         let interval = self.interval.and_then(|written| {
             let meaning = time_within(INTERVALS)(&written.value);
-            findings.accept(ANNOUNCE_INTERVAL, &written, meaning)
+            findings.accept(ANNOUNCE_INTERVAL.name, &written, meaning)
         });
         let refresh = self.refresh.and_then(|written| {
-            findings.accept(ANNOUNCE_REFRESH, &written, refresh(&written.value))
+            findings.accept(ANNOUNCE_REFRESH.name, &written, refresh(&written.value))
         });
         Draft {
             count,
@@ -112,9 +112,9 @@ impl Draft {
 
     /// Describes the settings that were written, each on its own line.
     pub(super) fn describe(&self, lines: &mut Lines) {
-        lines.add("  announce-count", self.count.as_ref(), u32::to_string);
-        lines.add("  announce-interval", self.interval.as_ref(), Time::show);
-        lines.add("  announce-refresh", self.refresh.as_ref(), Time::show);
+        lines.add_to_group(ANNOUNCE_COUNT.name, self.count.as_ref(), u32::to_string);
+        lines.add_to_group(ANNOUNCE_INTERVAL.name, self.interval.as_ref(), Time::show);
+        lines.add_to_group(ANNOUNCE_REFRESH.name, self.refresh.as_ref(), Time::show);
     }
 }
 
@@ -129,9 +129,14 @@ pub(super) fn unusual(address: IpAddr, announcing: Announcing) -> String {
         refresh,
     } = announcing;
     let (interval, refresh) = (Go(interval), Go(refresh.unwrap_or_default()));
-    format!(
-        ", {ANNOUNCE_COUNT} {count}, {ANNOUNCE_INTERVAL} {interval}, {ANNOUNCE_REFRESH} {refresh}"
-    )
+    let written = [
+        (ANNOUNCE_COUNT.name, count.to_string()),
+        (ANNOUNCE_INTERVAL.name, interval.to_string()),
+        (ANNOUNCE_REFRESH.name, refresh.to_string()),
+    ];
+    written
+        .map(|(name, value)| format!(", {name} {value}"))
+        .concat()
 }
 
 fn refresh(text: &str) -> Result<Time, Fault> {

@@ -1,11 +1,12 @@
 //! Pure: finds the changes in a new configuration that cannot be applied while the elections run. A
 //! change to the process's settings may need a restart, and a change to a group's settings may need
-//! that group to start over.
+//! that group to start over. The table in `options.rs` says which, and why.
 
 use std::fmt;
 use std::time::Duration;
 
 use super::duration::Go;
+use super::options::{self, OwnOption};
 use super::{AddressOptions, Config, Group, Session, Vip, announce};
 
 /// A changed setting that cannot be applied without a restart or a new start of the group, and the
@@ -17,13 +18,6 @@ pub struct Change {
     to: String,
     why: &'static str,
 }
-
-// Reasons why a setting cannot be changed.
-const CONSUL_LOCATION: &str = "the sessions and the keys are there";
-const SESSION: &str = "the session was made with it";
-const ADDRESS: &str = "the address is held by it";
-const OTHERS: &str = "the other hosts were told of it";
-const ELECTION: &str = "the election was begun with it";
 
 impl Config {
     /// Returns all changes in `next` that need a restart of the process; empty if `next` can be
@@ -52,31 +46,27 @@ impl Config {
         } = self;
         let mut changes = Changes::default();
         changes.value(
-            "namespace",
-            CONSUL_LOCATION,
+            &options::NAMESPACE,
             &access.namespace,
             &next.access.namespace,
         );
         changes.value(
-            "partition",
-            CONSUL_LOCATION,
+            &options::PARTITION,
             &access.partition,
             &next.access.partition,
         );
-        let (from, to) = (check_mode.name(), next.check_mode.name());
-        changes.value("check-mode", SESSION, &Some(from), &Some(to));
-        changes.switch("manage-vip", ADDRESS, *manage_vip, next.manage_vip);
+        changes.choice(&options::CHECK_MODE, *check_mode, next.check_mode);
+        changes.switch(&options::MANAGE_VIP, *manage_vip, next.manage_vip);
         if *manage_vip && next.manage_vip {
-            let (from, to) = (kernel_lease.name(), next.kernel_lease.name());
-            changes.value("kernel-lease", ADDRESS, &Some(from), &Some(to));
+            changes.choice(&options::KERNEL_LEASE, *kernel_lease, next.kernel_lease);
             changes.address_options(address_options, &next.address_options);
         }
         let (from, to) = (peers.is_some(), next.peers.is_some());
-        changes.switch("peer-watch", OTHERS, from, to);
+        changes.choice(&options::PEER_WATCH, from, to);
         if let (Some(from), Some(to)) = (peers, &next.peers) {
             let (listen, interval) = (Some(from.listen), Some(from.interval));
-            changes.value("peer-listen", OTHERS, &listen, &Some(to.listen));
-            changes.time("peer-interval", OTHERS, interval, Some(to.interval));
+            changes.value(&options::PEER_LISTEN, &listen, &Some(to.listen));
+            changes.time(&options::PEER_INTERVAL, interval, Some(to.interval));
         }
         changes.found
     }
@@ -109,24 +99,24 @@ impl Group {
         } = self;
         let mut changes = Changes::default();
         let (from, to) = (Some(trigger_value), Some(&next.trigger_value));
-        changes.value("trigger-value", ELECTION, &from, &to);
-        changes.value("addresses", ADDRESS, &all(vips), &all(&next.vips));
-        changes.time("ttl", SESSION, Some(*ttl), Some(next.session.ttl));
+        changes.compare("trigger-value", options::ELECTION, &from, &to);
+        changes.value(&options::ADDRESSES, &all(vips), &all(&next.vips));
+        changes.time(&options::TTL, Some(*ttl), Some(next.session.ttl));
         let (from, to) = (Some(*lock_delay), Some(next.session.lock_delay));
-        changes.time("lock-delay", SESSION, from, to);
+        changes.time(&options::LOCK_DELAY, from, to);
         if *lock_delay == next.session.lock_delay {
             let (from, to) = (*chose_lock_delay, next.session.chose_lock_delay);
             let said = |is_chosen| if is_chosen { "set" } else { "not set" };
-            changes.value("lock-delay", SESSION, &Some(said(from)), &Some(said(to)));
+            changes.value(&options::LOCK_DELAY, &Some(said(from)), &Some(said(to)));
         }
-        changes.value("check-id", SESSION, check_id, &next.session.check_id);
-        changes.time("liveness-ttl", SESSION, *liveness_ttl, next.liveness_ttl);
-        changes.value("priority", OTHERS, &Some(*priority), &Some(next.priority));
+        changes.value(&options::CHECK_ID, check_id, &next.session.check_id);
+        changes.time(&options::LIVENESS_TTL, *liveness_ttl, next.liveness_ttl);
+        changes.value(&options::PRIORITY, &Some(*priority), &Some(next.priority));
         let (from, to) = (preempt_after.is_some(), next.preempt_after.is_some());
-        changes.switch("preempt", ELECTION, from, to);
+        changes.switch(&options::PREEMPT, from, to);
         if from && to {
             let to = next.preempt_after;
-            changes.time("preempt-delay", ELECTION, *preempt_after, to);
+            changes.time(&options::PREEMPT_DELAY, *preempt_after, to);
         }
         changes.found
     }
@@ -169,45 +159,46 @@ impl Changes {
             is_witness,
             gives_up_unanswered,
         } = *from;
-        self.switch("ipv6-dad", ADDRESS, ipv6_dad, to.ipv6_dad);
-        let source = |is_source| Some(if is_source { "allow" } else { "avoid" });
-        self.value(
-            "vip-source",
-            ADDRESS,
-            &source(is_source),
-            &source(to.is_source),
-        );
+        self.choice(&options::IPV6_DAD, ipv6_dad, to.ipv6_dad);
+        self.choice(&options::VIP_SOURCE, is_source, to.is_source);
         self.time(
-            "carrier-delay",
-            ADDRESS,
+            &options::CARRIER_DELAY,
             Some(carrier_delay),
             Some(to.carrier_delay),
         );
-        self.time("probe-before-takeover", ADDRESS, probe, to.probe);
-        self.switch("reset-clients", ADDRESS, resets_clients, to.resets_clients);
-        let vouch = |is| Some(if is { "auto" } else { "off" });
-        self.value("vouch", ADDRESS, &vouch(vouches), &vouch(to.vouches));
-        self.switch("witness", ADDRESS, is_witness, to.is_witness);
+        self.time(&options::PROBE_BEFORE_TAKEOVER, probe, to.probe);
+        self.choice(&options::RESET_CLIENTS, resets_clients, to.resets_clients);
+        self.choice(&options::VOUCH, vouches, to.vouches);
+        self.switch(&options::WITNESS, is_witness, to.is_witness);
         let (from, to) = (gives_up_unanswered, to.gives_up_unanswered);
-        self.switch("give-up-when-unreachable", ELECTION, from, to);
+        self.switch(&options::GIVE_UP_WHEN_UNREACHABLE, from, to);
     }
 
-    fn switch(&mut self, setting: &'static str, why: &'static str, from: bool, to: bool) {
+    fn choice<T: Copy + PartialEq>(&mut self, option: &OwnOption<T>, from: T, to: T) {
+        self.value(option, &Some(option.word(from)), &Some(option.word(to)));
+    }
+
+    fn switch(&mut self, option: &OwnOption, from: bool, to: bool) {
         let show = |is| Some(if is { "on" } else { "off" });
-        self.value(setting, why, &show(from), &show(to));
+        self.value(option, &show(from), &show(to));
     }
 
-    fn time(
+    fn time(&mut self, option: &OwnOption, from: Option<Duration>, to: Option<Duration>) {
+        self.value(option, &from.map(Go), &to.map(Go));
+    }
+
+    fn value<T: fmt::Display, W>(
         &mut self,
-        setting: &'static str,
-        why: &'static str,
-        from: Option<Duration>,
-        to: Option<Duration>,
+        option: &OwnOption<W>,
+        from: &Option<T>,
+        to: &Option<T>,
     ) {
-        self.value(setting, why, &from.map(Go), &to.map(Go));
+        if let Some(why) = option.reload.obstacle() {
+            self.compare(option.name, why, from, to);
+        }
     }
 
-    fn value<T: fmt::Display>(
+    fn compare<T: fmt::Display>(
         &mut self,
         setting: &'static str,
         why: &'static str,

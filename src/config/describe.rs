@@ -2,7 +2,9 @@
 
 use std::fmt;
 
+use super::options::OwnOption;
 use super::origin::{Origin, Sourced};
+use super::text::plain;
 
 /// Printed in place of a secret.
 pub(super) const MASK: &str = "***";
@@ -13,6 +15,7 @@ const WIDEST: usize = 120;
 /// One value. Secrets are already masked.
 #[derive(Clone, Debug)]
 struct Line {
+    indent: &'static str,
     name: &'static str,
     value: String,
     origin: Origin,
@@ -31,9 +34,39 @@ impl Lines {
         value: Option<&Sourced<T>>,
         show: impl FnOnce(&T) -> String,
     ) {
+        self.add_indented("", name, value, show);
+    }
+
+    /// Adds a line that belongs to the group above it.
+    pub(super) fn add_to_group<T>(
+        &mut self,
+        name: &'static str,
+        value: Option<&Sourced<T>>,
+        show: impl FnOnce(&T) -> String,
+    ) {
+        self.add_indented("  ", name, value, show);
+    }
+
+    /// Adds an option that takes one of a few words.
+    pub(super) fn add_choice<T: Copy + PartialEq>(
+        &mut self,
+        option: &OwnOption<T>,
+        value: Option<&Sourced<T>>,
+    ) {
+        self.add(option.name, value, |value| option.word(*value).to_owned());
+    }
+
+    fn add_indented<T>(
+        &mut self,
+        indent: &'static str,
+        name: &'static str,
+        value: Option<&Sourced<T>>,
+        show: impl FnOnce(&T) -> String,
+    ) {
         if let Some(Sourced { value, origin }) = value {
             let (value, origin) = (show(value), origin.clone());
             self.lines.push(Line {
+                indent,
                 name,
                 value,
                 origin,
@@ -50,7 +83,7 @@ impl Lines {
 
 impl fmt::Display for Lines {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let text = |line: &Line| format!("{}: {}", line.name, plain(&line.value));
+        let text = |line: &Line| format!("{}{}: {}", line.indent, line.name, plain(&line.value));
         // Longer values are left out: they would push all origins out of sight, and may be wider
         // than the formatter can pad to.
         let widths = self.lines.iter().map(|line| text(line).chars().count());
@@ -65,17 +98,4 @@ impl fmt::Display for Lines {
         }
         Ok(())
     }
-}
-
-/// Returns the text with control characters escaped, because they could move a terminal's cursor.
-pub(super) fn plain(text: &str) -> String {
-    let mut plain = String::with_capacity(text.len());
-    for c in text.chars() {
-        if c.is_control() {
-            plain.extend(c.escape_default());
-        } else {
-            plain.push(c);
-        }
-    }
-    plain
 }

@@ -12,14 +12,11 @@ use vip_base::encoding::decode;
 
 pub(super) use self::addresses::AddressEntry;
 use self::yaml::{Content, Node};
+use super::options::{ADDR, ADDRESSES, OWN_OPTIONS, VIP_MANAGER_CONFIG};
 use super::origin::{Origin, Written};
 use super::report::{Caution, Fault, Findings};
 use crate::cli::similar::similar;
 use crate::config::text::is_template;
-
-pub(super) const ANNOUNCE_COUNT: &str = "announce-count";
-pub(super) const ANNOUNCE_INTERVAL: &str = "announce-interval";
-pub(super) const ANNOUNCE_REFRESH: &str = "announce-refresh";
 
 /// The settings of vip-manager that vip-elector uses, each with its older names: those that
 /// vip-manager reads up to version 4.2, and `hosting-type` from the sample file that it ships.
@@ -54,66 +51,6 @@ const NOT_OURS: [(&str, &[&str]); 8] = [
 /// The mapping that holds our own options. vip-manager ignores it.
 const OWN: &str = "vip-elector";
 
-/// The key in that mapping that lists further addresses, in addition to vip-manager's.
-const ADDRESSES: &str = "addresses";
-
-/// The keys that are allowed in that mapping.
-const OWN_OPTIONS: &[&str] = &[
-    "addr",
-    ADDRESSES,
-    ANNOUNCE_COUNT,
-    ANNOUNCE_INTERVAL,
-    ANNOUNCE_REFRESH,
-    "ca-file",
-    "ca-path",
-    "carrier-delay",
-    "check-id",
-    "check-mode",
-    "client-cert",
-    "client-key",
-    "give-up-when-unreachable",
-    "health-command",
-    "health-fall",
-    "health-interval",
-    "health-rise",
-    "health-timeout",
-    "health-url",
-    "hook-timeout",
-    "http-auth-file",
-    "ipv6-dad",
-    "kernel-lease",
-    "label",
-    "listen",
-    "liveness-ttl",
-    "lock-delay",
-    "log-format",
-    "log-level",
-    "manage-vip",
-    "metrics",
-    "namespace",
-    "on-fault",
-    "on-leader",
-    "on-standby",
-    "partition",
-    "peer-interval",
-    "peer-listen",
-    "peer-watch",
-    "preempt",
-    "preempt-delay",
-    "priority",
-    "probe-before-takeover",
-    "reset-clients",
-    "service-port",
-    "spread",
-    "ssl-verify",
-    "tls-server-name",
-    "token-file",
-    "ttl",
-    "vip-source",
-    "vouch",
-    "witness",
-];
-
 /// The settings of one file under their current names.
 pub(super) struct File {
     pub(super) path: PathBuf,
@@ -147,7 +84,7 @@ impl File {
         match top_level(bytes) {
             Ok(nodes) => nodes.into_iter().for_each(|node| file.take(node, findings)),
             Err(fault) => {
-                findings.problem_at("vip-manager-config", &file.origin(), fault);
+                findings.problem_at(VIP_MANAGER_CONFIG.name, &file.origin(), fault);
                 return None;
             }
         }
@@ -275,7 +212,7 @@ impl File {
         };
         for option in options {
             let origin = self.key(&option, Some(OWN));
-            if option.key == ADDRESSES {
+            if option.key == ADDRESSES.name {
                 self.addresses = addresses::read(option.content, &origin, findings);
                 continue;
             }
@@ -299,7 +236,7 @@ impl File {
         origin: Origin,
         findings: &mut Findings,
     ) -> Option<Entry> {
-        let may_be_list = matches!(name, "dcs-endpoints" | "addr");
+        let may_be_list = name == "dcs-endpoints" || name == ADDR.name;
         let items = match &node.content {
             Content::Nothing => return None,
             Content::One(text) => vec![Written::new(text.clone(), origin.clone())],

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use super::Sources;
 use super::describe::Lines;
 use super::file::File;
+use super::options::{CONFIG_DIR, VIP_MANAGER_CONFIG};
 use super::origin::{Origin, Written};
 use super::report::{Caution, Fault, Findings};
 use super::texts::Texts;
@@ -23,7 +24,7 @@ pub(super) fn read(
     lines: &mut Lines,
     texts: &mut Texts,
 ) -> Vec<File> {
-    let flag = Origin::Flag("--vip-manager-config");
+    let flag = Origin::Flag(VIP_MANAGER_CONFIG.flag);
     let mut paths: Vec<_> = named(flags)
         .map(|path| (path.clone(), flag.clone()))
         .collect();
@@ -40,7 +41,7 @@ pub(super) fn read(
             if keys.any(|key| !key.is_empty()) {
                 return vec![File::without_settings(Path::new(ENVIRONMENT))];
             }
-            findings.problem_at("vip-manager-config", &flag, Fault::NoFile);
+            findings.problem_at(VIP_MANAGER_CONFIG.name, &flag, Fault::NoFile);
         }
         None => {}
     }
@@ -51,7 +52,7 @@ pub(super) fn read(
         }
         Err(error) => {
             let written = Written::new(path.display().to_string(), origin);
-            findings.problem("vip-manager-config", &written, Fault::Unreadable(error));
+            findings.problem(VIP_MANAGER_CONFIG.name, &written, Fault::Unreadable(error));
             None
         }
     };
@@ -76,12 +77,12 @@ fn listed(
     findings: &mut Findings,
     lines: &mut Lines,
 ) -> Vec<(PathBuf, Origin)> {
-    let flag = Origin::Flag("--config-dir");
+    let flag = Origin::Flag(CONFIG_DIR.flag);
     let mut paths = match (sources.list)(directory) {
         Ok(paths) => paths,
         Err(error) => {
             let written = Written::new(directory.display().to_string(), flag);
-            findings.problem("config-dir", &written, Fault::UnreadableDirectory(error));
+            findings.problem(CONFIG_DIR.name, &written, Fault::UnreadableDirectory(error));
             return Vec::new();
         }
     };

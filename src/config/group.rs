@@ -8,6 +8,7 @@ use super::address::{self, WrittenAddress};
 use super::describe::Lines;
 use super::file::{Conversion, File, is_placeholder};
 use super::layers::{ConfigLayers, OF_ONE_GROUP, filled_flag};
+use super::options::{ADDRESSES, HOSTNAME, LABEL, MANAGE_VIP};
 use super::origin::{Origin, Sourced, Written};
 use super::process::Process;
 use super::report::{Caution, Fault, Findings};
@@ -85,7 +86,7 @@ impl Draft {
         lines: &mut Lines,
     ) -> Option<Group> {
         lines.add("trigger-key", self.key.as_ref(), Clone::clone);
-        lines.add("  trigger-value", self.value.as_ref(), Clone::clone);
+        lines.add_to_group("trigger-value", self.value.as_ref(), Clone::clone);
         for (number, address) in self.addresses.iter().enumerate() {
             match number {
                 0 => address.describe(lines),
@@ -157,7 +158,7 @@ impl Reader<'_> {
     /// own.
     fn addresses(&mut self) -> Vec<address::Draft> {
         let announcing =
-            announce::WrittenAnnouncing::new(|name| self.layers.option(None, name, self.findings));
+            announce::WrittenAnnouncing::new(|option| self.layers.in_files(option, self.findings));
         if !self.manage_vip {
             announcing.warn_idle(self.findings);
         }
@@ -165,14 +166,14 @@ impl Reader<'_> {
             ip: self.written("ip"),
             netmask: self.written("netmask"),
             interface: self.written("interface"),
-            label: self.layers.option(None, "label", self.findings),
+            label: self.layers.in_files(&LABEL, self.findings),
             announcing: announcing.clone(),
         };
         let more = self.file.addresses();
         if let (Some(one), false) = (more.first(), self.manage_vip) {
-            let without = "manage-vip";
+            let without = MANAGE_VIP.name;
             self.findings
-                .warning_at("addresses", &one.origin, Caution::Idle { without });
+                .warning_at(ADDRESSES.name, &one.origin, Caution::Idle { without });
         }
         let mut reader = address::Reader {
             layers: self.layers,
@@ -187,8 +188,9 @@ impl Reader<'_> {
                 ip: said("ip"),
                 netmask: said("netmask"),
                 interface: said("interface").or_else(|| first.interface.clone()),
-                label: said("label"),
-                announcing: announce::WrittenAnnouncing::new(said).or(&announcing),
+                label: said(LABEL.name),
+                announcing: announce::WrittenAnnouncing::new(|option| said(option.name))
+                    .or(&announcing),
             };
             reader.read(spoken, &entry.origin)
         });
@@ -287,13 +289,13 @@ impl Reader<'_> {
 
     fn value(&mut self) -> Option<Sourced<String>> {
         let compared = self.written("trigger-value");
-        let typed = filled_flag("--hostname", self.layers.flags.hostname.as_ref());
+        let typed = filled_flag(HOSTNAME.flag, self.layers.flags.hostname.as_ref());
         if let (Some(typed), Some(compared)) = (&typed, &compared)
             && typed.value != compared.value
         {
             let other = format!("{:?} ({})", compared.value, compared.origin);
             self.findings
-                .warning("hostname", typed, Caution::NotTheTriggerValue { other });
+                .warning(HOSTNAME.name, typed, Caution::NotTheTriggerValue { other });
         }
         let written = typed.or(compared).or_else(|| self.host_name())?;
         if written.value.contains('/') {
@@ -316,7 +318,7 @@ impl Reader<'_> {
         let written = Written::new(name.to_owned(), Origin::HostName);
         if name.is_empty() {
             self.findings
-                .problem_at("hostname", &written.origin, Fault::NoHostName);
+                .problem_at(HOSTNAME.name, &written.origin, Fault::NoHostName);
             return None;
         }
         Some(written)

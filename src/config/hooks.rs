@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use super::describe::Lines;
-use super::layers::{ConfigLayers, filled_flag, flag};
-use super::option::{Resolver, Time, time_within};
+use super::layers::ConfigLayers;
+use super::options::{HOOK_TIMEOUT, ON_FAULT, ON_LEADER, ON_STANDBY};
 use super::origin::Written;
 use super::report::Findings;
+use super::resolver::{Resolver, Time, time_within};
 
 /// The role of this host, which selects the hook to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,9 +36,9 @@ impl HookKind {
     /// Returns the option that sets the hook.
     pub const fn hook(self) -> &'static str {
         match self {
-            Self::Leader => "on-leader",
-            Self::Standby => "on-standby",
-            Self::Fault => "on-fault",
+            Self::Leader => ON_LEADER.name,
+            Self::Standby => ON_STANDBY.name,
+            Self::Fault => ON_FAULT.name,
         }
     }
 }
@@ -81,27 +82,23 @@ pub(super) fn resolve(
     findings: &mut Findings,
     lines: &mut Lines,
 ) -> Option<Hooks> {
-    let flags = layers.flags;
     let mut resolver = Resolver { layers, findings };
-    let mut command =
-        |flag, typed: &Option<String>, name| resolver.text(filled_flag(flag, typed.as_ref()), name);
-    let on_leader = command("--on-leader", &flags.on_leader, "on-leader");
-    let on_standby = command("--on-standby", &flags.on_standby, "on-standby");
-    let on_fault = command("--on-fault", &flags.on_fault, "on-fault");
+    let on_leader = resolver.text(&ON_LEADER);
+    let on_standby = resolver.text(&ON_STANDBY);
+    let on_fault = resolver.text(&ON_FAULT);
     let timeout = resolver.option(
-        flag("--hook-timeout", flags.hook_timeout.as_ref()),
-        "hook-timeout",
+        &HOOK_TIMEOUT,
         Time::default(TIMEOUT),
         time_within(LEAST_TIMEOUT..=MAX_TIMEOUT),
     );
-    lines.add("on-leader", on_leader.as_ref(), |text| one_line(text));
-    lines.add("on-standby", on_standby.as_ref(), |text| one_line(text));
-    lines.add("on-fault", on_fault.as_ref(), |text| one_line(text));
+    lines.add(ON_LEADER.name, on_leader.as_ref(), |text| one_line(text));
+    lines.add(ON_STANDBY.name, on_standby.as_ref(), |text| one_line(text));
+    lines.add(ON_FAULT.name, on_fault.as_ref(), |text| one_line(text));
     if on_leader.is_some() || on_standby.is_some() || on_fault.is_some() {
-        lines.add("hook-timeout", timeout.as_ref(), Time::show);
+        lines.add(HOOK_TIMEOUT.name, timeout.as_ref(), Time::show);
     } else {
         let without = "on-leader, on-standby or on-fault";
-        resolver.warn_without_effect("hook-timeout", timeout.as_ref(), without);
+        resolver.warn_without_effect(HOOK_TIMEOUT.name, timeout.as_ref(), without);
     }
     let text = |written: Option<Written>| written.map(|written| written.value);
     Some(Hooks {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::file::{Entry, File, SETTINGS};
+use super::options::OwnOption;
 use super::origin::{Origin, Written};
 use super::report::{Caution, Fault, Findings};
 use super::{Sources, files};
@@ -20,15 +21,11 @@ pub(super) struct ConfigLayers<'a> {
 pub(super) const OF_ONE_GROUP: [&str; 5] =
     ["ip", "netmask", "interface", "trigger-key", "trigger-value"];
 
-/// Returns a flag that was given on the command line.
-pub(super) fn flag(name: &'static str, typed: Option<&String>) -> Option<Written> {
-    typed.map(|text| Written::new(text.clone(), Origin::Flag(name)))
-}
-
 /// Returns a flag that was given and is not empty. `--check-id=$CHECK_ID` is empty if the variable
 /// is not set.
 pub(super) fn filled_flag(name: &'static str, typed: Option<&String>) -> Option<Written> {
-    flag(name, typed).filter(|written| !written.value.is_empty())
+    let filled = typed.filter(|text| !text.is_empty());
+    filled.map(|text| Written::new(text.clone(), Origin::Flag(name)))
 }
 
 impl<'a> ConfigLayers<'a> {
@@ -43,6 +40,17 @@ impl<'a> ConfigLayers<'a> {
     /// Returns whether this process has several groups, or may get them later.
     pub(super) fn has_many_groups(&self) -> bool {
         files::named(self.flags).nth(1).is_some() || files::directory(self.flags).is_some()
+    }
+
+    /// Returns the flag of an option, if it was given.
+    pub(super) fn flag<T>(&self, option: &OwnOption<T>) -> Option<Written> {
+        let typed = (option.typed)(self.flags);
+        typed.map(|text| Written::new(text.clone(), Origin::Flag(option.flag)))
+    }
+
+    /// Returns the flag of an option, if it was given and is not empty.
+    pub(super) fn filled_flag(&self, option: &OwnOption) -> Option<Written> {
+        filled_flag(option.flag, (option.typed)(self.flags))
     }
 
     /// Returns an environment variable. An empty one counts as not set, as in Consul and
@@ -126,28 +134,23 @@ impl<'a> ConfigLayers<'a> {
     /// variable, then the `vip-elector:` mappings of the files.
     pub(super) fn consul(
         &self,
-        typed: Option<Written>,
+        option: &OwnOption,
         variable: &str,
-        name: &'static str,
         findings: &mut Findings,
     ) -> Option<Written> {
-        typed
+        self.filled_flag(option)
             .or_else(|| self.environment(variable))
-            .or_else(|| self.option(None, name, findings))
+            .or_else(|| self.in_files(option, findings))
     }
 
-    /// Looks up one of our own options: first the flag, then the `vip-elector:` mappings of the
-    /// files.
-    pub(super) fn option(
+    /// Looks up one of our own options in the `vip-elector:` mappings of the files.
+    pub(super) fn in_files<T>(
         &self,
-        typed: Option<Written>,
-        name: &'static str,
+        option: &OwnOption<T>,
         findings: &mut Findings,
     ) -> Option<Written> {
-        typed.or_else(|| {
-            self.common_entry(name, |file| file.own(name), findings)?
-                .single_value()
-        })
+        self.common_entry(option.name, |file| file.own(option.name), findings)?
+            .single_value()
     }
 
     /// Returns the value of a setting that can only have one value in a process. Files that set it

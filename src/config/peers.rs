@@ -4,9 +4,10 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use super::describe::Lines;
-use super::layers::{ConfigLayers, flag};
-use super::option::{Resolver, Time, time_within};
+use super::layers::ConfigLayers;
+use super::options::{PEER_INTERVAL, PEER_LISTEN, PEER_WATCH};
 use super::report::{Fault, Findings};
+use super::resolver::{Resolver, Time, time_within};
 
 /// How the hosts watch one another, so that a dead leader is noticed sooner than by Consul.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,48 +29,27 @@ pub(super) fn resolve(
     findings: &mut Findings,
     lines: &mut Lines,
 ) -> Option<Peers> {
-    let flags = layers.flags;
     let mut resolver = Resolver { layers, findings };
-    let watch = resolver.option(
-        flag("--peer-watch", flags.peer_watch.as_ref()),
-        "peer-watch",
-        true,
-        on_or_off,
-    );
-    let listen = resolver.option(
-        flag("--peer-listen", flags.peer_listen.as_ref()),
-        "peer-listen",
-        LISTEN,
-        listen_address,
-    );
+    let watch = resolver.choice(&PEER_WATCH, true);
+    let listen = resolver.option(&PEER_LISTEN, LISTEN, listen_address);
     let interval = resolver.option(
-        flag("--peer-interval", flags.peer_interval.as_ref()),
-        "peer-interval",
+        &PEER_INTERVAL,
         Time::default(INTERVAL),
         time_within(LEAST_INTERVAL..=MAX_INTERVAL),
     );
-    let shown = |on: &bool| if *on { "on" } else { "off" }.to_owned();
-    lines.add("peer-watch", watch.as_ref(), shown);
+    lines.add_choice(&PEER_WATCH, watch.as_ref());
     if !watch.is_some_and(|watch| watch.value) {
         let without = "peer-watch on";
-        resolver.warn_without_effect("peer-listen", listen.as_ref(), without);
-        resolver.warn_without_effect("peer-interval", interval.as_ref(), without);
+        resolver.warn_without_effect(PEER_LISTEN.name, listen.as_ref(), without);
+        resolver.warn_without_effect(PEER_INTERVAL.name, interval.as_ref(), without);
         return None;
     }
-    lines.add("peer-listen", listen.as_ref(), SocketAddr::to_string);
-    lines.add("peer-interval", interval.as_ref(), Time::show);
+    lines.add(PEER_LISTEN.name, listen.as_ref(), SocketAddr::to_string);
+    lines.add(PEER_INTERVAL.name, interval.as_ref(), Time::show);
     Some(Peers {
         listen: listen?.value,
         interval: interval?.value.duration,
     })
-}
-
-fn on_or_off(text: &str) -> Result<bool, Fault> {
-    match text {
-        "on" => Ok(true),
-        "off" => Ok(false),
-        _ => Err(Fault::NotOneOf { known: "on or off" }),
-    }
 }
 
 fn listen_address(text: &str) -> Result<SocketAddr, Fault> {

@@ -6,10 +6,13 @@ use std::time::Duration;
 use url::Url;
 
 use super::describe::Lines;
-use super::layers::{ConfigLayers, filled_flag, flag};
-use super::option::{Resolver, Time, number_within, time_within};
+use super::layers::ConfigLayers;
+use super::options::{
+    HEALTH_COMMAND, HEALTH_FALL, HEALTH_INTERVAL, HEALTH_RISE, HEALTH_TIMEOUT, HEALTH_URL,
+};
 use super::origin::{Sourced, Written};
 use super::report::{Fault, Findings};
+use super::resolver::{Resolver, Time, number_within, time_within};
 
 /// What the probe checks, how often, and how many equal results in a row change this host's health.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,59 +52,33 @@ pub(super) fn resolve(
     findings: &mut Findings,
     lines: &mut Lines,
 ) -> Option<Sourced<Probe>> {
-    let flags = layers.flags;
     let mut resolver = Resolver { layers, findings };
-    let url = resolver.text(
-        filled_flag("--health-url", flags.health_url.as_ref()),
-        "health-url",
-    );
-    let command = resolver.text(
-        filled_flag("--health-command", flags.health_command.as_ref()),
-        "health-command",
-    );
-    let mut time = |flag, name, default, least| {
+    let url = resolver.text(&HEALTH_URL);
+    let command = resolver.text(&HEALTH_COMMAND);
+    let mut time = |option, default, least| {
         let default = Time::default(default);
-        resolver.option(flag, name, default, time_within(least..=MAX_INTERVAL))
+        resolver.option(option, default, time_within(least..=MAX_INTERVAL))
     };
-    let interval = time(
-        flag("--health-interval", flags.health_interval.as_ref()),
-        "health-interval",
-        INTERVAL,
-        LEAST_INTERVAL,
-    );
-    let timeout = time(
-        flag("--health-timeout", flags.health_timeout.as_ref()),
-        "health-timeout",
-        TIMEOUT,
-        LEAST_TIMEOUT,
-    );
-    let mut count =
-        |flag, name, default| resolver.option(flag, name, default, number_within(1..=100));
-    let fall = count(
-        flag("--health-fall", flags.health_fall.as_ref()),
-        "health-fall",
-        FALL,
-    );
-    let rise = count(
-        flag("--health-rise", flags.health_rise.as_ref()),
-        "health-rise",
-        RISE,
-    );
+    let interval = time(&HEALTH_INTERVAL, INTERVAL, LEAST_INTERVAL);
+    let timeout = time(&HEALTH_TIMEOUT, TIMEOUT, LEAST_TIMEOUT);
+    let mut count = |option, default| resolver.option(option, default, number_within(1..=100));
+    let fall = count(&HEALTH_FALL, FALL);
+    let rise = count(&HEALTH_RISE, RISE);
 
     if url.is_none() && command.is_none() {
         let without = "health-url or health-command";
-        resolver.warn_without_effect("health-interval", interval.as_ref(), without);
-        resolver.warn_without_effect("health-timeout", timeout.as_ref(), without);
-        resolver.warn_without_effect("health-fall", fall.as_ref(), without);
-        resolver.warn_without_effect("health-rise", rise.as_ref(), without);
+        resolver.warn_without_effect(HEALTH_INTERVAL.name, interval.as_ref(), without);
+        resolver.warn_without_effect(HEALTH_TIMEOUT.name, timeout.as_ref(), without);
+        resolver.warn_without_effect(HEALTH_FALL.name, fall.as_ref(), without);
+        resolver.warn_without_effect(HEALTH_RISE.name, rise.as_ref(), without);
         return None;
     }
     let what = what(url, command, resolver.findings)?;
     lines.add(what.value.option(), Some(&what), ProbeTarget::text);
-    lines.add("health-interval", interval.as_ref(), Time::show);
-    lines.add("health-timeout", timeout.as_ref(), Time::show);
-    lines.add("health-fall", fall.as_ref(), u32::to_string);
-    lines.add("health-rise", rise.as_ref(), u32::to_string);
+    lines.add(HEALTH_INTERVAL.name, interval.as_ref(), Time::show);
+    lines.add(HEALTH_TIMEOUT.name, timeout.as_ref(), Time::show);
+    lines.add(HEALTH_FALL.name, fall.as_ref(), u32::to_string);
+    lines.add(HEALTH_RISE.name, rise.as_ref(), u32::to_string);
     Some(what.with_value(Probe {
         what: what.value.clone(),
         interval: interval?.value.duration,
@@ -115,8 +92,8 @@ impl ProbeTarget {
     /// Returns the option that sets this kind of probe.
     const fn option(&self) -> &'static str {
         match self {
-            Self::Url(_) => "health-url",
-            Self::Command(_) => "health-command",
+            Self::Url(_) => HEALTH_URL.name,
+            Self::Command(_) => HEALTH_COMMAND.name,
         }
     }
 
@@ -153,7 +130,7 @@ fn what(
     if let Some(command) = command {
         let other = url.origin.clone();
         findings.problem_at(
-            "health-command",
+            HEALTH_COMMAND.name,
             &command.origin,
             Fault::TwoProbes { other },
         );
@@ -161,10 +138,10 @@ fn what(
     match health_url(&url.value) {
         // The text may hold a secret, so it is not quoted.
         Err(fault) if url.value.contains('@') => {
-            findings.problem_at("health-url", &url.origin, fault);
+            findings.problem_at(HEALTH_URL.name, &url.origin, fault);
             None
         }
-        meaning => findings.accept("health-url", &url, meaning),
+        meaning => findings.accept(HEALTH_URL.name, &url, meaning),
     }
 }
 

@@ -11,10 +11,13 @@ use vip_core::election::lease::{self, MAX_LOCK_DELAY, STRICT_LOCK_DELAY};
 
 use super::duration::Go;
 use super::group::Draft;
-use super::option::Time;
+use super::options::{
+    CHECK_ID, CHECK_MODE, HEALTH_URL, KERNEL_LEASE, LIVENESS_TTL, LOCK_DELAY, TTL,
+};
 use super::origin::{Origin, Sourced, Written};
 use super::process::Process;
 use super::report::{Caution, Fault, Findings};
+use super::resolver::Time;
 use super::scale::{LongTimes, MANY_GROUPS, MANY_IPV6_ADDRESSES};
 use super::session::SessionOptions;
 use super::{KernelLease, Probe, ProbeTarget};
@@ -44,7 +47,7 @@ pub(super) fn check(
         && lease.value == KernelLease::Off
     {
         let written = lease.with_value(lease.value.name().to_owned());
-        findings.warning("kernel-lease", &written, Caution::NoKernelLease);
+        findings.warning(KERNEL_LEASE.name, &written, Caution::NoKernelLease);
     }
     let mut earlier = Earlier::default();
     for group in groups {
@@ -99,7 +102,7 @@ fn check_terms(process: &Process, terms: &SessionOptions, findings: &mut Finding
     if let Some(ttl) = &terms.ttl
         && !(MIN_TTL..=MAX_TTL).contains(&ttl.value.duration)
     {
-        findings.problem("ttl", &shown(ttl), Fault::Ttl);
+        findings.problem(TTL.name, &shown(ttl), Fault::Ttl);
     }
     if let Some(lock_delay) = &terms.lock_delay {
         check_lock_delay(lock_delay, process.manages(), findings);
@@ -110,11 +113,15 @@ fn check_terms(process: &Process, terms: &SessionOptions, findings: &mut Finding
 fn check_lock_delay(lock_delay: &Sourced<Time>, manage_vip: bool, findings: &mut Findings) {
     let value = lock_delay.value.duration;
     if value > MAX_LOCK_DELAY {
-        findings.problem("lock-delay", &shown(lock_delay), Fault::LockDelay);
+        findings.problem(LOCK_DELAY.name, &shown(lock_delay), Fault::LockDelay);
     } else if manage_vip && value < MIN_LOCK_DELAY_MANAGED {
-        findings.problem("lock-delay", &shown(lock_delay), Fault::LockDelayBelowLease);
+        findings.problem(
+            LOCK_DELAY.name,
+            &shown(lock_delay),
+            Fault::LockDelayBelowLease,
+        );
     } else if manage_vip && value < STRICT_LOCK_DELAY {
-        findings.warning("lock-delay", &shown(lock_delay), Caution::KernelTooLate);
+        findings.warning(LOCK_DELAY.name, &shown(lock_delay), Caution::KernelTooLate);
     }
 }
 
@@ -134,13 +141,13 @@ fn check_liveness(process: &Process, terms: &SessionOptions, findings: &mut Find
         return;
     }
     if value < MIN_LIVENESS_TTL {
-        findings.problem("liveness-ttl", &shown(liveness), Fault::LivenessTtl);
+        findings.problem(LIVENESS_TTL.name, &shown(liveness), Fault::LivenessTtl);
     } else if by_kernel && value < least {
         let fault = Fault::LivenessBelowKernel { least: Go(least) };
-        findings.problem("liveness-ttl", &shown(liveness), fault);
+        findings.problem(LIVENESS_TTL.name, &shown(liveness), fault);
     } else if value >= half.0 {
         let caution = Caution::LivenessTooLong { half };
-        findings.warning("liveness-ttl", &shown(liveness), caution);
+        findings.warning(LIVENESS_TTL.name, &shown(liveness), caution);
     }
 }
 
@@ -159,7 +166,7 @@ fn check_check<'a>(
     let Some(check_id) = &group.terms.check_id else {
         if let Some(mode) = watched {
             let written = mode.with_value(mode.value.name().to_owned());
-            findings.problem("check-mode", &written, Fault::NothingToWatch);
+            findings.problem(CHECK_MODE.name, &written, Fault::NothingToWatch);
         }
         return;
     };
@@ -169,9 +176,9 @@ fn check_check<'a>(
         let other = other.origin.clone();
         match watched {
             Some(_) => {
-                findings.problem("check-id", check_id, Fault::ChecksToWatch { other });
+                findings.problem(CHECK_ID.name, check_id, Fault::ChecksToWatch { other });
             }
-            None => findings.warning("check-id", check_id, Caution::SeveralChecks { other }),
+            None => findings.warning(CHECK_ID.name, check_id, Caution::SeveralChecks { other }),
         }
     }
     match &mut earlier.check_ids {
@@ -218,7 +225,7 @@ fn check_probe(probe: &Sourced<Probe>, groups: &Earlier<'_>, findings: &mut Find
     };
     if groups.addresses.contains_key(&host) {
         let written = probe.with_value(url.to_string());
-        findings.warning("health-url", &written, Caution::ProbesVirtualIp);
+        findings.warning(HEALTH_URL.name, &written, Caution::ProbesVirtualIp);
     }
 }
 

@@ -11,9 +11,9 @@ use std::{fmt, io};
 
 pub use self::caution::Caution;
 pub use self::fault::Fault;
-use super::describe::plain;
 use super::origin::{Origin, Sourced, Written};
 use super::text::is_template;
+use super::text::plain;
 
 /// A message about one value.
 #[derive(Clone, Debug)]

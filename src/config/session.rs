@@ -7,10 +7,14 @@ use vip_core::election::lease::MAX_LOCK_DELAY;
 
 use super::describe::Lines;
 use super::duration::Go;
-use super::layers::{ConfigLayers, filled_flag, flag};
-use super::option::{Resolver, Time, boolean, number_within, time_within};
+use super::layers::ConfigLayers;
+use super::options::{
+    CHECK_ID, CHECK_MODE, LIVENESS_TTL, LOCK_DELAY, MANAGE_VIP, PREEMPT, PREEMPT_DELAY, PRIORITY,
+    SERVICE_PORT, TTL,
+};
 use super::origin::{Origin, Sourced};
 use super::report::{Caution, Findings};
+use super::resolver::{Resolver, Time, boolean, number_within, time_within};
 use super::{CheckMode, LongTimes, Session};
 
 /// The options as they were read. A field is `None` only if a problem was reported, except for
@@ -29,14 +33,14 @@ pub(super) struct SessionOptions {
     service_port: Option<Sourced<u16>>,
 }
 
-const TTL: Duration = Duration::from_secs(10);
+const DEFAULT_TTL: Duration = Duration::from_secs(10);
 /// The time that vip-manager needs, in addition to its interval, to remove an address.
 const LOCK_DELAY_BEYOND_INTERVAL: Duration = Duration::from_secs(1);
 /// Long enough for the kernel's own expiry of the address to be in time without the daemon.
 const LOCK_DELAY_MANAGED: Duration = Duration::from_secs(3);
-const LIVENESS_TTL: Duration = Duration::from_secs(3);
+const DEFAULT_LIVENESS_TTL: Duration = Duration::from_secs(3);
 const PRIORITIES: std::ops::RangeInclusive<i32> = -1000..=1000;
-const PREEMPT_DELAY: Duration = Duration::from_secs(60);
+const DEFAULT_PREEMPT_DELAY: Duration = Duration::from_secs(60);
 const MAX_PREEMPT_DELAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 impl SessionOptions {
@@ -47,62 +51,31 @@ impl SessionOptions {
         interval: Option<Duration>,
         findings: &mut Findings,
     ) -> Self {
-        let flags = layers.flags;
         let mut resolver = Resolver { layers, findings };
         let removal_time = interval.map(|it| (it + LOCK_DELAY_BEYOND_INTERVAL).min(MAX_LOCK_DELAY));
         let lock_delay = removal_time.unwrap_or(LOCK_DELAY_MANAGED);
         let terms = Self {
             removal_time,
-            check_id: resolver.text(
-                filled_flag("--check-id", flags.check_id.as_ref()),
-                "check-id",
-            ),
-            ttl: resolver.option(
-                flag("--ttl", flags.ttl.as_ref()),
-                "ttl",
-                Time::default(TTL),
-                Time::parse,
-            ),
-            lock_delay: resolver.option(
-                flag("--lock-delay", flags.lock_delay.as_ref()),
-                "lock-delay",
-                Time::default(lock_delay),
-                Time::parse,
-            ),
+            check_id: resolver.text(&CHECK_ID),
+            ttl: resolver.option(&TTL, Time::default(DEFAULT_TTL), Time::parse),
+            lock_delay: resolver.option(&LOCK_DELAY, Time::default(lock_delay), Time::parse),
             liveness_ttl: resolver.option(
-                flag("--liveness-ttl", flags.liveness_ttl.as_ref()),
-                "liveness-ttl",
-                Time::default(LIVENESS_TTL),
+                &LIVENESS_TTL,
+                Time::default(DEFAULT_LIVENESS_TTL),
                 Time::parse,
             ),
-            priority: resolver.option(
-                flag("--priority", flags.priority.as_ref()),
-                "priority",
-                0,
-                number_within(PRIORITIES),
-            ),
-            preempt: resolver.option(
-                flag("--preempt", flags.preempt.as_ref()),
-                "preempt",
-                false,
-                boolean,
-            ),
+            priority: resolver.option(&PRIORITY, 0, number_within(PRIORITIES)),
+            preempt: resolver.option(&PREEMPT, false, boolean),
             preempt_delay: resolver.option(
-                flag("--preempt-delay", flags.preempt_delay.as_ref()),
-                "preempt-delay",
-                Time::default(PREEMPT_DELAY),
+                &PREEMPT_DELAY,
+                Time::default(DEFAULT_PREEMPT_DELAY),
                 time_within(Duration::ZERO..=MAX_PREEMPT_DELAY),
             ),
-            service_port: resolver.option(
-                flag("--service-port", flags.service_port.as_ref()),
-                "service-port",
-                0,
-                number_within(0..=u16::MAX),
-            ),
+            service_port: resolver.option(&SERVICE_PORT, 0, number_within(0..=u16::MAX)),
         };
         if interval.is_some() {
             let port = terms.service_port.as_ref();
-            resolver.warn_without_effect("service-port", port, "manage-vip");
+            resolver.warn_without_effect(SERVICE_PORT.name, port, MANAGE_VIP.name);
         }
         if let (Some(interval), Some(lock_delay)) = (interval, &terms.lock_delay)
             && lock_delay.value.duration <= interval
@@ -112,10 +85,16 @@ impl SessionOptions {
                 interval: Go(interval),
                 least: Go(interval + LOCK_DELAY_BEYOND_INTERVAL),
             };
-            resolver.findings.warning("lock-delay", &written, caution);
+            resolver
+                .findings
+                .warning(LOCK_DELAY.name, &written, caution);
         }
         if !terms.preempts() {
-            resolver.warn_without_effect("preempt-delay", terms.preempt_delay.as_ref(), "preempt");
+            resolver.warn_without_effect(
+                PREEMPT_DELAY.name,
+                terms.preempt_delay.as_ref(),
+                PREEMPT.name,
+            );
         }
         terms
     }
@@ -152,7 +131,11 @@ impl SessionOptions {
 
     /// Describes the options that only matter for an address that vip-elector manages.
     pub(super) fn describe_managed(&self, lines: &mut Lines) {
-        lines.add("  service-port", self.service_port.as_ref(), u16::to_string);
+        lines.add_to_group(
+            SERVICE_PORT.name,
+            self.service_port.as_ref(),
+            u16::to_string,
+        );
     }
 
     /// Describes the options below the group's line. `mode` is the check mode of the process.
@@ -162,9 +145,9 @@ impl SessionOptions {
         long_times: Option<LongTimes>,
         lines: &mut Lines,
     ) {
-        lines.add("  check-id", self.check_id.as_ref(), Clone::clone);
+        lines.add_to_group(CHECK_ID.name, self.check_id.as_ref(), Clone::clone);
         if self.check_id.is_some() {
-            lines.add("  check-mode", mode, |mode| mode.name().to_owned());
+            lines.add_to_group(CHECK_MODE.name, mode, |mode| mode.name().to_owned());
         }
         if let Some(mut session) = self.session() {
             let mut liveness_ttl = self.liveness_ttl();
@@ -172,10 +155,10 @@ impl SessionOptions {
                 times.lengthen(&mut session, &mut liveness_ttl);
             }
             for (name, written, time) in [
-                ("  ttl", &self.ttl, session.ttl),
-                ("  lock-delay", &self.lock_delay, session.lock_delay),
+                (TTL.name, &self.ttl, session.ttl),
+                (LOCK_DELAY.name, &self.lock_delay, session.lock_delay),
                 (
-                    "  liveness-ttl",
+                    LIVENESS_TTL.name,
                     &self.liveness_ttl,
                     liveness_ttl.unwrap_or_default(),
                 ),
@@ -184,13 +167,13 @@ impl SessionOptions {
                     true => Sourced::new(time, Origin::Scale),
                     false => Sourced::new(time, it.origin.clone()),
                 });
-                lines.add(name, shown.as_ref(), |time| Go(*time).to_string());
+                lines.add_to_group(name, shown.as_ref(), |time| Go(*time).to_string());
             }
         }
-        lines.add("  priority", self.priority.as_ref(), i32::to_string);
-        lines.add("  preempt", self.preempt.as_ref(), bool::to_string);
+        lines.add_to_group(PRIORITY.name, self.priority.as_ref(), i32::to_string);
+        lines.add_to_group(PREEMPT.name, self.preempt.as_ref(), bool::to_string);
         if self.preempts() {
-            lines.add("  preempt-delay", self.preempt_delay.as_ref(), Time::show);
+            lines.add_to_group(PREEMPT_DELAY.name, self.preempt_delay.as_ref(), Time::show);
         }
     }
 

@@ -1,7 +1,20 @@
-//! Pure: what was never filled in in a configuration file.
+//! Pure: finds placeholders in a text of the configuration, and makes such a text safe to print.
 
 /// Returns whether a text still contains placeholders of an Ansible, Salt or Helm template.
 pub(super) fn is_template(text: &str) -> bool {
     let begins = text.find("{{").or_else(|| text.find("{%"));
     begins.is_some_and(|at| text[at..].contains("}}") || text[at..].contains("%}"))
+}
+
+/// Returns the text with control characters escaped, because they could move a terminal's cursor.
+pub(super) fn plain(text: &str) -> String {
+    let mut plain = String::with_capacity(text.len());
+    for c in text.chars() {
+        if c.is_control() {
+            plain.extend(c.escape_default());
+        } else {
+            plain.push(c);
+        }
+    }
+    plain
 }

@@ -8,7 +8,8 @@ use url::{Host, ParseError, Url};
 use vip_store::access::Endpoint;
 
 use super::super::file::Entry;
-use super::super::layers::{ConfigLayers, filled_flag};
+use super::super::layers::ConfigLayers;
+use super::super::options::ADDR;
 use super::super::origin::{Origin, Sourced, Written};
 use super::super::report::{Caution, Fault, Findings};
 use super::switch;
@@ -36,7 +37,7 @@ pub(super) fn resolve(
     let force_tls = force_tls.is_some_and(|force_tls| force_tls.value);
     let texts: Vec<_> = entry.items.iter().flat_map(split).collect();
     if texts.is_empty() {
-        findings.problem_at("addr", &entry.origin, Fault::NoEndpoint);
+        findings.problem_at(ADDR.name, &entry.origin, Fault::NoEndpoint);
     }
     texts
         .iter()
@@ -53,16 +54,17 @@ pub(super) fn show(endpoint: &Endpoint) -> String {
 }
 
 fn written(layers: &ConfigLayers<'_>, findings: &mut Findings) -> (Entry, Reader) {
-    if let Some(flag) = filled_flag("--addr", layers.flags.addr.as_ref()) {
+    if let Some(flag) = layers.filled_flag(&ADDR) {
         return (Entry::from_value(flag), Reader::ConsulsClient);
     }
     if let Some(variable) = layers.vip_environment("dcs-endpoints", findings) {
         return (Entry::from_value(variable), Reader::VipManager);
     }
-    if let Some(entry) = layers.common_entry("addr", |file| file.own("addr"), findings) {
+    if let Some(entry) = layers.common_entry(ADDR.name, |file| file.own(ADDR.name), findings) {
         return (entry.clone(), Reader::ConsulsClient);
     }
-    if let Some(entry) = layers.common_entry("addr", |file| file.setting("dcs-endpoints"), findings)
+    if let Some(entry) =
+        layers.common_entry(ADDR.name, |file| file.setting("dcs-endpoints"), findings)
     {
         return (entry.clone(), Reader::VipManager);
     }
@@ -91,19 +93,19 @@ fn accept(
     let mut endpoint = match endpoint(&written.value, force_tls) {
         // The text may hold a secret, so it is not quoted.
         Err(fault @ (Fault::Credentials | Fault::UrlTail)) => {
-            findings.problem_at("addr", &written.origin, fault);
+            findings.problem_at(ADDR.name, &written.origin, fault);
             None
         }
-        meaning => findings.accept("addr", written, meaning),
+        meaning => findings.accept(ADDR.name, written, meaning),
     }?;
     if reader == Reader::VipManager && !written.value.contains("://") {
-        findings.warning("addr", written, Caution::SchemeMissing);
+        findings.warning(ADDR.name, written, Caution::SchemeMissing);
     }
     if reader == Reader::VipManager
         && let Endpoint::Http(url) = &mut endpoint.value
         && url.path() != "/"
     {
-        findings.warning("addr", written, Caution::PathLeftOut);
+        findings.warning(ADDR.name, written, Caution::PathLeftOut);
         url.set_path("/");
     }
     Some(endpoint)

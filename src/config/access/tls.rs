@@ -12,10 +12,13 @@ use vip_store::access::{Identity, Tls};
 
 use super::super::credentials;
 use super::super::describe::Lines;
-use super::super::layers::{ConfigLayers, filled_flag, flag};
-use super::super::option::boolean;
+use super::super::layers::ConfigLayers;
+use super::super::options::{
+    CA_FILE, CA_PATH, CLIENT_CERT, CLIENT_KEY, SSL_VERIFY, TLS_SERVER_NAME,
+};
 use super::super::origin::{Sourced, Written};
 use super::super::report::{Fault, Findings};
+use super::super::resolver::boolean;
 
 /// The TLS settings, as far as they could be read.
 pub(super) struct Resolved {
@@ -33,7 +36,7 @@ pub(super) fn resolve(
     let roots = roots(layers, findings, lines);
     let identity = identity(layers, findings, lines);
     let server_name = server_name(layers, findings);
-    lines.add("tls-server-name", server_name.as_ref(), Clone::clone);
+    lines.add(TLS_SERVER_NAME.name, server_name.as_ref(), Clone::clone);
     let tls = Tls {
         verify: unverified.is_none(),
         roots,
@@ -48,14 +51,12 @@ fn unverified(
     findings: &mut Findings,
     lines: &mut Lines,
 ) -> Option<Written> {
-    let written = layers.consul(
-        flag("--ssl-verify", layers.flags.ssl_verify.as_ref()),
-        "CONSUL_HTTP_SSL_VERIFY",
-        "ssl-verify",
-        findings,
-    )?;
-    let verify = findings.accept("ssl-verify", &written, boolean(&written.value));
-    lines.add("ssl-verify", verify.as_ref(), bool::to_string);
+    // An empty flag is a mistake here, and does not count as a missing one.
+    let typed = layers.flag(&SSL_VERIFY);
+    let written =
+        typed.or_else(|| layers.consul(&SSL_VERIFY, "CONSUL_HTTP_SSL_VERIFY", findings))?;
+    let verify = findings.accept(SSL_VERIFY.name, &written, boolean(&written.value));
+    lines.add(SSL_VERIFY.name, verify.as_ref(), bool::to_string);
     verify.filter(|verify| !verify.value).map(|_| written)
 }
 
@@ -68,13 +69,13 @@ enum Trusted {
 fn roots(layers: &ConfigLayers<'_>, findings: &mut Findings, lines: &mut Lines) -> Vec<Vec<u8>> {
     match trusted(layers, findings) {
         Some(Trusted::File(file)) => {
-            lines.add("ca-file", Some(&file), Clone::clone);
+            lines.add(CA_FILE.name, Some(&file), Clone::clone);
             let pem = read(layers, &file).and_then(pem::certificates);
-            let pem = findings.accept("ca-file", &file, pem);
+            let pem = findings.accept(CA_FILE.name, &file, pem);
             pem.map(|pem| pem.value).into_iter().collect()
         }
         Some(Trusted::Directory(directory)) => {
-            lines.add("ca-path", Some(&directory), Clone::clone);
+            lines.add(CA_PATH.name, Some(&directory), Clone::clone);
             directory_roots(layers, &directory, findings)
         }
         None => Vec::new(),
@@ -84,16 +85,12 @@ fn roots(layers: &ConfigLayers<'_>, findings: &mut Findings, lines: &mut Lines) 
 /// Returns where the trusted CAs are. On the same level, a file wins over a directory, as in
 /// Consul's client. A directory from a higher level wins over a file from a lower one.
 fn trusted(layers: &ConfigLayers<'_>, findings: &mut Findings) -> Option<Trusted> {
-    let flags = layers.flags;
-    let file = filled_flag("--ca-file", flags.ca_file.as_ref()).map(Trusted::File);
-    file.or_else(|| filled_flag("--ca-path", flags.ca_path.as_ref()).map(Trusted::Directory))
+    let file = layers.filled_flag(&CA_FILE).map(Trusted::File);
+    file.or_else(|| layers.filled_flag(&CA_PATH).map(Trusted::Directory))
         .or_else(|| layers.environment("CONSUL_CACERT").map(Trusted::File))
         .or_else(|| layers.environment("CONSUL_CAPATH").map(Trusted::Directory))
-        .or_else(|| layers.option(None, "ca-file", findings).map(Trusted::File))
-        .or_else(|| {
-            let directory = layers.option(None, "ca-path", findings);
-            directory.map(Trusted::Directory)
-        })
+        .or_else(|| layers.in_files(&CA_FILE, findings).map(Trusted::File))
+        .or_else(|| layers.in_files(&CA_PATH, findings).map(Trusted::Directory))
         .or_else(|| layers.credential(credentials::CA).map(Trusted::File))
 }
 
@@ -109,7 +106,7 @@ fn directory_roots(
     let mut files = match (layers.sources.list)(Path::new(&directory.value)) {
         Ok(files) => files,
         Err(error) => {
-            findings.problem("ca-path", directory, Fault::Unreadable(error));
+            findings.problem(CA_PATH.name, directory, Fault::Unreadable(error));
             return Vec::new();
         }
     };
@@ -121,19 +118,19 @@ fn directory_roots(
             continue;
         }
         let name = directory.with_value(file.display().to_string());
-        let Some(pem) = findings.accept("ca-path", &name, read(layers, &name)) else {
+        let Some(pem) = findings.accept(CA_PATH.name, &name, read(layers, &name)) else {
             continue;
         };
         match pem::certificates(pem.value) {
             Ok(pem) => roots.push(pem),
             Err(fault @ (Fault::PemLine { .. } | Fault::OpensslCertificate { .. })) => {
-                findings.problem("ca-path", &name, fault);
+                findings.problem(CA_PATH.name, &name, fault);
             }
             Err(_) => {}
         }
     }
     if roots.is_empty() {
-        findings.problem("ca-path", directory, Fault::NoCertificates);
+        findings.problem(CA_PATH.name, directory, Fault::NoCertificates);
     }
     roots
 }
@@ -143,19 +140,8 @@ fn identity(
     findings: &mut Findings,
     lines: &mut Lines,
 ) -> Option<Identity> {
-    let flags = layers.flags;
-    let certificate = layers.consul(
-        filled_flag("--client-cert", flags.client_cert.as_ref()),
-        "CONSUL_CLIENT_CERT",
-        "client-cert",
-        findings,
-    );
-    let key = layers.consul(
-        filled_flag("--client-key", flags.client_key.as_ref()),
-        "CONSUL_CLIENT_KEY",
-        "client-key",
-        findings,
-    );
+    let certificate = layers.consul(&CLIENT_CERT, "CONSUL_CLIENT_CERT", findings);
+    let key = layers.consul(&CLIENT_KEY, "CONSUL_CLIENT_KEY", findings);
     // The credentials only apply if neither file is set: a certificate from one source does not fit
     // a key from another.
     let (certificate, key) = match (certificate, key) {
@@ -165,26 +151,26 @@ fn identity(
         ),
         written => written,
     };
-    lines.add("client-cert", certificate.as_ref(), Clone::clone);
-    lines.add("client-key", key.as_ref(), Clone::clone);
+    lines.add(CLIENT_CERT.name, certificate.as_ref(), Clone::clone);
+    lines.add(CLIENT_KEY.name, key.as_ref(), Clone::clone);
     match (&certificate, &key) {
         (Some(certificate), None) => {
             let missing = "--client-key (CONSUL_CLIENT_KEY)";
-            findings.problem("client-cert", certificate, Fault::Partner { missing });
+            findings.problem(CLIENT_CERT.name, certificate, Fault::Partner { missing });
         }
         (None, Some(key)) => {
             let missing = "--client-cert (CONSUL_CLIENT_CERT)";
-            findings.problem("client-key", key, Fault::Partner { missing });
+            findings.problem(CLIENT_KEY.name, key, Fault::Partner { missing });
         }
         (Some(_), Some(_)) | (None, None) => {}
     }
     let chain = certificate.as_ref().and_then(|file| {
         let pem = read(layers, file).and_then(pem::certificates);
-        findings.accept("client-cert", file, pem)
+        findings.accept(CLIENT_CERT.name, file, pem)
     });
     let secret = key.as_ref().and_then(|file| {
         let pem = read(layers, file).and_then(pem::private_key);
-        findings.accept("client-key", file, pem)
+        findings.accept(CLIENT_KEY.name, file, pem)
     });
     let (chain, secret) = chain.zip(secret)?;
     let identity = Identity {
@@ -193,24 +179,19 @@ fn identity(
     };
     let (certificate, key) = certificate.zip(key)?;
     let pair = pem::belong_together(&identity, &key.value);
-    findings.accept("client-cert", &certificate, pair)?;
+    findings.accept(CLIENT_CERT.name, &certificate, pair)?;
     Some(identity)
 }
 
 /// Returns the name to verify. A port is removed from it, as in Consul's client.
 fn server_name(layers: &ConfigLayers<'_>, findings: &mut Findings) -> Option<Sourced<String>> {
-    let written = layers.consul(
-        filled_flag("--tls-server-name", layers.flags.tls_server_name.as_ref()),
-        "CONSUL_TLS_SERVER_NAME",
-        "tls-server-name",
-        findings,
-    )?;
+    let written = layers.consul(&TLS_SERVER_NAME, "CONSUL_TLS_SERVER_NAME", findings)?;
     let name = without_port(&written.value);
     // If the name were an IP address, the client would connect to that instead of the endpoint.
     let is_name =
         DnsName::try_from(name).is_ok() && matches!(Host::parse(name), Ok(Host::Domain(_)));
     let name = is_name.then(|| name.to_owned()).ok_or(Fault::ServerName);
-    findings.accept("tls-server-name", &written, name)
+    findings.accept(TLS_SERVER_NAME.name, &written, name)
 }
 
 fn read(layers: &ConfigLayers<'_>, file: &Written) -> Result<Vec<u8>, Fault> {

@@ -1,21 +1,21 @@
 //! Pure: parses the list of a group's further addresses.
 
+use super::super::options::{
+    ADDRESSES, ANNOUNCE_COUNT, ANNOUNCE_INTERVAL, ANNOUNCE_REFRESH, LABEL,
+};
 use super::super::origin::{Origin, Written};
 use super::super::report::{Fault, Findings};
 use super::yaml::{Content, Node};
-use crate::config::file::ANNOUNCE_COUNT;
-use crate::config::file::ANNOUNCE_INTERVAL;
-use crate::config::file::ANNOUNCE_REFRESH;
 
 /// The settings that an address can have.
 const SETTINGS: [&str; 7] = [
     "ip",
     "netmask",
     "interface",
-    "label",
-    ANNOUNCE_COUNT,
-    ANNOUNCE_INTERVAL,
-    ANNOUNCE_REFRESH,
+    LABEL.name,
+    ANNOUNCE_COUNT.name,
+    ANNOUNCE_INTERVAL.name,
+    ANNOUNCE_REFRESH.name,
 ];
 
 type Settings = [Option<Written>; SETTINGS.len()];
@@ -51,7 +51,7 @@ pub(super) fn read(content: Content, list: &Origin, findings: &mut Findings) -> 
                 found,
                 example: EXAMPLE,
             };
-            findings.problem_at("addresses", list, fault);
+            findings.problem_at(ADDRESSES.name, list, fault);
             Vec::new()
         }
     }
@@ -69,7 +69,7 @@ fn item(content: Content, origin: Origin, findings: &mut Findings) -> Option<Add
         }
         Content::Nothing | Content::List(_) => {
             let fault = Fault::NotAnAddress { found };
-            findings.problem_at("addresses", &origin, fault);
+            findings.problem_at(ADDRESSES.name, &origin, fault);
             return None;
         }
     }

@@ -12,6 +12,7 @@ use tracing::Level;
 use vip_base::error_chain::Chain;
 
 use super::{Line, Named};
+use crate::config::options::VIP_MANAGER_CONFIG;
 use crate::config::{Origin, Problem, duration};
 use crate::logging::code;
 
@@ -121,7 +122,7 @@ pub(super) fn refused(problem: &Problem) -> Line {
     let error = Chain(problem);
     fatal(&match &problem.origin {
         // The file cannot be read.
-        Origin::Flag("--vip-manager-config") if problem.value.is_some() => {
+        Origin::Flag(flag) if *flag == VIP_MANAGER_CONFIG.flag && problem.value.is_some() => {
             format!("failed to load vip-manager config: {error}")
         }
         Origin::Flag(flag) => format!("failed to parse flags: invalid {flag}: {error}"),

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::duration::{self, Go};
 use super::layers::ConfigLayers;
+use super::options::OwnOption;
 use super::origin::{Origin, Sourced, Written};
 use super::report::{Caution, Fault, Findings};
 
@@ -23,26 +24,36 @@ pub(super) struct Time {
 }
 
 impl Resolver<'_> {
-    /// Returns the parsed value of an option, or its default. Returns `None` only if a problem was
-    /// reported.
-    pub(super) fn option<T>(
+    /// Returns the parsed value of an option: that of its flag, else that of the files, else its
+    /// default. Returns `None` only if a problem was reported.
+    pub(super) fn option<T, W>(
         &mut self,
-        typed: Option<Written>,
-        name: &'static str,
+        option: &OwnOption<W>,
         default: T,
         meaning: impl FnOnce(&str) -> Result<T, Fault>,
     ) -> Option<Sourced<T>> {
-        match self.layers.option(typed, name, self.findings) {
+        let typed = self.layers.flag(option);
+        match typed.or_else(|| self.layers.in_files(option, self.findings)) {
             Some(written) => self
                 .findings
-                .accept(name, &written, meaning(&written.value)),
+                .accept(option.name, &written, meaning(&written.value)),
             None => Some(Sourced::default(default)),
         }
     }
 
-    /// Returns the text of an option that has no default.
-    pub(super) fn text(&mut self, typed: Option<Written>, name: &'static str) -> Option<Written> {
-        self.layers.option(typed, name, self.findings)
+    /// The same for an option that takes one of a few words.
+    pub(super) fn choice<T: Copy + PartialEq>(
+        &mut self,
+        option: &OwnOption<T>,
+        default: T,
+    ) -> Option<Sourced<T>> {
+        self.option(option, default, |text| option.parse(text))
+    }
+
+    /// Returns the text of an option that has no default. An empty flag counts as not given.
+    pub(super) fn text(&mut self, option: &OwnOption) -> Option<Written> {
+        let typed = self.layers.filled_flag(option);
+        typed.or_else(|| self.layers.in_files(option, self.findings))
     }
 
     /// Warns if an option was set that has no effect without other options.
