@@ -10,7 +10,7 @@ pub(crate) fn similar<'a>(
     let letters = typed.chars().count();
     let measured = known
         .into_iter()
-        .map(|word| (difference(&plain(word), &typed), word));
+        .map(|word| (strsim::levenshtein(&plain(word), &typed), word));
     let (difference, word) = measured.min_by_key(|(difference, _)| *difference)?;
     // One letter of three, as in `no` for `on`, would fit nearly any short word.
     let most = match letters {
@@ -19,25 +19,6 @@ pub(crate) fn similar<'a>(
         _ => letters / 4,
     };
     (difference <= most).then_some(word)
-}
-
-/// Returns how many letters have to be added, removed or replaced to get from one word to the other
-/// (Levenshtein's distance).
-pub(crate) fn difference(one: &str, other: &str) -> usize {
-    let one: Vec<char> = one.chars().collect();
-    let mut row: Vec<usize> = (0..=one.len()).collect();
-    for (number, letter) in other.chars().enumerate() {
-        let mut before = number + 1;
-        let mut next = vec![before];
-        for (pair, known) in row.windows(2).zip(&one) {
-            before = (pair[0] + usize::from(letter != *known))
-                .min(pair[1] + 1)
-                .min(before + 1);
-            next.push(before);
-        }
-        row = next;
-    }
-    row.last().copied().unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! Pure: finds the groups that an operator names.
 
 use super::text::one_line;
-use crate::cli::similar;
 
 /// How many groups are listed at most if none has the name.
 const LISTED: usize = 10;
@@ -58,7 +57,7 @@ fn difference(group: &str, name: &str) -> usize {
     let parts = name.matches('/').count() + 1;
     let start = group.rmatch_indices('/').nth(parts - 1);
     let end = start.map_or(group, |(slash, _)| &group[slash + 1..]);
-    similar::difference(end, name)
+    strsim::levenshtein(end, name)
 }
 
 #[cfg(test)]

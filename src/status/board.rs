@@ -1,11 +1,12 @@
 //! Collects the status of all groups from their drivers. It never waits.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
 use tokio::sync::watch;
 use vip_base::calendar::rfc3339;
 use vip_base::clock;
+use vip_base::lock::lock;
 use vip_core::election::time::Timestamp;
 
 #[doc(hidden)]
@@ -92,8 +93,7 @@ impl Board {
         let groups = &self.groups.borrow().present;
         let words = self.words.ask();
         let times = (self.started_at, at, clock::now());
-        let last = self.last_summary.lock();
-        let mut last = last.unwrap_or_else(PoisonError::into_inner);
+        let mut last = lock(&self.last_summary);
         Overview {
             refused_reload: self.refused_reload(),
             ..Overview::of(groups, words.as_ref(), times, &mut last, list, open)

@@ -8,10 +8,11 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use tokio::net::UnixListener;
 use tokio::task::JoinSet;
+use vip_base::lock::lock;
 
 use crate::status::board::Board;
 use crate::status::serve::serve;
@@ -57,7 +58,7 @@ impl StatusSocket {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             Ok(()) | Err(_) => {}
         }
-        let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut newest = lock(&self.newest);
         // Not every file system has hard links, and somebody may have removed the file.
         let linked = newest
             .upgrade()

@@ -2,10 +2,11 @@
 //! at the page, because nothing else needs it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
+use vip_base::lock::lock;
 pub use vip_store::reason::HostWord;
 
 /// How long what was read counts.
@@ -81,6 +82,6 @@ impl Words {
     }
 
     fn newest(&self) -> MutexGuard<'_, Option<(Instant, Arc<HostWords>)>> {
-        self.0.newest.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.newest)
     }
 }

@@ -8,9 +8,10 @@
 //! Only its addresses tell which network an interface is in, so one without a network is not found.
 
 use std::cell::OnceCell;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use vip_base::lock::lock;
 use vip_core::election::time::Timestamp;
 use vip_netlink::sysctl::answers_arp_for_others;
 use vip_netlink::{Link, Tables, Vip, covers, is_covered};
@@ -36,7 +37,7 @@ impl Bypasses {
         vip: &config::Vip,
     ) -> Option<Arc<str>> {
         let configured = Vip::new(vip.address, vip.prefix).filter(|_| vip.address.is_ipv4())?;
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&self.0);
         if known.at.is_none_or(|at| now >= at + FRESH) {
             known.at = Some(now);
             known.interfaces = tables
