@@ -258,21 +258,6 @@ pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Result<T, S
     }
 }
 
-/// Runs `consul tls` in a directory.
-pub(crate) fn tls_tool(directory: &Path, arguments: &[&str]) {
-    let output = Command::new(consul())
-        .arg("tls")
-        .args(arguments)
-        .current_dir(directory)
-        .output()
-        .unwrap();
-    assert!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
-}
-
 pub(crate) fn consul() -> PathBuf {
     vip_lab::parts::consul().unwrap()
 }

@@ -100,7 +100,7 @@ fn command(command: &str) -> Probe {
 async fn a_url_that_answers_well_and_badly() {
     let lines = Lines::default();
     let capturing = capture(&lines);
-    let (consul, web) = (Server::consul().await, Server::of_one_page().await);
+    let (consul, web) = (Server::consul(), Server::of_one_page());
     let mut host = Host::start(Some(url(&web)), None, &consul);
     host.is_good().await;
     web.show(503, "not now");
@@ -132,7 +132,7 @@ async fn a_url_that_answers_well_and_badly() {
 
 #[tokio::test]
 async fn a_url_that_does_not_answer() {
-    let (consul, silent) = (Server::consul().await, Server::silent().await);
+    let (consul, silent) = (Server::consul(), Server::silent());
     let hurried = Probe {
         timeout: Duration::from_millis(50),
         ..url(&silent)
@@ -150,7 +150,7 @@ async fn a_url_that_does_not_answer() {
     let mut host = Host::start(Some(probe(what)), None, &consul);
     host.is_bad(&reason).await;
 
-    let plain = Server::of_one_page().await;
+    let plain = Server::of_one_page();
     let what = ProbeTarget::Url(format!("https://{}/", plain.address).parse().unwrap());
     let reason =
         format!("{what} gave no answer: received corrupt message of type InvalidContentType");
@@ -160,7 +160,7 @@ async fn a_url_that_does_not_answer() {
 
 #[tokio::test]
 async fn a_command_that_succeeds_and_fails() {
-    let consul = Server::consul().await;
+    let consul = Server::consul();
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("well");
     let text = format!("test -e {}", file.display());
@@ -215,7 +215,7 @@ async fn soon(what: oneshot::Receiver<()>) {
 
 #[tokio::test]
 async fn a_command_that_takes_too_long_is_killed_with_what_it_started() {
-    let consul = Server::consul().await;
+    let consul = Server::consul();
     let directory = tempfile::tempdir().unwrap();
     let pipe = directory.path().join("pipe");
     let hurried = Probe {
@@ -231,7 +231,7 @@ async fn a_command_that_takes_too_long_is_killed_with_what_it_started() {
 
 #[tokio::test]
 async fn an_abort_leaves_no_process_behind() {
-    let consul = Server::consul().await;
+    let consul = Server::consul();
     let directory = tempfile::tempdir().unwrap();
     let pipe = directory.path().join("pipe");
     let (holding, (heard, ended)) = (holding(&pipe), ends_of(&pipe));
@@ -243,7 +243,7 @@ async fn an_abort_leaves_no_process_behind() {
 
 #[tokio::test]
 async fn nothing_is_known_before_all_have_spoken() {
-    let (silent, web) = (Server::silent().await, Server::of_one_page().await);
+    let (silent, web) = (Server::silent(), Server::of_one_page());
     let host = Host::start(Some(url(&web)), None, &silent);
     tokio::time::timeout(GENEROUS, web.asked_again(3))
         .await
@@ -253,7 +253,7 @@ async fn nothing_is_known_before_all_have_spoken() {
 
 #[tokio::test]
 async fn maintenance_and_a_watched_check() {
-    let consul = Server::consul().await;
+    let consul = Server::consul();
     let web = |status| check("web-http", "web", status, "HTTP 503");
     let show = |checks: &[String]| consul.show(200, &format!("[{}]", checks.join(",")));
     let mut host = Host::start(None, Some("web-http"), &consul);
@@ -281,7 +281,7 @@ async fn maintenance_and_a_watched_check() {
 
 #[tokio::test]
 async fn the_reason_of_the_probe_comes_first() {
-    let consul = Server::consul().await;
+    let consul = Server::consul();
     let mut host = Host::start(Some(command("exit 7")), Some("web"), &consul);
     host.is_bad("health-command 'exit 7' exited with status 7")
         .await;
@@ -289,7 +289,7 @@ async fn the_reason_of_the_probe_comes_first() {
 
 #[tokio::test]
 async fn what_consul_said_last_stays_while_it_is_away() {
-    let consul = Server::consul().await;
+    let consul = Server::consul();
     let mut host = Host::start(None, None, &consul);
     host.is_good().await;
     consul.show(500, "No cluster leader");
@@ -307,7 +307,7 @@ async fn what_consul_said_last_stays_while_it_is_away() {
 async fn a_consul_that_refuses() {
     let lines = Lines::default();
     let capturing = capture(&lines);
-    let consul = Server::consul().await;
+    let consul = Server::consul();
     consul.show(403, "Permission denied");
     let sources = |check_mode| Sources {
         probe: None,
@@ -333,7 +333,7 @@ async fn a_consul_that_refuses() {
 
 #[tokio::test]
 async fn it_ends_when_nobody_listens() {
-    let consul = Server::consul().await;
+    let consul = Server::consul();
     let host = Host::start(None, None, &consul);
     drop(host.health);
     tokio::time::timeout(GENEROUS, host.running)
@@ -344,7 +344,7 @@ async fn it_ends_when_nobody_listens() {
 
 #[tokio::test]
 async fn another_probe_goes_on_from_what_is_believed() {
-    let (consul, web) = (Server::consul().await, Server::of_one_page().await);
+    let (consul, web) = (Server::consul(), Server::of_one_page());
     let mut host = Host::start(Some(url(&web)), None, &consul);
     host.is_good().await;
     // If nothing were known about the host, the first answer of the new probe would be enough.

@@ -4,8 +4,9 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use vip_lab::cluster::pki;
 
-use crate::agent::{Agent, Ports, merge, tls_tool};
+use crate::agent::{Agent, Ports, consul, merge};
 
 /// The test certificates that `consul tls` cannot create. They come from `tests/pki/make.sh`.
 pub(super) const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/pki");
@@ -20,11 +21,9 @@ impl Pki {
     pub(super) fn of_consul() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let at = directory.path();
-        tls_tool(at, &["ca", "create"]);
-        tls_tool(at, &["cert", "create", "-server"]);
-        tls_tool(at, &["cert", "create", "-client"]);
+        pki::make(&consul(), at).unwrap();
         std::fs::create_dir(at.join("ca")).unwrap();
-        std::fs::copy(at.join("consul-agent-ca.pem"), at.join("ca/consul.pem")).unwrap();
+        std::fs::copy(at.join(pki::CA), at.join("ca/consul.pem")).unwrap();
         std::fs::write(at.join("ca/README"), "certificates of CAs\n").unwrap();
         Self { directory }
     }
@@ -40,12 +39,7 @@ impl Pki {
 
     /// Starts an agent with the server's certificate.
     pub(super) fn agent(&self, verify: &Value, more: &Value) -> Agent {
-        let at = self.directory.path();
-        let mut config = json!({
-            "ca_file": at.join("consul-agent-ca.pem"),
-            "cert_file": at.join("dc1-server-consul-0.pem"),
-            "key_file": at.join("dc1-server-consul-0-key.pem"),
-        });
+        let mut config = pki::files(self.directory.path());
         merge(&mut config, verify);
         merge(&mut config, more);
         Agent::start("n1", Ports::take(), &config)

@@ -12,7 +12,7 @@ fn show(agent: &Server, node: &str, status: &str) {
 }
 
 async fn passing(node: &str, delay: Duration) -> Server {
-    let agent = Server::agent(delay).await;
+    let agent = Server::agent(delay);
     show(&agent, node, "passing");
     agent
 }

@@ -33,7 +33,7 @@ fn inherit() {
         .build()
         .unwrap();
     runtime.block_on(async {
-        let consul = Server::consul().await;
+        let consul = Server::consul();
         let mut probe = command("sleep .01 & true");
         probe.interval = Duration::from_millis(10);
         probe.fall = 1;

@@ -2,18 +2,15 @@
 
 use std::future::Future;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc;
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use vip_store::access::{Access, Endpoint};
 use vip_store::consul::Client;
 
-/// The first byte that a client sends when it uses TLS.
-const TLS_HANDSHAKE: u8 = 0x16;
+use crate::http::{self, Answer, response};
 
 /// The status that makes [`Server::agent`] close the connection instead of answering.
 pub(super) const BREAK: u16 = 0;
@@ -26,26 +23,33 @@ pub(super) struct Page {
     index: u64,
 }
 
+impl Page {
+    fn answer(&self) -> Answer {
+        let index = format!("X-Consul-Index: {}", self.index);
+        Answer::Text(response(self.status, &[&index, "Location: /"], &self.body))
+    }
+}
+
 pub(super) struct Server {
     pub(super) address: SocketAddr,
     page: watch::Sender<Page>,
-    connections: Arc<AtomicUsize>,
+    server: http::Server,
     requests: watch::Receiver<usize>,
 }
 
 impl Server {
     /// Starts a server that answers every request with the current page.
-    pub(super) async fn of_one_page() -> Self {
-        Self::start(|_, page| async move { Some(page.borrow().clone()) }).await
+    pub(super) fn of_one_page() -> Self {
+        Self::start(|_, page| async move { Some(page.borrow().clone()) })
     }
 
     /// Starts a server that never answers.
-    pub(super) async fn silent() -> Self {
-        Self::start(|_, _| std::future::pending()).await
+    pub(super) fn silent() -> Self {
+        Self::start(|_, _| std::future::pending())
     }
 
     /// Starts a Consul whose agent belongs to node `n`. The page holds the checks of that node.
-    pub(super) async fn consul() -> Self {
+    pub(super) fn consul() -> Self {
         let server = Self::start(|path, mut page| async move {
             if path.starts_with("/v1/agent/checks") {
                 let checks = format!(r#"{{"x":{}}}"#, check("x", "", "passing", ""));
@@ -63,15 +67,14 @@ impl Server {
             let seen: u64 = seen.map_or(0, |index| index.parse().unwrap());
             let newer = page.wait_for(|page| page.index > seen).await;
             Some(newer.ok()?.clone())
-        })
-        .await;
+        });
         server.show(200, "[]");
         server
     }
 
     /// Starts an agent that shows the page as its own checks, after `delay`. In its catalog, check `web`
     /// passes for ever.
-    pub(super) async fn agent(delay: Duration) -> Self {
+    pub(super) fn agent(delay: Duration) -> Self {
         Self::start(move |path, page| async move {
             if path.starts_with("/v1/agent/checks") {
                 tokio::time::sleep(delay).await;
@@ -87,42 +90,39 @@ impl Server {
                 index: 1,
             })
         })
-        .await
     }
 
-    async fn start<F, R>(respond: F) -> Self
+    fn start<F, R>(respond: F) -> Self
     where
         F: Fn(String, watch::Receiver<Page>) -> R + Clone + Send + Sync + 'static,
         R: Future<Output = Option<Page>> + Send,
     {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
         let (page, seen) = watch::channel(Page {
             status: 200,
             body: String::new(),
             index: 0,
         });
         let (counted, requests) = watch::channel(0);
-        let connections = Arc::new(AtomicUsize::new(0));
-        let opened = Arc::clone(&connections);
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                opened.fetch_add(1, Ordering::SeqCst);
-                let (respond, seen) = (respond.clone(), seen.clone());
-                let counted = counted.clone();
-                tokio::spawn(async move {
-                    let respond = |path| {
-                        counted.send_modify(|count| *count += 1);
-                        respond(path, seen.clone())
-                    };
-                    serve(stream, respond).await
-                });
+        let runtime = Handle::current();
+        let server = http::Server::start(move |request| {
+            if request.is_tls {
+                return Answer::Text("HTTP/1.1 400 x\r\n\r\n".to_owned());
             }
+            // On the thread of the test, which thus cannot change the page between the count and the
+            // answer.
+            let (respond, seen, counted) = (respond.clone(), seen.clone(), counted.clone());
+            let (answered, answer) = mpsc::channel();
+            runtime.spawn(async move {
+                counted.send_modify(|count| *count += 1);
+                answered.send(respond(request.target().to_owned(), seen).await)
+            });
+            let page = answer.recv().ok().flatten();
+            page.map_or(Answer::CLOSE, |page| page.answer())
         });
         Self {
-            address,
+            address: server.address,
             page,
-            connections,
+            server,
             requests,
         }
     }
@@ -139,7 +139,7 @@ impl Server {
     }
 
     pub(super) fn connections(&self) -> usize {
-        self.connections.load(Ordering::SeqCst)
+        self.server.connections()
     }
 
     /// Waits until this many more requests have arrived.
@@ -151,7 +151,7 @@ impl Server {
 
     /// Returns a client that uses this server as its Consul.
     pub(super) fn client(&self) -> Client {
-        let url = format!("http://{}", self.address);
+        let url = self.server.url();
         Client::new(&Access::plain(vec![Endpoint::Http(url.parse().unwrap())])).unwrap()
     }
 }
@@ -161,34 +161,4 @@ pub(super) fn check(id: &str, service: &str, status: &str, said: &str) -> String
     format!(
         r#"{{"Node":"n","CheckID":"{id}","Status":"{status}","Notes":"{said}","Output":"{said}","ServiceID":"{service}"}}"#
     )
-}
-
-/// Answers requests one after the other. The connection ends when either side closes it, or when a
-/// request gets no answer.
-async fn serve<R>(mut stream: TcpStream, respond: impl Fn(String) -> R) -> Option<()>
-where
-    R: Future<Output = Option<Page>>,
-{
-    loop {
-        let mut head = Vec::new();
-        while !head.ends_with(b"\r\n\r\n") {
-            head.push(stream.read_u8().await.ok()?);
-            if head == [TLS_HANDSHAKE] {
-                stream.write_all(b"HTTP/1.1 400 x\r\n\r\n").await.ok()?;
-                return stream.read_to_end(&mut head).await.ok().map(drop);
-            }
-        }
-        let head = String::from_utf8(head).unwrap();
-        let path = head.split(' ').nth(1)?.to_owned();
-        let Page {
-            status,
-            body,
-            index,
-        } = respond(path).await?;
-        let answer = format!(
-            "HTTP/1.1 {status} x\r\nX-Consul-Index: {index}\r\nLocation: /\r\nContent-Length: {}\r\n\r\n{body}",
-            body.len()
-        );
-        stream.write_all(answer.as_bytes()).await.ok()?;
-    }
 }

@@ -1,11 +1,12 @@
 //! A Consul that plays one trick.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::io::Write;
+use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use vip_store::consul::lock::LOCK_FLAG;
+
+use crate::http::{self, Answer, response};
 
 /// How the server answers when a key is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -141,8 +142,7 @@ fn for_ever(to: &mut impl Write, text: &str) -> std::io::Result<()> {
 }
 
 fn whole(status: u16, body: &str) -> String {
-    let length = body.len();
-    format!("HTTP/1.1 {status} x\r\nContent-Length: {length}\r\n\r\n{body}")
+    response(status, &[], body)
 }
 
 fn found(body: &str) -> String {
@@ -151,27 +151,27 @@ fn found(body: &str) -> String {
 
 /// The server. Its threads end with the process, or with the daemon's connections.
 pub(super) struct Server {
-    address: SocketAddr,
+    url: String,
     reads: Receiver<()>,
 }
 
 impl Server {
     pub(super) fn start(trick: Trick) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap();
         let (read, reads) = channel();
-        std::thread::spawn(move || {
-            for stream in listener.incoming() {
-                let read = read.clone();
-                // Every trick ends when the client disconnects, so errors are ignored.
-                std::thread::spawn(move || serve(stream?, trick, &read));
+        let server = http::Server::start(move |request| {
+            if !request.head.starts_with("GET /v1/kv/") {
+                return Answer::Text(polite(request.path()));
             }
+            // When the test is over, nothing receives this any more.
+            let _ = read.send(());
+            Answer::Stream(Box::new(move |stream| trick.play(stream)))
         });
-        Self { address, reads }
+        let url = server.url();
+        Self { url, reads }
     }
 
     pub(super) fn url(&self) -> String {
-        format!("http://{}", self.address)
+        self.url.clone()
     }
 
     /// Waits until a key is read again.
@@ -180,36 +180,11 @@ impl Server {
     }
 }
 
-fn serve(mut stream: TcpStream, trick: Trick, read: &Sender<()>) -> std::io::Result<()> {
-    let mut lines = BufReader::new(stream.try_clone()?);
-    loop {
-        let mut head = String::new();
-        while !head.ends_with("\r\n\r\n") {
-            if lines.read_line(&mut head)? == 0 {
-                return Ok(());
-            }
-        }
-        let length = head
-            .lines()
-            .find_map(|line| line.strip_prefix("content-length: "))
-            .map_or(0, |length| length.parse().unwrap_or(0));
-        lines.read_exact(&mut vec![0; length])?;
-        if head.starts_with("GET /v1/kv/") {
-            // When the test is over, nothing receives this any more.
-            let _ = read.send(());
-            trick.play(&mut stream)?;
-        } else {
-            stream.write_all(polite(&head).as_bytes())?;
-        }
-    }
-}
-
 /// Returns a correct answer to any other request.
-fn polite(head: &str) -> String {
+fn polite(path: &str) -> String {
     const SESSION: &str = "11111111-1111-4111-8111-111111111111";
     let session =
         format!(r#"{{"ID":"{SESSION}","Name":"n","Node":"web1","LockDelay":1000000000}}"#);
-    let path = head.split(' ').nth(1).unwrap_or_default();
     if path.starts_with("/v1/session/create") {
         whole(200, &session)
     } else if path.starts_with("/v1/session/destroy") {

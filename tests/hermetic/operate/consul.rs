@@ -2,18 +2,17 @@
 //! change anything.
 
 use std::collections::BTreeMap;
-use std::io::{BufReader, Write};
-use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Command, Output};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
+use vip_base::lock::lock;
 use vip_store::consul::lock::LOCK_FLAG;
 
-use crate::http::read_request;
+use crate::http::{Answer, Request, Server, response};
 
 /// What Consul has.
 #[derive(Default)]
@@ -134,17 +133,9 @@ struct Log {
 
 impl Consul {
     pub(super) fn with(content: Content) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
         let log = Arc::<Mutex<Log>>::default();
         let writing = Arc::clone(&log);
-        let content = Arc::new(content);
-        std::thread::spawn(move || {
-            for stream in listener.incoming().flatten() {
-                let (log, content) = (Arc::clone(&writing), Arc::clone(&content));
-                std::thread::spawn(move || serve(&stream, &content, &log));
-            }
-        });
+        let url = Server::start(move |request| respond(&request, &content, &writing)).url();
         Self { url, log }
     }
 
@@ -159,8 +150,7 @@ impl Consul {
     }
 
     fn log(&self) -> Log {
-        let log = self.log.lock().unwrap_or_else(PoisonError::into_inner);
-        log.clone()
+        lock(&self.log).clone()
     }
 
     /// Prepares a command that uses the files of a folder, and finds no daemon.
@@ -179,28 +169,16 @@ impl Consul {
     }
 }
 
-fn serve(stream: &TcpStream, content: &Content, log: &Mutex<Log>) -> std::io::Result<()> {
-    let mut reader = BufReader::new(stream);
-    loop {
-        let Some((first, body)) = read_request(&mut reader)? else {
-            return Ok(());
-        };
-        let path = first.split([' ', '?']).nth(1).unwrap().to_owned();
-        let answer = content.answer(&path, &body);
-        let mut log = log.lock().unwrap_or_else(PoisonError::into_inner);
-        log.paths.push(path);
-        let (status, answer) = match answer {
-            Ok(answer) => ("200 OK", answer.to_string()),
-            Err(key) => {
-                log.changes.push(key);
-                ("403 Forbidden", "Permission denied".to_owned())
-            }
-        };
-        drop(log);
-        write!(
-            { stream },
-            "HTTP/1.1 {status}\r\nX-Consul-Index: 7\r\nContent-Length: {}\r\n\r\n{answer}",
-            answer.len()
-        )?;
-    }
+fn respond(request: &Request, content: &Content, log: &Mutex<Log>) -> Answer {
+    let answer = content.answer(request.path(), &request.body);
+    let mut log = lock(log);
+    log.paths.push(request.path().to_owned());
+    let (status, body) = match answer {
+        Ok(answer) => (200, answer.to_string()),
+        Err(key) => {
+            log.changes.push(key);
+            (403, "Permission denied".to_owned())
+        }
+    };
+    Answer::Text(response(status, &["X-Consul-Index: 7"], &body))
 }

@@ -1,8 +1,6 @@
 //! A Consul that contains what the released version wrote, and records what it receives.
 
-use std::io::{BufReader, Write};
-use std::net::{TcpListener, TcpStream};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -11,7 +9,7 @@ use vip_store::access::{Access, Endpoint};
 use vip_store::consul::Client;
 
 use super::KEY;
-use crate::http::read_request;
+use crate::http::{Answer, Request, Server, response};
 
 /// The server. Its threads end with the process.
 pub(super) struct Consul {
@@ -29,17 +27,9 @@ impl Consul {
                 entry["Value"] = text.into();
             }
         }
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
         let told = Arc::<Mutex<Vec<Value>>>::default();
-        let (sample, telling) = (Arc::new(sample), Arc::clone(&told));
-        std::thread::spawn(move || {
-            for stream in listener.incoming().flatten() {
-                let (sample, told) = (Arc::clone(&sample), Arc::clone(&telling));
-                // At the end of every test the client disconnects, so errors are ignored.
-                std::thread::spawn(move || serve(&stream, &sample, &told));
-            }
-        });
+        let telling = Arc::clone(&told);
+        let url = Server::start(move |request| respond(&request, &sample, &telling)).url();
         let access = Access::plain(vec![Endpoint::Http(url.parse().unwrap())]);
         Self {
             client: Client::new(&access).unwrap(),
@@ -81,32 +71,18 @@ impl Consul {
     }
 }
 
-fn serve(stream: &TcpStream, sample: &Value, told: &Mutex<Vec<Value>>) -> std::io::Result<()> {
-    let mut reader = BufReader::new(stream);
-    loop {
-        let Some((first, body)) = read_request(&mut reader)? else {
-            return Ok(());
-        };
-        if let Ok(body) = serde_json::from_slice(&body) {
-            told.lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .push(body);
-        }
-        let path = first.split(' ').nth(1).unwrap_or_default();
-        let nothing = json!({ "Results": [], "Errors": null });
-        let answer = match path.split('?').next().unwrap_or_default() {
-            path if path == format!("/v1/kv/{KEY}") => &sample["key"],
-            path if path == format!("/v1/kv/{KEY}/") => &sample["below"],
-            "/v1/kv/vip-elector/drain/" => &sample["host_drains"],
-            "/v1/session/list" => &sample["sessions"],
-            "/v1/health/service/vip-elector" => &sample["services"],
-            _ => &nothing,
-        };
-        let answer = answer.to_string();
-        let head = format!(
-            "HTTP/1.1 200 OK\r\nX-Consul-Index: 27\r\nContent-Length: {}\r\n\r\n",
-            answer.len()
-        );
-        (&*stream).write_all(format!("{head}{answer}").as_bytes())?;
+fn respond(request: &Request, sample: &Value, told: &Mutex<Vec<Value>>) -> Answer {
+    if let Ok(body) = serde_json::from_slice(&request.body) {
+        told.lock().unwrap().push(body);
     }
+    let nothing = json!({ "Results": [], "Errors": null });
+    let answer = match request.path() {
+        path if path == format!("/v1/kv/{KEY}") => &sample["key"],
+        path if path == format!("/v1/kv/{KEY}/") => &sample["below"],
+        "/v1/kv/vip-elector/drain/" => &sample["host_drains"],
+        "/v1/session/list" => &sample["sessions"],
+        "/v1/health/service/vip-elector" => &sample["services"],
+        _ => &nothing,
+    };
+    Answer::Text(response(200, &["X-Consul-Index: 27"], &answer.to_string()))
 }

@@ -11,7 +11,7 @@ mod health;
 mod host;
 mod layout;
 mod order;
-mod pki;
+pub mod pki;
 mod place;
 mod promise;
 mod proxy;

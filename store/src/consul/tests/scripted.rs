@@ -1,13 +1,18 @@
 //! A server that does the same to every connection, for tests of what a network or a broken agent
 //! can do.
 
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+#[path = "../../../../tests/hermetic/http.rs"]
+#[expect(dead_code, reason = "these tests do not look at the path of a request")]
+mod http;
+
+use std::io::{self, Write};
+use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use vip_base::lock::lock;
 
+use self::http::Answer;
 use crate::access::{Access, Endpoint};
 
 /// Returns access to these URLs, without secrets or other settings.
@@ -22,10 +27,7 @@ pub(in crate::consul) fn access(endpoints: &[String]) -> Access {
 
 /// Returns a complete HTTP answer.
 pub(in crate::consul) fn answer(status: u16, body: &str) -> String {
-    format!(
-        "HTTP/1.1 {status} x\r\nContent-Length: {}\r\n\r\n{body}",
-        body.len()
-    )
+    http::response(status, &[], body)
 }
 
 /// What a [`Server`] does with each connection.
@@ -49,35 +51,43 @@ pub(in crate::consul) enum Behavior {
 /// client's connections.
 pub(in crate::consul) struct Server {
     pub(in crate::consul) address: SocketAddr,
+    server: http::Server,
     seen: Arc<Seen>,
 }
 
 #[derive(Default)]
 struct Seen {
-    connections: AtomicUsize,
     requests: AtomicUsize,
     head: Mutex<String>,
 }
 
 impl Server {
     pub(in crate::consul) fn start(behavior: Behavior) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap();
         let seen = Arc::new(Seen::default());
         let serving = Arc::clone(&seen);
-        std::thread::spawn(move || {
-            for stream in listener.incoming() {
-                let (seen, behavior) = (Arc::clone(&serving), behavior.clone());
-                seen.connections.fetch_add(1, Ordering::SeqCst);
-                // An error only means that the client has gone away, which is how many tests end.
-                std::thread::spawn(move || serve(stream?, &seen, behavior));
+        let server = http::Server::start(move |request| {
+            if request.is_tls {
+                return Answer::Text(String::new());
+            }
+            *lock(&serving.head) = request.head;
+            serving.requests.fetch_add(1, Ordering::SeqCst);
+            match behavior.clone() {
+                Behavior::Silence => Answer::Text(String::new()),
+                Behavior::Hold(text) | Behavior::KeepAlive(text) => Answer::Text(text),
+                Behavior::Answer(text) => Answer::Last(text),
+                Behavior::Endless => Answer::Stream(Box::new(endless)),
+                Behavior::Reset => Answer::CLOSE,
             }
         });
-        Self { address, seen }
+        Self {
+            address: server.address,
+            server,
+            seen,
+        }
     }
 
     pub(in crate::consul) fn url(&self) -> String {
-        format!("http://{}", self.address)
+        self.server.url()
     }
 
     pub(in crate::consul) fn requests(&self) -> usize {
@@ -85,7 +95,7 @@ impl Server {
     }
 
     pub(in crate::consul) fn connections(&self) -> usize {
-        self.seen.connections.load(Ordering::SeqCst)
+        self.server.connections()
     }
 
     pub(in crate::consul) fn last_head(&self) -> String {
@@ -93,32 +103,10 @@ impl Server {
     }
 }
 
-fn serve(mut stream: TcpStream, seen: &Seen, behavior: Behavior) -> std::io::Result<()> {
+fn endless(stream: &mut TcpStream) -> io::Result<()> {
+    stream.write_all(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")?;
+    let chunk = format!("10000\r\n{}\r\n", " ".repeat(0x10000));
     loop {
-        let mut head = Vec::new();
-        let mut byte = [0];
-        while !head.ends_with(b"\r\n\r\n") {
-            if stream.read(&mut byte)? == 0 {
-                return Ok(());
-            }
-            head.push(byte[0]);
-        }
-        *lock(&seen.head) = String::from_utf8_lossy(&head).into_owned();
-        seen.requests.fetch_add(1, Ordering::SeqCst);
-        match &behavior {
-            Behavior::Silence => {}
-            Behavior::Hold(text) | Behavior::KeepAlive(text) => {
-                stream.write_all(text.as_bytes())?
-            }
-            Behavior::Answer(text) => return stream.write_all(text.as_bytes()),
-            Behavior::Endless => {
-                stream.write_all(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")?;
-                let chunk = format!("10000\r\n{}\r\n", " ".repeat(0x10000));
-                loop {
-                    stream.write_all(chunk.as_bytes())?;
-                }
-            }
-            Behavior::Reset => return Ok(()),
-        }
+        stream.write_all(chunk.as_bytes())?;
     }
 }

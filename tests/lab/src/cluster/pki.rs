@@ -1,4 +1,4 @@
-//! Applier: a certificate authority for the agents of one cluster, and their certificate, made by
+//! Applier: a certificate authority for the agents of one cluster, and their certificates, made by
 //! `consul tls`.
 
 use std::io;
@@ -8,11 +8,20 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 /// The file with the authority's certificate, in the cluster's directory.
-pub(super) const CA: &str = "consul-agent-ca.pem";
+pub const CA: &str = "consul-agent-ca.pem";
 
-/// Creates the authority and a certificate in `directory`. All agents share this certificate.
-pub(super) fn make(consul: &Path, directory: &Path) -> io::Result<()> {
-    for arguments in [["ca", "create"].as_slice(), &["cert", "create", "-server"]] {
+/// Creates the authority in `directory`, with one certificate that all agents share, and one for a
+/// client.
+///
+/// # Errors
+///
+/// When `consul tls` cannot be run, or fails.
+pub fn make(consul: &Path, directory: &Path) -> io::Result<()> {
+    for arguments in [
+        ["ca", "create"].as_slice(),
+        &["cert", "create", "-server"],
+        &["cert", "create", "-client"],
+    ] {
         let output = Command::new(consul)
             .arg("tls")
             .args(arguments)
@@ -26,15 +35,21 @@ pub(super) fn make(consul: &Path, directory: &Path) -> io::Result<()> {
     Ok(())
 }
 
+/// Returns the part of an agent's configuration that names the files which [`make`] has created in
+/// `directory`.
+pub fn files(directory: &Path) -> Value {
+    json!({
+        "ca_file": directory.join(CA),
+        "cert_file": directory.join("dc1-server-consul-0.pem"),
+        "key_file": directory.join("dc1-server-consul-0-key.pem"),
+    })
+}
+
 /// Returns the TLS part of an agent's configuration. `host` is the directory of the agent's host.
 /// Clients need no certificate.
 pub(super) fn configuration(host: &Path, port: u16) -> Value {
-    let file = |name: &str| host.join("..").join(name);
-    json!({
-        "ports": { "https": port },
-        "verify_incoming": false,
-        "ca_file": file(CA),
-        "cert_file": file("dc1-server-consul-0.pem"),
-        "key_file": file("dc1-server-consul-0-key.pem"),
-    })
+    let mut configuration = files(&host.join(".."));
+    configuration["ports"] = json!({ "https": port });
+    configuration["verify_incoming"] = false.into();
+    configuration
 }
