@@ -14,11 +14,7 @@ const OLDEST_GLIBC: &str = "2.17";
 /// Builds the program in the same way as `cargo build --release`, and returns its path. What that
 /// has built is not built again.
 pub fn for_this_machine() -> anyhow::Result<PathBuf> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    tool::watch(
-        Command::new(cargo).arg("build").args(arguments()),
-        "a Rust toolchain",
-    )?;
+    tool::watch(cargo().arg("build").args(arguments()), "a Rust toolchain")?;
     // This command is an example, and was built with the same profile: in `examples/`, beside the
     // daemon.
     let own = std::env::current_exe().context("cannot find this command's own program")?;
@@ -42,6 +38,19 @@ pub fn portable() -> anyhow::Result<PathBuf> {
         "`pip install cargo-zigbuild`, in a virtual environment whose bin/ is in PATH",
     )?;
     Ok(directory.join(target).join("release/vip-elector"))
+}
+
+/// Returns Cargo without the variables by which the outer one describes this package. ring's build script watches
+/// them, so ring and all that needs it would be compiled again.
+pub fn cargo() -> Command {
+    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    for (name, _) in std::env::vars_os() {
+        let name = name.to_string_lossy();
+        if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
+            cargo.env_remove(&*name);
+        }
+    }
+    cargo
 }
 
 fn arguments() -> [String; 5] {

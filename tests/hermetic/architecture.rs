@@ -38,17 +38,28 @@ fn sources(under: &str) -> Vec<(PathBuf, String)> {
     found
 }
 
-/// Returns the packages that a package of this workspace is built from, directly or not.
-fn dependencies(package: &str) -> BTreeSet<String> {
+/// Returns what Cargo prints about this workspace.
+fn cargo(arguments: &[&str]) -> String {
     let asked = Command::new(env!("CARGO"))
-        .args(["tree", "--offline", "--edges=normal", "--prefix=none"])
-        .args(["--package", package, "--manifest-path"])
+        .args(arguments)
+        .args(["--offline", "--manifest-path"])
         .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml"))
         .output()
         .unwrap();
     let said = String::from_utf8_lossy(&asked.stderr);
     assert!(asked.status.success(), "{said}");
-    let tree = String::from_utf8(asked.stdout).unwrap();
+    String::from_utf8(asked.stdout).unwrap()
+}
+
+/// Returns the packages that a package of this workspace is built from, directly or not.
+fn dependencies(package: &str) -> BTreeSet<String> {
+    let tree = cargo(&[
+        "tree",
+        "--edges=normal",
+        "--prefix=none",
+        "--package",
+        package,
+    ]);
     let names = tree.lines().skip(1).filter_map(|it| it.split(' ').next());
     names.map(str::to_owned).collect()
 }
@@ -250,31 +261,43 @@ fn every_library_has_one_home() {
     only("clap", &["src/cli", "src/main.rs"]);
 }
 
+#[derive(serde::Deserialize)]
+struct Metadata {
+    packages: Vec<Package>,
+}
+
+#[derive(serde::Deserialize)]
+struct Package {
+    name: String,
+    targets: Vec<Target>,
+}
+
+#[derive(serde::Deserialize)]
+struct Target {
+    name: String,
+    kind: Vec<String>,
+}
+
+fn metadata() -> Metadata {
+    serde_json::from_str(&cargo(&["metadata", "--no-deps", "--format-version=1"])).unwrap()
+}
+
+/// Otherwise no command of the README would run it, and neither would CI.
+#[test]
+fn every_test_binary_is_in_one_tier() {
+    let aliases = include_str!("../../.cargo/config.toml").split(" --test ");
+    let names = aliases.skip(1).filter_map(|it| it.split([' ', '"']).next());
+    let mut named = Vec::from_iter(names);
+    named.sort_unstable();
+    let targets = metadata().packages.into_iter().flat_map(|it| it.targets);
+    let tests = targets.filter(|it| it.kind == ["test"]).map(|it| it.name);
+    assert_eq!(named, Vec::from_iter(BTreeSet::from_iter(tests)));
+}
+
 /// `cargo install --git URL` refuses a repository in which several packages have programs.
 #[test]
 fn only_one_package_has_a_program_to_install() {
-    #[derive(serde::Deserialize)]
-    struct Metadata {
-        packages: Vec<Package>,
-    }
-    #[derive(serde::Deserialize)]
-    struct Package {
-        name: String,
-        targets: Vec<Target>,
-    }
-    #[derive(serde::Deserialize)]
-    struct Target {
-        kind: Vec<String>,
-    }
-    let asked = Command::new(env!("CARGO"))
-        .args(["metadata", "--no-deps", "--offline", "--format-version=1"])
-        .arg("--manifest-path")
-        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml"))
-        .output()
-        .unwrap();
-    let said = String::from_utf8_lossy(&asked.stderr);
-    assert!(asked.status.success(), "{said}");
-    let metadata: Metadata = serde_json::from_slice(&asked.stdout).unwrap();
+    let metadata = metadata();
     assert!(metadata.packages.len() > 4);
     let is_program = |target: &Target| target.kind.iter().any(|kind| kind == "bin");
     let installed = metadata

@@ -1,7 +1,7 @@
 //! Applier: builds the daemon.
 
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use anyhow::Context;
 
@@ -28,14 +28,14 @@ pub(super) enum Profile {
 
 /// Builds the daemon and returns its path. Messages of cargo go to standard error.
 pub(super) fn daemon(profile: Profile) -> anyhow::Result<PathBuf> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let profile = match profile {
-        Profile::Development => "dev",
-        Profile::Release => "release",
+    let profile: &[&str] = match profile {
+        // With this package, the libraries have the same features as when this command was built.
+        Profile::Development => &["--package", "vip-lab"],
+        Profile::Release => &["--release"],
     };
-    let output = Command::new(cargo)
+    let output = vip_pack::program::cargo()
         .args(["build", "--package", "vip-elector", "--bin", "vip-elector"])
-        .args(["--profile", profile])
+        .args(profile)
         .arg("--message-format=json-render-diagnostics")
         .arg("--manifest-path")
         .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/../../Cargo.toml"))
