@@ -1,5 +1,6 @@
 //! Consul, as the tests of every store need it.
 
+use vip_store::admin::Admin;
 use vip_store::consul::{Client, ConsulConnection};
 
 use crate::access;
@@ -15,6 +16,10 @@ impl Server for Agent {
 
     fn connect(&self) -> ConsulConnection {
         ConsulConnection::new(Client::new(&access(&[self.url()])).unwrap())
+    }
+
+    fn admin(&self) -> impl Admin {
+        self.connect().client().clone()
     }
 
     fn put(&self, key: &str, value: &str) {

@@ -6,6 +6,8 @@
 pub(crate) mod calls;
 #[path = "suite/locks.rs"]
 mod locks;
+#[path = "suite/operators.rs"]
+mod operators;
 #[path = "suite/sharing.rs"]
 mod sharing;
 
@@ -14,6 +16,7 @@ use std::time::{Duration, SystemTime};
 
 use libtest_mimic::Trial;
 use vip_core::election::note::PreviousSession;
+use vip_store::admin::Admin;
 use vip_store::connection::{BindingSettings, Connection, Published};
 
 /// A real server that one test has to itself. It ends when it is dropped.
@@ -25,6 +28,9 @@ pub(crate) trait Server: Sized + 'static {
 
     /// Returns a new connection, as another process would have it.
     fn connect(&self) -> Self::Connection;
+
+    /// Returns the store as a command sees it.
+    fn admin(&self) -> impl Admin;
 
     /// Writes a key, as an operator would with the store's own tool.
     fn put(&self, key: &str, value: &str);
@@ -51,6 +57,9 @@ pub(crate) fn trials<S: Server>() -> Vec<Trial> {
         locks::only_the_holder_hands_over_and_only_to_a_candidate,
         locks::a_list_of_voters_changes_only_with_its_lock,
         locks::a_request_for_a_switchover_is_not_overwritten,
+        operators::an_operator_sees_the_leader_and_the_candidates,
+        operators::two_hosts_are_not_drained_in_favour_of_each_other,
+        operators::a_forced_failover_changes_only_the_lock_that_was_seen,
         sharing::groups_share_a_session_and_leave_it_alone,
         sharing::one_that_is_refused_leaves_the_others_alone,
         sharing::a_folder_is_watched_for_all_its_groups,
