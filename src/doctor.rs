@@ -32,7 +32,7 @@ use self::report::{Findings, Report};
 #[doc(hidden)]
 pub use crate::compat::doctor_group as group;
 use crate::config::{Config, ProbeTarget, Problems};
-use crate::daemon::store::{self, AccessError};
+use crate::daemon::store::{self, AccessError, AdminClient};
 use crate::daemon::{OpenFiles, terms};
 use crate::status::GroupReport;
 
@@ -60,6 +60,17 @@ pub enum Error {
     Runtime(#[source] io::Error),
 }
 
+/// Does the same as `run_with`, with the store of the configuration. Released versions have exported it.
+#[doc(hidden)]
+pub fn run(
+    config: &Config,
+    mistakes: Option<&Problems>,
+    host_name: &str,
+    user: Option<(u32, u32)>,
+) -> Result<Report, Error> {
+    run_with(store::client(config), config, mistakes, host_name, user)
+}
+
 /// Checks everything that a daemon with this configuration depends on. `mistakes` are the problems of the files
 /// that the configuration leaves out. `user` is the user and the group
 /// of the daemon that has named the configuration, if one has: its health command runs as that user.
@@ -67,7 +78,8 @@ pub enum Error {
 /// # Errors
 ///
 /// When the checks cannot even start.
-pub fn run(
+pub(crate) fn run_with(
+    store: Result<AdminClient, AccessError>,
     config: &Config,
     mistakes: Option<&Problems>,
     host_name: &str,
@@ -78,7 +90,7 @@ pub fn run(
         .enable_all()
         .build()
         .map_err(Error::Runtime)?;
-    let client = store::client(config)?;
+    let client = store?;
     let facts = runtime.block_on(gather::look(config, &client, host_name));
     runtime.shutdown_background();
     let health = gather::health::look(config, &facts.host, user).map_err(Error::Runtime)?;

@@ -6,6 +6,7 @@
 
 pub mod cli;
 pub mod clients;
+pub mod commands;
 mod compat;
 pub mod config;
 pub mod daemon;

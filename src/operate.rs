@@ -202,12 +202,24 @@ impl Error {
     }
 }
 
+/// Does the same as `run_with`, with the store of the configuration. Released versions have exported it.
+#[doc(hidden)]
+pub fn run(
+    config: &Config,
+    mistakes: Option<&Problems>,
+    order: &OperatorCommand,
+    place: &CommandContext<'_>,
+) -> Result<bool, Error> {
+    run_with(store::client(config), config, mistakes, order, place)
+}
+
 /// Carries out a command. Returns whether all is well: for `status`, whether each group has a
 /// leader. `mistakes` are the problems of the files that the configuration leaves out.
 ///
 /// # Errors
 /// When the command cannot be carried out, or was not carried out in time.
-pub fn run(
+pub(crate) fn run_with(
+    store: Result<impl Admin, AccessError>,
     config: &Config,
     mistakes: Option<&Problems>,
     order: &OperatorCommand,
@@ -235,7 +247,7 @@ pub fn run(
     }
     let operator = Operator {
         inspector: Inspector {
-            client: store::client(config)?,
+            client: store?,
             directories,
         },
         groups: &groups,

@@ -254,7 +254,7 @@ fn every_library_has_one_home() {
         "reqwest",
         &["src/consul", "store/src/names.rs", "src/health/url.rs"],
     );
-    only("anyhow", &["src/main.rs"]);
+    only("anyhow", &["src/commands"]);
     only("httparse", &["src/status/http.rs"]);
     only("caps", &["src/process/privileges.rs"]);
     only("serde_yaml", &["src/config"]);

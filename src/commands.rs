@@ -1,0 +1,73 @@
+//! Runs what the command line asks for, and gives it its configuration.
+//!
+//! The daemon, `check-config` and `acl-policy` use only what was typed: `typed.rs`. `doctor` and the commands of
+//! operators may use the settings of a running daemon instead. `target.rs` gives them their configuration and their store.
+
+mod check;
+mod examine;
+mod key_alone;
+mod operator;
+mod serve;
+mod target;
+mod typed;
+
+use std::process::ExitCode;
+
+use anyhow::Context;
+
+pub use self::serve::tell_systemd;
+use crate::cli::{self, Cli, Command, output};
+use crate::config::Problems;
+use crate::operate::{self, Reload, SettingsError};
+use crate::process::privileges;
+
+/// Runs the command, or the daemon if there is none.
+///
+/// # Errors
+/// Why the command has failed, or the daemon has not started. A daemon that has started logs its errors.
+pub fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
+    privileges::conceal_memory()?;
+    if cli.command.is_some() {
+        crate::daemon::unblock_hangup()?;
+    }
+    let host_name = typed::host_name()?;
+    match cli.command {
+        None => serve::run(cli, host_name),
+        Some(Command::CheckConfig) => print(&check::description(cli, &host_name)?),
+        Some(Command::AclPolicy) => print(&check::acl_policy(cli, &host_name)?),
+        Some(Command::Reload) => print(&Reload::find(cli)?.run()?),
+        Some(Command::Doctor) => examine::run(cli, &host_name),
+        Some(Command::Status) if !(cli.flags.json || cli.flags.watch || cli.flags.open) => {
+            operator::show_status(cli, &host_name)
+        }
+        Some(
+            Command::Status
+            | Command::Switchover
+            | Command::Failover
+            | Command::Drain
+            | Command::Resume
+            | Command::Rebalance,
+        ) => operator::run(cli, &host_name),
+    }
+}
+
+/// Returns the exit status for an error of [`run`].
+pub fn exit_code(error: &anyhow::Error) -> ExitCode {
+    match error.downcast_ref::<privileges::Error>() {
+        Some(privileges::Error::Missing(_)) => return cli::EXIT_NO_PERMISSION.into(),
+        Some(privileges::Error::Caps(_) | privileges::Error::Refused { .. }) | None => {}
+    }
+    let is_no_group = matches!(
+        error.downcast_ref::<operate::Error>(),
+        Some(operate::Error::NoSuchGroup(_))
+    );
+    if is_no_group || error.is::<Problems>() || error.is::<SettingsError>() {
+        return cli::EXIT_USAGE.into();
+    }
+    ExitCode::FAILURE
+}
+
+fn print(text: &str) -> anyhow::Result<ExitCode> {
+    output::print(text).context("printing the result")?;
+    Ok(ExitCode::SUCCESS)
+}

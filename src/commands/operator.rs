@@ -1,0 +1,119 @@
+//! `status`, `switchover`, `failover`, `drain`, `resume` and `rebalance`: turns their flags into an order for [`operate`].
+
+use std::io::{self, IsTerminal, Write};
+use std::process::ExitCode;
+
+use super::target::{self, Purpose, Target, explain};
+use super::{exit_code, print, typed};
+use crate::cli::style::Style;
+use crate::cli::{Cli, Command};
+use crate::operate::{self, CommandContext, Consent, OperatorCommand, Settings, StatusOptions};
+
+/// Runs a command on the groups that were typed, or on those of this host's daemon.
+pub(super) fn run(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
+    carry_out(&Settings::of(&typed::arguments(), cli.clone())?, host_name)
+}
+
+/// Shows the state of the groups; those of all daemons of this host if it is not said which one is meant.
+pub(super) fn show_status(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
+    let each = Settings::of_each(&typed::arguments(), cli)?;
+    if each.is_empty() {
+        return run(cli, host_name);
+    }
+    let mut worst = ExitCode::SUCCESS;
+    for (number, settings) in each.iter().enumerate() {
+        if number > 0 {
+            print("\n")?;
+        }
+        let code = carry_out(settings, host_name).unwrap_or_else(|error| {
+            let _ = writeln!(io::stderr(), "vip-elector: {error:#}");
+            exit_code(&error)
+        });
+        if code != ExitCode::SUCCESS {
+            worst = code;
+        }
+    }
+    Ok(worst)
+}
+
+fn carry_out(settings: &Settings, host_name: &str) -> anyhow::Result<ExitCode> {
+    let cli = &settings.cli;
+    let order = order(cli);
+    let found = target::find(settings, Purpose::Operate, host_name)?;
+    if cli.flags.open {
+        operate::open_page(found.map_err(explain)?.config.listen)?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let user = std::env::var("SUDO_USER").or_else(|_| std::env::var("USER"));
+    let place = CommandContext {
+        terminal: io::stdout().is_terminal(),
+        style: Style::of_output(),
+        consent: match io::stdin().is_terminal() && io::stdout().is_terminal() {
+            _ if cli.flags.force => Consent::Given,
+            _ if cli.flags.unless_last => Consent::Refused,
+            true => Consent::ToBeAsked,
+            false => Consent::Assumed,
+        },
+        has_daemon: settings.has_daemon(),
+        who: &format!("{}@{host_name}", user.as_deref().unwrap_or("root")),
+    };
+    let well = match (found, &order) {
+        (
+            Ok(Target {
+                config,
+                mistakes,
+                store,
+            }),
+            _,
+        ) => operate::run_with(store, &config, mistakes.as_ref(), &order, &place)?,
+        // A daemon of an earlier version does not say which files it has in force.
+        (Err(problems), OperatorCommand::Status(wanted)) if settings.has_daemon() => {
+            let why = format!(
+                "the configuration of the running daemon cannot be read again:\n{problems}"
+            );
+            operate::status_without_configuration(settings.reports(), &why, wanted, &place)?
+        }
+        (Err(problems), _) if settings.has_daemon() => {
+            let why = "the daemon goes on with the configuration that it has read before; correct the file, or name \
+                       only the group with --trigger-key";
+            return Err(anyhow::Error::from(problems).context(why));
+        }
+        (Err(problems), _) => return Err(explain(problems)),
+    };
+    Ok(match well {
+        true => ExitCode::SUCCESS,
+        false => ExitCode::FAILURE,
+    })
+}
+
+/// Returns what a command for operators is to do.
+fn order(cli: &Cli) -> OperatorCommand {
+    let (to, host, groups) = (&cli.flags.to, cli.names.first(), cli.groups().to_vec());
+    match cli.command {
+        Some(Command::Switchover) => OperatorCommand::Switchover {
+            to: to.as_ref().or(host).cloned(),
+            groups,
+        },
+        Some(Command::Failover) => OperatorCommand::Failover {
+            groups,
+            force: cli.flags.force,
+        },
+        Some(Command::Drain) => OperatorCommand::Drain(host.cloned()),
+        Some(Command::Resume) => OperatorCommand::Resume(host.cloned()),
+        Some(Command::Rebalance) => OperatorCommand::Rebalance,
+        Some(
+            Command::Status
+            | Command::CheckConfig
+            | Command::AclPolicy
+            | Command::Doctor
+            | Command::Reload,
+        )
+        | None => OperatorCommand::Status(StatusOptions {
+            groups,
+            list: cli.flags.list,
+            json: cli.flags.json,
+            watch: cli.flags.watch,
+            wide: cli.flags.wide,
+        }),
+    }
+}

@@ -1,0 +1,72 @@
+//! No command: restricts the process, starts the log, and runs the daemon.
+
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use anyhow::Context;
+
+use super::typed::{self, load};
+use crate::cli::Cli;
+use crate::config::Config;
+use crate::process::privileges;
+use crate::systemd::Systemd;
+use crate::{daemon, logging};
+
+/// Reports to systemd why the daemon has not started, or ends.
+pub fn tell_systemd(why: &str) {
+    Systemd::find(|name| std::env::var_os(name)).tell_failure(why);
+}
+
+/// Runs the daemon until it ends. Only what fails before the log is set up is returned as an error.
+pub(super) fn run(cli: &Cli, host_name: String) -> anyhow::Result<ExitCode> {
+    let config = load(cli, &host_name)?.without_description();
+    privileges::restrict(config.manage_vip)?;
+    daemon::set_up_heap(&config);
+    let logging = logging::init(&config.log).context(
+        "starting the thread that writes the log; let this process have more tasks (TasksMax=, ulimit -u)",
+    )?;
+    for warning in &config.warnings {
+        tracing::warn!("{warning}");
+    }
+    if cli.ignored > 0 {
+        tracing::warn!(
+            arguments = cli.ignored,
+            "the last arguments are ignored, from a word on that is neither a flag nor a command; take them out"
+        );
+    }
+    let again = cli.clone();
+    let reread = move || Ok(reload(&again, &host_name)?.without_description());
+    let ended = daemon::run(config, Arc::new(reread), logging.clone());
+    let code = match ended {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            let error = anyhow::Error::from(error);
+            tell_systemd(&format!("{error:#}"));
+            // Once the log is set up, errors are logged and not printed.
+            tracing::error!(target: logging::FATAL, "{error:#}");
+            ExitCode::FAILURE
+        }
+    };
+    logging.settle();
+    Ok(code)
+}
+
+/// Loads the configuration again with the host name from the start of the process, because
+/// vip-manager also keeps that name.
+fn reload(cli: &Cli, host_name: &str) -> anyhow::Result<Config> {
+    let config = load(cli, host_name)?;
+    let now = typed::host_name()?;
+    let values = |config: &Config| {
+        let groups = config.groups.iter();
+        groups
+            .map(|group| group.trigger_value.clone())
+            .collect::<Vec<_>>()
+    };
+    if now != host_name && load(cli, &now).is_ok_and(|other| values(&other) != values(&config)) {
+        tracing::warn!(
+            "this host is called {now} by now, and goes on as {host_name} here; restart vip-elector, and vip-manager where it \
+             runs beside it, for both to take the new name"
+        );
+    }
+    Ok(config)
+}

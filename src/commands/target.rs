@@ -1,0 +1,74 @@
+//! Applier: gives a command its configuration and its store, from what was typed or from a running daemon.
+
+use std::fs;
+use std::path::Path;
+
+use super::key_alone::KeyAlone;
+use super::typed;
+use crate::config::{self, Config, Problems};
+use crate::daemon::store::{self, AccessError, AdminClient};
+use crate::operate::{self, Settings};
+use crate::process::privileges;
+
+/// What a command wants the configuration for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// To judge this host. The files count as they are now, and so do the addresses in them.
+    Examine,
+    /// To look at groups or move them, from any host. What the daemon has in force counts, if its files have been edited.
+    Operate,
+}
+
+/// What a command works on.
+pub(super) struct Target {
+    /// The groups that can be used.
+    pub(super) config: Config,
+    /// The problems of the files that `config` leaves out.
+    pub(super) mistakes: Option<Problems>,
+    /// The store, to which nothing has been sent yet. An error only ends a command that needs the store.
+    pub(super) store: Result<AdminClient, AccessError>,
+}
+
+/// Returns the target of a command, or the problems of a configuration of which nothing can be used. `settings` say which
+/// daemon the command is about, if any.
+///
+/// # Errors
+/// When this process cannot read files with the rights of that daemon.
+pub(super) fn find(
+    settings: &Settings,
+    purpose: Purpose,
+    host_name: &str,
+) -> Result<Result<Target, Problems>, privileges::Error> {
+    let mut cli = settings.cli.clone();
+    let (key, networks) = match purpose {
+        Purpose::Examine => (KeyAlone::default(), config::networks()),
+        Purpose::Operate => {
+            // These commands hold no address, and the interface may not exist on this host.
+            cli.flags.manage_vip = Some("false".to_owned());
+            (KeyAlone::take(&mut cli), Vec::new())
+        }
+    };
+    let read = |path: &Path| key.read(path).map_or_else(|| fs::read(path), Ok);
+    let environment = |name: &str| settings.environment(name).filter(|_| !key.hides(name));
+    let sources = typed::sources(host_name, &environment, &read, &networks);
+    let mut loaded = settings.reading(|| config::load_usable(&cli, &sources))?;
+    if purpose == Purpose::Operate {
+        let mistakes = loaded.as_ref().map_or_else(Some, |(_, some)| some.as_ref());
+        let typed = typed::arguments();
+        let in_force = operate::configuration_in_force(settings, &typed, &cli, &sources, mistakes);
+        loaded = in_force.map_or(loaded, |config| Ok((config, None)));
+    }
+    Ok(loaded.map(|(config, mistakes)| Target {
+        store: store::client(&config),
+        config,
+        mistakes,
+    }))
+}
+
+/// Adds that no daemon runs whose settings could be used, if a file is missing.
+pub(super) fn explain(problems: Problems) -> anyhow::Error {
+    match problems.lack_a_file() {
+        true => anyhow::Error::from(problems).context(operate::why_none_runs()),
+        false => problems.into(),
+    }
+}

@@ -1,0 +1,47 @@
+//! Applier: loads the configuration that the command line and the environment of this process name.
+
+use std::ffi::OsString;
+use std::io;
+use std::net::Ipv4Addr;
+use std::path::Path;
+
+use anyhow::Context;
+use nix::net::if_::if_nametoindex;
+
+use crate::cli::Cli;
+use crate::config::{self, Config, Problems, Sources};
+
+/// Loads the whole configuration, without asking a running daemon.
+pub(super) fn load(cli: &Cli, host_name: &str) -> Result<Config, Problems> {
+    let read = |path: &Path| std::fs::read(path);
+    let networks = config::networks();
+    let sources = sources(host_name, &config::process_environment, &read, &networks);
+    config::load(cli, &sources)
+}
+
+/// Returns the command line of this process.
+pub(super) fn arguments() -> Vec<OsString> {
+    std::env::args_os().collect()
+}
+
+pub(super) fn host_name() -> anyhow::Result<String> {
+    let name = nix::unistd::gethostname().context("asking for the host name")?;
+    Ok(name.to_string_lossy().into_owned())
+}
+
+/// Completes the sources of a configuration with the folders and the interfaces of this host.
+pub(super) fn sources<'a>(
+    host_name: &'a str,
+    environment: &'a dyn Fn(&str) -> Option<String>,
+    read: &'a dyn Fn(&Path) -> io::Result<Vec<u8>>,
+    networks: &'a [(String, Ipv4Addr, u8)],
+) -> Sources<'a> {
+    Sources {
+        environment,
+        read,
+        list: &config::list_directory,
+        interface_exists: &|name| if_nametoindex(name).is_ok(),
+        networks,
+        host_name,
+    }
+}
