@@ -15,9 +15,9 @@ use crate::config::{CheckMode, Config};
 /// below a comment with its purpose.
 pub fn policy(config: &Config) -> String {
     let mut text = String::from(HEADER);
-    for Need { rule, comment } in needs(config) {
+    for Need { rule, about } in needs(config) {
         text.push('\n');
-        for line in comment {
+        for line in [about.purpose, about.without].concat().lines() {
             text.push_str(&format!("# {line}\n"));
         }
         text.push_str(&format!("{rule}\n"));
@@ -50,20 +50,37 @@ pub(super) fn agent_rule(node: &str) -> Rule {
     Rule::write("node", node)
 }
 
-/// A rule, its purpose, and what happens without it.
+/// A rule that the token needs.
 pub(crate) struct Need {
     pub(crate) rule: Rule,
-    comment: &'static [&'static str],
+    about: About,
+}
+
+/// What is lost without a rule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Loss {
+    /// No host can lead.
+    Election,
+    /// Hosts still lead, but something else does not work.
+    Feature,
+}
+
+/// Why a rule is needed. The policy has both texts as one comment, with the line breaks that they contain.
+struct About {
+    purpose: &'static str,
+    without: &'static str,
+    loss: Loss,
 }
 
 impl Need {
+    /// Returns what is lost without the rule.
+    pub(crate) const fn loss(&self) -> Loss {
+        self.about.loss
+    }
+
     /// Returns what happens without the rule, as a sentence.
     pub(crate) fn without(&self) -> String {
-        let text = self.comment.join(" ");
-        match text.find("Without this rule") {
-            Some(start) => text[start..].to_owned(),
-            None => text,
-        }
+        self.about.without.replace('\n', " ")
     }
 }
 
@@ -74,26 +91,34 @@ pub(crate) fn needs(config: &Config) -> Vec<Need> {
         let key = &group.trigger_key;
         needs.push(Need {
             rule: Rule::write("key", key),
-            comment: &["The lock. Without this rule nobody leads."],
+            about: About {
+                purpose: "The lock. ",
+                without: "Without this rule nobody leads.",
+                loss: Loss::Election,
+            },
         });
         needs.push(Need {
             rule: Rule::write("key_prefix", format!("{key}/")),
-            comment: &[
-                "Below it, candidates, drains and switchover requests. Without this rule there are none of these, no",
-                "handover, no priorities and no heartbeats: a leader that stops only releases the lock, and a lost",
-                "host is replaced when Consul has noticed.",
-            ],
+            about: About {
+                purpose: "Below it, candidates, drains and switchover requests. ",
+                without: "Without this rule there are none of these, no\n\
+                    handover, no priorities and no heartbeats: a leader that stops only releases the lock, and a lost\n\
+                    host is replaced when Consul has noticed.",
+                loss: Loss::Feature,
+            },
         });
     }
     needs.push(Need {
         rule: Rule::write("key_prefix", HOST_DRAINS),
-        comment: &[
-            "Drains of a host for all of its groups at once. Without this rule they are not noticed.",
-        ],
+        about: About {
+            purpose: "Drains of a host for all of its groups at once. ",
+            without: "Without this rule they are not noticed.",
+            loss: Loss::Feature,
+        },
     });
     needs.push(Need {
         rule: Rule::write("session_prefix", ""),
-        comment: about_sessions(config),
+        about: about_sessions(config),
     });
     let liveness = config
         .groups
@@ -102,29 +127,32 @@ pub(crate) fn needs(config: &Config) -> Vec<Need> {
     if liveness {
         needs.push(Need {
             rule: Rule::write("service", LIVENESS_SERVICE),
-            comment: &[
-                "--liveness-ttl. Without this rule a daemon that is killed or frozen is replaced when the other",
-                "hosts miss it, else after up to twice the session's TTL.",
-            ],
+            about: About {
+                purpose: "--liveness-ttl. ",
+                without: "Without this rule a daemon that is killed or frozen is replaced when the other\n\
+                    hosts miss it, else after up to twice the session's TTL.",
+                loss: Loss::Feature,
+            },
         });
     }
     if names_a_check(config) {
         needs.push(Need {
             rule: Rule::read("service_prefix", ""),
-            comment: about_check(config.check_mode),
+            about: about_check(config.check_mode),
         });
     }
     needs.push(Need {
         rule: Rule::read("node_prefix", ""),
-        comment: about_node(config),
+        about: about_node(config),
     });
     if !names_a_check(config) && !liveness {
         needs.push(Need {
             rule: Rule::read("agent_prefix", ""),
-            comment: &[
-                "The name of this host's node, which with --check-id or --liveness-ttl a check would tell.",
-                "Without this rule the node's maintenance is not noticed.",
-            ],
+            about: About {
+                purpose: "The name of this host's node, which with --check-id or --liveness-ttl a check would tell.\n",
+                without: "Without this rule the node's maintenance is not noticed.",
+                loss: Loss::Feature,
+            },
         });
     }
     needs
@@ -135,42 +163,53 @@ fn names_a_check(config: &Config) -> bool {
     groups.any(|group| group.session.check_id.is_some())
 }
 
-fn about_sessions(config: &Config) -> &'static [&'static str] {
+fn about_sessions(config: &Config) -> About {
     match config.peers {
-        Some(_) => &[
-            "The session that holds the lock, and --peer-watch, which ends that of a silent leader. Without",
-            "this rule nobody leads. With session \"NODE\" instead, each host with the name of its own Consul",
-            "node, a lost host is replaced when Consul has noticed.",
-        ],
-        None => &[
-            "The session that holds the lock. Without this rule nobody leads. session \"NODE\", each host with",
-            "the name of its own Consul node, is enough where all hosts have the same --lock-delay.",
-        ],
+        Some(_) => About {
+            purpose: "The session that holds the lock, and --peer-watch, which ends that of a silent leader. ",
+            without: "Without\n\
+                this rule nobody leads. With session \"NODE\" instead, each host with the name of its own Consul\n\
+                node, a lost host is replaced when Consul has noticed.",
+            loss: Loss::Election,
+        },
+        None => About {
+            purpose: "The session that holds the lock. ",
+            without: "Without this rule nobody leads. session \"NODE\", each host with\n\
+                the name of its own Consul node, is enough where all hosts have the same --lock-delay.",
+            loss: Loss::Election,
+        },
     }
 }
 
-fn about_check(mode: CheckMode) -> &'static [&'static str] {
+fn about_check(mode: CheckMode) -> About {
     match mode {
-        CheckMode::Session => &[
-            "The maintenance of the service that owns the check of --check-id (consul maint -service). Without",
-            "this rule that is not noticed. service \"NAME\", with the name of that service, is enough.",
-        ],
-        CheckMode::Watch => &[
-            "The check of --check-id, which --check-mode=watch reads. Without this rule nobody leads. service",
-            "\"NAME\", with the name of the service that owns the check, is enough.",
-        ],
+        CheckMode::Session => About {
+            purpose: "The maintenance of the service that owns the check of --check-id (consul maint -service). ",
+            without: "Without\n\
+                this rule that is not noticed. service \"NAME\", with the name of that service, is enough.",
+            loss: Loss::Feature,
+        },
+        CheckMode::Watch => About {
+            purpose: "The check of --check-id, which --check-mode=watch reads. ",
+            without: "Without this rule nobody leads. service\n\
+                \"NAME\", with the name of the service that owns the check, is enough.",
+            loss: Loss::Election,
+        },
     }
 }
 
-fn about_node(config: &Config) -> &'static [&'static str] {
+fn about_node(config: &Config) -> About {
     match (names_a_check(config), config.check_mode) {
-        (true, CheckMode::Watch) => &[
-            "The checks of this host's node, which --check-mode=watch reads, and maintenance (consul maint).",
-            "Without this rule nobody leads.",
-        ],
-        (true, CheckMode::Session) | (false, _) => &[
-            "The checks of this host's node, and among them its maintenance (consul maint). Without this rule",
-            "maintenance is not noticed.",
-        ],
+        (true, CheckMode::Watch) => About {
+            purpose: "The checks of this host's node, which --check-mode=watch reads, and maintenance (consul maint).\n",
+            without: "Without this rule nobody leads.",
+            loss: Loss::Election,
+        },
+        (true, CheckMode::Session) | (false, _) => About {
+            purpose: "The checks of this host's node, and among them its maintenance (consul maint). ",
+            without: "Without this rule\n\
+                maintenance is not noticed.",
+            loss: Loss::Feature,
+        },
     }
 }

@@ -11,7 +11,7 @@ use vip_store::consul::Client;
 use vip_store::consul::probe::Verdict;
 
 use crate::config::Config;
-use crate::doctor::acl::{self, Need};
+use crate::doctor::acl::{self, Loss, Need};
 use crate::doctor::consul::{Endpoint, Facts, Right};
 use crate::health::look_for_maintenance;
 
@@ -181,7 +181,7 @@ fn is_vital(need: &Need, verdict: &Verdict, own_session: &Verdict) -> bool {
     if need.rule.resource() == "session_prefix" && denied {
         return *own_session != Verdict::Allowed;
     }
-    need.without().contains("nobody leads")
+    need.loss() == Loss::Election
 }
 
 /// Turns the number of visible entries into a verdict. Consul leaves out what a token may not see,
