@@ -14,7 +14,7 @@ use vip_store::admin::{Admin, GroupState, Note};
 use super::handovers::pause;
 use super::inspect::PATIENCE;
 use super::pick::listed;
-use super::reasons::Reasons;
+use super::reasons::{Quoted, Reasons};
 use super::text::one_line;
 use super::view::{GroupView, HostView};
 use super::{Error, NAMED, Operator, refuse, text};
@@ -220,11 +220,11 @@ impl<S: Admin> Operator<'_, S> {
             true => Default::default(),
             false => self.inspector.look_at_all(self.groups).await?,
         };
-        let mut reasons = Reasons::default();
+        let mut reasons = Reasons::new();
         for view in &views {
             let why = refuse::why_not_ready(view, host);
             if let Some(why) = why.filter(|_| missing.contains(&view.group.as_str())) {
-                reasons.add(&view.group, why);
+                reasons.add(&view.group, Quoted(why));
             }
         }
         let back = text::groups(drained.len() - reasons.groups());

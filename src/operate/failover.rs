@@ -5,6 +5,7 @@
 
 mod addresses;
 mod datagrams;
+mod outcome;
 mod plan;
 
 use std::collections::BTreeMap;
@@ -17,9 +18,9 @@ use vip_core::election::call::FailureKind;
 use vip_core::election::lock::LockState;
 use vip_store::admin::Admin;
 
+use self::outcome::{Line, Outcome, show};
 use self::plan::{Refusal, Wait};
 use super::inspect::PATIENCE;
-use super::reasons::Reasons;
 use super::text::one_line;
 use super::{Error, Operator, PACE, local};
 use crate::config::Group;
@@ -37,9 +38,6 @@ const AT_ONCE: usize = 256;
 /// How long to wait for the next leader.
 const LIMIT: Duration = Duration::from_secs(15);
 
-/// A trigger key, and a sentence about its group.
-type Line<'a> = (&'a str, String);
-
 impl<S: Admin> Operator<'_, S> {
     /// Ends the wait of those groups that have one, or only explains that without `force`.
     pub(super) async fn fail_over(&self, groups: &[Arc<Group>], force: bool) -> Result<(), Error> {
@@ -50,7 +48,7 @@ impl<S: Admin> Operator<'_, S> {
         self.say_each(
             waits
                 .iter()
-                .map(|(key, wait)| (*key, wait.promise()))
+                .map(|(key, wait)| (*key, Outcome::Waits(wait.promise())))
                 .collect(),
         );
         if force {
@@ -58,12 +56,10 @@ impl<S: Admin> Operator<'_, S> {
             for waits in waits.chunks(AT_ONCE) {
                 forced.extend(self.force(waits, &mut failed).await);
             }
-            let ended = "the wait is ended; a host that is ready takes over after the lock-delay";
-            self.say_each(forced.iter().map(|key| (*key, ended.to_owned())).collect());
+            self.say_each(forced.iter().map(|key| (*key, Outcome::Ended)).collect());
             self.say_each(self.next_leaders(forced).await);
         } else {
-            let how = "nothing was changed: if you are sure, end the wait with `vip-elector failover --force`";
-            failed.extend(waits.iter().map(|(key, _)| (*key, how.to_owned())));
+            failed.extend(waits.iter().map(|(key, _)| (*key, Outcome::NotForced)));
         }
         match failed.as_slice() {
             [] => Ok(()),
@@ -143,7 +139,7 @@ impl<S: Admin> Operator<'_, S> {
                 Err(failure) if failure.kind == FailureKind::Changed => {
                     failed.push(refused(key, &Refusal::Changed))
                 }
-                Err(failure) => failed.push((key, failure.message)),
+                Err(failure) => failed.push((key, Outcome::NotWritten(failure.message))),
             }
         }
         forced
@@ -160,14 +156,13 @@ impl<S: Admin> Operator<'_, S> {
             };
             for (key, read) in std::mem::take(&mut open).into_iter().zip(read) {
                 if let LockState::Held { value, .. } = read.lock {
-                    lines.push((key, format!("{} leads now", one_line(&value))));
+                    lines.push((key, Outcome::Led(one_line(&value))));
                 } else {
                     open.push(key);
                 }
             }
         }
-        let not_yet = "no leader was seen yet; `vip-elector status` says why";
-        lines.extend(open.into_iter().map(|key| (key, not_yet.to_owned())));
+        lines.extend(open.into_iter().map(|key| (key, Outcome::NotLedYet)));
         lines
     }
 
@@ -195,19 +190,7 @@ async fn ask_processes<'a>(waits: &[(&'a str, Wait)]) -> BTreeMap<&'a str, Refus
 }
 
 fn refused<'a>(key: &'a str, why: &Refusal) -> Line<'a> {
-    (key, format!("nothing was changed: {why}"))
-}
-
-/// Returns each sentence once, with the groups that it is about.
-fn show(lines: Vec<Line<'_>>) -> String {
-    if let [(key, sentence)] = lines.as_slice() {
-        return format!("{key}: {sentence}");
-    }
-    let mut reasons = Reasons::default();
-    for (key, sentence) in lines {
-        reasons.add(key, sentence);
-    }
-    reasons.show().trim_end().to_owned()
+    (key, Outcome::Refused(why.clone()))
 }
 
 #[cfg(test)]

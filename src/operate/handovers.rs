@@ -10,6 +10,8 @@ use vip_core::election::session::SessionId;
 use vip_store::admin::Admin;
 
 use super::inspect::PATIENCE;
+use super::reasons::{Reason, without_numbers};
+use super::refuse::NoSwitchover;
 use super::text::one_line;
 use super::view::GroupView;
 use super::{Error, Operator};
@@ -57,7 +59,43 @@ impl Order {
 }
 
 /// What has come of an order: the trigger value of the new leader, or why there is none.
-pub(super) type Outcome = (Order, Result<String, String>);
+pub(super) type Outcome = (Order, Result<String, NoHandover>);
+
+/// Why a group has not got the leader that an operator wants.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+pub(super) enum NoHandover {
+    #[error("{}", .0.words("the group"))]
+    Refused(NoSwitchover),
+    #[error("somebody else has just asked for a switchover: wait until it is done")]
+    AskedAlready,
+    /// The request was not written. Contains the store's message.
+    #[error("{0}")]
+    NotWritten(String),
+    #[error("its leader does not follow: its log says why")]
+    Ignored,
+    #[error(
+        "its leader has not handed over within {} s, and is not asked any more: its log says why, or consul does not answer on \
+         its host",
+        LIMIT.as_secs()
+    )]
+    Late,
+    #[error(
+        "{leader} leads it, and not {to}: the handover was refused, see the log of the last leader"
+    )]
+    OtherLeader { leader: String, to: String },
+}
+
+impl Reason for NoHandover {
+    fn kind(&self) -> Self {
+        match self {
+            Self::Refused(why) => Self::Refused(why.kind()),
+            Self::NotWritten(message) => Self::NotWritten(without_numbers(message)),
+            Self::AskedAlready | Self::Ignored | Self::Late | Self::OtherLeader { .. } => {
+                self.clone()
+            }
+        }
+    }
+}
 
 /// A request that is written, and that its leader has not followed yet.
 struct Request {
@@ -142,15 +180,10 @@ impl<S: Admin> Operator<'_, S> {
             }
         }
         self.withdraw(&late).await;
-        let why = format!(
-            "its leader has not handed over within {} s, and is not asked any more: its log says why, or consul \
-             does not answer on its host",
-            LIMIT.as_secs()
-        );
         let late = late.into_iter();
         progress
             .done
-            .extend(late.map(|request| (request.order, Err(why.clone()))));
+            .extend(late.map(|request| (request.order, Err(NoHandover::Late))));
         Ok(())
     }
 
@@ -176,7 +209,7 @@ fn outcome(
     request: &Request,
     state: &LockState,
     below: &GroupRead,
-) -> Option<Result<String, String>> {
+) -> Option<Result<String, NoHandover>> {
     let Order { session, to, .. } = &request.order;
     let is_asked = below
         .request
@@ -184,14 +217,13 @@ fn outcome(
         .is_some_and(|one| one.index == request.index);
     match state {
         LockState::Held { by, .. } if session.as_ref() == Some(by) => {
-            let why = "its leader does not follow: its log says why";
-            (!is_asked).then(|| Err(why.to_owned()))
+            (!is_asked).then_some(Err(NoHandover::Ignored))
         }
         LockState::Held { value, .. } => Some(match to {
-            Some(to) if to != value => Err(format!(
-                "{} leads it, and not {to}: the handover was refused, see the log of the last leader",
-                one_line(value)
-            )),
+            Some(to) if to != value => Err(NoHandover::OtherLeader {
+                leader: one_line(value),
+                to: to.clone(),
+            }),
             Some(_) | None => Ok(one_line(value)),
         }),
         LockState::Missing
@@ -201,11 +233,11 @@ fn outcome(
     }
 }
 
-fn why_not_asked(failure: Failure) -> String {
+fn why_not_asked(failure: Failure) -> NoHandover {
     if failure.kind == FailureKind::Changed {
-        return "somebody else has just asked for a switchover: wait until it is done".to_owned();
+        return NoHandover::AskedAlready;
     }
-    failure.message
+    NoHandover::NotWritten(failure.message)
 }
 
 #[cfg(test)]
@@ -252,7 +284,7 @@ mod tests {
         assert_eq!(outcome(&any, &held("web2"), &below(None)), new);
         let failed = |to, state: &LockState, index| {
             let outcome = outcome(&request(to), state, &below(index));
-            outcome.and_then(Result::err).unwrap()
+            outcome.and_then(Result::err).unwrap().to_string()
         };
         let ignored = failed(None, &held("web1"), None);
         assert!(ignored.contains("does not follow"), "{ignored}");

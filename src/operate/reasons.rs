@@ -1,6 +1,7 @@
 //! Pure: what is wrong with groups, each reason once, with the groups that it concerns.
 
 use std::collections::BTreeMap;
+use std::fmt::{self, Display};
 
 use super::NAMED;
 use super::pick::listed;
@@ -9,19 +10,47 @@ use super::text::groups;
 /// How many reasons are shown at most.
 const MAX_REASONS: usize = 20;
 
-/// Reasons in the order in which they were first added. Those that differ only in numbers, such as times,
-/// are one.
-#[derive(Default)]
-pub(super) struct Reasons<'a> {
-    /// The place of each reason in `groups`, by its words.
-    places: BTreeMap<String, usize>,
-    groups: Vec<(String, Vec<&'a str>)>,
+/// Something that is said of a group. Its sentence is only written when it is shown.
+pub(super) trait Reason: Display + Ord {
+    /// Returns the reason without what differs from group to group, such as times and addresses. Reasons of one
+    /// kind are shown once.
+    fn kind(&self) -> Self;
 }
 
-impl<'a> Reasons<'a> {
-    pub(super) fn add(&mut self, group: &'a str, reason: String) {
+/// A reason that is only known as a sentence, because it may quote another daemon, a check or the store.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Quoted(pub(super) String);
+
+impl Reason for Quoted {
+    fn kind(&self) -> Self {
+        Self(without_numbers(&self.0))
+    }
+}
+
+impl Display for Quoted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// The first reason of each kind, in the order in which they were added.
+pub(super) struct Reasons<'a, R> {
+    /// The place of each kind in `groups`.
+    places: BTreeMap<R, usize>,
+    groups: Vec<(R, Vec<&'a str>)>,
+}
+
+impl<'a, R: Reason> Reasons<'a, R> {
+    pub(super) const fn new() -> Self {
+        Self {
+            places: BTreeMap::new(),
+            groups: Vec::new(),
+        }
+    }
+
+    pub(super) fn add(&mut self, group: &'a str, reason: R) {
         let next = self.groups.len();
-        let place = *self.places.entry(without_numbers(&reason)).or_insert(next);
+        let place = *self.places.entry(reason.kind()).or_insert(next);
         match self.groups.get_mut(place) {
             Some((_, groups)) => groups.push(group),
             None => self.groups.push((reason, vec![group])),
@@ -52,7 +81,7 @@ impl<'a> Reasons<'a> {
     }
 }
 
-/// Returns a text without its numbers, which are times, counts and addresses.
+/// Returns a quoted text without its numbers, which are times, counts and addresses.
 pub(crate) fn without_numbers(text: &str) -> String {
     // An IPv6 address may begin with a letter.
     let is_number =

@@ -5,62 +5,108 @@ use std::collections::BTreeSet;
 use vip_store::entries::{drain_key, host_drain_key};
 use vip_store::text::shell_word;
 
+use super::reasons::without_numbers;
 use super::view::{GroupView, HostRole, HostView, Lock};
+
+/// Why a leader could not follow the request for a switchover.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum NoSwitchover {
+    NoLeader { remark: String },
+    SessionEnded { leader: String },
+    ForeignLeader { leader: String },
+    NoCandidate { unfit: String },
+    LeadsAlready { to: String },
+    Drained { to: String },
+    NotFit { to: String, health: String },
+    NoSuchHost { to: String, known: Vec<String> },
+}
+
+impl NoSwitchover {
+    /// Returns the sentence. `group` is what it calls the group.
+    pub(super) fn words(&self, group: &str) -> String {
+        match self {
+            Self::NoLeader { remark } => {
+                format!("nobody leads {group}, so that nobody can hand over: {remark}")
+            }
+            Self::SessionEnded { leader } => format!(
+                "the session of {leader}, which leads {group}, has ended, and it would not follow: to move the address, stop \
+                 vip-elector on its host"
+            ),
+            Self::ForeignLeader { leader } => format!(
+                "{leader}, which leads {group}, is no vip-elector that can be seen from here, and would not follow"
+            ),
+            Self::NoCandidate { unfit } => {
+                format!("there is no other candidate that is fit to lead {group}{unfit}")
+            }
+            Self::LeadsAlready { to } => format!("{to} leads {group} already"),
+            Self::Drained { to } => {
+                format!("{to} is drained; end that first with: vip-elector resume {to}")
+            }
+            Self::NotFit { to, health } => format!("{to} is no candidate that can lead: {health}"),
+            Self::NoSuchHost { to, known } => no_such_host(group, to, known),
+        }
+    }
+
+    /// Returns the refusal without the numbers in what it quotes of a group's state.
+    pub(super) fn kind(&self) -> Self {
+        let mut kind = self.clone();
+        match &mut kind {
+            Self::NoLeader { remark: quoted }
+            | Self::NoCandidate { unfit: quoted }
+            | Self::NotFit { health: quoted, .. } => *quoted = without_numbers(quoted),
+            Self::SessionEnded { .. }
+            | Self::ForeignLeader { .. }
+            | Self::LeadsAlready { .. }
+            | Self::Drained { .. }
+            | Self::NoSuchHost { .. } => {}
+        }
+        kind
+    }
+}
 
 /// Checks whether a switchover can work. `to` is the trigger value of the next leader, or `None`
 /// for the best candidate.
 ///
 /// # Errors
 /// Why the leader could not follow the request.
-pub(super) fn switchover(view: &GroupView, to: Option<&str>) -> Result<(), String> {
-    let Some(leader) = &view.leader else {
-        return Err(format!(
-            "nobody leads {}, so that nobody can hand over: {}",
-            view.group,
-            view.remarks.first().map_or("", String::as_str)
-        ));
+pub(super) fn switchover(view: &GroupView, to: Option<&str>) -> Result<(), NoSwitchover> {
+    let Some(leader) = view.leader.clone() else {
+        let remark = view.remarks.first().cloned().unwrap_or_default();
+        return Err(NoSwitchover::NoLeader { remark });
     };
     if view.lock == Lock::Abandoned {
-        return Err(format!(
-            "the session of {leader}, which leads {}, has ended, and it would not follow: to move the address, stop \
-             vip-elector on its host",
-            view.group
-        ));
+        return Err(NoSwitchover::SessionEnded { leader });
     }
-    let led_by = view.host(leader);
+    let led_by = view.host(&leader);
     if led_by.is_none_or(|host| host.priority.is_none() && host.node.is_none()) {
-        return Err(format!(
-            "{leader}, which leads {}, is no vip-elector that can be seen from here, and would not follow",
-            view.group
-        ));
+        return Err(NoSwitchover::ForeignLeader { leader });
     }
-    let Some(to) = to else {
+    let Some(to) = to.map(str::to_owned) else {
         return match view.candidates().any(|host| host.fit) {
             true => Ok(()),
-            false => Err(format!(
-                "there is no other candidate that is fit to lead {}{}",
-                view.group,
-                others(view)
-            )),
+            false => Err(NoSwitchover::NoCandidate {
+                unfit: others(view),
+            }),
         };
     };
     if to == leader {
-        return Err(format!("{to} leads {} already", view.group));
+        return Err(NoSwitchover::LeadsAlready { to });
     }
-    match view.host(to) {
-        _ if is_drained(view, to) => Err(format!(
-            "{to} is drained; end that first with: vip-elector resume {to}"
-        )),
+    match view.host(&to) {
+        _ if is_drained(view, &to) => Err(NoSwitchover::Drained { to }),
         Some(HostView {
             role: HostRole::Candidate,
             fit: true,
             ..
         }) => Ok(()),
-        Some(host) => Err(format!(
-            "{to} is no candidate that can lead: {}",
-            host.health
-        )),
-        None => Err(unknown(view, to)),
+        Some(host) => Err(NoSwitchover::NotFit {
+            to,
+            health: host.health.clone(),
+        }),
+        None => Err(NoSwitchover::NoSuchHost {
+            to,
+            known: hosts(view),
+        }),
     }
 }
 
@@ -198,9 +244,19 @@ pub(super) fn who_leads(view: &GroupView) -> String {
 }
 
 fn unknown(view: &GroupView, host: &str) -> String {
-    let known: Vec<&str> = view.hosts.iter().map(|host| host.host.as_str()).collect();
-    let known = there_are(&known);
-    format!("no host {host} takes part in {}; {known}", view.group)
+    no_such_host(&view.group, host, &hosts(view))
+}
+
+fn hosts(view: &GroupView) -> Vec<String> {
+    view.hosts.iter().map(|host| host.host.clone()).collect()
+}
+
+fn no_such_host(group: &str, host: &str, known: &[String]) -> String {
+    let known: Vec<&str> = known.iter().map(String::as_str).collect();
+    format!(
+        "no host {host} takes part in {group}; {}",
+        there_are(&known)
+    )
 }
 
 fn there_are(hosts: &[&str]) -> String {

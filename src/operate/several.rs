@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use vip_store::admin::Admin;
 
-use super::handovers::{Order, Outcome};
+use super::handovers::{NoHandover, Order, Outcome};
 use super::pick::listed;
 use super::reasons::Reasons;
 use super::switchover::UNTIL_READY;
@@ -37,11 +37,11 @@ impl<S: Admin> Operator<'_, S> {
                 let order = Order::new(view, to);
                 let is_hidden = is_there && to.is_some_and(|to| view.host(to).is_none());
                 let may_pass = may_wait && (is_hidden || refuse::is_passing(view, to));
-                match refuse::switchover(&anonymous(view), to) {
+                match refuse::switchover(view, to) {
                     Ok(()) => orders.push(order),
                     Err(_) if to.is_some() && view.leader.as_deref() == to => led += 1,
                     Err(_) if may_pass => groups.push(group),
-                    Err(why) => outcomes.push((order, Err(why))),
+                    Err(why) => outcomes.push((order, Err(NoHandover::Refused(why)))),
                 }
             }
             outcomes.extend(self.hand_over(orders).await?);
@@ -89,7 +89,7 @@ impl<S: Admin> Operator<'_, S> {
     /// whether it has worked everywhere.
     fn report(&self, outcomes: &[Outcome], began: Instant) -> bool {
         let mut moved: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
-        let mut failed = Reasons::default();
+        let mut failed = Reasons::new();
         for (order, outcome) in outcomes {
             match outcome {
                 Ok(new) => moved
@@ -117,13 +117,5 @@ impl<S: Admin> Operator<'_, S> {
             ));
         }
         failed.is_empty()
-    }
-}
-
-/// Returns the state of a group without its name, so that the same reason has the same words in each group.
-fn anonymous(view: &GroupView) -> GroupView {
-    GroupView {
-        group: "the group".to_owned(),
-        ..view.clone()
     }
 }

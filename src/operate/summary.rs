@@ -6,7 +6,7 @@ use vip_store::admin::Note;
 
 use super::balance;
 use super::layout::Layout;
-use super::reasons::Reasons;
+use super::reasons::{Quoted, Reasons};
 use super::refuse::TAKES_NO_PART;
 use super::survey::drained;
 use super::table::{aligned, refused_reloads, unseen};
@@ -141,8 +141,11 @@ fn row(
 }
 
 /// Returns what is wrong, without what the table of the hosts says already.
-fn problems<'a>(groups: &'a [GroupView], hosts: &BTreeMap<&str, HostSummary<'_>>) -> Reasons<'a> {
-    let mut problems = Reasons::default();
+fn problems<'a>(
+    groups: &'a [GroupView],
+    hosts: &BTreeMap<&str, HostSummary<'_>>,
+) -> Reasons<'a, Quoted> {
+    let mut problems = Reasons::new();
     for group in groups.iter().filter(|group| group.lock != Lock::Unknown) {
         for fault in group
             .faults
@@ -150,7 +153,7 @@ fn problems<'a>(groups: &'a [GroupView], hosts: &BTreeMap<&str, HostSummary<'_>>
             .cloned()
             .chain(group.lack_of_successor())
         {
-            problems.add(&group.group, fault);
+            problems.add(&group.group, Quoted(fault));
         }
     }
     let is_out = |name: &str| hosts.get(name).is_some_and(HostSummary::is_out);
@@ -164,7 +167,10 @@ fn problems<'a>(groups: &'a [GroupView], hosts: &BTreeMap<&str, HostSummary<'_>>
     let is_refused = daemon.is_some_and(|daemon| daemon.refused_reload.is_some());
     for group in groups {
         for host in group.hosts.iter().filter(is_new) {
-            problems.add(&group.group, format!("{}: {}", host.host, host.health));
+            problems.add(
+                &group.group,
+                Quoted(format!("{}: {}", host.host, host.health)),
+            );
         }
         // Several groups share a session, and Consul shows its host only where it has an entry.
         for host in expected.iter().filter(|host| group.host(host).is_none()) {
@@ -176,11 +182,14 @@ fn problems<'a>(groups: &'a [GroupView], hosts: &BTreeMap<&str, HostSummary<'_>>
                 true => "its daemon does not have this group: reload it",
                 false => TAKES_NO_PART,
             };
-            problems.add(&group.group, format!("{host}: {why}"));
+            problems.add(&group.group, Quoted(format!("{host}: {why}")));
         }
         let trouble = group.daemon.as_ref().and_then(|it| it.trouble.as_ref());
         if let Some(trouble) = trouble {
-            problems.add(&group.group, format!("this host: {}", sentence(trouble)));
+            problems.add(
+                &group.group,
+                Quoted(format!("this host: {}", sentence(trouble))),
+            );
         }
     }
     problems

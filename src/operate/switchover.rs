@@ -83,7 +83,7 @@ impl<S: Admin> Operator<'_, S> {
                 Err(_) if refuse::is_passing(&view, to) && Instant::now() < until => {
                     tokio::time::sleep(super::PACE).await;
                 }
-                Err(why) => return Err(Error::Refused(why)),
+                Err(why) => return Err(Error::Refused(why.words(&view.group))),
             }
         }
     }

@@ -1,5 +1,6 @@
 //! Pure: whether a group waits for a lost leader, and what has to be silent before an operator may end that.
 
+use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
 use thiserror::Error;
@@ -31,8 +32,21 @@ pub(super) struct VirtualIp {
     pub(super) interface: Option<String>,
 }
 
+/// What an operator vouches for who ends a wait.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Promise {
+    /// A machine that answers for the address does not use it. Contains what this host's daemon says about that machine.
+    Unused(String),
+    /// The last leader is off.
+    LeaderIsOff {
+        leader: Option<String>,
+        /// Whether its process can be asked.
+        can_ask: bool,
+    },
+}
+
 /// Why a wait is not ended.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Error)]
 pub(super) enum Refusal {
     #[error(
         "{0} holds the lock; `vip-elector switchover` moves the address, and the session of a dead host ends by itself"
@@ -127,25 +141,41 @@ pub(super) fn wait(
 
 impl Wait {
     /// Returns what the operator vouches for.
-    pub(super) fn promise(&self) -> String {
-        if let Some(occupied) = &self.occupied {
-            return format!(
-                "{occupied}; with --force you vouch that it does not use the address: if it does, two hosts have it from now on"
-            );
+    pub(super) fn promise(&self) -> Promise {
+        match &self.occupied {
+            Some(occupied) => Promise::Unused(occupied.clone()),
+            None => Promise::LeaderIsOff {
+                leader: self.leader.clone(),
+                can_ask: !self.processes.is_empty(),
+            },
         }
-        let name = self.leader.as_ref().map(|name| format!(" ({name})"));
-        let unasked = match self.processes.is_empty() {
-            true => {
-                "; its process cannot be asked, because no list of voters has its address (earlier versions write \
-                     none), so only the virtual IP is"
+    }
+}
+
+impl fmt::Display for Promise {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unused(occupied) => write!(
+                f,
+                "{occupied}; with --force you vouch that it does not use the address: if it does, two hosts have it from now on"
+            ),
+            Self::LeaderIsOff { leader, can_ask } => {
+                let name = leader.as_ref().map(|name| format!(" ({name})"));
+                let unasked = match can_ask {
+                    true => "",
+                    false => {
+                        "; its process cannot be asked, because no list of voters has its address (earlier versions write \
+                         none), so only the virtual IP is"
+                    }
+                };
+                write!(
+                    f,
+                    "with --force you vouch that the last leader{} is off: if it is only cut off, two hosts have the address for \
+                     up to 10 minutes{unasked}",
+                    name.unwrap_or_default()
+                )
             }
-            false => "",
-        };
-        format!(
-            "with --force you vouch that the last leader{} is off: if it is only cut off, two hosts have the address for up \
-             to 10 minutes{unasked}",
-            name.unwrap_or_default()
-        )
+        }
     }
 }
 

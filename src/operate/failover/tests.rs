@@ -107,7 +107,10 @@ fn whoever_may_have_led_is_asked() {
         let wait = wait.unwrap().unwrap();
         let asked: Vec<_> = wait.processes.iter().map(|(host, _)| host).collect();
         assert_eq!(asked, expected, "{value} {addresses:?}");
-        assert_eq!(wait.promise().contains("cannot be asked"), asked.is_empty());
+        assert_eq!(
+            wait.promise().to_string().contains("cannot be asked"),
+            asked.is_empty()
+        );
     }
 }
 

@@ -29,30 +29,19 @@ fn what_cannot_work_is_refused_with_the_reason() {
             ..usual()
         },
     );
+    let switchover = |view, to| refuse::switchover(view, to).map_err(|why| why.words(KEY));
     let mut text = String::new();
     let mut line = |what: &str, refused: Result<(), String>| {
         let refused = refused.err().unwrap_or_else(|| "(done)".to_owned());
         text += &format!("{what}: {refused}\n");
     };
     for to in ["web1", "web2", "web3", "web4", "web9"] {
-        line(
-            &format!("switchover {to}"),
-            refuse::switchover(&view, Some(to)),
-        );
+        line(&format!("switchover {to}"), switchover(&view, Some(to)));
     }
-    line("switchover", refuse::switchover(&view, None));
-    line(
-        "switchover, nobody fit",
-        refuse::switchover(&none_fit, None),
-    );
-    line(
-        "switchover, foreign",
-        refuse::switchover(&foreign, Some("web2")),
-    );
-    line(
-        "switchover, nobody",
-        refuse::switchover(&nobody, Some("web2")),
-    );
+    line("switchover", switchover(&view, None));
+    line("switchover, nobody fit", switchover(&none_fit, None));
+    line("switchover, foreign", switchover(&foreign, Some("web2")));
+    line("switchover, nobody", switchover(&nobody, Some("web2")));
     line("drain web4", refuse::drain(&view, "web4"));
     line("drain web9", refuse::drain(&view, "web9"));
     insta::assert_snapshot!("refused", text);

@@ -1,0 +1,102 @@
+//! Pure: what `failover` says about a group.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+use thiserror::Error;
+
+use super::plan::{Promise, Refusal};
+use crate::operate::reasons::{Reason, Reasons, without_numbers};
+
+/// Stands for every address, so that groups with different ones are shown together.
+const ANY: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+
+/// A trigger key, and what is said about its group.
+pub(super) type Line<'a> = (&'a str, Outcome);
+
+/// How far the command has got in a group.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Error)]
+pub(super) enum Outcome {
+    #[error("{0}")]
+    Waits(Promise),
+    #[error(
+        "nothing was changed: if you are sure, end the wait with `vip-elector failover --force`"
+    )]
+    NotForced,
+    #[error("nothing was changed: {0}")]
+    Refused(Refusal),
+    /// Contains the store's message.
+    #[error("{0}")]
+    NotWritten(String),
+    #[error("the wait is ended; a host that is ready takes over after the lock-delay")]
+    Ended,
+    #[error("{0} leads now")]
+    Led(String),
+    #[error("no leader was seen yet; `vip-elector status` says why")]
+    NotLedYet,
+}
+
+impl Reason for Outcome {
+    fn kind(&self) -> Self {
+        let mut kind = self.clone();
+        match &mut kind {
+            Self::Waits(Promise::Unused(quoted)) | Self::NotWritten(quoted) => {
+                *quoted = without_numbers(quoted);
+            }
+            Self::Refused(Refusal::ProcessAnswers(_, at)) => *at = SocketAddr::new(ANY, 0),
+            Self::Refused(
+                Refusal::AddressAnswers(address, quoted) | Refusal::CannotAsk(address, quoted),
+            ) => (*address, *quoted) = (ANY, without_numbers(quoted)),
+            Self::Waits(Promise::LeaderIsOff { .. })
+            | Self::Refused(
+                Refusal::Held(_)
+                | Refusal::NotALock
+                | Refusal::GoesOn(_)
+                | Refusal::NoAddress
+                | Refusal::Changed
+                | Refusal::NotNamed,
+            )
+            | Self::NotForced
+            | Self::Ended
+            | Self::Led(_)
+            | Self::NotLedYet => {}
+        }
+        kind
+    }
+}
+
+/// Returns each sentence once, with the groups that it is about.
+pub(super) fn show(lines: Vec<Line<'_>>) -> String {
+    if let [(key, outcome)] = lines.as_slice() {
+        return format!("{key}: {outcome}");
+    }
+    let mut reasons = Reasons::new();
+    for (key, outcome) in lines {
+        reasons.add(key, outcome);
+    }
+    reasons.show().trim_end().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn groups_are_shown_together_if_only_their_addresses_differ() {
+        let answers = |last| {
+            let place = "on this host".to_owned();
+            Outcome::Refused(Refusal::AddressAnswers([192, 0, 2, last].into(), place))
+        };
+        let shown = show(vec![("a", answers(1)), ("b", answers(2))]);
+        assert!(shown.contains("192.0.2.1 still answers"), "{shown}");
+        assert!(shown.ends_with("\n    a, b"), "{shown}");
+    }
+
+    #[test]
+    fn hosts_that_are_named_by_their_addresses_are_told_apart() {
+        let led = |host: &str| Outcome::Led(host.to_owned());
+        assert_eq!(
+            show(vec![("a", led("10.0.0.1")), ("b", led("10.0.0.2"))]),
+            "  10.0.0.1 leads now\n    a\n  10.0.0.2 leads now\n    b"
+        );
+    }
+}
