@@ -77,7 +77,7 @@ pub fn voters_key(trigger_key: &str) -> String {
 }
 
 /// Returns the key of the switchover request.
-pub(crate) fn request_key(trigger_key: &str) -> String {
+pub fn request_key(trigger_key: &str) -> String {
     format!("{trigger_key}/{SWITCHOVER}")
 }
 

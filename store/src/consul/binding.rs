@@ -28,9 +28,6 @@ use crate::reason::NotLeadingReason;
 pub struct Binding {
     client: Client,
     settings: BindingSettings,
-    candidate_key: String,
-    request_key: String,
-    voters_key: String,
     liveness: Option<Liveness>,
     reason_source: Option<ReasonSource>,
     since_source: Option<SinceSource>,
@@ -54,12 +51,6 @@ impl Binding {
     pub fn new(client: Client, terms: BindingSettings) -> Self {
         Self {
             client,
-            candidate_key: match terms.witness {
-                true => entries::witness_key(&terms.key, &terms.value),
-                false => entries::candidate_key(&terms.key, &terms.value),
-            },
-            request_key: entries::request_key(&terms.key),
-            voters_key: entries::voters_key(&terms.key),
             liveness: Liveness::of(&terms),
             reason_source: None,
             since_source: None,

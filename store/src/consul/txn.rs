@@ -1,5 +1,6 @@
 //! Transactions: several operations on keys in one raft commit, all of them or none.
 
+mod changes;
 mod reads;
 
 use std::time::Duration;
@@ -11,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use vip_core::election::call::Failure;
 use vip_core::election::session::SessionId;
 
+pub use self::changes::{Transaction, Writer};
 pub use self::reads::{GroupKeys, KeyLookup};
 use crate::consul::client::Client;
 use crate::consul::deadline::Deadline;
@@ -77,7 +79,7 @@ impl<'a> Op<'a> {
 }
 
 /// Keys with their names, as they are after a transaction.
-pub(super) type Keys = Vec<(String, Entry)>;
+pub type Keys = Vec<(String, Entry)>;
 
 /// The part of one group in a transaction that several groups may share.
 #[derive(Clone, Debug)]

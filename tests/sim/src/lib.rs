@@ -3,13 +3,14 @@
 //!
 //! The module [`store`] is a model of one Consul server. The conformance suite in `tests/consul`
 //! checks that it answers as a real Consul does. The simulation adds the cluster of Consul servers,
-//! the network, hosts with skewed clocks and model kernels, and on each host the *shipped* machine
-//! and reconciler.
+//! the network, hosts with skewed clocks and model kernels, and on each host the *shipped* machine,
+//! reconciler and transactions.
 //!
 //! A seed determines which faults hit which host and when ([`schedule::Schedule::draw`]).
 //! [`world::run`] runs this schedule, and [`invariants`] checks what must always hold. [`many`]
 //! does the same with several groups in each process, which share their requests to Consul.
 
+pub mod change;
 pub mod clock;
 pub mod fault;
 pub mod group;

@@ -37,6 +37,7 @@ use fastrand::Rng;
 use vip_core::election::note::Note;
 use vip_core::election::rules::Rule;
 use vip_core::election::session::SessionId;
+use vip_store::entries;
 
 use self::consul::Watch;
 use self::event::{Coming, Event, ProcessEvent};
@@ -45,7 +46,6 @@ pub use self::invariants::Violation;
 use self::process::Process;
 pub use self::schedule::{Fault, Schedule, Timed};
 use crate::clock::Clock;
-use crate::group;
 use crate::network::{LATEST, Network};
 use crate::request;
 use crate::schedule::{TTL, UNLISTED_WAIT};
@@ -301,7 +301,7 @@ impl<'a> World<'a> {
             }
             for locked in self.store.held_by(id) {
                 let uses = |(host, group, used): &(usize, usize, SessionId)| {
-                    let entry = group::entry(&key(*group), &request::value(*host));
+                    let entry = entries::candidate_key(&key(*group), &request::value(*host));
                     used == id && (locked == key(*group) || locked == entry)
                 };
                 if !used.iter().any(uses) {

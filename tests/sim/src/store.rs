@@ -20,12 +20,11 @@ use std::time::Duration;
 use catalog::Catalog;
 pub use catalog::Health;
 use keys::Keys;
-pub use keys::Listing;
 pub use timers::Timers;
 pub use txn::{Op, Write};
 use vip_core::election::call::FailureKind;
 use vip_core::election::session::SessionId;
-use vip_store::consul::kv::{Entry, KeyRead};
+use vip_store::consul::kv::{Entry, KeyRead, PrefixRead};
 
 /// The longest lock-delay. Consul shortens a longer one that a session asks for.
 pub const MAX_LOCK_DELAY: Duration = Duration::from_secs(60);
@@ -242,7 +241,7 @@ impl Store {
     }
 
     /// Reads all keys below a prefix as this server knows them.
-    pub fn list(&self, prefix: &str) -> Listing {
+    pub fn list(&self, prefix: &str) -> PrefixRead {
         self.keys.list(prefix)
     }
 

@@ -7,11 +7,13 @@ use std::time::Duration;
 use vip_core::election::call::{Answer, Call, Change, FailureKind, OpId};
 use vip_core::election::session::SessionId;
 use vip_core::sharing::{Batch, BatchId, BatchKind, LocalGroupId};
+use vip_store::entries;
 
 use super::event::{Event, ProcessEvent};
 use super::process::Outcome;
 use super::{World, key};
-use crate::group::{self, Standing};
+use crate::change::Sender;
+use crate::group;
 use crate::request::{self, SERF, failure};
 use crate::schedule::TTL;
 use crate::store::{Command, Health, Op, Session, Store};
@@ -70,7 +72,7 @@ impl Watch {
     fn news(&self, store: &Store) -> bool {
         let key = key(self.group);
         let index = if self.below {
-            store.index_below(&group::prefix(&key))
+            store.index_below(&entries::prefix(&key))
         } else {
             store.index_at(&key)
         };
@@ -80,8 +82,7 @@ impl Watch {
     fn read(&self, store: &Store) -> Answer {
         let key = key(self.group);
         if self.below {
-            let listing = store.list(&group::prefix(&key));
-            Answer::Group(group::read(&key, &listing))
+            Answer::Group(group::read(&key, store))
         } else {
             Answer::Lock(store.read(&key).lock(&key))
         }
@@ -290,14 +291,14 @@ impl World<'_> {
     /// refused, notes their results, and sends the request again for the rest.
     fn change(&mut self, request: &Rc<Request>) {
         let mut next = Request::clone(request);
-        let standing = Standing {
+        let vouches = self.schedule.vouches;
+        let sender = Sender {
+            value: request::value(request.host),
+            secret: request.process,
             priority: 0,
             lock_delay: self.schedule.lock_delay,
-            listens: self.schedule.vouches,
-            identity: group::Identity::of(request.host),
-            host: request.host,
-            secret: request.process,
-            vouches: self.schedule.vouches,
+            contact: vouches.then(|| group::contact(request.host, request.process)),
+            machine: vouches.then(|| group::machine(request.host)),
             witness: false,
         };
         let mut refused = false;
@@ -309,28 +310,20 @@ impl World<'_> {
             let Call::Change(change) = &part.call else {
                 continue;
             };
-            let operations = request::transaction(change, &key(part.group), standing);
+            let key = key(part.group);
+            let operations = sender.operations(&key, change);
             let alone = Command::Txn(operations.clone());
             let admitted = self.store.admit(self.now, &alone);
-            let tried =
-                admitted.and_then(|()| self.store.clone().apply(self.now, &alone).map(drop));
-            match tried {
-                Ok(()) => {
-                    if *change == Change::RegisterMember {
-                        self.tally.saw("members registered");
-                    }
-                    all.extend(operations);
-                }
-                Err(kind) => {
-                    // It is the successor's session that has gone; the group's own session is not
-                    // checked.
-                    let theirs = kind == FailureKind::SessionGone
-                        && matches!(part.call, Call::Change(Change::HandOver { .. }));
-                    let kind = if theirs { FailureKind::Changed } else { kind };
-                    part.result = Some(Err(failure(kind)));
-                    refused = true;
-                }
+            let tried = admitted.and_then(|()| self.store.clone().apply(self.now, &alone));
+            if tried.is_err() {
+                part.result = Some(sender.outcome(&key, change, &operations, &tried));
+                refused = true;
+                continue;
             }
+            if *change == Change::RegisterMember {
+                self.tally.saw("members registered");
+            }
+            all.extend(operations);
         }
         if refused && !all.is_empty() {
             self.tally.saw("changes told apart");
@@ -340,16 +333,14 @@ impl World<'_> {
         let done = if all.is_empty() {
             Ok(Vec::new())
         } else {
-            self.store.apply(self.now, &Command::Txn(all))
+            self.store.apply(self.now, &Command::Txn(all.clone()))
         };
-        let result = match done {
-            Ok(_) => Ok(Answer::Done),
-            Err(kind) => Err(failure(kind)),
+        let outcome = |part: Part| match (part.result, &part.call) {
+            (Some(result), _) => result,
+            (None, Call::Change(change)) => sender.outcome(&key(part.group), change, &all, &done),
+            (None, call) => unreachable!("{call:?} is no change"),
         };
-        let results = next.parts.into_iter();
-        let results = results
-            .map(|part| part.result.unwrap_or_else(|| result.clone()))
-            .collect();
+        let results = next.parts.into_iter().map(outcome).collect();
         self.changed();
         self.answer(request, results);
     }

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use vip_store::entries;
+
 use super::consul::check;
 use super::event::Event;
 use super::schedule::{Fault, Timed};
 use super::{LOOK, World, key};
 use crate::fault::{Target, Ways};
-use crate::group;
 use crate::network::Network;
 use crate::request;
 use crate::store::{Command, Health, Write};
@@ -52,7 +53,7 @@ impl World<'_> {
                 it.unfit[group] += 1;
                 self.probe(host, group);
             }
-            Fault::Drain => self.put(group::drain(&key(group), &request::value(host)), ""),
+            Fault::Drain => self.put(entries::drain_key(&key(group), &request::value(host)), ""),
             Fault::Switchover => {
                 // To a certain host, or to the best candidate.
                 let to = if self.draw.bool() {
@@ -60,7 +61,7 @@ impl World<'_> {
                 } else {
                     String::new()
                 };
-                self.put(group::switchover(&key(group)), &to);
+                self.put(entries::request_key(&key(group)), &to);
             }
             Fault::DeleteKey => self.by_hand(Command::Delete(key(group))),
             Fault::EndSession => {
@@ -100,7 +101,7 @@ impl World<'_> {
                 self.probe(host, group);
             }
             Fault::Drain => {
-                let drain = group::drain(&key(group), &request::value(host));
+                let drain = entries::drain_key(&key(group), &request::value(host));
                 self.by_hand(Command::Delete(drain));
             }
             Fault::Check => {

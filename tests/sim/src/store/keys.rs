@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use vip_core::election::session::SessionId;
-use vip_store::consul::kv::{Entry, KeyRead};
+use vip_store::consul::kv::{Entry, KeyRead, PrefixRead};
 
 use super::txn::Write;
 
@@ -16,16 +16,6 @@ pub(super) struct Keys {
     changed: u64,
     /// The index at which each key was last deleted. (Consul forgets it after 15 minutes.)
     deleted: BTreeMap<String, u64>,
-}
-
-/// The keys below a prefix.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listing {
-    /// The value of `X-Consul-Index`: the next blocking read waits until the index is higher. Never
-    /// 0.
-    pub index: u64,
-    /// The keys, each with its name.
-    pub entries: Vec<(String, Entry)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,9 +43,9 @@ impl Keys {
     }
 
     /// Reads all keys below a prefix.
-    pub(super) fn list(&self, prefix: &str) -> Listing {
+    pub(super) fn list(&self, prefix: &str) -> PrefixRead {
         let entries = below(&self.entries, prefix);
-        Listing {
+        PrefixRead {
             index: self.index_below(prefix),
             entries: entries
                 .map(|(key, stored)| (key.clone(), stored.entry.clone()))

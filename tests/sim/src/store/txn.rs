@@ -1,6 +1,8 @@
 //! Pure: transactions, which carry out all of their operations or none, and return a reason if they
 //! carry out none.
 
+use std::fmt;
+
 use vip_core::election::call::FailureKind;
 use vip_core::election::session::SessionId;
 use vip_store::consul::kv::Entry;
@@ -28,8 +30,19 @@ pub enum Op {
     Delete(String),
 }
 
+impl Op {
+    /// Returns the key that the reply shows for this operation, if it shows one.
+    pub fn shown_key(&self) -> Option<&str> {
+        match self {
+            Self::CheckIndex(key, _) | Self::CheckSession(key, _) => Some(key),
+            Self::Set(write) | Self::Lock(write, _) | Self::Unlock(write, _) => Some(&write.key),
+            Self::CheckNotExists(_) | Self::Delete(_) => None,
+        }
+    }
+}
+
 /// A key and what to write to it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Write {
     /// The name of the key.
     pub key: String,
@@ -37,6 +50,17 @@ pub struct Write {
     pub value: Vec<u8>,
     /// The new flags, which have no meaning for Consul.
     pub flags: u64,
+}
+
+impl fmt::Debug for Write {
+    /// Shows the value as text, so that a trace can be read.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Write")
+            .field("key", &self.key)
+            .field("value", &String::from_utf8_lossy(&self.value))
+            .field("flags", &self.flags)
+            .finish()
+    }
 }
 
 /// Carries out operations on `keys`. If it fails, `keys` may be partly changed and must be dropped.

@@ -8,6 +8,7 @@ use vip_core::election::lock::FORCED;
 use vip_core::election::status::LockDelay;
 use vip_core::election::voters::{Host, Voters};
 use vip_store::consul::lock::LOCK_FLAG;
+use vip_store::entries;
 
 use super::World;
 use super::check::CHECK_INTERVAL;
@@ -73,7 +74,7 @@ impl World<'_> {
         };
         self.by_hand(Command::Txn(vec![
             Op::CheckIndex(KEY.to_owned(), self.cluster.newest().index_at(KEY)),
-            Op::Delete(group::voters_key(KEY)),
+            Op::Delete(entries::voters_key(KEY)),
             Op::Set(forced),
         ]));
     }
@@ -167,7 +168,7 @@ impl World<'_> {
 
     fn is_fit(&self, host: usize) -> bool {
         let it = &self.hosts[host];
-        let drain = group::drain(KEY, &self.identity(host).value());
+        let drain = entries::drain_key(KEY, &self.identity(host).value());
         self.reaches_store(host)
             && it.unfit == 0
             && it.check.symptom(self.now).is_none()

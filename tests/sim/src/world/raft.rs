@@ -162,7 +162,7 @@ impl World<'_> {
             }
             request.carried_out.set(true);
             let reply = reply.map_err(|kind| self.told_kind(leader, request.host, kind));
-            let result = request::answer(&command, reply);
+            let result = request::answer(&request, &command, reply);
             self.answer(leader, &request, result, Duration::ZERO);
         }
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use vip_core::election::lock::LockState;
 use vip_store::consul::kv::{Entry, KeyRead};
 use vip_store::consul::lock::LOCK_FLAG;
+use vip_store::entries;
 
 use super::{Event, World};
 use crate::fault::{Fault, Symptom, Target};
@@ -124,7 +125,7 @@ impl World<'_> {
             Fault::Switchover { to } => {
                 let to = to.map_or(String::new(), request::value);
                 self.by_hand(Command::Put(Write {
-                    key: group::switchover(KEY),
+                    key: entries::request_key(KEY),
                     value: to.into_bytes(),
                     flags: 0,
                 }));
@@ -135,7 +136,7 @@ impl World<'_> {
                 }
                 self.hosts[host].drained.get_or_insert(self.now);
                 self.by_hand(Command::Put(Write {
-                    key: group::drain(KEY, &self.hosts[host].plan.identity.value()),
+                    key: entries::drain_key(KEY, &self.hosts[host].plan.identity.value()),
                     value: Vec::new(),
                     flags: 0,
                 }));
@@ -153,7 +154,7 @@ impl World<'_> {
             Fault::RemoveFence { goes_on, .. } => self.remove_fence(host, goes_on),
             Fault::Replay => self.network.replays += 1,
             Fault::DeleteEntry { .. } => {
-                let entry = group::entry(KEY, &self.hosts[host].plan.identity.value());
+                let entry = entries::candidate_key(KEY, &self.hosts[host].plan.identity.value());
                 self.by_hand(Command::Delete(entry));
             }
             Fault::NoMemory { full, .. } => {
@@ -285,7 +286,7 @@ impl World<'_> {
 
     fn resume(&mut self, host: usize) {
         self.hosts[host].drained = None;
-        self.by_hand(Command::Delete(group::drain(
+        self.by_hand(Command::Delete(entries::drain_key(
             KEY,
             &self.hosts[host].plan.identity.value(),
         )));
@@ -302,7 +303,7 @@ impl World<'_> {
             return;
         };
         for host in 0..self.hosts.len() {
-            let drain = group::drain(KEY, &self.hosts[host].plan.identity.value());
+            let drain = entries::drain_key(KEY, &self.hosts[host].plan.identity.value());
             let store = &self.cluster.servers[leader].store;
             if store.read(&drain).entry.is_some() {
                 self.resume(host);

@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use vip_core::election::call::{Answer, Call};
+use vip_store::entries;
 
 use super::{Event, World};
 use crate::group;
@@ -90,7 +91,7 @@ fn is_group(call: &Call) -> bool {
 
 fn index_of(store: &Store, watch: &Call) -> u64 {
     if is_group(watch) {
-        store.index_below(&group::prefix(KEY))
+        store.index_below(&entries::prefix(KEY))
     } else {
         store.index_at(KEY)
     }
@@ -98,7 +99,7 @@ fn index_of(store: &Store, watch: &Call) -> u64 {
 
 fn read(store: &Store, watch: &Request) -> Answer {
     if is_group(&watch.call) {
-        let mut read = group::read(KEY, &store.list(&group::prefix(KEY)));
+        let mut read = group::read(KEY, store);
         if watch.plan.old {
             read.voters = None;
             read.witnesses.clear();
