@@ -21,8 +21,6 @@ mod lines;
 mod operate;
 mod peers;
 mod released;
-mod sharing;
-mod simulation;
 mod status;
 mod supply_chain;
 mod systemd;

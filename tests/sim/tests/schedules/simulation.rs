@@ -3,7 +3,6 @@
 //!
 //! `cargo lab simulate` runs more of the same schedules.
 
-use std::io::Write;
 use std::ops::Range;
 
 use vip_core::election::rules::Rule;
@@ -14,6 +13,8 @@ use vip_sim::shrink::shrink;
 use vip_sim::sweep::{Failed, sweep};
 use vip_sim::trace::Trace;
 use vip_sim::world::{self, RunOptions};
+
+use crate::assert_seen;
 
 /// The seeds that are run with the correct daemon and with every broken one.
 const SLICE: Range<u64> = 0..10_000;
@@ -62,20 +63,9 @@ fn no_two_hosts_ever_hold_the_address() {
     let shown: Vec<String> = swept.failures.iter().map(shown).collect();
     assert!(shown.is_empty(), "{}", shown.join("\n"));
     let tally = swept.tally;
-    print(&tally.to_string());
     assert_eq!(tally.schedules, SLICE.end - SLICE.start);
     assert!(tally.longest_recovery > TTL, "{:?}", tally.longest_recovery);
-    for kind in Fault::KINDS {
-        let count = tally.faults.get(kind).copied().unwrap_or_default();
-        assert!(count >= 500, "{kind}: {count}");
-    }
-    for (what, at_least) in MUST_BE_SEEN {
-        assert!(
-            tally.count(what) >= at_least,
-            "{what}: {}",
-            tally.count(what)
-        );
-    }
+    assert_seen(&tally, (&Fault::KINDS, 500), &MUST_BE_SEEN);
 }
 
 /// A process with many groups looks at their locks before the groups run.
@@ -113,11 +103,6 @@ fn rare_schedules_stay_right() {
         );
         assert_eq!(ended.violation, None, "seed {seed}");
     }
-}
-
-/// Prints to stderr directly, because the test runner hides the output of a test that passes.
-fn print(text: &str) {
-    let _ = writeln!(std::io::stderr(), "\n{text}");
 }
 
 /// Describes a failure: the violation, the smallest schedule that still causes it, and the command

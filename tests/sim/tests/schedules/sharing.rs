@@ -3,7 +3,6 @@
 //!
 //! `cargo lab simulate --many` runs more of the same schedules.
 
-use std::io::Write;
 use std::ops::Range;
 
 use vip_core::election::rules::Rule;
@@ -11,6 +10,8 @@ use vip_sim::many::{self, Fault, Schedule};
 use vip_sim::replay;
 use vip_sim::sweep::Failed;
 use vip_sim::trace::Trace;
+
+use crate::assert_seen;
 
 /// The seeds that are run with the correct daemon and with every broken one.
 const SLICE: Range<u64> = 0..1_500;
@@ -38,16 +39,8 @@ fn what_groups_share_breaks_no_promise_of_any() {
     let shown: Vec<String> = swept.failures.iter().map(shown).collect();
     assert!(shown.is_empty(), "{}", shown.join("\n"));
     let tally = swept.tally;
-    print(&tally.to_string());
     assert_eq!(tally.schedules, SLICE.end - SLICE.start);
-    for kind in Fault::KINDS {
-        let count = tally.faults.get(kind).copied().unwrap_or_default();
-        assert!(count >= 200, "{kind}: {count}");
-    }
-    for (what, at_least) in MUST_BE_SEEN {
-        let count = tally.count(what);
-        assert!(count >= at_least, "{what}: {count}");
-    }
+    assert_seen(&tally, (&Fault::KINDS, 200), &MUST_BE_SEEN);
     // The groups do share: there are fewer sessions than groups.
     let (groups, sessions) = (
         tally.count("in the end: groups"),
@@ -76,11 +69,6 @@ fn a_seed_of_many_groups_plays_the_same_twice() {
         assert_eq!(first.trace, second.trace);
         assert_eq!(first.tally, second.tally);
     }
-}
-
-/// Prints to stderr directly, because the test runner hides the output of a test that passes.
-fn print(text: &str) {
-    let _ = writeln!(std::io::stderr(), "\n{text}");
 }
 
 /// Describes a failure: the violation, the smallest schedule that still causes it, and the command
