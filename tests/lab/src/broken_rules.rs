@@ -53,10 +53,8 @@ pub(crate) fn print(several: bool) -> io::Result<bool> {
 }
 
 fn of_several(rule: Rule) -> Option<String> {
-    let failed = many::sweep(SEEDS, Some(rule), 1)
-        .failures
-        .into_iter()
-        .next()?;
+    let options = many::RunOptions { broken: Some(rule) };
+    let failed = sweep(SEEDS, options, 1).failures.into_iter().next()?;
     Some(format!(
         "{:>9} {}",
         failed.seed + 1,

@@ -2,19 +2,16 @@
 //! line.
 
 use std::io::{self, Write};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::bail;
 use clap::Args;
 use vip_core::election::rules::Rule;
-use vip_sim::many;
-use vip_sim::replay;
-use vip_sim::schedule::Schedule;
 use vip_sim::shrink::shrink;
-use vip_sim::sweep::sweep;
-use vip_sim::tally::Tally;
+use vip_sim::simulation::Simulation;
+use vip_sim::sweep::{Failed, Swept, sweep};
 use vip_sim::trace::Trace;
-use vip_sim::world::{self, RunOptions};
+use vip_sim::{many, world};
 
 use crate::broken_rules;
 
@@ -75,114 +72,49 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     if arguments.rules {
         return Ok(broken_rules::print(arguments.many)?);
     }
+    let broken = arguments.broken;
+    if arguments.many {
+        return simulate(arguments, many::RunOptions { broken });
+    }
+    let options = world::RunOptions {
+        broken,
+        looks_ahead: arguments.looks_ahead,
+        ..world::RunOptions::default()
+    };
+    simulate(arguments, options)
+}
+
+fn simulate(arguments: &Arguments, simulation: impl Simulation) -> anyhow::Result<bool> {
     match arguments.seed {
-        Some(seed) => one(&played(arguments, seed)),
-        None => all(arguments),
+        Some(seed) => one(arguments, simulation, seed),
+        None => all(arguments, simulation),
     }
 }
 
-/// A schedule in words, and its result.
-struct Played {
-    schedule: String,
-    trace: Vec<String>,
-    violation: Option<(Duration, String)>,
-}
-
-fn played(arguments: &Arguments, seed: u64) -> Played {
-    let (broken, without) = (arguments.broken, &arguments.without);
+fn one<S: Simulation>(arguments: &Arguments, simulation: S, seed: u64) -> anyhow::Result<bool> {
     let trace = if arguments.trace {
         Trace::kept()
     } else {
         Trace::default()
     };
-    if arguments.many {
-        let schedule = many::Schedule::draw(seed).without(without);
-        let ended = many::run(&schedule, broken, trace);
-        return Played {
-            schedule: schedule.to_string(),
-            trace: ended.trace,
-            violation: ended.violation.map(|(at, seen)| (at, seen.to_string())),
-        };
-    }
-    let schedule = Schedule::draw(seed).without(without);
-    let ended = world::run(&schedule, game(arguments), trace);
-    Played {
-        schedule: schedule.to_string(),
-        trace: ended.trace,
-        violation: ended.violation.map(|(at, seen)| (at, seen.to_string())),
-    }
-}
-
-fn game(arguments: &Arguments) -> RunOptions {
-    RunOptions {
-        broken: arguments.broken,
-        looks_ahead: arguments.looks_ahead,
-        ..RunOptions::default()
-    }
-}
-
-fn one(played: &Played) -> anyhow::Result<bool> {
+    let schedule = S::schedule(seed, &arguments.without);
+    let ended = simulation.run(&schedule, trace);
     let mut out = io::stdout().lock();
-    write!(out, "{}", played.schedule)?;
-    for line in &played.trace {
+    write!(out, "{schedule}")?;
+    for line in &ended.trace {
         writeln!(out, "{line}")?;
     }
-    match &played.violation {
+    match &ended.violation {
         Some((at, violation)) => writeln!(out, "at {:.4} s: {violation}", at.as_secs_f64())?,
         None => writeln!(out, "no violation")?,
     }
-    Ok(played.violation.is_none())
+    Ok(ended.violation.is_none())
 }
 
-/// A seed whose schedule violated the safety guarantee, and a shortened schedule that still does.
-struct Found {
-    seed: u64,
-    violation: String,
-    shrunk: Option<[String; 3]>,
-}
-
-fn swept(arguments: &Arguments) -> (Tally, Vec<Found>) {
-    let seeds = arguments.from..arguments.from.saturating_add(arguments.seeds);
-    let broken = arguments.broken;
-    if arguments.many {
-        let swept = many::sweep(seeds, broken, PATIENCE);
-        let found = swept.failures.into_iter().map(|failed| {
-            let whole = many::Schedule::draw(failed.seed);
-            let shrunk = many::shrink(&whole, broken).map(|(without, seen)| {
-                let line = replay::line_of_many(failed.seed, &without, broken);
-                [whole.without(&without).to_string(), seen.to_string(), line]
-            });
-            Found {
-                seed: failed.seed,
-                violation: failed.violation.to_string(),
-                shrunk,
-            }
-        });
-        return (swept.tally, found.collect());
-    }
-    let game = game(arguments);
-    let swept = sweep(seeds, game, PATIENCE);
-    let found = swept.failures.into_iter().map(|failed| {
-        let shrunk = shrink(&Schedule::draw(failed.seed), game).map(|shrunk| {
-            let line = replay::line(failed.seed, &shrunk.without, broken);
-            [
-                shrunk.schedule.to_string(),
-                shrunk.violation.to_string(),
-                line,
-            ]
-        });
-        Found {
-            seed: failed.seed,
-            violation: failed.violation.to_string(),
-            shrunk,
-        }
-    });
-    (swept.tally, found.collect())
-}
-
-fn all(arguments: &Arguments) -> anyhow::Result<bool> {
+fn all(arguments: &Arguments, simulation: impl Simulation) -> anyhow::Result<bool> {
     let begun = Instant::now();
-    let (tally, found) = swept(arguments);
+    let seeds = arguments.from..arguments.from.saturating_add(arguments.seeds);
+    let Swept { tally, failures } = sweep(seeds, simulation, PATIENCE);
     let seconds = begun.elapsed().as_secs_f64();
     let mut out = io::stdout().lock();
     write!(out, "{tally}")?;
@@ -192,20 +124,19 @@ fn all(arguments: &Arguments) -> anyhow::Result<bool> {
     )]
     let rate = tally.schedules as f64 / seconds;
     writeln!(out, "{seconds:.1} s, {rate:.0} schedules/s")?;
-    for Found {
-        seed,
-        violation,
-        shrunk,
-    } in &found
+    for Failed {
+        seed, violation, ..
+    } in &failures
     {
         writeln!(out, "\nseed {seed}: {violation}")?;
-        if let Some([schedule, violation, line]) = shrunk {
-            write!(out, "{schedule}")?;
-            writeln!(out, "{violation}\nreplay: {line}")?;
+        if let Some(shrunk) = shrink(*seed, simulation) {
+            let line = simulation.replay(*seed, &shrunk.without);
+            write!(out, "{}", shrunk.schedule)?;
+            writeln!(out, "{}\nreplay: {line}", shrunk.violation)?;
         }
     }
-    writeln!(out, "violations: {}", found.len())?;
-    Ok(found.is_empty())
+    writeln!(out, "violations: {}", failures.len())?;
+    Ok(failures.is_empty())
 }
 
 fn rule(name: &str) -> Result<Rule, String> {

@@ -7,9 +7,11 @@
 //! reconciler and transactions.
 //!
 //! A seed determines which faults hit which host and when ([`schedule::Schedule::draw`]).
-//! [`world::run`] runs this schedule, and [`invariants`] checks what must always hold. [`many`]
-//! does the same with several groups in each process, which share their requests to Consul.
+//! [`world`] runs this schedule, and [`invariants`] checks what must always hold. [`many`]
+//! does the same with several groups in each process, which share their requests to Consul. Both
+//! are a [`simulation::Simulation`], which [`sweep`] runs for many seeds and [`shrink`] reduces.
 
+mod agenda;
 pub mod change;
 pub mod clock;
 pub mod fault;
@@ -20,10 +22,11 @@ pub mod many;
 pub mod network;
 pub mod process;
 pub mod raft;
-pub mod replay;
+mod reads;
 pub mod request;
 pub mod schedule;
 pub mod shrink;
+pub mod simulation;
 pub mod store;
 pub mod sweep;
 pub mod tally;

@@ -28,8 +28,6 @@ mod process;
 mod schedule;
 mod strikes;
 
-use std::collections::BinaryHeap;
-use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -40,20 +38,20 @@ use vip_core::election::session::SessionId;
 use vip_store::entries;
 
 use self::consul::Watch;
-use self::event::{Coming, Event, ProcessEvent};
+use self::event::{Event, ProcessEvent};
 use self::invariants::Observer;
 pub use self::invariants::Violation;
 use self::process::Process;
 pub use self::schedule::{Fault, Schedule, Timed};
+use crate::agenda::Agenda;
 use crate::clock::Clock;
 use crate::network::{LATEST, Network};
 use crate::request;
 use crate::schedule::{TTL, UNLISTED_WAIT};
-use crate::shrink::fewest;
+use crate::simulation::{Ended, Simulation};
 use crate::store::{Store, Timers};
-use crate::sweep::{Swept, sweep_with};
 use crate::tally::Tally;
-use crate::trace::{Trace, Who};
+use crate::trace::Trace;
 
 /// How long a leader must have led to count as stable.
 const STAYS: Duration = Duration::from_secs(5);
@@ -76,67 +74,49 @@ pub fn recovery_bound(schedule: &Schedule) -> Duration {
     2 * TTL + LATEST + 2 * schedule.lock_delay + unlisted + Duration::from_secs(5)
 }
 
-/// The result of a simulation.
-#[derive(Debug)]
-pub struct Ended {
-    /// The first violation of an invariant, and when it happened.
-    pub violation: Option<(Duration, Violation)>,
-    /// Counts of what happened.
-    pub tally: Tally,
-    /// The lines of the trace; empty unless the trace was kept.
-    pub trace: Vec<String>,
+/// What is simulated: the daemon as it is, or with one of its rules broken.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RunOptions {
+    /// The broken rule, if any: one of [`Rule::SHARED`].
+    pub broken: Option<Rule>,
 }
 
-/// Runs a schedule to its end or to the first violation. `broken` is the rule to break, one of
-/// [`Rule::SHARED`]; with `None`, the daemon runs as it is.
-pub fn run(schedule: &Schedule, broken: Option<Rule>, trace: Trace) -> Ended {
-    let mut world = World::new(schedule, broken, trace);
-    let violation = world.play();
-    if let Some((at, violation)) = &violation {
-        world
-            .trace
-            .say(*at, Who::Fate, || format!("VIOLATION: {violation}"));
+impl Simulation for RunOptions {
+    type Schedule = Schedule;
+    type Violation = Violation;
+
+    fn schedule(seed: u64, without: &[usize]) -> Schedule {
+        Schedule::draw(seed).without(without)
     }
-    world.tally.schedules = 1;
-    world.tally.simulated = world.now;
-    Ended {
-        violation,
-        tally: world.tally,
-        trace: world.trace.into_lines(),
+
+    fn faults(schedule: &Schedule) -> usize {
+        schedule.faults.len()
     }
-}
 
-/// Runs the schedules of these seeds, as [`crate::sweep::sweep`] does.
-pub fn sweep(seeds: Range<u64>, broken: Option<Rule>, patience: usize) -> Swept<Violation> {
-    sweep_with(seeds, patience, |seed| {
-        let ended = run(&Schedule::draw(seed), broken, Trace::default());
-        (ended.tally, ended.violation)
-    })
-}
+    fn kind(violation: &Violation) -> &'static str {
+        violation.kind()
+    }
 
-/// Returns which faults a failing schedule does not need to fail, and the violation that it causes
-/// without them. Returns `None` if the schedule does not fail at all.
-pub fn shrink(whole: &Schedule, broken: Option<Rule>) -> Option<(Vec<usize>, Violation)> {
-    let all = 0..whole.faults.len();
-    let others = |kept: &[usize]| -> Vec<usize> {
-        let all = all.clone();
-        all.filter(|fault| !kept.contains(fault)).collect()
-    };
-    let fails = |kept: &[usize]| {
-        let ended = run(&whole.without(&others(kept)), broken, Trace::default());
-        ended.violation.map(|(_, violation)| violation)
-    };
-    let alike = |one: &Violation, other: &Violation| one.kind() == other.kind();
-    let (kept, violation) = fewest(all.len(), fails, alike)?;
-    Some((others(&kept), violation))
+    fn run(self, schedule: &Schedule, trace: Trace) -> Ended<Violation> {
+        let mut world = World::new(schedule, self.broken, trace);
+        let violation = world.play();
+        Ended::new(world.now, violation, world.tally, world.trace)
+    }
+
+    fn broken(self) -> Option<Rule> {
+        self.broken
+    }
+
+    fn flag(self) -> Option<&'static str> {
+        Some("--many")
+    }
 }
 
 struct World<'a> {
     schedule: &'a Schedule,
     broken: Option<Rule>,
     now: Duration,
-    coming: BinaryHeap<Coming>,
-    drawn: u64,
+    coming: Agenda<Event>,
     draw: Rng,
     hosts: Vec<Host>,
     network: Network,
@@ -189,8 +169,7 @@ impl<'a> World<'a> {
             schedule,
             broken,
             now: Duration::ZERO,
-            coming: BinaryHeap::with_capacity(256),
-            drawn: 0,
+            coming: Agenda::new(),
             draw: Rng::with_seed(schedule.seed ^ 0x5eed_5eed_5eed_5eed),
             hosts: schedule.hosts.iter().map(host).collect(),
             network: if schedule.alone.is_some() {
@@ -221,7 +200,7 @@ impl<'a> World<'a> {
             self.at(timed.until, Event::Mend(number));
         }
         self.at(self.schedule.healed(), Event::Healed);
-        while let Some(Coming { at, event, .. }) = self.coming.pop() {
+        while let Some((at, event)) = self.coming.pop() {
             self.now = at;
             self.tally.events += 1;
             let ends = matches!(event, Event::Look) && self.looks();
@@ -329,12 +308,7 @@ impl<'a> World<'a> {
     }
 
     fn at(&mut self, at: Duration, event: Event) {
-        self.drawn += 1;
-        self.coming.push(Coming {
-            at,
-            number: self.drawn,
-            event,
-        });
+        self.coming.push(at, event);
     }
 
     fn after(&mut self, pause: Duration, event: Event) {

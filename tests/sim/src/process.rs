@@ -10,6 +10,7 @@ use vip_core::election::candidate::Secret;
 use vip_core::election::check::CheckJudge;
 use vip_core::election::health::Health;
 use vip_core::election::machine::Machine;
+use vip_core::election::note::{Note, PreviousSession};
 use vip_core::election::peer::{Datagram, Neighbours};
 use vip_core::election::session::SessionId;
 use vip_core::election::target::{VipOrder, VipReport};
@@ -19,6 +20,9 @@ use vip_core::vip::reconcile::{Observed, Reconciler, Step};
 
 use crate::request::Request;
 use crate::schedule::HostPlan;
+
+/// How long a stop may take, as in `daemon`.
+pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A running daemon.
 #[derive(Debug)]
@@ -75,11 +79,26 @@ pub struct Process {
     pub frozen: u32,
     /// Since when it has been running without a break.
     pub running_since: Duration,
-    /// The last instant at which the driver called the machine, and how often it did so then. This
-    /// reveals a machine that spins.
-    pub calls_now: (Duration, u32),
+    /// The calls into the machine at the last instant that had any.
+    pub calls_now: CallsAtOnce,
     /// The VIP task.
     pub task: Task,
+}
+
+/// Counts the calls into the machines of a process at one instant. This reveals a machine that spins.
+#[derive(Debug, Default)]
+pub struct CallsAtOnce {
+    at: Duration,
+    calls: u32,
+}
+
+impl CallsAtOnce {
+    /// Counts a call, and returns how many there have been at this instant.
+    pub fn count(&mut self, now: Duration) -> u32 {
+        self.calls = if self.at == now { self.calls + 1 } else { 1 };
+        self.at = now;
+        self.calls
+    }
 }
 
 /// How far a stop has come.
@@ -167,7 +186,7 @@ impl Process {
             wake: None,
             frozen: 0,
             running_since: now,
-            calls_now: (now, 0),
+            calls_now: CallsAtOnce::default(),
             task: Task {
                 reconciler,
                 order: first,
@@ -187,5 +206,22 @@ impl Process {
     pub fn last_word_of(&self, leader: &SessionId) -> Option<Duration> {
         let last = self.last_heartbeat.as_ref().filter(|(of, _)| of == leader);
         last.map(|(_, sent)| *sent)
+    }
+}
+
+/// Returns what the previous process left, as `runtime::session` judges its note. `same_terms` says
+/// whether that process ran in the same boot and with the same settings.
+pub(crate) fn previous_session(note: Note, same_terms: bool) -> PreviousSession {
+    match note {
+        Note::Nothing => PreviousSession::Nothing,
+        Note::Live { name, session } if same_terms => PreviousSession::Adoptable { name, session },
+        Note::Creating { name } => PreviousSession::Leftover {
+            name,
+            session: None,
+        },
+        Note::Live { name, session } | Note::Spent { name, session } => PreviousSession::Leftover {
+            name,
+            session: Some(session),
+        },
     }
 }

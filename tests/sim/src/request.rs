@@ -7,12 +7,12 @@ use std::time::Duration;
 use vip_core::election::call::{Answer, Call, Change, Failure, FailureKind, OpId, VotersChange};
 use vip_core::election::lock::{LockRead, LockState};
 use vip_core::election::session::SessionId;
-use vip_store::consul::kv::KeyRead;
 
 use crate::change::Sender;
 use crate::group;
+use crate::reads;
 use crate::schedule::HostPlan;
-use crate::store::{Command, Reply, Session};
+use crate::store::{Command, Reply, Session, Store};
 
 /// The trigger key.
 pub const KEY: &str = "service/pg/leader";
@@ -120,10 +120,26 @@ fn without_list(change: &Change) -> Change {
     change
 }
 
+/// Returns the answer to a read or a watch, as the host that has sent it understands it. An earlier
+/// version knows neither voters nor witnesses nor members.
+pub fn read(store: &Store, request: &Request) -> Answer {
+    let mut answer = reads::answer(store, KEY, &request.call);
+    if let Answer::Lock(read) = answer {
+        return Answer::Lock(seen_by(&request.plan, read));
+    }
+    if let Answer::Group(read) = &mut answer
+        && request.plan.old
+    {
+        read.voters = None;
+        read.witnesses.clear();
+        read.members.clear();
+    }
+    answer
+}
+
 /// Returns the state of the lock as a host sees it. An earlier version takes a guarded lock for
 /// something else.
-pub fn seen_by(plan: &HostPlan, read: &KeyRead) -> LockRead {
-    let mut read = read.lock(KEY);
+pub fn seen_by(plan: &HostPlan, mut read: LockRead) -> LockRead {
     if plan.old {
         match &mut read.state {
             LockState::Held {

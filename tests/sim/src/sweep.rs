@@ -6,18 +6,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use crate::invariants::Violation;
-use crate::schedule::Schedule;
+use crate::simulation::{Ended, Simulation};
 use crate::tally::Tally;
 use crate::trace::Trace;
-use crate::world::{self, RunOptions};
 
 /// How many seeds a thread takes at a time.
 const BATCH: u64 = 16;
 
 /// The result of many simulations.
 #[derive(Debug)]
-pub struct Swept<V = Violation> {
+pub struct Swept<V> {
     /// The sum of their counts.
     pub tally: Tally,
     /// The failures, in the order of their seeds.
@@ -26,7 +24,7 @@ pub struct Swept<V = Violation> {
 
 /// A seed whose simulation violates an invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failed<V = Violation> {
+pub struct Failed<V> {
     /// The seed, with which the simulation can be run again.
     pub seed: u64,
     /// When the violation happened.
@@ -37,19 +35,11 @@ pub struct Failed<V = Violation> {
 
 /// Runs the schedules of these seeds. Stops once one thread has seen `patience` of them fail. The
 /// first failing seed is the same every time.
-pub fn sweep(seeds: Range<u64>, game: RunOptions, patience: usize) -> Swept {
-    sweep_with(seeds, patience, |seed| {
-        let ended = world::run(&Schedule::draw(seed), game, Trace::default());
-        (ended.tally, ended.violation)
-    })
-}
-
-/// Runs any simulation for these seeds, as [`sweep`] does.
-pub fn sweep_with<V: Send>(
+pub fn sweep<S: Simulation>(
     seeds: Range<u64>,
+    simulation: S,
     patience: usize,
-    play: impl Fn(u64) -> (Tally, Option<(Duration, V)>) + Sync,
-) -> Swept<V> {
+) -> Swept<S::Violation> {
     let next = AtomicU64::new(seeds.start);
     let enough = AtomicBool::new(false);
     let none = || Swept {
@@ -64,7 +54,9 @@ pub fn sweep_with<V: Send>(
                 break;
             }
             for seed in first..(first + BATCH).min(seeds.end) {
-                let (tally, violation) = play(seed);
+                let Ended {
+                    tally, violation, ..
+                } = simulation.run_seed(seed, Trace::default());
                 swept.tally.add(&tally);
                 if let Some((at, violation)) = violation {
                     swept.failures.push(Failed {

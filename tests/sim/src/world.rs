@@ -32,10 +32,11 @@ use vip_core::election::rules::Rule;
 
 use self::agent::Service;
 use self::check::Check;
-use self::event::{Agenda, Event};
+use self::event::Event;
 use self::lists::SentList;
 use self::promises::Overdue;
 use self::takeover::LostLeader;
+use crate::agenda::Agenda;
 use crate::clock::Clock;
 use crate::invariants::{Invariants, Violation, recovery_bound};
 use crate::kernel::Kernel;
@@ -44,24 +45,14 @@ use crate::process::Process;
 use crate::raft::{Cluster, SERVERS};
 use crate::request::Request;
 use crate::schedule::{HostPlan, Schedule};
+use crate::simulation::{Ended, Simulation};
 use crate::store::Store;
 use crate::tally::Tally;
-use crate::trace::{Trace, Who};
+use crate::trace::Trace;
 
 /// How much longer than the lock-delay the address must have been up before its leader counts as
 /// stable. By then, the leader has confirmed its lock.
 const STAYS: Duration = Duration::from_secs(2);
-
-/// The result of a simulation.
-#[derive(Debug)]
-pub struct Ended {
-    /// The first violation of an invariant, and when it happened.
-    pub violation: Option<(Duration, Violation)>,
-    /// Counts of what happened.
-    pub tally: Tally,
-    /// The lines of the trace; empty unless the trace was kept.
-    pub trace: Vec<String>,
-}
 
 /// What is simulated: the daemon as it is, or with one of its rules broken.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -96,22 +87,35 @@ impl RunOptions {
     }
 }
 
-/// Runs a schedule to its end or to the first violation.
-pub fn run(schedule: &Schedule, game: RunOptions, trace: Trace) -> Ended {
-    let mut world = World::new(schedule, game, trace);
-    world.begin();
-    let violation = world.play();
-    if let Some((at, violation)) = &violation {
-        world
-            .trace
-            .say(*at, Who::Fate, || format!("VIOLATION: {violation}"));
+impl Simulation for RunOptions {
+    type Schedule = Schedule;
+    type Violation = Violation;
+
+    fn schedule(seed: u64, without: &[usize]) -> Schedule {
+        Schedule::draw(seed).without(without)
     }
-    world.tally.schedules = 1;
-    world.tally.simulated = world.now;
-    Ended {
-        violation,
-        tally: world.tally,
-        trace: world.trace.into_lines(),
+
+    fn faults(schedule: &Schedule) -> usize {
+        schedule.faults.len()
+    }
+
+    fn kind(violation: &Violation) -> &'static str {
+        violation.kind()
+    }
+
+    fn run(self, schedule: &Schedule, trace: Trace) -> Ended<Violation> {
+        let mut world = World::new(schedule, self, trace);
+        world.begin();
+        let violation = world.play();
+        Ended::new(world.now, violation, world.tally, world.trace)
+    }
+
+    fn broken(self) -> Option<Rule> {
+        self.broken
+    }
+
+    fn flag(self) -> Option<&'static str> {
+        self.looks_ahead.then_some("--looks-ahead")
     }
 }
 
@@ -119,7 +123,7 @@ struct World<'a> {
     schedule: &'a Schedule,
     game: RunOptions,
     now: Duration,
-    coming: Agenda,
+    coming: Agenda<Event>,
     draw: Rng,
     hosts: Vec<Host>,
     nodes: Vec<Node>,
@@ -241,7 +245,7 @@ impl<'a> World<'a> {
             schedule,
             game,
             now: Duration::ZERO,
-            coming: Agenda::default(),
+            coming: Agenda::new(),
             draw: Rng::with_seed(schedule.seed ^ 0x5eed_5eed_5eed_5eed),
             nodes: (0..hosts.len().max(SERVERS))
                 .map(|_| Node {

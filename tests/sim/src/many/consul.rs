@@ -7,20 +7,17 @@ use std::time::Duration;
 use vip_core::election::call::{Answer, Call, Change, FailureKind, OpId};
 use vip_core::election::session::SessionId;
 use vip_core::sharing::{Batch, BatchId, BatchKind, LocalGroupId};
-use vip_store::entries;
 
 use super::event::{Event, ProcessEvent};
 use super::process::Outcome;
 use super::{World, key};
 use crate::change::Sender;
 use crate::group;
+use crate::reads::{self, WATCH_WAIT};
 use crate::request::{self, SERF, failure};
 use crate::schedule::TTL;
 use crate::store::{Command, Health, Op, Session, Store};
 use crate::trace::Who;
-
-/// How long Consul may hold a blocking read open.
-const WATCH_WAIT: Duration = Duration::from_secs(10);
 
 /// The largest number of requests that a process may have under way. The second summand is for
 /// overdue ones.
@@ -64,28 +61,12 @@ pub(super) struct Watch {
     pub(super) op: OpId,
     /// The last index that the group has seen.
     pub(super) index: u64,
-    /// Whether it reads the keys below the trigger key instead of the trigger key.
-    pub(super) below: bool,
+    pub(super) call: Call,
 }
 
 impl Watch {
     fn news(&self, store: &Store) -> bool {
-        let key = key(self.group);
-        let index = if self.below {
-            store.index_below(&entries::prefix(&key))
-        } else {
-            store.index_at(&key)
-        };
-        index > self.index
-    }
-
-    fn read(&self, store: &Store) -> Answer {
-        let key = key(self.group);
-        if self.below {
-            Answer::Group(group::read(&key, store))
-        } else {
-            Answer::Lock(store.read(&key).lock(&key))
-        }
+        reads::has_news(store, &key(self.group), &self.call, self.index)
     }
 }
 
@@ -222,7 +203,7 @@ impl World<'_> {
     }
 
     fn tell(&mut self, watch: &Rc<Watch>) {
-        let answer = watch.read(&self.store);
+        let answer = reads::answer(&self.store, &key(watch.group), &watch.call);
         if self.network.hears(watch.host)
             && let Some(transit) = self.network.transit(&mut self.draw)
         {
@@ -269,10 +250,7 @@ impl World<'_> {
             Kind::Read => {
                 let parts = request.parts.iter();
                 parts
-                    .map(|part| {
-                        let key = key(part.group);
-                        Ok(Answer::Lock(self.store.read(&key).lock(&key)))
-                    })
+                    .map(|part| Ok(reads::answer(&self.store, &key(part.group), &part.call)))
                     .collect()
             }
             Kind::One => {

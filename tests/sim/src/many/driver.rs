@@ -64,11 +64,7 @@ impl World<'_> {
                 Some((*group, member.machine.step(local, input)))
             });
             let Some((group, actions)) = next else { break };
-            if process.calls_now.0 != self.now {
-                process.calls_now = (self.now, 0);
-            }
-            process.calls_now.1 += 1;
-            if process.calls_now.1 > CALLS_AT_ONCE {
+            if process.calls_now.count(self.now) > CALLS_AT_ONCE {
                 self.violation = Some(Violation::Spins(host));
                 return;
             }
@@ -125,7 +121,7 @@ impl World<'_> {
                             group,
                             op,
                             index,
-                            below: matches!(call, Call::WatchGroup { .. }),
+                            call,
                         };
                         self.watch(host, watch);
                     } else if call == Call::Read

@@ -1,8 +1,6 @@
-//! Pure: the events of a simulation of several groups, in the order of their times.
+//! Pure: the events of a simulation of several groups.
 
-use std::cmp::Ordering;
 use std::rc::Rc;
-use std::time::Duration;
 
 use vip_core::election::call::{Answer, OpId};
 use vip_core::election::candidate::Secret;
@@ -77,35 +75,4 @@ pub(super) enum ProcessEvent {
     Report(LocalGroupId, u64, bool),
     /// A stop may have taken too long: of this group, or with `None` of the whole process.
     TooLong(Option<LocalGroupId>),
-}
-
-/// An event and its time.
-#[derive(Debug)]
-pub(super) struct Coming {
-    pub(super) at: Duration,
-    /// The order in which events were scheduled. Of two events at the same time, the one that was
-    /// scheduled first happens first.
-    pub(super) number: u64,
-    pub(super) event: Event,
-}
-
-impl PartialEq for Coming {
-    fn eq(&self, other: &Self) -> bool {
-        self.cmp(other) == Ordering::Equal
-    }
-}
-
-impl Eq for Coming {}
-
-impl PartialOrd for Coming {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for Coming {
-    /// The earliest event is the greatest, so that it is on top of the heap.
-    fn cmp(&self, other: &Self) -> Ordering {
-        (other.at, other.number).cmp(&(self.at, self.number))
-    }
 }

@@ -8,7 +8,7 @@ use vip_core::election::call::{Answer, Call, Change, Failure, FailureKind, OpId}
 use vip_core::election::health::Health;
 use vip_core::election::lease::LeaseTerms;
 use vip_core::election::machine::{Event as Input, Machine, Options, Params};
-use vip_core::election::note::{Note, PreviousSession};
+use vip_core::election::note::PreviousSession;
 use vip_core::election::peer::{GroupId, VoterAnswer};
 use vip_core::election::session::SessionId;
 use vip_core::election::target::{VipOrder, VipReport, VipTarget};
@@ -20,6 +20,7 @@ use super::consul::Request;
 use super::event::{Event, ProcessEvent};
 use super::{Violation, World};
 use crate::group;
+use crate::process::{CallsAtOnce, STOP_TIMEOUT, previous_session};
 use crate::request::{self, failure};
 use crate::schedule::{TTL, UNLISTED_WAIT};
 use crate::trace::Who;
@@ -29,9 +30,6 @@ pub(super) type Outcome = Result<Answer, Failure>;
 
 /// How often a leader sends heartbeats: less often than the daemon, so that there are fewer events.
 const PEER_INTERVAL: Duration = Duration::from_millis(400);
-
-/// How long a stop may take, as in `daemon`.
-const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A running daemon.
 #[derive(Debug)]
@@ -51,7 +49,7 @@ pub(super) struct Process {
     held: Vec<ProcessEvent>,
     pub(super) wake: Option<Duration>,
     pub(super) stopping: bool,
-    pub(super) calls_now: (Duration, u32),
+    pub(super) calls_now: CallsAtOnce,
     /// The live sessions that answers have shown to the process. `departures` holds the times at
     /// which its groups have ended.
     known: BTreeSet<SessionId>,
@@ -107,7 +105,7 @@ impl World<'_> {
             held: Vec::new(),
             wake: None,
             stopping: false,
-            calls_now: (self.now, 0),
+            calls_now: CallsAtOnce::default(),
             known: BTreeSet::new(),
             departures: Vec::new(),
         });
@@ -141,7 +139,8 @@ impl World<'_> {
         let new: Vec<(usize, LocalGroupId, PreviousSession)> = new
             .into_iter()
             .map(|group| {
-                let (local_id, before) = (LocalGroupId(self.number()), self.before(host, group));
+                let local_id = LocalGroupId(self.number());
+                let before = previous_session(self.hosts[host].notes[group].clone(), true);
                 if let Some(process) = &mut self.hosts[host].process {
                     process.groups_by_local_id.insert(local_id, group);
                     let class =
@@ -472,21 +471,6 @@ impl World<'_> {
             self.die(host);
         } else {
             self.after(Duration::from_millis(10), Event::Reload(host));
-        }
-    }
-
-    fn before(&self, host: usize, group: usize) -> PreviousSession {
-        match self.hosts[host].notes[group].clone() {
-            Note::Nothing => PreviousSession::Nothing,
-            Note::Live { name, session } => PreviousSession::Adoptable { name, session },
-            Note::Creating { name } => PreviousSession::Leftover {
-                name,
-                session: None,
-            },
-            Note::Spent { name, session } => PreviousSession::Leftover {
-                name,
-                session: Some(session),
-            },
         }
     }
 }

@@ -12,7 +12,7 @@ use super::{Event, World};
 use crate::network::LATEST;
 use crate::process::Process;
 use crate::raft::SERVERS;
-use crate::request::{self, KEY, Request, failure};
+use crate::request::{self, Request, failure};
 use crate::schedule::TTL;
 use crate::trace::Who;
 
@@ -132,8 +132,8 @@ impl World<'_> {
                 self.schedule_timeout(&request);
             }
             Call::Read => {
-                let read = request::seen_by(&request.plan, &reading.read(KEY));
-                self.answer(server, &request, Ok(Answer::Lock(read)), Duration::ZERO);
+                let read = request::read(reading, &request);
+                self.answer(server, &request, Ok(read), Duration::ZERO);
             }
             Call::FindSession { name, id: wanted } => {
                 let found = reading.sessions().find(|(id, session)| {

@@ -22,12 +22,9 @@ use vip_core::vip::reconcile::Reconciler;
 use super::{Event, World};
 use crate::group;
 use crate::invariants::Violation;
-use crate::process::{Process, Stop};
+use crate::process::{CallsAtOnce, Process, STOP_TIMEOUT, Stop};
 use crate::request::{self, KEY, failure};
 use crate::trace::Who;
-
-/// How long a stop may take, as in `daemon`.
-const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a process takes at most until its groups run, in milliseconds.
 const LONGEST_START: u64 = 5_000;
@@ -143,7 +140,7 @@ impl World<'_> {
         let Some(leader) = leader else { return false };
         let it = &mut self.hosts[host];
         let read = self.cluster.servers[leader].store.read(KEY);
-        let read = request::seen_by(&it.plan, &read);
+        let read = request::seen_by(&it.plan, read.lock(KEY));
         let answered = it.clock.read(self.now);
         it.proven = Some((LockProof { read, answered }, it.boot));
         let pause = self.millis(0, LONGEST_START);
@@ -311,14 +308,14 @@ impl World<'_> {
                 at = came.unwrap_or(local);
                 // A full buffer of datagrams may have waited, so they do not count as one chain of
                 // events.
-                process.calls_now.1 = 0;
+                process.calls_now = CallsAtOnce::default();
                 Input::Heard {
                     at,
                     from: group::address(from),
                     said: Rc::unwrap_or_clone(datagram),
                 }
             } else if let Some((by, question, voter)) = process.vouched.pop_front() {
-                process.calls_now.1 = 0;
+                process.calls_now = CallsAtOnce::default();
                 Input::Vouched(vec![VoterAnswer {
                     by,
                     question,
@@ -357,11 +354,7 @@ impl World<'_> {
             let Some(process) = &mut self.hosts[host].process else {
                 return;
             };
-            if process.calls_now.0 != self.now {
-                process.calls_now = (self.now, 0);
-            }
-            process.calls_now.1 += 1;
-            if process.calls_now.1 > CALLS_AT_ONCE {
+            if process.calls_now.count(self.now) > CALLS_AT_ONCE {
                 self.violation = Some(Violation::Spins(host));
                 return;
             }

@@ -1,4 +1,4 @@
-//! Pure: the events of a simulation, in the order of their times.
+//! Pure: the events of a simulation of one group.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -89,24 +89,4 @@ pub(super) enum Event {
     Tidy,
     /// Nothing happens, but the simulation checks whether there is a leader.
     Nothing,
-}
-
-/// The events to come. Of two at the same time, the one that was scheduled first happens first.
-///
-/// Most events are due within a millisecond, so a sorted list is faster than a heap.
-#[derive(Debug, Default)]
-pub(super) struct Agenda {
-    latest_first: Vec<(Duration, Event)>,
-}
-
-impl Agenda {
-    pub(super) fn push(&mut self, at: Duration, event: Event) {
-        let later = self.latest_first.iter().rposition(|(other, _)| *other > at);
-        self.latest_first
-            .insert(later.map_or(0, |place| place + 1), (at, event));
-    }
-
-    pub(super) fn pop(&mut self) -> Option<(Duration, Event)> {
-        self.latest_first.pop()
-    }
 }

@@ -4,6 +4,7 @@ use vip_core::election::note::{Note, PreviousSession};
 
 use super::World;
 use crate::fault::Record;
+use crate::process::previous_session;
 use crate::trace::Who;
 
 impl World<'_> {
@@ -32,22 +33,7 @@ impl World<'_> {
         let same_terms = boot == it.boot
             && plan.lock_delay == it.plan.lock_delay
             && plan.identity == it.plan.identity;
-        match note {
-            Note::Nothing => PreviousSession::Nothing,
-            Note::Live { name, session } if same_terms => {
-                PreviousSession::Adoptable { name, session }
-            }
-            Note::Creating { name } => PreviousSession::Leftover {
-                name,
-                session: None,
-            },
-            Note::Live { name, session } | Note::Spent { name, session } => {
-                PreviousSession::Leftover {
-                    name,
-                    session: Some(session),
-                }
-            }
-        }
+        previous_session(note, same_terms)
     }
 
     /// Changes the note that the next process will find.

@@ -3,17 +3,10 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use vip_core::election::call::{Answer, Call};
-use vip_store::entries;
-
 use super::{Event, World};
-use crate::group;
 use crate::raft::{SERVERS, Watch};
-use crate::request::{self, KEY, Request};
-use crate::store::Store;
-
-/// How long a server may hold a blocking read open.
-const WATCH_WAIT: Duration = Duration::from_secs(10);
+use crate::reads::{WATCH_WAIT, has_news};
+use crate::request::{KEY, Request, read};
 
 impl World<'_> {
     /// Sends a blocking read to a server. Any server answers it from what it knows.
@@ -36,7 +29,7 @@ impl World<'_> {
     /// Handles a blocking read on this server.
     pub(super) fn watch_at(&mut self, server: usize, request: Rc<Request>, index: u64) {
         let store = &self.cluster.servers[server].store;
-        if index_of(store, &request.call) > index {
+        if has_news(store, KEY, &request.call, index) {
             let answer = read(store, &request);
             self.answer(server, &request, Ok(answer), Duration::ZERO);
             return;
@@ -76,37 +69,11 @@ impl World<'_> {
         }
         let (news, waiting): (Vec<Watch>, Vec<Watch>) = std::mem::take(&mut it.watches)
             .into_iter()
-            .partition(|watch| all || index_of(&it.store, &watch.request.call) > watch.index);
+            .partition(|watch| all || has_news(&it.store, KEY, &watch.request.call, watch.index));
         it.watches = waiting;
         for watch in news {
             let answer = read(&self.cluster.servers[server].store, &watch.request);
             self.answer(server, &watch.request, Ok(answer), Duration::ZERO);
         }
-    }
-}
-
-fn is_group(call: &Call) -> bool {
-    matches!(call, Call::WatchGroup { .. })
-}
-
-fn index_of(store: &Store, watch: &Call) -> u64 {
-    if is_group(watch) {
-        store.index_below(&entries::prefix(KEY))
-    } else {
-        store.index_at(KEY)
-    }
-}
-
-fn read(store: &Store, watch: &Request) -> Answer {
-    if is_group(&watch.call) {
-        let mut read = group::read(KEY, store);
-        if watch.plan.old {
-            read.voters = None;
-            read.witnesses.clear();
-            read.members.clear();
-        }
-        Answer::Group(read)
-    } else {
-        Answer::Lock(request::seen_by(&watch.plan, &store.read(KEY)))
     }
 }

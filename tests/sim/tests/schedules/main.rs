@@ -5,11 +5,41 @@
 )]
 
 use std::io::Write;
+use std::ops::Range;
 
+use vip_sim::shrink::shrink;
+use vip_sim::simulation::Simulation;
+use vip_sim::sweep::{Failed, sweep};
 use vip_sim::tally::Tally;
+use vip_sim::trace::Trace;
 
 mod sharing;
 mod simulation;
+
+/// Runs the schedules of these seeds, and returns their counts. For each one that fails, it shows the
+/// violation, the smallest schedule that still causes it, and the command that runs it again.
+fn assert_no_violation<S: Simulation>(seeds: Range<u64>, simulation: S) -> Tally {
+    let swept = sweep(seeds.clone(), simulation, 3);
+    let shown = |failed: &Failed<S::Violation>| {
+        let shrunk = shrink(failed.seed, simulation).unwrap();
+        let line = simulation.replay(failed.seed, &shrunk.without);
+        format!("{}\n{}{line}", shrunk.violation, shrunk.schedule)
+    };
+    let shown: Vec<String> = swept.failures.iter().map(shown).collect();
+    assert!(shown.is_empty(), "{}", shown.join("\n"));
+    assert_eq!(swept.tally.schedules, seeds.end - seeds.start);
+    swept.tally
+}
+
+fn assert_repeatable(seeds: [u64; 3], simulation: impl Simulation) {
+    for seed in seeds {
+        let play = || simulation.run_seed(seed, Trace::kept());
+        let (first, second) = (play(), play());
+        assert!(first.trace.len() > 100, "{} lines", first.trace.len());
+        assert_eq!(first.trace, second.trace);
+        assert_eq!(first.tally, second.tally);
+    }
+}
 
 /// Prints the counts, and checks that each thing has happened at least so often. Otherwise, schedules
 /// without a violation would mean nothing.

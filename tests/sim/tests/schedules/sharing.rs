@@ -6,12 +6,10 @@
 use std::ops::Range;
 
 use vip_core::election::rules::Rule;
-use vip_sim::many::{self, Fault, Schedule};
-use vip_sim::replay;
-use vip_sim::sweep::Failed;
-use vip_sim::trace::Trace;
+use vip_sim::many::{Fault, RunOptions};
+use vip_sim::sweep::sweep;
 
-use crate::assert_seen;
+use crate::{assert_no_violation, assert_repeatable, assert_seen};
 
 /// The seeds that are run with the correct daemon and with every broken one.
 const SLICE: Range<u64> = 0..1_500;
@@ -35,11 +33,7 @@ const MUST_BE_SEEN: [(&str, u64); 12] = [
 
 #[test]
 fn what_groups_share_breaks_no_promise_of_any() {
-    let swept = many::sweep(SLICE, None, 3);
-    let shown: Vec<String> = swept.failures.iter().map(shown).collect();
-    assert!(shown.is_empty(), "{}", shown.join("\n"));
-    let tally = swept.tally;
-    assert_eq!(tally.schedules, SLICE.end - SLICE.start);
+    let tally = assert_no_violation(SLICE, RunOptions::default());
     assert_seen(&tally, (&Fault::KINDS, 200), &MUST_BE_SEEN);
     // The groups do share: there are fewer sessions than groups.
     let (groups, sessions) = (
@@ -52,7 +46,10 @@ fn what_groups_share_breaks_no_promise_of_any() {
 /// `cargo lab simulate --many --rules` prints the first schedule for each rule.
 #[test]
 fn every_rule_of_what_is_shared_is_missed_where_it_is_broken() {
-    let is_caught = |rule: &Rule| !many::sweep(SLICE, Some(*rule), 1).failures.is_empty();
+    let is_caught = |rule: &Rule| {
+        let broken = Some(*rule);
+        !sweep(SLICE, RunOptions { broken }, 1).failures.is_empty()
+    };
     let missed: Vec<Rule> = Rule::SHARED
         .into_iter()
         .filter(|rule| !is_caught(rule))
@@ -62,20 +59,5 @@ fn every_rule_of_what_is_shared_is_missed_where_it_is_broken() {
 
 #[test]
 fn a_seed_of_many_groups_plays_the_same_twice() {
-    for seed in [1, 7, 47] {
-        let play = || many::run(&Schedule::draw(seed), None, Trace::kept());
-        let (first, second) = (play(), play());
-        assert!(first.trace.len() > 100, "{} lines", first.trace.len());
-        assert_eq!(first.trace, second.trace);
-        assert_eq!(first.tally, second.tally);
-    }
-}
-
-/// Describes a failure: the violation, the smallest schedule that still causes it, and the command
-/// that runs it again.
-fn shown(failed: &Failed<many::Violation>) -> String {
-    let whole = Schedule::draw(failed.seed);
-    let (without, violation) = many::shrink(&whole, None).unwrap();
-    let line = replay::line_of_many(failed.seed, &without, None);
-    format!("{violation}\n{}{line}", whole.without(&without))
+    assert_repeatable([1, 7, 47], RunOptions::default());
 }

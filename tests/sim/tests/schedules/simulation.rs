@@ -7,14 +7,13 @@ use std::ops::Range;
 
 use vip_core::election::rules::Rule;
 use vip_sim::fault::Fault;
-use vip_sim::replay;
-use vip_sim::schedule::{Schedule, TTL};
-use vip_sim::shrink::shrink;
-use vip_sim::sweep::{Failed, sweep};
+use vip_sim::schedule::TTL;
+use vip_sim::simulation::Simulation;
+use vip_sim::sweep::sweep;
 use vip_sim::trace::Trace;
-use vip_sim::world::{self, RunOptions};
+use vip_sim::world::RunOptions;
 
-use crate::assert_seen;
+use crate::{assert_no_violation, assert_repeatable, assert_seen};
 
 /// The seeds that are run with the correct daemon and with every broken one.
 const SLICE: Range<u64> = 0..10_000;
@@ -59,11 +58,7 @@ const MUST_BE_SEEN: [(&str, u64); 33] = [
 
 #[test]
 fn no_two_hosts_ever_hold_the_address() {
-    let swept = sweep(SLICE, RunOptions::default(), 3);
-    let shown: Vec<String> = swept.failures.iter().map(shown).collect();
-    assert!(shown.is_empty(), "{}", shown.join("\n"));
-    let tally = swept.tally;
-    assert_eq!(tally.schedules, SLICE.end - SLICE.start);
+    let tally = assert_no_violation(SLICE, RunOptions::default());
     assert!(tally.longest_recovery > TTL, "{:?}", tally.longest_recovery);
     assert_seen(&tally, (&Fault::KINDS, 500), &MUST_BE_SEEN);
 }
@@ -75,15 +70,8 @@ fn what_was_proven_before_a_group_ran_makes_no_second_holder() {
         looks_ahead: true,
         ..RunOptions::default()
     };
-    let swept = sweep(0..2_000, options, 3);
-    let seeds: Vec<u64> = swept.failures.iter().map(|failed| failed.seed).collect();
-    assert!(
-        seeds.is_empty(),
-        "cargo lab simulate --looks-ahead --seed={seeds:?}"
-    );
-    let proven = swept
-        .tally
-        .count("locks that were proven abandoned before the group ran");
+    let tally = assert_no_violation(0..2_000, options);
+    let proven = tally.count("locks that were proven abandoned before the group ran");
     assert!(proven >= 500, "{proven}");
 }
 
@@ -96,21 +84,9 @@ fn rare_schedules_stay_right() {
         540, 567, 692, 1_890, 4_457, 30_808, 38_404, 39_064, 90_730, 125_561, 132_235, 135_639,
         284_152, 546_855, 620_783, 698_694, 741_461, 745_214, 2_032_101, 2_069_253, 2_093_363,
     ] {
-        let ended = world::run(
-            &Schedule::draw(seed),
-            RunOptions::default(),
-            Trace::default(),
-        );
+        let ended = RunOptions::default().run_seed(seed, Trace::default());
         assert_eq!(ended.violation, None, "seed {seed}");
     }
-}
-
-/// Describes a failure: the violation, the smallest schedule that still causes it, and the command
-/// that runs it again.
-fn shown(failed: &Failed) -> String {
-    let shrunk = shrink(&Schedule::draw(failed.seed), RunOptions::default()).unwrap();
-    let line = replay::line(failed.seed, &shrunk.without, None);
-    format!("{}\n{}{line}", shrunk.violation, shrunk.schedule)
 }
 
 /// The rules whose break is noticed only after many schedules, and where the search for them begins.
@@ -151,11 +127,5 @@ fn every_rule_that_is_broken_is_caught() {
 
 #[test]
 fn a_seed_plays_the_same_twice() {
-    for seed in [1, 7, 4711] {
-        let play = || world::run(&Schedule::draw(seed), RunOptions::default(), Trace::kept());
-        let (first, second) = (play(), play());
-        assert!(first.trace.len() > 100, "{} lines", first.trace.len());
-        assert_eq!(first.trace, second.trace);
-        assert_eq!(first.tally, second.tally);
-    }
+    assert_repeatable([1, 7, 4711], RunOptions::default());
 }

@@ -1,0 +1,89 @@
+//! Pure: what the simulations of one group and of many have in common, so that their schedules are
+//! run, reduced and replayed by the same code.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use vip_core::election::rules::Rule;
+
+use crate::tally::Tally;
+use crate::trace::{Trace, Who};
+
+/// A kind of simulation, with its options.
+pub trait Simulation: Copy + Sync {
+    /// The hosts, and the faults that hit them.
+    type Schedule: Display;
+    /// A violated invariant.
+    type Violation: Display + Send;
+
+    /// Draws the schedule of a seed, and leaves out the faults with these numbers.
+    fn schedule(seed: u64, without: &[usize]) -> Self::Schedule;
+
+    /// Returns how many faults a schedule has.
+    fn faults(schedule: &Self::Schedule) -> usize;
+
+    /// Returns the name of a violation's kind.
+    fn kind(violation: &Self::Violation) -> &'static str;
+
+    /// Runs a schedule to its end or to the first violation.
+    fn run(self, schedule: &Self::Schedule, trace: Trace) -> Ended<Self::Violation>;
+
+    /// Returns the rule that is broken, if any.
+    fn broken(self) -> Option<Rule>;
+
+    /// Returns the flag with which `cargo lab simulate` runs this simulation, if it needs one.
+    fn flag(self) -> Option<&'static str>;
+
+    /// Runs the whole schedule of a seed.
+    fn run_seed(self, seed: u64, trace: Trace) -> Ended<Self::Violation> {
+        self.run(&Self::schedule(seed, &[]), trace)
+    }
+
+    /// Returns the command that runs this seed again and prints its trace.
+    fn replay(self, seed: u64, without: &[usize]) -> String {
+        let mut words = vec!["cargo lab simulate".to_owned()];
+        words.extend(self.flag().map(str::to_owned));
+        words.push(format!("--seed {seed}"));
+        if !without.is_empty() {
+            let numbers: Vec<String> = without.iter().map(usize::to_string).collect();
+            words.push(format!("--without {}", numbers.join(",")));
+        }
+        words.extend(self.broken().map(|rule| format!("--break {rule:?}")));
+        words.push("--trace".to_owned());
+        words.join(" ")
+    }
+}
+
+/// The result of a simulation.
+#[derive(Debug)]
+pub struct Ended<V> {
+    /// The first violation of an invariant, and when it happened.
+    pub violation: Option<(Duration, V)>,
+    /// Counts of what happened.
+    pub tally: Tally,
+    /// The lines of the trace; empty unless the trace was kept.
+    pub trace: Vec<String>,
+}
+
+impl<V: Display> Ended<V> {
+    /// Returns the result of a simulation that has ended at `now`.
+    pub(crate) fn new(
+        now: Duration,
+        violation: Option<(Duration, V)>,
+        tally: Tally,
+        mut trace: Trace,
+    ) -> Self {
+        if let Some((at, violation)) = &violation {
+            trace.say(*at, Who::Fate, || format!("VIOLATION: {violation}"));
+        }
+        Self {
+            violation,
+            tally: Tally {
+                schedules: 1,
+                simulated: now,
+                ..tally
+            },
+            trace: trace.into_lines(),
+        }
+    }
+}
