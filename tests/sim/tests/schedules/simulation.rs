@@ -76,13 +76,15 @@ fn what_was_proven_before_a_group_ran_makes_no_second_holder() {
 }
 
 /// A restored Consul, a list of voters that was written and refused at once, a lease that becomes
-/// short, a key that somebody wrote over, a leader that gets no answers, and clones that end each other's
-/// sessions: each of these schedules has found a fault that the others did not.
+/// short, a key that somebody wrote over, a leader that gets no answers, clones that end each other's
+/// sessions, and an acquire of a key that has changed: each of these schedules has found a fault that the
+/// others did not.
 #[test]
 fn rare_schedules_stay_right() {
     for seed in [
-        540, 567, 692, 1_890, 4_457, 30_808, 38_404, 39_064, 90_730, 125_561, 132_235, 135_639,
-        284_152, 546_855, 620_783, 698_694, 741_461, 745_214, 2_032_101, 2_069_253, 2_093_363,
+        540, 567, 692, 1_890, 4_457, 19_193, 30_808, 38_404, 39_064, 90_730, 125_561, 132_235,
+        135_639, 284_152, 546_855, 620_783, 698_694, 741_461, 745_214, 2_032_101, 2_069_253,
+        2_093_363,
     ] {
         let ended = RunOptions::default().run_seed(seed, Trace::default());
         assert_eq!(ended.violation, None, "seed {seed}");
