@@ -53,7 +53,7 @@ pub use self::peers::Peers;
 pub use self::probe::{Probe, ProbeTarget};
 use self::process::Process;
 use self::report::Findings;
-pub use self::report::{Caution, Fault, Problem, Problems, Report, Warning};
+pub use self::report::{Fault, Problem, Problems, Report, Warning, WarningKind};
 pub use self::scale::{
     LongTimes, MANY_GROUPS, MOST_GROUPS, MOST_PROMPT_GROUPS, MOST_VOUCHING_GROUPS,
     most_quick_hosts, quick_limit,
@@ -337,9 +337,9 @@ fn load_up_to(most: usize, cli: &Cli, sources: &Sources<'_>) -> Result<Config, P
 /// another one is missing.
 fn with_unknown_keys(mut problems: Vec<Problem>, warnings: Vec<Warning>) -> Vec<Problem> {
     let unknown = warnings.into_iter().filter_map(|warning| {
-        let kind = if let Caution::MisspeltKey { meant } = warning.kind {
+        let kind = if let WarningKind::MisspeltKey { meant } = warning.kind {
             Fault::Misspelt { meant }
-        } else if warning.kind == Caution::UnknownKey {
+        } else if warning.kind == WarningKind::UnknownKey {
             Fault::UnknownKey
         } else {
             return None;

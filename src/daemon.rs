@@ -35,7 +35,7 @@ use vip_core::election::health::Health;
 use vip_core::election::voters::MachineId;
 use vip_store::connection::Connection;
 
-use self::common::Common;
+use self::common::ProcessContext;
 use self::control::ControlSocket;
 pub use self::descriptors::{OpenFiles, TooFewFiles};
 use self::groups::Groups;
@@ -50,7 +50,7 @@ use self::reservations::AddressReservations;
 use self::stop::{Stop, stalled};
 use self::store::AccessError;
 use self::supervisor::FailurePolicy;
-use self::threads::CrowdThreads;
+use self::threads::WorkerThreads;
 pub use self::threads::set_up_heap;
 use crate::config::{Config, KernelLease};
 use crate::health;
@@ -138,7 +138,7 @@ pub fn run(config: Config, reread: Reread, logging: Logging) -> Result<(), Error
     if std::process::id() == 1 {
         orphans::collect().map_err(Error::Threads)?;
     }
-    let threads = CrowdThreads::start(&config).map_err(Error::Threads)?;
+    let threads = WorkerThreads::start(&config).map_err(Error::Threads)?;
     let repeats = logging.repeats().clone();
     let ended = runtime.block_on(supervise(config, threads, reread, logging));
     repeats.tell_all();
@@ -156,7 +156,7 @@ fn open_kernel(config: &Config, thread: Option<&RuntimeThread>) -> Result<Shared
 
 async fn supervise(
     mut config: Config,
-    CrowdThreads { network, addresses }: CrowdThreads,
+    WorkerThreads { network, addresses }: WorkerThreads,
     reread: Reread,
     logging: Logging,
 ) -> Result<(), Error> {
@@ -210,7 +210,7 @@ async fn supervise(
     }
     // Taken out, so that the copies of the first configuration do not keep them beyond a reload.
     let (texts, texts_in_force) = watch::channel(std::mem::take(&mut config.texts));
-    let common = Common {
+    let common = ProcessContext {
         config: config.clone(),
         directory,
         prober: Arc::new(Prober::new(kernel.clone())),

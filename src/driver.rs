@@ -26,8 +26,8 @@ use vip_core::election::target::{VipOrder, VipReport};
 use vip_core::election::time::Timestamp;
 use vip_store::Store;
 
-pub use self::actions::Memory;
 pub(crate) use self::actions::Probes;
+pub use self::actions::SessionRecorder;
 use self::actions::{ActionRunner, next_answer, next_known};
 #[doc(hidden)]
 pub use crate::compat::renamed::driver::*;
@@ -73,7 +73,7 @@ pub struct Link {
 }
 
 /// Runs a group until it has stopped.
-pub fn run<S: Store, C: Clock, M: Memory, O: Peers>(
+pub fn run<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
     group: &str,
     params: Params,
     seed: u64,
@@ -84,7 +84,7 @@ pub fn run<S: Store, C: Clock, M: Memory, O: Peers>(
 }
 
 /// Does the same with a pacing, for a group that can find out who has its addresses.
-pub(crate) fn run_with_probes<S: Store, C: Clock, M: Memory, O: Peers>(
+pub(crate) fn run_with_probes<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
     group: &str,
     mut params: Params,
     pacing: Arc<Pacing>,
@@ -148,11 +148,11 @@ struct Driver<S, C, M, O> {
     countdown: journal::Countdown,
     snapshot_tx: watch::Sender<Snapshot>,
     turns: Arc<Semaphore>,
-    turn: Option<Turn>,
+    turn: Option<HandoverPermit>,
 }
 
 /// The permit to give up the lock.
-enum Turn {
+enum HandoverPermit {
     /// It stays in the queue while other events come.
     Awaited(BoxFuture<'static, Result<OwnedSemaphorePermit, AcquireError>>),
     Taken(
@@ -160,7 +160,7 @@ enum Turn {
     ),
 }
 
-impl<S: Store, C: Clock, M: Memory, O: Peers> Driver<S, C, M, O> {
+impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
     async fn run(&mut self) -> Outcome {
         self.snapshot_tx.send_if_modified(|snapshot| {
             snapshot.loop_interval = self.pacing.loop_interval;
@@ -356,8 +356,9 @@ impl<S: Store, C: Clock, M: Memory, O: Peers> Driver<S, C, M, O> {
         }
         if self.machine.wants_turn() {
             let turns = &self.turns;
-            self.turn
-                .get_or_insert_with(|| Turn::Awaited(Arc::clone(turns).acquire_owned().boxed()));
+            self.turn.get_or_insert_with(|| {
+                HandoverPermit::Awaited(Arc::clone(turns).acquire_owned().boxed())
+            });
         } else if !self.machine.uses_turn() {
             self.turn = None;
         }
@@ -378,10 +379,12 @@ impl From<Heard> for Event {
 }
 
 /// Waits until this group may give up its lock. Cancel safe.
-async fn next_turn(turn: &mut Option<Turn>) {
+async fn next_turn(turn: &mut Option<HandoverPermit>) {
     match turn {
-        Some(Turn::Awaited(permit)) => *turn = Some(Turn::Taken(permit.await.ok())),
-        Some(Turn::Taken(_)) => {}
+        Some(HandoverPermit::Awaited(permit)) => {
+            *turn = Some(HandoverPermit::Taken(permit.await.ok()))
+        }
+        Some(HandoverPermit::Taken(_)) => {}
         None => std::future::pending().await,
     }
 }

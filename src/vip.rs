@@ -1,6 +1,6 @@
 //! Applier: makes the kernel's addresses match what [`vip_core::vip`] has decided, announces them, and asks who else has them.
 
-pub mod add_turns;
+pub mod add_permits;
 pub mod announcement_queue;
 pub mod answer_monitor;
 mod answer_question;

@@ -16,7 +16,7 @@ use vip_core::election::call::{
 };
 use vip_core::election::candidate::{Contact, GroupRead, Secret};
 use vip_core::election::session::SessionId;
-use vip_store::consul::{Binding, BindingSettings};
+use vip_store::consul::{BindingSettings, ConsulGroup};
 
 use self::agent::{Agent, TIMEOUT};
 use crate::text::{assert_line, assert_name};
@@ -44,7 +44,7 @@ pub(crate) fn take(input: &[u8]) {
 
 /// Makes a call of the election, and checks the answer.
 fn elect(agent: &Agent, call: Call, heard: &[u8]) {
-    let binding = Binding::new(agent.client(), terms());
+    let binding = ConsulGroup::new(agent.client(), terms());
     let (answer, took) = agent.run(binding.call(call.clone(), TIMEOUT));
     assert!(took <= TIMEOUT * 2, "{call:?} took {took:?}");
     let says_ours = heard

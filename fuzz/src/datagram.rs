@@ -8,7 +8,7 @@ use vip_core::election::candidate::Secret;
 use vip_core::election::peer::{Datagram, Message};
 use vip_core::election::session::SessionId;
 use vip_elector::peers::wire::inquiry::Inquiry;
-use vip_elector::peers::wire::{Key, LENGTH, Sealed, list, vouch};
+use vip_elector::peers::wire::{Key, LENGTH, Unverified, list, vouch};
 
 const SECRET: Secret = Secret([7; 32]);
 const SIGNED: usize = LENGTH - 32;
@@ -40,11 +40,11 @@ fn inquired(input: &[u8]) {
 
 /// Checks the input itself as a datagram. It practically never has a valid signature.
 fn unsigned(key: &Key, input: &[u8]) {
-    if let Some(sealed) = Sealed::parse(input) {
+    if let Some(sealed) = Unverified::parse(input) {
         assert_eq!(input.len(), LENGTH);
         if let Some(datagram) = sealed.open(key) {
             assert_eq!(
-                key.seal(&datagram).as_ref().map(|bytes| &bytes[..]),
+                key.sign(&datagram).as_ref().map(|bytes| &bytes[..]),
                 Some(input)
             );
         }
@@ -63,24 +63,24 @@ fn signed(key: &Key, input: &[u8]) {
     let signature = hmac::sign(&hmac, &bytes[..SIGNED]);
     bytes[SIGNED..].copy_from_slice(signature.as_ref());
 
-    let read = Sealed::parse(&bytes).and_then(|sealed| {
+    let read = Unverified::parse(&bytes).and_then(|sealed| {
         assert_eq!(sealed.to(), key.id());
         sealed.open(key)
     });
     assert_eq!(read.is_some(), matches!(kind, 1..=4 | 7), "kind {kind}");
     let Some(datagram) = read else { return };
     // What was read can be written, and reads back the same.
-    let again = key.seal(&datagram).expect("its sessions are UUIDs");
-    let read = Sealed::parse(&again).and_then(|sealed| sealed.open(key));
+    let again = key.sign(&datagram).expect("its sessions are UUIDs");
+    let read = Unverified::parse(&again).and_then(|sealed| sealed.open(key));
     assert_eq!(read, Some(datagram));
     // A key with another secret does not accept it.
     let other = Key::new(&Secret([8; 32]));
-    assert!(Sealed::parse(&bytes).is_some_and(|sealed| sealed.open(&other).is_none()));
+    assert!(Unverified::parse(&bytes).is_some_and(|sealed| sealed.open(&other).is_none()));
 }
 
 /// Returns a datagram whose magic, version and id of the secret are correct.
 fn envelope(key: &Key) -> [u8; LENGTH] {
-    key.seal(&Datagram {
+    key.sign(&Datagram {
         from: SessionId::new(UUID),
         leader: SessionId::new(UUID),
         sequence: 0,
@@ -101,19 +101,19 @@ fn vouched(key: &Key, input: &[u8]) {
     let hmac = hmac::Key::new(hmac::HMAC_SHA256, &SECRET.0);
     bytes.extend(hmac::sign(&hmac, &bytes).as_ref());
 
-    let said = vouch::Sealed::parse(&bytes).and_then(|sealed| {
+    let said = vouch::Unverified::parse(&bytes).and_then(|sealed| {
         assert_eq!(sealed.by(), key.id());
         sealed.open(key)
     });
     let Some(said) = said else { return };
     assert!(said.groups.len() <= vouch::MAX_GROUPS);
     // What was read can be written, and reads back the same.
-    let again = said.seal(key);
-    let read = vouch::Sealed::parse(&again).and_then(|sealed| sealed.open(key));
+    let again = said.sign(key);
+    let read = vouch::Unverified::parse(&again).and_then(|sealed| sealed.open(key));
     assert_eq!(read, Some(said));
     // A key with another secret does not accept it.
     let other = Key::new(&Secret([8; 32]));
-    assert!(vouch::Sealed::parse(&bytes).is_some_and(|sealed| sealed.open(&other).is_none()));
+    assert!(vouch::Unverified::parse(&bytes).is_some_and(|sealed| sealed.open(&other).is_none()));
 }
 
 /// Signs and checks a part of a list. After its head comes the input, whatever its length.
@@ -124,7 +124,7 @@ fn listed(key: &Key, input: &[u8]) {
     let hmac = hmac::Key::new(hmac::HMAC_SHA256, &SECRET.0);
     bytes.extend(hmac::sign(&hmac, &bytes).as_ref());
 
-    let part = list::Sealed::parse(&bytes).and_then(|sealed| {
+    let part = list::Unverified::parse(&bytes).and_then(|sealed| {
         assert!(bytes.len() <= list::LONGEST);
         sealed.open(key)
     });
@@ -134,8 +134,8 @@ fn listed(key: &Key, input: &[u8]) {
     let connections: Vec<_> = part.connections().collect();
     let letters = list::write(&part.head, &connections).expect("its session is a UUID");
     let read = letters.iter().flat_map(|letter| {
-        let sealed = letter.seal(key);
-        let part = list::Sealed::parse(&sealed).and_then(|sealed| sealed.open(key));
+        let sealed = letter.sign(key);
+        let part = list::Unverified::parse(&sealed).and_then(|sealed| sealed.open(key));
         let part = part.expect("it is as it was written");
         part.connections().collect::<Vec<_>>()
     });

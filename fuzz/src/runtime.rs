@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::fs;
 use std::net::IpAddr;
 
-use vip_core::election::note::{Note, PreviousSession};
+use vip_core::election::note::{PreviousSession, SessionRecord};
 use vip_core::election::session::SessionId;
 use vip_elector::runtime::RuntimeDirectory;
 use vip_elector::runtime::address::AddressFile;
@@ -59,7 +59,7 @@ fn look(files: &mut Files, input: &[u8]) {
 
 /// Asserts that the next process finds what this one has recorded.
 fn read_back(files: &mut Files, name: String, session: SessionId) {
-    let live = Note::Live {
+    let live = SessionRecord::Live {
         name: name.clone(),
         session: session.clone(),
     };
@@ -69,7 +69,7 @@ fn read_back(files: &mut Files, name: String, session: SessionId) {
         session: session.clone(),
     };
     assert_eq!(files.session.before(), found);
-    let spent = Note::Spent {
+    let spent = SessionRecord::Spent {
         name: name.clone(),
         session: session.clone(),
     };

@@ -8,7 +8,9 @@ pub use crate::process::{crash, orphans};
 
 pub mod consul {
     pub use vip_store::access;
-    pub use vip_store::consul::{BindingSettings as Terms, Transport as Way, *};
+    pub use vip_store::consul::{
+        BindingSettings as Terms, ConsulGroup as Binding, Transport as Way, *,
+    };
 
     pub type Hub = vip_store::hub::Hub<ConsulBackend>;
     pub type GroupLine = vip_store::hub::GroupClient<ConsulBackend>;
@@ -54,7 +56,14 @@ pub mod election {
     }
 
     pub mod note {
-        pub use vip_core::election::note::{PreviousSession as Before, *};
+        pub use vip_core::election::note::{PreviousSession as Before, SessionRecord as Note, *};
+    }
+
+    pub mod status {
+        pub use vip_core::election::status::{
+            LongLeaseReason as Caution, NoVotersReason as Unbacked, StoreOperation as Doing,
+            StoreProblem as Trouble, VoterSupport as Backing, *,
+        };
     }
 }
 

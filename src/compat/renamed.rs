@@ -4,7 +4,9 @@ pub(crate) mod config {
     pub use vip_core::vip::announce::Announcing;
     pub use vip_store::access as consul;
 
-    pub use crate::config::{AddressOptions as Conduct, ProbeTarget as ProbeOf};
+    pub use crate::config::{
+        AddressOptions as Conduct, ProbeTarget as ProbeOf, WarningKind as Caution,
+    };
 }
 
 pub(crate) mod doctor_address {
@@ -23,7 +25,7 @@ pub(crate) mod driver {
     pub use vip_base::clock;
     pub use vip_store::Store as Consul;
 
-    pub use crate::driver::Environment as World;
+    pub use crate::driver::{Environment as World, SessionRecorder as Memory};
 }
 
 pub(crate) mod hooks {
@@ -53,6 +55,42 @@ pub(crate) mod peers_contact {
     pub use crate::peers::contact::OwnAddress as Own;
 }
 
+pub(crate) mod peers_wire {
+    pub use crate::peers::wire::Unverified as Sealed;
+
+    impl crate::peers::wire::Key {
+        #[doc(hidden)]
+        pub fn seal(
+            &self,
+            datagram: &vip_core::election::peer::Datagram,
+        ) -> Option<[u8; crate::peers::wire::LENGTH]> {
+            self.sign(datagram)
+        }
+    }
+}
+
+pub(crate) mod peers_wire_list {
+    pub use crate::peers::wire::list::Unverified as Sealed;
+
+    impl crate::peers::wire::list::UnsignedPart {
+        #[doc(hidden)]
+        pub fn seal(&self, key: &crate::peers::wire::Key) -> Vec<u8> {
+            self.sign(key)
+        }
+    }
+}
+
+pub(crate) mod peers_wire_vouch {
+    pub use crate::peers::wire::vouch::Unverified as Sealed;
+
+    impl crate::peers::wire::vouch::Vouch {
+        #[doc(hidden)]
+        pub fn seal(&self, key: &crate::peers::wire::Key) -> Vec<u8> {
+            self.sign(key)
+        }
+    }
+}
+
 pub(crate) mod status_board {
     pub use crate::status::board::GroupSnapshots as Seats;
 }
@@ -65,6 +103,10 @@ pub(crate) mod status_serve {
     pub use crate::status::socket::StatusSocket as Socket;
 }
 
+pub(crate) mod status_sight {
+    pub use crate::status::sight::ObservedHosts as Sight;
+}
+
 pub(crate) mod status_snapshot {
     pub use crate::status::snapshot::{EventSummary as Said, MAX_LOOP_INTERVAL as PULSE};
 }
@@ -73,14 +115,26 @@ pub(crate) mod status_why {
     pub use vip_store::reason::NotLeadingReason;
 }
 
+pub(crate) mod status_words {
+    pub use crate::status::words::{
+        HostReason as HostWord, HostReasons as Words, ReasonsByHost as HostWords,
+    };
+}
+
 pub(crate) mod systemd {
     pub use crate::systemd::Notification as Word;
 }
 
 pub(crate) mod vip {
-    pub use vip_core::vip::{
-        aggregate, aggregate as together, announce, answer, carrier, conflict, pace,
-    };
+    pub use vip_core::vip::{aggregate, aggregate as together, announce, answer, carrier};
+
+    pub mod add_turns {
+        pub use crate::vip::add_permits::{AT_ONCE, AddPermits as AddTurns};
+    }
+
+    pub mod conflict {
+        pub use vip_core::vip::conflict::{AddressDefence as Guard, *};
+    }
 
     pub mod hands {
         pub use crate::vip::shared_kernel::SharedKernel as Hands;
@@ -88,6 +142,10 @@ pub(crate) mod vip {
 
     pub mod herald {
         pub use crate::vip::announcement_queue::{AnnouncementQueue as Herald, Urgency};
+    }
+
+    pub mod pace {
+        pub use vip_core::vip::pace::RateLimit as Pace;
     }
 
     pub mod reconcile {

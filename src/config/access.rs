@@ -22,7 +22,7 @@ use super::options::{
     TLS_SERVER_NAME, TOKEN, TOKEN_FILE,
 };
 use super::origin::{Origin, Sourced, Written};
-use super::report::{Caution, Fault, Findings};
+use super::report::{Fault, Findings, WarningKind};
 use super::resolver::boolean;
 
 /// Resolves everything that is needed to talk to Consul. Returns `None` only if a problem was
@@ -52,7 +52,7 @@ pub(super) fn resolve(
         .collect();
     if endpoints.iter().any(speaks_tls) {
         if let Some(unverified) = &tls.unverified {
-            findings.warning(SSL_VERIFY.name, unverified, Caution::Unverified);
+            findings.warning(SSL_VERIFY.name, unverified, WarningKind::Unverified);
         }
     } else {
         // An operator who sets one of these expects that the connection uses TLS.
@@ -64,7 +64,7 @@ pub(super) fn resolve(
         ] {
             if let Some(origin) = lines.origin(setting) {
                 let without = "https:// in front of Consul's address";
-                findings.warning_at(setting, origin, Caution::Idle { without });
+                findings.warning_at(setting, origin, WarningKind::Idle { without });
             }
         }
     }
@@ -127,7 +127,7 @@ fn written_token(layers: &ConfigLayers<'_>, findings: &mut Findings) -> Option<S
     let typed = layers.flags.token.as_ref().map(SecretString::expose_secret);
     if let Some(token) = typed.filter(|token| !token.is_empty()) {
         let token = Written::new((*token).to_owned(), Origin::Flag(TOKEN.flag));
-        findings.warning_at(TOKEN.name, &token.origin, Caution::InProcessList);
+        findings.warning_at(TOKEN.name, &token.origin, WarningKind::InProcessList);
         return Some(Source::Value(token));
     }
     if let Some(file) = layers.filled_flag(&TOKEN_FILE) {
@@ -135,7 +135,7 @@ fn written_token(layers: &ConfigLayers<'_>, findings: &mut Findings) -> Option<S
     }
     if let Some(token) = layers.environment("CONSUL_HTTP_TOKEN") {
         if token_file_differs(layers, &token.value) {
-            findings.warning_at(TOKEN.name, &token.origin, Caution::TokenFileDiffers);
+            findings.warning_at(TOKEN.name, &token.origin, WarningKind::TokenFileDiffers);
         }
         return Some(Source::Value(token));
     }

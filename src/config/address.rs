@@ -6,7 +6,7 @@ use super::describe::Lines;
 use super::layers::ConfigLayers;
 use super::options::LABEL;
 use super::origin::{Origin, Sourced, Written};
-use super::report::{Caution, Fault, Findings};
+use super::report::{Fault, Findings, WarningKind};
 use super::{Vip, announce};
 
 /// The longest label: `IFNAMSIZ`, which also limits labels (if_arp.h, rtnetlink(7)), without the
@@ -134,7 +134,7 @@ impl Reader<'_> {
         }
         if self.layers.has_many_groups() {
             self.findings
-                .warning("interface", written, Caution::NoInterfaceYet);
+                .warning("interface", written, WarningKind::NoInterfaceYet);
         } else {
             self.findings
                 .problem("interface", written, Fault::NoInterface);

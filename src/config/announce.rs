@@ -10,7 +10,7 @@ use super::describe::Lines;
 use super::duration::Go;
 use super::options::{ANNOUNCE_COUNT, ANNOUNCE_INTERVAL, ANNOUNCE_REFRESH, MANAGE_VIP, OwnOption};
 use super::origin::{Sourced, Written};
-use super::report::{Caution, Fault, Findings};
+use super::report::{Fault, Findings, WarningKind};
 use super::resolver::{Time, number_within, time_within};
 
 const COUNTS: RangeInclusive<u32> = 1..=100;
@@ -63,7 +63,7 @@ impl WrittenAnnouncing {
             (ANNOUNCE_REFRESH.name, &self.refresh),
         ] {
             if let Some(written) = written {
-                findings.warning(name, written, Caution::Idle { without });
+                findings.warning(name, written, WarningKind::Idle { without });
             }
         }
     }

@@ -14,7 +14,7 @@ pub(super) use self::addresses::AddressEntry;
 use self::yaml::{Content, Node};
 use super::options::{ADDR, ADDRESSES, OWN_OPTIONS, VIP_MANAGER_CONFIG};
 use super::origin::{Origin, Written};
-use super::report::{Caution, Fault, Findings};
+use super::report::{Fault, Findings, WarningKind};
 use crate::cli::similar::similar;
 use crate::config::text::is_template;
 
@@ -136,9 +136,9 @@ impl File {
         if let Some((present, older)) = find(&SETTINGS, &lower) {
             let new = present.to_owned();
             if lower == "hosting-type" {
-                findings.warning_at(&lower, &written, Caution::NeverRead { new });
+                findings.warning_at(&lower, &written, WarningKind::NeverRead { new });
             } else if older {
-                findings.warning_at(&lower, &written, Caution::OlderName { new });
+                findings.warning_at(&lower, &written, WarningKind::OlderName { new });
             }
             if let Content::One(text) = &node.content
                 && text.trim() != text
@@ -169,7 +169,7 @@ impl File {
                 findings.warning_at(
                     &lower,
                     &written,
-                    Caution::OlderName {
+                    WarningKind::OlderName {
                         new: present.into(),
                     },
                 );
@@ -180,8 +180,8 @@ impl File {
             findings.problem_at(&lower, &written, Fault::OutsideOwn);
         } else {
             let caution = match meant(&node.key) {
-                Some(meant) => Caution::MisspeltKey { meant },
-                None => Caution::UnknownKey,
+                Some(meant) => WarningKind::MisspeltKey { meant },
+                None => WarningKind::UnknownKey,
             };
             findings.warning_at(&node.key, &written, caution);
         }
@@ -419,6 +419,6 @@ fn put(
         false => (entry, earlier.clone()),
     };
     let other = counts.origin.clone();
-    findings.warning_at(name, &older.origin, Caution::OlderNameIgnored { other });
+    findings.warning_at(name, &older.origin, WarningKind::OlderNameIgnored { other });
     settings.insert(name, counts);
 }

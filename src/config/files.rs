@@ -7,7 +7,7 @@ use super::describe::Lines;
 use super::file::File;
 use super::options::{CONFIG_DIR, VIP_MANAGER_CONFIG};
 use super::origin::{Origin, Written};
-use super::report::{Caution, Fault, Findings};
+use super::report::{Fault, Findings, WarningKind};
 use super::texts::Texts;
 use crate::cli::Flags;
 
@@ -96,7 +96,7 @@ fn listed(
         let written = Written::new(path.display().to_string(), flag.clone());
         // Other programs read such files from their directories, so it is probably meant to be read.
         match ends_in(&path, &["conf", "cfg"]) {
-            true => findings.warning("file", &written, Caution::SkippedFile),
+            true => findings.warning("file", &written, WarningKind::SkippedFile),
             false => lines.add("skipped", Some(&written), Clone::clone),
         }
     }

@@ -11,7 +11,7 @@ use super::layers::{ConfigLayers, OF_ONE_GROUP, filled_flag};
 use super::options::{ADDRESSES, HOSTNAME, LABEL, MANAGE_VIP};
 use super::origin::{Origin, Sourced, Written};
 use super::process::Process;
-use super::report::{Caution, Fault, Findings};
+use super::report::{Fault, Findings, WarningKind};
 use super::scale::LongTimes;
 use super::session::SessionOptions;
 use super::{Group, announce, files};
@@ -173,7 +173,7 @@ impl Reader<'_> {
         if let (Some(one), false) = (more.first(), self.manage_vip) {
             let without = MANAGE_VIP.name;
             self.findings
-                .warning_at(ADDRESSES.name, &one.origin, Caution::Idle { without });
+                .warning_at(ADDRESSES.name, &one.origin, WarningKind::Idle { without });
         }
         let mut reader = address::Reader {
             layers: self.layers,
@@ -294,13 +294,16 @@ impl Reader<'_> {
             && typed.value != compared.value
         {
             let other = format!("{:?} ({})", compared.value, compared.origin);
-            self.findings
-                .warning(HOSTNAME.name, typed, Caution::NotTheTriggerValue { other });
+            self.findings.warning(
+                HOSTNAME.name,
+                typed,
+                WarningKind::NotTheTriggerValue { other },
+            );
         }
         let written = typed.or(compared).or_else(|| self.host_name())?;
         if written.value.contains('/') {
             self.findings
-                .warning("trigger-value", &written, Caution::NoCandidate);
+                .warning("trigger-value", &written, WarningKind::NoCandidate);
         }
         let meaning = trigger_value(&written.value);
         self.findings.accept("trigger-value", &written, meaning)

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::file::{Entry, File, SETTINGS};
 use super::options::OwnOption;
 use super::origin::{Origin, Written};
-use super::report::{Caution, Fault, Findings};
+use super::report::{Fault, Findings, WarningKind};
 use super::{Sources, files};
 use crate::cli::Flags;
 
@@ -106,10 +106,10 @@ impl<'a> ConfigLayers<'a> {
                 continue;
             };
             let caution = match &counts {
-                Some(other) => Caution::OlderNameIgnored {
+                Some(other) => WarningKind::OlderNameIgnored {
                     other: other.clone(),
                 },
-                None => Caution::OlderName {
+                None => WarningKind::OlderName {
                     new: present.clone(),
                 },
             };

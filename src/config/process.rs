@@ -11,7 +11,7 @@ use super::options::{
     CHECK_MODE, KERNEL_LEASE, LISTEN, LOG_FORMAT, LOG_LEVEL, MANAGE_VIP, METRICS, SPREAD,
 };
 use super::origin::Sourced;
-use super::report::{Caution, Fault, Findings};
+use super::report::{Fault, Findings, WarningKind};
 use super::resolver::{Resolver, boolean};
 use super::{CheckMode, KernelLease, Log, LogFormat, MetricsDetail};
 
@@ -45,7 +45,7 @@ impl Process {
             let written = listen.with_value(address.to_string());
             resolver
                 .findings
-                .warning(LISTEN.name, &written, Caution::ListensBeyond);
+                .warning(LISTEN.name, &written, WarningKind::ListensBeyond);
         }
         let metrics = resolver.choice(&METRICS, MetricsDetail::Groups);
         let format = resolver.choice(&LOG_FORMAT, LogFormat::Auto);

@@ -16,7 +16,7 @@ use super::options::{
 };
 use super::origin::{Origin, Sourced, Written};
 use super::process::Process;
-use super::report::{Caution, Fault, Findings};
+use super::report::{Fault, Findings, WarningKind};
 use super::resolver::Time;
 use super::scale::{LongTimes, MANY_GROUPS, MANY_IPV6_ADDRESSES};
 use super::session::SessionOptions;
@@ -47,7 +47,7 @@ pub(super) fn check(
         && lease.value == KernelLease::Off
     {
         let written = lease.with_value(lease.value.name().to_owned());
-        findings.warning(KERNEL_LEASE.name, &written, Caution::NoKernelLease);
+        findings.warning(KERNEL_LEASE.name, &written, WarningKind::NoKernelLease);
     }
     let mut earlier = Earlier::default();
     for group in groups {
@@ -70,7 +70,7 @@ fn check_counts(groups: usize, addresses: usize, findings: &mut Findings) -> Opt
     let times = LongTimes::of_counts(groups, addresses)?;
     let lock_delay = Go(times.lock_delay);
     if groups > MANY_GROUPS {
-        let caution = Caution::ManyGroups {
+        let caution = WarningKind::ManyGroups {
             groups,
             most: MANY_GROUPS,
             lock_delay,
@@ -78,7 +78,7 @@ fn check_counts(groups: usize, addresses: usize, findings: &mut Findings) -> Opt
         findings.warning_at("trigger-key", &Origin::Default, caution);
     }
     if addresses > MANY_IPV6_ADDRESSES {
-        let caution = Caution::ManyIpv6Addresses {
+        let caution = WarningKind::ManyIpv6Addresses {
             addresses,
             most: MANY_IPV6_ADDRESSES,
             lock_delay,
@@ -121,7 +121,11 @@ fn check_lock_delay(lock_delay: &Sourced<Time>, manage_vip: bool, findings: &mut
             Fault::LockDelayBelowLease,
         );
     } else if manage_vip && value < STRICT_LOCK_DELAY {
-        findings.warning(LOCK_DELAY.name, &shown(lock_delay), Caution::KernelTooLate);
+        findings.warning(
+            LOCK_DELAY.name,
+            &shown(lock_delay),
+            WarningKind::KernelTooLate,
+        );
     }
 }
 
@@ -146,7 +150,7 @@ fn check_liveness(process: &Process, terms: &SessionOptions, findings: &mut Find
         let fault = Fault::LivenessBelowKernel { least: Go(least) };
         findings.problem(LIVENESS_TTL.name, &shown(liveness), fault);
     } else if value >= half.0 {
-        let caution = Caution::LivenessTooLong { half };
+        let caution = WarningKind::LivenessTooLong { half };
         findings.warning(LIVENESS_TTL.name, &shown(liveness), caution);
     }
 }
@@ -178,7 +182,11 @@ fn check_check<'a>(
             Some(_) => {
                 findings.problem(CHECK_ID.name, check_id, Fault::ChecksToWatch { other });
             }
-            None => findings.warning(CHECK_ID.name, check_id, Caution::SeveralChecks { other }),
+            None => findings.warning(
+                CHECK_ID.name,
+                check_id,
+                WarningKind::SeveralChecks { other },
+            ),
         }
     }
     match &mut earlier.check_ids {
@@ -225,7 +233,7 @@ fn check_probe(probe: &Sourced<Probe>, groups: &Earlier<'_>, findings: &mut Find
     };
     if groups.addresses.contains_key(&host) {
         let written = probe.with_value(url.to_string());
-        findings.warning(HEALTH_URL.name, &written, Caution::ProbesVirtualIp);
+        findings.warning(HEALTH_URL.name, &written, WarningKind::ProbesVirtualIp);
     }
 }
 
@@ -234,7 +242,7 @@ fn check_folders(groups: &[Draft], findings: &mut Findings) {
     let folders = keys.map(|key| key.value.rsplit_once('/').map_or("", |(folder, _)| folder));
     let folders = folders.collect::<BTreeSet<_>>().len();
     if folders > MANY_FOLDERS {
-        let caution = Caution::ManyFolders { folders };
+        let caution = WarningKind::ManyFolders { folders };
         findings.warning_at("trigger-key", &Origin::Default, caution);
     }
 }

@@ -9,7 +9,7 @@ use std::error::Error;
 use std::path::PathBuf;
 use std::{fmt, io};
 
-pub use self::caution::Caution;
+pub use self::caution::WarningKind;
 pub use self::fault::Fault;
 use super::origin::{Origin, Sourced, Written};
 use super::text::is_template;
@@ -32,7 +32,7 @@ pub struct Report<K> {
 pub type Problem = Report<Fault>;
 
 /// A setting that can be used, but is probably not what the operator meant.
-pub type Warning = Report<Caution>;
+pub type Warning = Report<WarningKind>;
 
 /// All problems of a configuration; never empty.
 #[derive(Debug)]
@@ -79,7 +79,7 @@ impl Findings {
         });
     }
 
-    pub(super) fn warning(&mut self, setting: &str, at: &Written, kind: Caution) {
+    pub(super) fn warning(&mut self, setting: &str, at: &Written, kind: WarningKind) {
         let (value, origin) = (Some(at.value.clone()), at.origin.clone());
         self.warnings.push(Report {
             setting: setting.to_owned(),
@@ -89,7 +89,7 @@ impl Findings {
         });
     }
 
-    pub(super) fn warning_at(&mut self, setting: &str, origin: &Origin, kind: Caution) {
+    pub(super) fn warning_at(&mut self, setting: &str, origin: &Origin, kind: WarningKind) {
         let origin = origin.clone();
         self.warnings.push(Report {
             setting: setting.to_owned(),

@@ -9,7 +9,7 @@ use super::duration::{self, Go};
 use super::layers::ConfigLayers;
 use super::options::OwnOption;
 use super::origin::{Origin, Sourced, Written};
-use super::report::{Caution, Fault, Findings};
+use super::report::{Fault, Findings, WarningKind};
 
 /// Looks up options and reports what is wrong with them.
 pub(super) struct Resolver<'a> {
@@ -67,7 +67,7 @@ impl Resolver<'_> {
             && *origin != Origin::Default
         {
             self.findings
-                .warning_at(name, origin, Caution::Idle { without });
+                .warning_at(name, origin, WarningKind::Idle { without });
         }
     }
 }

@@ -13,7 +13,7 @@ use super::options::{
     SERVICE_PORT, TTL,
 };
 use super::origin::{Origin, Sourced};
-use super::report::{Caution, Findings};
+use super::report::{Findings, WarningKind};
 use super::resolver::{Resolver, Time, boolean, number_within, time_within};
 use super::{CheckMode, LongTimes, Session};
 
@@ -81,7 +81,7 @@ impl SessionOptions {
             && lock_delay.value.duration <= interval
         {
             let written = lock_delay.with_value(lock_delay.value.text.clone());
-            let caution = Caution::LockDelayBelowInterval {
+            let caution = WarningKind::LockDelayBelowInterval {
                 interval: Go(interval),
                 least: Go(interval + LOCK_DELAY_BEYOND_INTERVAL),
             };

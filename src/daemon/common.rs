@@ -42,7 +42,7 @@ pub(super) const HANDOVERS: usize = CHANGES * (OPERATIONS / 4);
 
 /// What all groups of the process share: parts that no reload replaces, and channels that reach
 /// every group.
-pub(super) struct Common {
+pub(super) struct ProcessContext {
     /// The configuration at the start. Only settings that no reload can change may be read from it.
     pub(super) config: Config,
     pub(super) directory: RuntimeDirectory,
@@ -69,7 +69,7 @@ pub(super) struct Common {
     pub(super) turns: Arc<Semaphore>,
 }
 
-impl Common {
+impl ProcessContext {
     /// Records how many groups there are, before any of them starts.
     pub(super) fn expect_groups(&self, groups: &[Arc<Group>]) {
         *lock(&self.scale) = Scale::of(&self.config, groups);

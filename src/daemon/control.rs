@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
-use super::common::Common;
+use super::common::ProcessContext;
 use super::reload::ReloadRequest;
 use crate::config::Texts;
 use crate::runtime::control::{self, ControlPath, FILES, RELOAD};
@@ -37,7 +37,7 @@ pub(super) struct ControlSocket {
 
 impl ControlSocket {
     /// Creates the socket. If that fails, the daemon goes on without.
-    pub(super) async fn open(common: &Common) -> Option<Self> {
+    pub(super) async fn open(common: &ProcessContext) -> Option<Self> {
         let directory = common.directory.clone();
         let bound = common.disk.run(move || control::listen(&directory)).await?;
         let opened = bound.and_then(|(listener, _path)| {

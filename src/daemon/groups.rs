@@ -11,7 +11,7 @@ use tracing::{info, warn};
 use vip_base::clock;
 use vip_store::connection::{Connection, ProvenLock};
 
-use super::common::Common;
+use super::common::ProcessContext;
 use super::stop::Stop;
 use super::store::StoreConnection;
 use super::supervisor::{FailurePolicy, GroupSupervisor, about};
@@ -23,7 +23,7 @@ use crate::status::board::GroupSnapshots;
 use crate::status::snapshot::Snapshot;
 use crate::status::totals::Totals;
 
-/// How long the other groups of a crowd wait for the session of the first one.
+/// How long the other groups of a large process wait for the session of the first one.
 const FIRST_SESSION: Duration = Duration::from_millis(500);
 
 /// How many looks at locks are under way at once. Each takes a connection, and groups are prepared faster than Consul
@@ -32,7 +32,7 @@ const LOOKS: usize = 6;
 
 /// The groups of this process.
 pub(super) struct Groups {
-    common: Arc<Common>,
+    common: Arc<ProcessContext>,
     failing: FailurePolicy,
     /// The groups of the configuration in its order, then those that are stopping.
     groups: Vec<GroupHandle>,
@@ -61,7 +61,7 @@ struct GroupHandle {
 impl Groups {
     /// Starts without groups. The snapshots of all groups are published through `seats`.
     pub(super) fn new(
-        common: Arc<Common>,
+        common: Arc<ProcessContext>,
         failing: FailurePolicy,
         snapshots: watch::Sender<GroupSnapshots>,
     ) -> Self {
@@ -151,7 +151,7 @@ impl Groups {
             .map_or(Ok(()), Err)
     }
 
-    /// Starts the first group of a crowd, and gives it some time to get a session. The others then find it,
+    /// Starts the first group of a large process, and gives it some time to get a session. The others then find it,
     /// instead of asking for it all at once.
     async fn spawn_first(&mut self, supervisor: GroupSupervisor) {
         let mut groups = self.groups.iter();

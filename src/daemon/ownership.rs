@@ -11,7 +11,7 @@ use tracing::warn;
 use vip_base::error_chain::Chain;
 
 use super::Error;
-use super::common::Common;
+use super::common::ProcessContext;
 use crate::runtime::lock::{self, GroupLock};
 use crate::runtime::session::LastRecord;
 use crate::status::socket::SocketPath;
@@ -31,7 +31,7 @@ pub(super) type Claim = BoxFuture<'static, Result<Ownership, Error>>;
 impl Ownership {
     /// Begins to take a group. That goes on while nobody waits for it, so thousands of groups need not wait for the
     /// thread one after the other.
-    pub(super) fn claim(common: &Arc<Common>, group: &str) -> Claim {
+    pub(super) fn claim(common: &Arc<ProcessContext>, group: &str) -> Claim {
         let (shared, name, runtime) = (Arc::clone(common), group.to_owned(), Handle::current());
         let taking = common.disk.run(move || {
             let _runtime = runtime.enter();
@@ -55,7 +55,11 @@ impl Ownership {
     }
 
     /// Returns the last record of the group's session, if no other process can write one.
-    pub(super) async fn last_record(&mut self, common: &Common, group: &str) -> Option<LastRecord> {
+    pub(super) async fn last_record(
+        &mut self,
+        common: &ProcessContext,
+        group: &str,
+    ) -> Option<LastRecord> {
         self.lock.as_ref()?;
         if let Some(first) = self.first_record.take() {
             return Some(*first);
@@ -66,7 +70,7 @@ impl Ownership {
     }
 }
 
-fn take_lock(common: &Common, group: &str) -> Result<Option<GroupLock>, Error> {
+fn take_lock(common: &ProcessContext, group: &str) -> Result<Option<GroupLock>, Error> {
     match GroupLock::take(&common.directory, group) {
         Ok(lock) => Ok(Some(lock)),
         Err(taken @ lock::Error::Taken { .. }) => Err(Error::AlreadyRunning(taken)),
@@ -83,7 +87,7 @@ fn take_lock(common: &Common, group: &str) -> Result<Option<GroupLock>, Error> {
     }
 }
 
-fn socket(common: &Common, group: &str) -> Option<Arc<SocketPath>> {
+fn socket(common: &ProcessContext, group: &str) -> Option<Arc<SocketPath>> {
     let path = common.directory.socket(group);
     let added = common.socket.answer_at(&path);
     added

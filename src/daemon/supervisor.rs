@@ -19,7 +19,7 @@ use vip_core::election::note::PreviousSession;
 use vip_store::connection::{GuardedStore, ProvenLock};
 
 use super::Error;
-use super::common::Common;
+use super::common::ProcessContext;
 use super::group_runtime::GroupRuntime;
 use super::ownership::{Claim, Ownership};
 use super::plan::GroupPlan;
@@ -53,7 +53,7 @@ pub(super) enum FailurePolicy {
 /// Runs one group for as long as the configuration has it.
 pub(super) struct GroupSupervisor {
     name: String,
-    common: Arc<Common>,
+    common: Arc<ProcessContext>,
     failing: FailurePolicy,
     wanted: watch::Receiver<Option<Arc<Group>>>,
     snapshot_tx: watch::Sender<Snapshot>,
@@ -69,7 +69,7 @@ pub(super) struct GroupSupervisor {
 impl GroupSupervisor {
     /// Begins to take the group on this host.
     pub(super) fn new(
-        common: Arc<Common>,
+        common: Arc<ProcessContext>,
         plan: GroupPlan,
         wanted: watch::Receiver<Option<Arc<Group>>>,
         snapshot_tx: watch::Sender<Snapshot>,
@@ -305,7 +305,7 @@ fn has_standby(seen: &Snapshot) -> bool {
 }
 
 /// Returns what is known of a group before it runs.
-pub(super) fn about(common: &Common, plan: &GroupPlan) -> About {
+pub(super) fn about(common: &ProcessContext, plan: &GroupPlan) -> About {
     let group = &plan.configured;
     About {
         group: group.name().to_owned(),

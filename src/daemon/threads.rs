@@ -41,14 +41,14 @@ const TRIM_INTERVAL: Duration = Duration::from_secs(1);
 const TRIM_REST: u32 = 1000;
 
 /// The threads of a process that has too many groups to do their work in between. A reload does not change them.
-pub(super) struct CrowdThreads {
+pub(super) struct WorkerThreads {
     /// Talks to the store and to the other hosts.
     pub(super) network: Option<RuntimeThread>,
     /// Adds, prolongs, announces and removes the addresses.
     pub(super) addresses: Option<RuntimeThread>,
 }
 
-impl CrowdThreads {
+impl WorkerThreads {
     /// Starts those that this configuration needs.
     pub(super) fn start(config: &Config) -> io::Result<Self> {
         let are_needed = config.pacing().has_worker_threads;
@@ -74,7 +74,7 @@ pub fn set_up_heap(config: &Config) {
     }
 }
 
-/// Keeps a crowd's memory at what it needs now, instead of the most that it has ever needed. Runs for as long as it
+/// Keeps a large process's memory at what it needs now, instead of the most that it has ever needed. Runs for as long as it
 /// is polled.
 pub(super) async fn trim_heap() {
     loop {

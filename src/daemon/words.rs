@@ -6,7 +6,7 @@ use tokio::time::sleep;
 use tracing::debug;
 use vip_store::connection::Connection;
 
-use crate::status::words::Words;
+use crate::status::words::HostReasons;
 
 /// How long it waits after each read, and how much longer for each record that it has read: to read
 /// thousands keeps the elections waiting for milliseconds.
@@ -16,7 +16,7 @@ const PACE_PER_RECORD: Duration = Duration::from_millis(10);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Reads for as long as it is polled.
-pub(super) async fn run(words: Words, store: impl Connection) {
+pub(super) async fn run(words: HostReasons, store: impl Connection) {
     loop {
         words.wanted().await;
         let mut records = 0;

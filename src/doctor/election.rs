@@ -2,7 +2,7 @@
 
 use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::lock::LockState;
-use vip_core::election::status::Unbacked;
+use vip_core::election::status::NoVotersReason;
 use vip_store::admin::{READ_SESSIONS, RegularKey, TriggerKey};
 
 use super::consul::GIVE_TOKEN;
@@ -93,7 +93,7 @@ impl Facts {
         }
         let daemon = self.daemon.as_ref();
         let is_unheard = match daemon.filter(|daemon| daemon.role == Role::Leader) {
-            Some(daemon) => daemon.no_voters == Some(Unbacked::NobodyAnswers.to_string()),
+            Some(daemon) => daemon.no_voters == Some(NoVotersReason::NobodyAnswers.to_string()),
             None => self.lock_state()?.list().is_none(),
         };
         is_unheard.then_some(leader)

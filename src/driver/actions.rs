@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 use tracing::trace;
 use vip_core::election::call::{Answer, Call, Failure, FailureKind, OpId};
 use vip_core::election::machine::{Action, Event};
-use vip_core::election::note::Note;
+use vip_core::election::note::SessionRecord;
 use vip_core::election::peer::Neighbours;
 use vip_core::election::status::Occupant;
 use vip_store::Store;
@@ -38,13 +38,13 @@ use crate::status::counters::Timed;
 const NOTE_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Keeps the notes of one group for the next process.
-pub trait Memory: Send {
+pub trait SessionRecorder: Send {
     /// Replaces the last note. Notes are written in the order of the calls, even if the returned
     /// future is dropped. Returns whether the next process will find this note, or at least no
     /// earlier one; and what went wrong, if anything did.
     fn remember(
         &mut self,
-        note: Note,
+        note: SessionRecord,
     ) -> impl Future<Output = (bool, Option<String>)> + Send + 'static;
 }
 
@@ -63,7 +63,7 @@ type KnownResult = (OpId, Result<Answer, Failure>);
 /// The id of a request that has ended, how long it took if that is measured, and its result.
 type Completed = (OpId, Option<(Timed, Duration)>, Result<Answer, Failure>);
 
-/// Whether the next process will find a note, and what went wrong; see [`Memory::remember`].
+/// Whether the next process will find a note, and what went wrong; see [`SessionRecorder::remember`].
 type Noted = (bool, Option<String>);
 
 /// Carries out the machine's actions.
@@ -82,7 +82,7 @@ pub(super) struct ActionRunner<S, M, O> {
     /// The question who has the address, while it is under way.
     pub(super) probe: Option<BoxFuture<'static, Option<Event>>>,
     /// A note that is written before the next request, or when the step ends.
-    next_note: Option<(OpId, Note)>,
+    next_note: Option<(OpId, SessionRecord)>,
     /// The last note, for which the creation of a session waits.
     note: Option<Shared<BoxFuture<'static, Noted>>>,
     /// Notes that are being written.
@@ -91,7 +91,7 @@ pub(super) struct ActionRunner<S, M, O> {
     failure: Option<String>,
 }
 
-impl<S: Store, M: Memory, O: Peers> ActionRunner<S, M, O> {
+impl<S: Store, M: SessionRecorder, O: Peers> ActionRunner<S, M, O> {
     pub(super) fn new(
         group: &str,
         store: Arc<S>,
@@ -155,7 +155,8 @@ impl<S: Store, M: Memory, O: Peers> ActionRunner<S, M, O> {
                 }
                 Action::Remember { op, note } => {
                     // If another group had already created the session, its name need not be written.
-                    let is_needless = |(_, note): &mut _| matches!(note, Note::Creating { .. });
+                    let is_needless =
+                        |(_, note): &mut _| matches!(note, SessionRecord::Creating { .. });
                     self.next_note.take_if(is_needless);
                     self.write_note();
                     self.next_note = Some((op, note));

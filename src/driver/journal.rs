@@ -5,7 +5,8 @@ use std::time::Duration;
 use tracing::{error, info, warn};
 use vip_core::election::call::FailureKind;
 use vip_core::election::status::{
-    Backing, Doing, Ending, Feature, LockDelay, Phase, Status, Trouble, Unanswered, Unbacked,
+    Ending, Feature, LockDelay, NoVotersReason, Phase, Status, StoreOperation, StoreProblem,
+    Unanswered, VoterSupport,
 };
 use vip_core::election::time::Timestamp;
 
@@ -237,13 +238,13 @@ fn log_unanswered(group: &str, before: &Status, after: &Status) {
 }
 
 /// Logs on whose word a leader stands.
-fn log_backing(group: &str, before: Option<&Backing>, after: Option<&Backing>) {
-    let needed = |backing: Option<&Backing>| match backing {
-        Some(Backing::Voters { needed, .. }) => *needed,
-        Some(Backing::Nobody(_)) | None => false,
+fn log_backing(group: &str, before: Option<&VoterSupport>, after: Option<&VoterSupport>) {
+    let needed = |backing: Option<&VoterSupport>| match backing {
+        Some(VoterSupport::Voters { needed, .. }) => *needed,
+        Some(VoterSupport::Nobody(_)) | None => false,
     };
     match after {
-        Some(Backing::Voters { hosts, .. }) => {
+        Some(VoterSupport::Voters { hosts, .. }) => {
             let hosts = hosts.join(", ");
             match (needed(before), needed(after)) {
                 (false, true) => warn!(
@@ -258,15 +259,16 @@ fn log_backing(group: &str, before: Option<&Backing>, after: Option<&Backing>) {
                 (false, false) | (true, true) => {}
             }
         }
-        Some(Backing::Nobody(why)) if before != after => match (before, why) {
+        Some(VoterSupport::Nobody(why)) if before != after => match (before, why) {
             // This passes by itself.
-            (_, Unbacked::NotYet) | (None | Some(Backing::Nobody(_)), Unbacked::NobodyAnswers) => {
+            (_, NoVotersReason::NotYet)
+            | (None | Some(VoterSupport::Nobody(_)), NoVotersReason::NobodyAnswers) => {
                 tracing::debug!(group, %why, "nobody vouches for this host");
             }
-            (_, Unbacked::Off) => {}
+            (_, NoVotersReason::Off) => {}
             (_, _) => info!(group, %why, "if consul falls silent, this host gives the address up"),
         },
-        Some(Backing::Nobody(_)) | None => {}
+        Some(VoterSupport::Nobody(_)) | None => {}
     }
 }
 
@@ -370,7 +372,7 @@ fn log_trouble(group: &str, before: &Status, after: &Status) {
     };
     // If several requests fail for the same reason, only one line is logged. That no session can be
     // created is always a line of its own.
-    let cause = |trouble: &Trouble| (trouble.kind, trouble.doing == Doing::Joining);
+    let cause = |trouble: &StoreProblem| (trouble.kind, trouble.doing == StoreOperation::Joining);
     if before.trouble.as_ref().map(cause) == Some(cause(trouble)) {
         return;
     }
@@ -393,21 +395,23 @@ fn log_trouble(group: &str, before: &Status, after: &Status) {
         | FailureKind::Held
         | FailureKind::LockDelayed
         | FailureKind::Changed => match trouble.doing {
-            Doing::Joining => error!(group, error, "Failed to create session"),
+            StoreOperation::Joining => error!(group, error, "Failed to create session"),
             // Before there is a session, the liveness check is registered. Afterwards it is passed, which
             // keeps the session alive as a renewal does.
-            Doing::Living if after.phase == Phase::Joining => {
+            StoreOperation::Living if after.phase == Phase::Joining => {
                 warn!(name: code::REQUEST_FAILED, group, error, "{RETRYING}");
             }
-            Doing::Renewing | Doing::Living => {
+            StoreOperation::Renewing | StoreOperation::Living => {
                 warn!(name: code::RENEW_FAILED, group, error, "{RETRYING}");
             }
-            Doing::Leaving => warn!(name: code::DESTROY_FAILED, group, error, "{RETRYING}"),
-            Doing::Reading
-            | Doing::Watching
-            | Doing::Locking
-            | Doing::Standing
-            | Doing::Deposing => {
+            StoreOperation::Leaving => {
+                warn!(name: code::DESTROY_FAILED, group, error, "{RETRYING}")
+            }
+            StoreOperation::Reading
+            | StoreOperation::Watching
+            | StoreOperation::Locking
+            | StoreOperation::Standing
+            | StoreOperation::Deposing => {
                 warn!(name: code::REQUEST_FAILED, group, error, "{RETRYING}");
             }
         },
@@ -415,8 +419,8 @@ fn log_trouble(group: &str, before: &Status, after: &Status) {
 }
 
 /// Returns whether Consul works, and only has too many candidates.
-fn is_left_out(trouble: &Trouble) -> bool {
-    trouble.doing == Doing::Standing && trouble.kind == FailureKind::Refused
+fn is_left_out(trouble: &StoreProblem) -> bool {
+    trouble.doing == StoreOperation::Standing && trouble.kind == FailureKind::Refused
 }
 
 fn is_outage(kind: FailureKind) -> bool {

@@ -1,7 +1,7 @@
 //! Pure: this host's state in a group, as hooks see it.
 
 use vip_core::election::health::Health;
-use vip_core::election::status::{Doing, Outcome, Phase, Status};
+use vip_core::election::status::{Outcome, Phase, Status, StoreOperation};
 
 use crate::config::HookKind;
 use crate::status::snapshot::Snapshot;
@@ -150,13 +150,16 @@ fn fault(status: &Status) -> Option<String> {
     }
     let trouble = status.trouble.as_ref()?;
     match trouble.doing {
-        Doing::Reading | Doing::Joining | Doing::Renewing | Doing::Locking => {
-            Some(trouble.message.clone())
-        }
+        StoreOperation::Reading
+        | StoreOperation::Joining
+        | StoreOperation::Renewing
+        | StoreOperation::Locking => Some(trouble.message.clone()),
         // These do not keep the host from leading.
-        Doing::Watching | Doing::Leaving | Doing::Living | Doing::Standing | Doing::Deposing => {
-            None
-        }
+        StoreOperation::Watching
+        | StoreOperation::Leaving
+        | StoreOperation::Living
+        | StoreOperation::Standing
+        | StoreOperation::Deposing => None,
     }
 }
 

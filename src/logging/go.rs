@@ -20,7 +20,7 @@ use vip_base::calendar::rfc3339;
 use vip_base::error_chain::Chain;
 use vip_base::lock::lock;
 
-use self::words::{Said, fatal, refused, to_go_lines};
+use self::words::{LogEvent, fatal, refused, to_go_lines};
 use super::fields::Fields;
 use super::standard::{Standard, Writer};
 use super::{FATAL, LOST, code};
@@ -46,7 +46,7 @@ impl Go {
         }
     }
 
-    fn said(&self, event: &Event<'_>) -> Said {
+    fn said(&self, event: &Event<'_>) -> LogEvent {
         let (message, fields) = Fields::of(event).json();
         let group = fields.iter().find(|(name, _)| *name == "group");
         let group = group.and_then(|(_, group)| group.as_str());
@@ -56,7 +56,7 @@ impl Go {
             beginnings.insert(group.to_owned(), fields.clone());
         }
         let beginning = group.and_then(|group| beginnings.get(group));
-        Said {
+        LogEvent {
             code,
             level: *event.metadata().level(),
             beginning: beginning.cloned().unwrap_or_default(),

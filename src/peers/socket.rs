@@ -13,7 +13,7 @@
 //!
 //! A heartbeat shows that the process behind a session is alive, and groups share sessions. So
 //! groups that share a secret receive each leader's heartbeats together. A group that has nothing to do but to
-//! vouch lets the socket do that, and is not woken; in a crowd, only some heartbeats are answered at all. The newest
+//! vouch lets the socket do that, and is not woken; in a large process, only some heartbeats are answered at all. The newest
 //! one is kept for a group that is about to consider a leader silent.
 //!
 //! A question is sent once for all groups that have it, and the answer goes to all of them.
@@ -49,7 +49,7 @@ use tracing::trace;
 use vip_base::clock;
 use vip_base::lock::lock;
 use vip_core::election::candidate::{Contact, Secret};
-use vip_core::election::machine::LONGEST_CROWD_BEAT;
+use vip_core::election::machine::LONGEST_SPARSE_BEAT;
 use vip_core::election::peer::{Datagram, GroupId, Message};
 use vip_core::election::session::SessionId;
 use vip_core::election::time::Timestamp;
@@ -64,7 +64,7 @@ use self::vouching::Vouching;
 use crate::peers::Heard;
 use crate::peers::wire::inquiry::Inquiry;
 use crate::peers::wire::list::{self, Part};
-use crate::peers::wire::{Key, Sealed, SecretId, vouch};
+use crate::peers::wire::{Key, SecretId, Unverified, vouch};
 
 /// The size of the socket's buffer in bytes. The usual one is full after 250 datagrams, and a host sends one
 /// for each address when it lists their clients. Heartbeats must find room among them.
@@ -352,7 +352,7 @@ impl PeerSocket {
             return;
         }
         let mut slots = self.inboxes();
-        if let Some(sealed) = vouch::Sealed::parse(bytes) {
+        if let Some(sealed) = vouch::Unverified::parse(bytes) {
             return match self.vouching.open(&sealed) {
                 Some((by, said)) => {
                     self.confirms.answered(from.ip());
@@ -364,7 +364,7 @@ impl PeerSocket {
                 None => count(&self.counts.refused, 1),
             };
         }
-        if let Some(sealed) = list::Sealed::parse(bytes) {
+        if let Some(sealed) = list::Unverified::parse(bytes) {
             let slot = slots.get(&sealed.to());
             let part = slot.and_then(|slot| Some((slot, sealed.open(&slot.key)?)));
             let part = part.filter(|(slot, part)| slot.has(part.head.group));
@@ -374,7 +374,7 @@ impl PeerSocket {
                 (None, _) => count(&self.counts.refused, 1),
             };
         }
-        let read = Sealed::parse(bytes).and_then(|sealed| {
+        let read = Unverified::parse(bytes).and_then(|sealed| {
             let slot = slots.get_mut(&sealed.to())?;
             let datagram = sealed.open(&slot.key)?;
             Some((slot, datagram))
@@ -433,7 +433,7 @@ impl PeerSocket {
     fn say(&self, contact: &Contact, datagram: &Datagram) {
         let key = Key::new(&contact.secret);
         let asking = self.vouching.ask(contact.secret, &key, datagram);
-        let Some(bytes) = key.seal(asking.as_ref().unwrap_or(datagram)) else {
+        let Some(bytes) = key.sign(asking.as_ref().unwrap_or(datagram)) else {
             count(&self.counts.unsent, 1);
             trace!(
                 ?datagram,

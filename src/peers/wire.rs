@@ -11,7 +11,7 @@
 //! ```
 //!
 //! Numbers are in network byte order. A datagram that is not for this receiver is rejected by the
-//! cheapest check that can tell. [`Sealed::parse`] checks length, magic, version and kind. Then the
+//! cheapest check that can tell. [`Unverified::parse`] checks length, magic, version and kind. Then the
 //! caller looks up the [`Key`] by the secret's id. The signature is verified last, and nothing is
 //! allocated before that.
 
@@ -23,6 +23,8 @@ pub mod vouch;
 use std::fmt;
 use std::time::Duration;
 
+#[doc(hidden)]
+pub use crate::compat::renamed::peers_wire::*;
 use ring::{digest, hmac};
 use vip_core::election::candidate::Secret;
 use vip_core::election::peer::{Datagram, GroupId, Message};
@@ -91,7 +93,7 @@ impl Key {
 
     /// Writes and signs a datagram for the host that has this secret. Returns `None` if a session
     /// is not a UUID in lower case.
-    pub fn seal(&self, datagram: &Datagram) -> Option<[u8; LENGTH]> {
+    pub fn sign(&self, datagram: &Datagram) -> Option<[u8; LENGTH]> {
         let (kind, number, time) = match datagram.message {
             Message::Heartbeat { patience, question } => (HEARTBEAT, question, patience),
             Message::Question => (QUESTION, 0, Duration::ZERO),
@@ -131,14 +133,14 @@ impl fmt::Debug for Key {
 
 /// Bytes that look like a datagram. The sender is not verified yet.
 #[derive(Clone, Copy, Debug)]
-pub struct Sealed<'a> {
+pub struct Unverified<'a> {
     kind: u8,
     to: SecretId,
     body: &'a [u8; SIGNED],
     signature: &'a [u8; SIGNATURE],
 }
 
-impl<'a> Sealed<'a> {
+impl<'a> Unverified<'a> {
     /// Checks length, magic, version and kind.
     pub fn parse(bytes: &'a [u8]) -> Option<Self> {
         let (body, signature) = bytes.split_first_chunk()?;

@@ -44,7 +44,7 @@ mod tests {
         let fixed: &(dyn Any + Send) = &"index out of reach";
         let made: &(dyn Any + Send) = &"token s3cr3t".to_owned();
         let said = say(Some(here), fixed);
-        assert!(said.contains("src/crash.rs:"), "{said}");
+        assert!(said.contains("src/process/crash.rs:"), "{said}");
         assert!(said.ends_with("index out of reach"), "{said}");
         assert!(!say(Some(here), made).contains("s3cr3t"));
         assert!(say(None, made).contains("unknown place"));

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use vip_core::election::note::{Note, PreviousSession};
+use vip_core::election::note::{PreviousSession, SessionRecord};
 use vip_core::election::session::SessionId;
 
 use super::RuntimeDirectory;
@@ -125,7 +125,7 @@ impl SessionFile {
     /// older one; and the error, if there was one.
     ///
     /// If there is no room for the new note, the old one is removed, which needs no room.
-    pub fn remember(&self, note: &Note) -> (bool, Option<String>) {
+    pub fn remember(&self, note: &SessionRecord) -> (bool, Option<String>) {
         match self.write(note) {
             Ok(()) => (true, None),
             Err(error) => {
@@ -135,12 +135,12 @@ impl SessionFile {
         }
     }
 
-    fn write(&self, note: &Note) -> io::Result<()> {
+    fn write(&self, note: &SessionRecord) -> io::Result<()> {
         let (name, session, spent) = match note {
-            Note::Nothing => return super::remove(&self.path),
-            Note::Creating { name } => (name, None, false),
-            Note::Live { name, session } => (name, Some(session), false),
-            Note::Spent { name, session } => (name, Some(session), true),
+            SessionRecord::Nothing => return super::remove(&self.path),
+            SessionRecord::Creating { name } => (name, None, false),
+            SessionRecord::Live { name, session } => (name, Some(session), false),
+            SessionRecord::Spent { name, session } => (name, Some(session), true),
         };
         let record = Record {
             owner: self.owner.clone(),
@@ -163,10 +163,10 @@ pub struct SessionWriter {
 
 /// `None` remembers nothing. That is the case without the lock that keeps a second process away,
 /// because that process would read the notes.
-impl driver::Memory for Option<SessionWriter> {
+impl driver::SessionRecorder for Option<SessionWriter> {
     fn remember(
         &mut self,
-        note: Note,
+        note: SessionRecord,
     ) -> impl Future<Output = (bool, Option<String>)> + Send + 'static {
         let writing = self.as_ref().map(|SessionWriter { file, disk }| {
             let file = file.clone();
@@ -196,8 +196,8 @@ mod tests {
         SessionFile::of(&directory, "key", value, terms.to_owned()).unwrap()
     }
 
-    fn live() -> Note {
-        Note::Live {
+    fn live() -> SessionRecord {
+        SessionRecord::Live {
             name: "ours-0".into(),
             session: SessionId::new("id"),
         }
@@ -219,7 +219,7 @@ mod tests {
         let session = || SessionId::new("id");
         for (note, before) in [
             (
-                Note::Creating { name: name() },
+                SessionRecord::Creating { name: name() },
                 PreviousSession::Leftover {
                     name: name(),
                     session: None,
@@ -233,13 +233,13 @@ mod tests {
                 },
             ),
             (
-                Note::Spent {
+                SessionRecord::Spent {
                     name: name(),
                     session: session(),
                 },
                 leftover(),
             ),
-            (Note::Nothing, PreviousSession::Nothing),
+            (SessionRecord::Nothing, PreviousSession::Nothing),
         ] {
             assert_eq!(file.remember(&note), (true, None));
             assert_eq!(file.before(), before, "{note:?}");
@@ -272,7 +272,7 @@ mod tests {
         assert_eq!(file.remember(&live()), (true, None));
         // A directory in place of the new file, which cannot be removed like a file.
         fs::create_dir(directory.path().join("key.session.new")).unwrap();
-        let spent = Note::Spent {
+        let spent = SessionRecord::Spent {
             name: "ours-0".into(),
             session: SessionId::new("id"),
         };

@@ -15,7 +15,7 @@ use crate::config::MetricsDetail;
 use crate::status::overview::{LastSummary, Overview};
 use crate::status::snapshot::Snapshot;
 use crate::status::totals::Totals;
-use crate::status::words::Words;
+use crate::status::words::HostReasons;
 use crate::status::{RefusedReload, Report};
 
 /// Read access to the status of one daemon, for everything that reports it.
@@ -26,7 +26,7 @@ pub struct Board {
     groups: watch::Receiver<GroupSnapshots>,
     /// `None` where the daemon cannot reload.
     refused_reload: Option<watch::Receiver<Option<RefusedReload>>>,
-    words: Words,
+    words: HostReasons,
     last_summary: Arc<Mutex<LastSummary>>,
 }
 
@@ -69,7 +69,7 @@ impl Board {
             metrics,
             groups,
             refused_reload: None,
-            words: Words::default(),
+            words: HostReasons::default(),
             last_summary: Arc::default(),
         }
     }
@@ -83,7 +83,7 @@ impl Board {
     }
 
     /// Returns the place for what other hosts say about themselves.
-    pub fn words(&self) -> Words {
+    pub fn words(&self) -> HostReasons {
         self.words.clone()
     }
 

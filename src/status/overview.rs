@@ -13,7 +13,7 @@ use vip_core::election::time::Timestamp;
 use crate::status::hosts::Part;
 use crate::status::problems::{Now, Problem, all_hosts, problems, why_out};
 use crate::status::snapshot::Snapshot;
-use crate::status::words::HostWords;
+use crate::status::words::ReasonsByHost;
 use crate::status::{Address, RefusedReload};
 
 /// What the page shows. Times are in RFC 3339.
@@ -148,7 +148,7 @@ pub struct ChangeLine {
 #[derive(Debug, Default)]
 pub(super) struct LastSummary {
     groups: Vec<watch::Receiver<Snapshot>>,
-    words: Option<Arc<HostWords>>,
+    words: Option<Arc<ReasonsByHost>>,
     made_at: Option<SystemTime>,
     summary: Arc<Summary>,
     name: String,
@@ -161,7 +161,7 @@ impl LastSummary {
     fn renew(
         &mut self,
         groups: &[watch::Receiver<Snapshot>],
-        words: Option<&Arc<HostWords>>,
+        words: Option<&Arc<ReasonsByHost>>,
         (at, clock): (SystemTime, Timestamp),
     ) {
         let age = self
@@ -195,7 +195,7 @@ impl Overview {
     /// Describes the groups. `times` are when the daemon was started, and now, on both clocks.
     pub(super) fn of(
         groups: &[watch::Receiver<Snapshot>],
-        words: Option<&Arc<HostWords>>,
+        words: Option<&Arc<ReasonsByHost>>,
         times: (SystemTime, SystemTime, Timestamp),
         last: &mut LastSummary,
         list: Option<&str>,

@@ -11,7 +11,7 @@ use crate::status::hosts::{Host, Part};
 use crate::status::mistakes::{self, IF_MISMATCHED};
 use crate::status::snapshot::Snapshot;
 use crate::status::twin_words;
-use crate::status::words::HostWords;
+use crate::status::words::ReasonsByHost;
 
 /// Something that is wrong.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
@@ -40,7 +40,7 @@ pub(crate) const KEEP_RUNNING: &str = "If the leader's daemon, or that of a host
 #[derive(Clone, Copy)]
 pub(super) struct Now<'a> {
     /// What the hosts say about themselves, if that is known.
-    pub(super) words: Option<&'a HostWords>,
+    pub(super) words: Option<&'a ReasonsByHost>,
     pub(super) at: SystemTime,
     /// The same on the clock of leases.
     pub(super) clock: Timestamp,

@@ -8,11 +8,13 @@ use vip_core::election::candidate::GroupRead;
 use vip_core::election::lock::LockState;
 use vip_core::election::voters::ListNumber;
 
+#[doc(hidden)]
+pub use crate::compat::renamed::status_sight::*;
 use crate::status::hosts::Hosts;
 
 /// What is seen of the hosts of a group. Copies share the hosts.
 #[derive(Clone, Debug, Default)]
-pub struct Sight {
+pub struct ObservedHosts {
     hosts: Arc<Hosts>,
     /// Why the last leader does not lead any more, if the lock was free when it was last read.
     free: Option<&'static str>,
@@ -22,7 +24,7 @@ pub struct Sight {
     list: Option<(ListNumber, Arc<String>)>,
 }
 
-impl Sight {
+impl ObservedHosts {
     /// Returns what was seen of each host.
     pub fn hosts(&self) -> &Hosts {
         &self.hosts

@@ -18,7 +18,7 @@ use vip_core::election::lock::LockState;
 use vip_core::election::machine::Event;
 use vip_core::election::pacing::Pacing;
 use vip_core::election::session::SessionId;
-use vip_core::election::status::{Backing, LockDelay, Phase, Status};
+use vip_core::election::status::{LockDelay, Phase, Status, VoterSupport};
 use vip_core::election::target::VipReport;
 use vip_core::election::time::Timestamp;
 use vip_store::reason::NotLeadingReason;
@@ -28,7 +28,7 @@ pub use crate::compat::renamed::status_snapshot::*;
 use crate::config::Vip;
 use crate::status::change::{self, Change};
 use crate::status::counters::{AddressCounters, Counters, HookRuns, Timed};
-use crate::status::sight::Sight;
+use crate::status::sight::ObservedHosts;
 use crate::status::takeover::{self, Obstacles, Takeover};
 use crate::status::why::NotLeading;
 use crate::status::{Address, Role, TRANSITIONS};
@@ -76,7 +76,7 @@ pub struct Snapshot {
     /// The candidates that are not drained, each with its priority.
     pub ready: Arc<[(String, i32)]>,
     /// What was seen of each host of the group.
-    pub sight: Sight,
+    pub sight: ObservedHosts,
     /// Whether the kernel has confirmed that at least one of the addresses is up and was added by
     /// us.
     pub held: bool,
@@ -133,7 +133,7 @@ impl Snapshot {
             term: None,
             candidates: None,
             ready: Arc::default(),
-            sight: Sight::default(),
+            sight: ObservedHosts::default(),
             held: false,
             is_fenced: false,
             replaced: false,
@@ -346,8 +346,8 @@ impl Snapshot {
     /// Returns the hosts that vouch for this leader.
     pub fn voters(&self) -> Option<&[String]> {
         match &self.status.backing {
-            Some(Backing::Voters { hosts, .. }) => Some(hosts),
-            Some(Backing::Nobody(_)) | None => None,
+            Some(VoterSupport::Voters { hosts, .. }) => Some(hosts),
+            Some(VoterSupport::Nobody(_)) | None => None,
         }
     }
 
@@ -470,7 +470,10 @@ impl Snapshot {
 }
 
 const fn stands_on_voters(status: &Status) -> bool {
-    matches!(status.backing, Some(Backing::Voters { needed: true, .. }))
+    matches!(
+        status.backing,
+        Some(VoterSupport::Voters { needed: true, .. })
+    )
 }
 
 const fn role(phase: &Phase) -> Role {

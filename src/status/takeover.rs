@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use vip_core::election::lease::{LeaseTerms, QUICK_LOCK_DELAY};
-use vip_core::election::status::{Backing, Caution, Phase, Status};
+use vip_core::election::status::{LongLeaseReason, Phase, Status, VoterSupport};
 
 use crate::config::{Config, Group, ShortLeaseObstacle, quick_limit};
 
@@ -108,7 +108,7 @@ pub(super) fn of(
     let is_short = lease.terms().lock_delay() < terms.lock_delay();
     let not_quick = obstacles.first().or_else(|| {
         let why = match (&status.backing, status.caution) {
-            (Some(Backing::Nobody(_)) | None, _) => "nobody vouches for it",
+            (Some(VoterSupport::Nobody(_)) | None, _) => "nobody vouches for it",
             (_, Some(caution)) => return Some(explain(caution)),
             _ if !is_short => {
                 "consul or a host that vouches answers late, or the only such host runs its raft leader"
@@ -127,25 +127,25 @@ pub(super) fn of(
     })
 }
 
-fn explain(caution: Caution) -> String {
+fn explain(caution: LongLeaseReason) -> String {
     match caution {
-        Caution::Bypassed => {
+        LongLeaseReason::Bypassed => {
             "another interface of the leader answers for the address, and nothing mutes it there; its log names the \
              interface, which needs arp_ignore=1 and arp_announce=2"
                 .to_owned()
         }
-        Caution::TooManyHosts(most) => {
+        LongLeaseReason::TooManyHosts(most) => {
             format!("with as many groups as this process had when the group began, that needs {most} hosts or fewer")
         }
-        Caution::Lapsed => {
+        LongLeaseReason::Lapsed => {
             "a lease of 0.5 s has run out in the last 10 minutes: a host or consul may be too busy for it"
                 .to_owned()
         }
-        Caution::Calming => {
+        LongLeaseReason::Calming => {
             "with more than 16 groups, it first waits for 5 s without a handover, a restart or a late answer"
                 .to_owned()
         }
-        Caution::SeldomVoter => {
+        LongLeaseReason::SeldomVoter => {
             "another host is stopping, or had more than 100 groups when the group began there; with fewer, a restart of \
              that host ends that"
                 .to_owned()
@@ -156,7 +156,7 @@ fn explain(caution: Caution) -> String {
 #[cfg(test)]
 mod tests {
     use vip_core::election::lease::Lease;
-    use vip_core::election::status::Unbacked;
+    use vip_core::election::status::NoVotersReason;
     use vip_core::election::time::Timestamp;
 
     use super::*;
@@ -176,11 +176,11 @@ mod tests {
         Status {
             phase: Phase::Leading(Lease::new(terms, Timestamp::ZERO)),
             backing: Some(match has_voters {
-                true => Backing::Voters {
+                true => VoterSupport::Voters {
                     hosts: ["web2".to_owned()].into(),
                     needed: false,
                 },
-                false => Backing::Nobody(Unbacked::NobodyAnswers),
+                false => VoterSupport::Nobody(NoVotersReason::NobodyAnswers),
             }),
             ..Status::default()
         }
@@ -198,7 +198,7 @@ mod tests {
             ..setting.clone()
         };
         let on_many_hosts = Status {
-            caution: Some(Caution::TooManyHosts(5)),
+            caution: Some(LongLeaseReason::TooManyHosts(5)),
             ..leading(usual(), true)
         };
         let rows = [

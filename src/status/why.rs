@@ -6,7 +6,9 @@ use std::mem::discriminant;
 use vip_core::election::call::FailureKind;
 use vip_core::election::health::Health;
 use vip_core::election::lock::NotALock;
-use vip_core::election::status::{Ending, LockDelay, Occupant, Outcome, Phase, Status, Trouble};
+use vip_core::election::status::{
+    Ending, LockDelay, Occupant, Outcome, Phase, Status, StoreProblem,
+};
 use vip_core::election::target::Blocker;
 
 #[doc(hidden)]
@@ -28,7 +30,7 @@ pub(super) enum NotLeading<'a> {
     WasBlocked(&'a Blocker),
     Follows(&'a str),
     HealthUnknown,
-    Trouble(&'a Trouble),
+    Trouble(&'a StoreProblem),
     Occupied(Occupant),
     LockDelay(LockDelay),
     Free(Option<&'a Ending>),

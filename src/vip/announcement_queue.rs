@@ -19,7 +19,7 @@ use vip_base::clock;
 use vip_base::error_chain::Chain;
 use vip_base::lock::lock;
 use vip_core::election::time::Timestamp;
-use vip_core::vip::pace::Pace;
+use vip_core::vip::pace::RateLimit;
 use vip_netlink::{Announcer, Error, Link, Mac, Netlink, NodeKind, ipv6_forwarding};
 
 use crate::clients::Clients;
@@ -27,7 +27,7 @@ use crate::vip::answers::{Answers, ExpectedAnswers};
 
 /// The rate limit for announcements: a switch handles broadcast frames on one slow processor, and
 /// drops frames that arrive in a burst.
-const PACE: Pace = Pace::new(32, Duration::from_millis(1));
+const PACE: RateLimit = RateLimit::new(32, Duration::from_millis(1));
 
 /// The time between two routine announcements by ARP, and between two routine probes: no second has two. A switch
 /// with ARP inspection shuts a port at 15 frames a second.
@@ -62,7 +62,7 @@ struct Shared {
 }
 
 struct Queue {
-    pace: Pace,
+    pace: RateLimit,
     news: VecDeque<Wanted>,
     again: VecDeque<Wanted>,
     /// What is in the two lines. They may be too long to look through.

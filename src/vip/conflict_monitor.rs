@@ -16,7 +16,7 @@ use tracing::{debug, warn};
 use vip_base::clock;
 use vip_base::error_chain::Chain;
 use vip_base::lock::lock;
-use vip_core::vip::conflict::{Guard, Verdict};
+use vip_core::vip::conflict::{AddressDefence, Verdict};
 use vip_netlink::{Claim, Interest, Listener, Netlink, Tables};
 
 use crate::status::counters::{AddressCounters, Conflict};
@@ -49,7 +49,7 @@ pub struct MonitoredGroup {
 struct Shared {
     netlink: Arc<Netlink>,
     announcements: Arc<AnnouncementQueue>,
-    monitored: Mutex<BTreeMap<Place, (MonitoredGroup, Guard)>>,
+    monitored: Mutex<BTreeMap<Place, (MonitoredGroup, AddressDefence)>>,
     questions: ConflictQuestions,
     v4: Notify,
     v6: Notify,
@@ -90,7 +90,7 @@ impl ConflictMonitor {
 
     /// Starts watching an address that has come up on an interface.
     pub fn watch_address(&self, interface: u32, address: IpAddr, group: MonitoredGroup) {
-        let guard = Guard::new(clock::now());
+        let guard = AddressDefence::new(clock::now());
         let monitored = &mut self.shared.monitored();
         monitored.insert((interface, address), (group, guard));
         self.shared.bell(address.is_ipv4()).notify_one();
@@ -251,7 +251,7 @@ impl Shared {
         if is_v4 { &self.v4 } else { &self.v6 }
     }
 
-    fn monitored(&self) -> MutexGuard<'_, BTreeMap<Place, (MonitoredGroup, Guard)>> {
+    fn monitored(&self) -> MutexGuard<'_, BTreeMap<Place, (MonitoredGroup, AddressDefence)>> {
         lock(&self.monitored)
     }
 }

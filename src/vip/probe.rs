@@ -13,7 +13,7 @@ use vip_base::clock;
 use vip_base::error_chain::Chain;
 use vip_base::lock::lock;
 use vip_core::election::status::Occupant;
-use vip_core::vip::pace::Pace;
+use vip_core::vip::pace::RateLimit;
 use vip_netlink::{Error, Link, Mac, Tables};
 
 use crate::config::{Group, Vip};
@@ -28,8 +28,8 @@ const ANSWER: Duration = Duration::from_millis(100);
 const PROXY_ANSWER: Duration = Duration::from_secs(1);
 
 /// The rate of questions at a start, as that of announcements; and afterwards, far below what ARP inspection allows.
-const URGENT: Pace = Pace::new(32, Duration::from_millis(1));
-const AT_REST: Pace = Pace::new(1, Duration::from_millis(500));
+const URGENT: RateLimit = RateLimit::new(32, Duration::from_millis(1));
+const AT_REST: RateLimit = RateLimit::new(1, Duration::from_millis(500));
 
 /// Asks for all groups of a process, as the newest configuration has them.
 pub(crate) struct Prober {
@@ -38,15 +38,15 @@ pub(crate) struct Prober {
     /// What vip-manager was told for each group: its address, and how long it may need to take that off.
     managers: Mutex<BTreeMap<String, (Option<IpAddr>, Duration)>>,
     vips: Mutex<BTreeSet<IpAddr>>,
-    urgent: Mutex<Pace>,
-    at_rest: Mutex<Pace>,
+    urgent: Mutex<RateLimit>,
+    at_rest: Mutex<RateLimit>,
 }
 
 /// Where to ask, and at which rate.
 struct Network<'a> {
     kernel: &'a SharedKernel,
     link: Link,
-    pace: &'a Mutex<Pace>,
+    pace: &'a Mutex<RateLimit>,
 }
 
 impl Prober {
@@ -114,7 +114,7 @@ impl Prober {
     async fn holder(
         &self,
         kernel: &SharedKernel,
-        pace: &Mutex<Pace>,
+        pace: &Mutex<RateLimit>,
         vip: &Vip,
     ) -> Result<Option<Mac>, Error> {
         let here = |tables: &Tables| {

@@ -10,7 +10,7 @@ use vip_netlink::{Error, Netlink};
 
 use crate::clients::Clients;
 use crate::config::{AddressOptions, KernelLease};
-use crate::vip::add_turns::AddTurns;
+use crate::vip::add_permits::AddPermits;
 use crate::vip::announcement_queue::AnnouncementQueue;
 use crate::vip::bypass::Bypasses;
 use crate::vip::conflict_monitor::ConflictMonitor;
@@ -26,7 +26,7 @@ pub struct SharedKernel {
     /// Reads and changes interfaces and addresses.
     pub netlink: Arc<Netlink>,
     /// Lets a few groups add their addresses at a time.
-    pub add_turns: AddTurns,
+    pub add_turns: AddPermits,
     /// Announces addresses.
     pub announcements: Arc<AnnouncementQueue>,
     /// Watches for other machines that claim our addresses.
@@ -69,7 +69,7 @@ impl SharedKernel {
             runtime: Handle::current(),
             clock,
             netlink,
-            add_turns: AddTurns::default(),
+            add_turns: AddPermits::default(),
             announcements,
             conflicts,
             clients,

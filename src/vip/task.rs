@@ -23,7 +23,7 @@ use vip_core::vip::announce::Announcing;
 use vip_core::vip::reconcile::{Next, Observed, Reconciler, Step};
 
 use crate::status::counters::AddressCounters;
-use crate::vip::add_turns::{AddTurn, AddTurns};
+use crate::vip::add_permits::{AddPermit, AddPermits};
 use crate::vip::journal::Journal;
 
 /// How many looks and steps may follow each other without a wait. This limits the work if the
@@ -66,7 +66,7 @@ pub struct Link {
 pub async fn run<K: Kernel, C: Clock>(
     group: &str,
     kernels: Vec<(IpAddr, Announcing, K)>,
-    turns: AddTurns,
+    turns: AddPermits,
     mut clock: C,
     mut link: Link,
 ) {
@@ -82,7 +82,7 @@ pub async fn run<K: Kernel, C: Clock>(
     let mut task = Task {
         reports: vec![None; hands.len()],
         addresses: hands,
-        turn: AddTurn::new(turns),
+        turn: AddPermit::new(turns),
     };
     while task
         .addresses
@@ -124,7 +124,7 @@ struct Task<K> {
     addresses: Vec<ManagedAddress<K>>,
     /// The last report of each address.
     reports: Vec<Option<VipReport>>,
-    turn: AddTurn,
+    turn: AddPermit,
 }
 
 impl<K: Kernel> Task<K> {
@@ -217,7 +217,7 @@ impl<K: Kernel> ManagedAddress<K> {
         clock: &C,
         link: &Link,
         order: &VipOrder,
-        turn: &mut AddTurn,
+        turn: &mut AddPermit,
     ) -> (Option<VipReport>, Option<Timestamp>) {
         for _ in 0..STEPS_PER_PASS {
             match self.reconciler.next(clock.now(), order) {

@@ -1,6 +1,6 @@
 //! A thin, typed client for Consul's HTTP API.
 //!
-//! From the outside in: [`Binding`] carries out the calls of the election. It uses the typed calls
+//! From the outside in: [`ConsulGroup`] carries out the calls of the election. It uses the typed calls
 //! of [`session`], [`kv`], [`txn`], [`service`] and [`agent`]. All of these go through [`Client`],
 //! which sends them over its current [`Transport`]. Errors come back as a
 //! [`Failure`](vip_core::election::call::Failure); they are classified in `error.rs` and nowhere else.
@@ -43,7 +43,7 @@ pub mod txn;
 
 pub use admin::trigger_key;
 pub use backend::ConsulBackend;
-pub use binding::Binding;
+pub use binding::ConsulGroup;
 pub use blocking::WATCH_TIMEOUT;
 pub use client::Client;
 pub use client::borrowed_token::GOES_WITHOUT_TOKEN;

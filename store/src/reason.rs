@@ -11,7 +11,7 @@ pub struct NotLeadingReason {
 
 /// What a host says about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HostWord {
+pub struct HostReason {
     /// Its trigger value.
     pub host: String,
     /// The group that it speaks of. A process that takes part in several may name only one of them.
@@ -26,7 +26,7 @@ pub struct HostWord {
 #[derive(Clone, Debug)]
 pub struct ListedHosts {
     /// What each host says.
-    pub words: Vec<HostWord>,
+    pub words: Vec<HostReason>,
     /// How many records were read for that, including those that name no host.
     pub records: usize,
 }

@@ -15,7 +15,7 @@ use vip_core::election::health::Health;
 use vip_elector::config::MetricsDetail;
 use vip_elector::status::board::{Board, GroupSnapshots};
 use vip_elector::status::serve::serve_tcp;
-use vip_elector::status::words::HostWord;
+use vip_elector::status::words::HostReason;
 
 use self::chrome::Browser;
 use self::groups::{Told, published};
@@ -36,7 +36,7 @@ impl Daemon {
         let metrics = watch::channel(MetricsDetail::Groups).1;
         let started_at = SystemTime::now() - Duration::from_secs(3 * 3600);
         let board = Board::new(started_at, metrics, shown);
-        let said = HostWord {
+        let said = HostReason {
             host: "web3".to_owned(),
             group: "web".to_owned(),
             is_alive: true,

@@ -42,7 +42,7 @@ use vip_core::election::session::SessionId;
 use vip_lab::parts::Part;
 use vip_store::access::{Access, Endpoint};
 use vip_store::consul::kv::{Consistency, Entry, KeyRead};
-use vip_store::consul::{Binding, BindingSettings, Client};
+use vip_store::consul::{BindingSettings, Client, ConsulGroup};
 
 use crate::agent::GENEROUS;
 
@@ -100,7 +100,7 @@ pub(crate) fn trial<F: Future<Output = ()>>(
 
 /// Plays the part of a daemon: a binding, with the calls that a daemon makes.
 pub(crate) struct Host {
-    pub(crate) binding: Binding,
+    pub(crate) binding: ConsulGroup,
     pub(crate) client: Client,
 }
 
@@ -125,7 +125,7 @@ impl Host {
     pub(crate) fn of(access: &Access, terms: BindingSettings) -> Self {
         let client = Client::new(access).unwrap();
         Self {
-            binding: Binding::new(client.clone(), terms),
+            binding: ConsulGroup::new(client.clone(), terms),
             client,
         }
     }

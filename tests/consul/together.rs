@@ -10,7 +10,7 @@ use vip_core::election::note::PreviousSession;
 use vip_store::Store;
 use vip_store::consul::head_start::{self, ProvenLock};
 use vip_store::consul::txn::KeyLookup;
-use vip_store::consul::{Binding, BindingSettings, Client, ConsulBackend};
+use vip_store::consul::{BindingSettings, Client, ConsulBackend, ConsulGroup};
 use vip_store::hub::{GroupClient, Hub};
 
 use crate::agent::{Agent, GENEROUS};
@@ -61,7 +61,7 @@ impl Process {
             ..terms(self.value, D)
         };
         self.hub.enter(
-            Binding::new(self.client.clone(), terms),
+            ConsulGroup::new(self.client.clone(), terms),
             &PreviousSession::Nothing,
         )
     }

@@ -15,7 +15,7 @@ use vip_core::election::note::PreviousSession;
 use vip_core::election::peer::GroupId;
 use vip_core::election::status::Outcome;
 use vip_core::election::target::{VipOrder, VipReport, VipTarget};
-use vip_elector::driver::{self, Environment, Link, Memory};
+use vip_elector::driver::{self, Environment, Link, SessionRecorder};
 use vip_elector::status::Role;
 use vip_elector::status::change::Cause;
 use vip_elector::status::snapshot::{About, MAX_LOOP_INTERVAL, Snapshot};
@@ -47,7 +47,7 @@ impl Host {
     fn remembering(
         name: &'static str,
         consul: &Arc<MemoryConsul>,
-        memory: impl Memory + 'static,
+        memory: impl SessionRecorder + 'static,
     ) -> Self {
         let turns = Arc::new(Semaphore::new(0));
         let peers = Nobody::default();
@@ -57,7 +57,7 @@ impl Host {
     fn with(
         name: &'static str,
         consul: &Arc<MemoryConsul>,
-        memory: impl Memory + 'static,
+        memory: impl SessionRecorder + 'static,
         options: Options,
         turns: &Arc<Semaphore>,
         peers: Nobody,

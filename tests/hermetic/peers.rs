@@ -101,7 +101,7 @@ async fn refused(counts: &Counts, expected: u64) -> u64 {
 
 /// Returns a datagram from an attacker who does not know the secret but has seen a datagram.
 fn forged(key: &Key, number: u64) -> Vec<u8> {
-    let mut bytes = key.seal(&heartbeat(number)).unwrap().to_vec();
+    let mut bytes = key.sign(&heartbeat(number)).unwrap().to_vec();
     match number % 4 {
         0 => bytes[60] ^= 1,
         1 => bytes.push(0),

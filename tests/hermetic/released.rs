@@ -17,7 +17,7 @@ use serde_json::Value;
 use tokio::sync::watch;
 use vip_core::election::call::{Call, Change};
 use vip_core::election::candidate::{Candidate, Contact, Request, Secret};
-use vip_core::election::note::{Note, PreviousSession};
+use vip_core::election::note::{PreviousSession, SessionRecord};
 use vip_core::election::peer::{Datagram, GroupId, Message};
 use vip_core::election::session::SessionId;
 use vip_elector::config::HookKind as HookRole;
@@ -25,11 +25,11 @@ use vip_elector::config::{Group, Hooks};
 use vip_elector::hooks::state::HookState;
 use vip_elector::hooks::{self, About};
 use vip_elector::operate::{self, HostRole, Inspector, report_in, survey};
-use vip_elector::peers::wire::{Key, Sealed, group_id};
+use vip_elector::peers::wire::{Key, Unverified, group_id};
 use vip_elector::runtime::RuntimeDirectory;
 use vip_elector::runtime::session::SessionFile;
 use vip_elector::status;
-use vip_store::consul::{Binding, BindingSettings};
+use vip_store::consul::{BindingSettings, ConsulGroup};
 
 use self::consul::Consul;
 use crate::config::Host;
@@ -115,7 +115,7 @@ async fn what_is_written_into_consul_is_what_was_written() {
     let sample: Value = serde_json::from_str(CONSUL).unwrap();
     let web3 = web3();
     let (_keep, contact) = watch::channel(web3.contact);
-    let binding = Binding::new(
+    let binding = ConsulGroup::new(
         consul.client.clone(),
         BindingSettings {
             key: KEY.to_owned(),
@@ -213,9 +213,9 @@ fn datagrams_are_read_and_written_to_the_byte() {
             message,
         };
         let bytes = bytes(name);
-        let read = Sealed::parse(&bytes).and_then(|sealed| sealed.open(&key));
+        let read = Unverified::parse(&bytes).and_then(|sealed| sealed.open(&key));
         assert_eq!(read.as_ref(), Some(&means), "{name}");
-        assert_eq!(key.seal(&means).unwrap()[..], bytes, "{name}");
+        assert_eq!(key.sign(&means).unwrap()[..], bytes, "{name}");
     }
 }
 
@@ -238,7 +238,7 @@ fn assert_sessions_are_read(samples: [&str; 2], host: &str, session: &str) {
     let name = file.path().file_name().unwrap();
     assert_eq!(name, "service_2fdb_2fleader.session");
 
-    let note = Note::Live {
+    let note = SessionRecord::Live {
         name: samples[0]["name"].as_str().unwrap().to_owned(),
         session: SessionId::new(session),
     };

@@ -12,7 +12,7 @@ use vip_core::election::lease::{Lease, LeaseTerms};
 use vip_core::election::target::{Blocker, VipOrder, VipReport, VipTarget};
 use vip_core::vip::announce::Announcing;
 use vip_core::vip::reconcile::{Observed, ObservedLink, ObservedVip, Step, VipState};
-use vip_elector::vip::add_turns::AddTurns;
+use vip_elector::vip::add_permits::AddPermits;
 use vip_elector::vip::task::{self, Kernel};
 
 use crate::driver::memory::PausedClock;
@@ -119,7 +119,7 @@ impl Group {
             .map(|(address, kernel)| (address, Announcing::of(address), kernel))
             .collect();
         let running = async move {
-            task::run("key", each, AddTurns::default(), PausedClock::new(), ends).await
+            task::run("key", each, AddPermits::default(), PausedClock::new(), ends).await
         };
         Self {
             kernels,

@@ -10,7 +10,7 @@ use vip_core::election::target::{VipOrder, VipReport, VipTarget};
 use vip_core::vip::announce::Announcing;
 use vip_core::vip::reconcile::{Observed, Step};
 use vip_elector::status::counters::AddressCounters;
-use vip_elector::vip::add_turns::{AT_ONCE, AddTurns};
+use vip_elector::vip::add_permits::{AT_ONCE, AddPermits};
 use vip_elector::vip::task::{self, Kernel};
 
 use crate::driver::memory::{self, MemoryKernel, PausedClock};
@@ -32,10 +32,10 @@ struct Hand {
 
 impl Hand {
     fn start(first: VipTarget) -> Self {
-        Self::among(AddTurns::default(), first)
+        Self::among(AddPermits::default(), first)
     }
 
-    fn among(turns: AddTurns, first: VipTarget) -> Self {
+    fn among(turns: AddPermits, first: VipTarget) -> Self {
         let kernel = MemoryKernel::default();
         let (orders, orders_seen) = watch::channel(VipOrder::first(first));
         let (reports, reports_seen) = watch::channel(None);
@@ -113,7 +113,7 @@ async fn the_vip_task_ends_a_lease_that_nobody_prolongs() {
 
 /// Starts a thousand groups of one process, all of which are to add their addresses now.
 fn thousand_new_leaders() -> Vec<Hand> {
-    let (turns, lease) = (AddTurns::default(), memory::lease_from_now(D, T));
+    let (turns, lease) = (AddPermits::default(), memory::lease_from_now(D, T));
     let start = |_| Hand::among(turns.clone(), VipTarget::HeldUntil(lease));
     (0..1000).map(start).collect()
 }
@@ -169,7 +169,7 @@ impl Kernel for StalledKernel {
 
 #[tokio::test(start_paused = true)]
 async fn groups_whose_adds_stall_hold_nobody_up() {
-    let turns = AddTurns::default();
+    let turns = AddPermits::default();
     let held = VipTarget::HeldUntil(memory::lease_from_now(D, T));
     let (_orders, orders) = watch::channel(VipOrder::first(held));
     let address = "192.0.2.2".parse().unwrap();

@@ -66,11 +66,11 @@ pub use self::heartbeat_monitor::doubted_at;
 use self::joining::Joining;
 use self::member::{Member, Position};
 pub use self::params::{Options, Params};
-pub use self::peers::LONGEST_CROWD_BEAT;
+pub use self::peers::LONGEST_SPARSE_BEAT;
 use self::preflight::Preflight;
 use self::resigning::Resigning;
 use self::session::Session;
-use self::shared::{Core, Leftover};
+use self::shared::{Leftover, MachineContext};
 use self::standby::Standby;
 use self::times::RECOVERY;
 use crate::election::call::{Answer, Failure, OpId};
@@ -95,7 +95,7 @@ const LOW_PRIORITY_DELAY: Duration = Duration::from_millis(50);
 /// The election of one group.
 #[derive(Debug)]
 pub struct Machine {
-    core: Core,
+    core: MachineContext,
     state: State,
     member: Box<Member>,
     /// The time of the last step.
@@ -146,7 +146,7 @@ impl Machine {
                 (State::Adopting(Adopting::new(name, session, now)), None)
             }
         };
-        let mut core = Core::new(params, pacing, now, seed, leftover);
+        let mut core = MachineContext::new(params, pacing, now, seed, leftover);
         let member = Box::new(Member::new(&mut core, now));
         let mut machine = Self {
             core,
@@ -361,7 +361,7 @@ impl Machine {
     /// Returns whether this host watches its group. It only pauses for the moment that it takes to get another
     /// session if nothing goes wrong: its requests would delay the next leader's.
     fn takes_part(&self) -> bool {
-        let Core {
+        let MachineContext {
             lacks_session,
             stopping,
             params,

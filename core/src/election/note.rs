@@ -6,7 +6,7 @@ use crate::election::session::SessionId;
 
 /// What the runtime directory says about the group's session. A new note replaces the previous one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Note {
+pub enum SessionRecord {
     /// A session with this name is being created. This is written before the request is sent, so
     /// that the session can be found if its creation is never answered.
     Creating {

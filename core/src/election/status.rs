@@ -38,7 +38,7 @@ pub struct Status {
     /// Why the lock of a leader that was lost cannot be acquired yet.
     pub lock_delay: Option<LockDelay>,
     /// What currently goes wrong between this daemon and the store.
-    pub trouble: Option<Trouble>,
+    pub trouble: Option<StoreProblem>,
     /// What the trigger key holds, if it is not a lock.
     pub not_a_lock: Option<Arc<NotALock>>,
     /// How often somebody overwrote the key while we held the lock.
@@ -67,9 +67,9 @@ pub struct Status {
     /// Whether nobody on the network of the address answers this host. It is not a candidate then.
     pub cut_off: bool,
     /// Who keeps this host leading if the store is silent, if it leads.
-    pub backing: Option<Backing>,
+    pub backing: Option<VoterSupport>,
     /// Why this leader keeps the usual lock-delay although it could be quick, if it does.
-    pub caution: Option<Caution>,
+    pub caution: Option<LongLeaseReason>,
     /// Whether the address of the leader answers this standby, if it knows that.
     pub address_answers: Option<bool>,
     /// How many standbys get no answer from the address of this leader, if any does not.
@@ -121,7 +121,7 @@ pub struct Unanswered {
 
 /// Who keeps a leader leading if the store is silent.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Backing {
+pub enum VoterSupport {
     /// These hosts vouch for it, by their trigger values.
     Voters {
         /// The hosts.
@@ -130,12 +130,12 @@ pub enum Backing {
         needed: bool,
     },
     /// Nobody, for this reason. The leader gives up after a lock-delay.
-    Nobody(Unbacked),
+    Nobody(NoVotersReason),
 }
 
 /// Why a leader is not quick although it has voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Caution {
+pub enum LongLeaseReason {
     /// Another interface of its host answers for the address, and the fence does not mute it there.
     Bypassed,
     /// The group has more than so many hosts, which are all that the number of groups allows.
@@ -150,7 +150,7 @@ pub enum Caution {
 
 /// Why no host vouches for a leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Unbacked {
+pub enum NoVotersReason {
     /// It is switched off here.
     Off,
     /// The store's ACL does not allow to write the list.
@@ -164,7 +164,7 @@ pub enum Unbacked {
     NotYet,
 }
 
-impl fmt::Display for Unbacked {
+impl fmt::Display for NoVotersReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Off => f.write_str("it is off here (--vouch, --peer-watch, no machine id, or more than 2,000 groups)"),
@@ -312,16 +312,16 @@ impl fmt::Display for Ending {
 
 /// A problem between this daemon and the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Trouble {
+pub struct StoreProblem {
     /// What we were doing.
-    pub doing: Doing,
+    pub doing: StoreOperation,
     /// The kind of failure.
     pub kind: FailureKind,
     /// The message of the failure, for the operator.
     pub message: String,
 }
 
-impl Trouble {
+impl StoreProblem {
     /// Returns the rank of this trouble. If there are several, the one with the highest rank is
     /// shown.
     pub(crate) fn severity(&self) -> u8 {
@@ -341,7 +341,7 @@ impl Trouble {
 
 /// What the machine was doing when a request failed. There is at most one trouble for each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Doing {
+pub enum StoreOperation {
     /// Reading the key to prove its state.
     Reading,
     /// Watching the key for changes.
@@ -377,12 +377,12 @@ pub enum Feature {
 
 impl Feature {
     /// Returns what the machine is doing when it sends requests for this feature.
-    pub const fn doing(self) -> Doing {
+    pub const fn doing(self) -> StoreOperation {
         match self {
-            Self::Candidates => Doing::Standing,
-            Self::Liveness => Doing::Living,
-            Self::PeerWatch => Doing::Deposing,
-            Self::Voters => Doing::Locking,
+            Self::Candidates => StoreOperation::Standing,
+            Self::Liveness => StoreOperation::Living,
+            Self::PeerWatch => StoreOperation::Deposing,
+            Self::Voters => StoreOperation::Locking,
         }
     }
 }

@@ -36,7 +36,7 @@ pub enum Verdict {
 
 /// Decides how to react to claims of one address that is held.
 #[derive(Clone, Copy, Debug)]
-pub struct Guard {
+pub struct AddressDefence {
     since: Timestamp,
     defended: Option<Timestamp>,
     /// When another machine was last heard, until the conflict is over.
@@ -47,7 +47,7 @@ pub struct Guard {
     told_answer: Option<Timestamp>,
 }
 
-impl Guard {
+impl AddressDefence {
     /// Starts at `now`, when the address has come up.
     pub const fn new(now: Timestamp) -> Self {
         Self {
@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn a_conflict_is_told_each_time_and_answered_each_ten_seconds() {
         let start = Timestamp::from_boot(Duration::from_secs(100));
-        let mut guard = Guard::new(start);
+        let mut guard = AddressDefence::new(start);
         // Milliseconds since the address came up, and the expected reaction.
         for (at, expected) in [
             (0, Verdict::Ignore),
@@ -135,7 +135,7 @@ mod tests {
     #[test]
     fn an_answer_is_told_and_keeps_no_claim_from_being_answered() {
         let start = Timestamp::from_boot(Duration::from_secs(100));
-        let mut guard = Guard::new(start);
+        let mut guard = AddressDefence::new(start);
         assert_eq!(guard.hear(start, true), Verdict::Ignore);
         let later = start + Duration::from_secs(5);
         assert_eq!(guard.hear(later, true), Verdict::Tell);
@@ -144,7 +144,7 @@ mod tests {
 
     /// Returns the seconds at which the address is announced, if another machine has it from second 5 until `gone`.
     fn announced(claims: &[u64], gone: u64) -> Vec<u64> {
-        let mut guard = Guard::new(Timestamp::ZERO);
+        let mut guard = AddressDefence::new(Timestamp::ZERO);
         let announces = |second: &u64| {
             let now = Timestamp::from_boot(Duration::from_secs(*second));
             let verdict = (*second < gone).then(|| guard.hear(now, !claims.contains(second)));

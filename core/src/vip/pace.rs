@@ -6,7 +6,7 @@ use crate::election::time::Timestamp;
 
 /// A rate limit: a burst of actions, and then one at a time.
 #[derive(Clone, Copy, Debug)]
-pub struct Pace {
+pub struct RateLimit {
     /// How many actions are allowed at once after a long enough pause.
     burst: u32,
     /// The average time between two actions in the long run.
@@ -15,7 +15,7 @@ pub struct Pace {
     rested: Timestamp,
 }
 
-impl Pace {
+impl RateLimit {
     /// Creates a rate limit that allows a whole burst at once.
     pub const fn new(burst: u32, gap: Duration) -> Self {
         Self {
@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     /// Returns the times in ms at which `count` actions are allowed that are all wanted at `start`.
-    fn sent_at(pace: &mut Pace, start: u64, count: usize) -> Vec<u64> {
+    fn sent_at(pace: &mut RateLimit, start: u64, count: usize) -> Vec<u64> {
         let mut now = Timestamp::from_boot(Duration::from_millis(start));
         let mut sent = Vec::new();
         for _ in 0..count {
@@ -54,7 +54,7 @@ mod tests {
 
     #[test]
     fn a_burst_goes_at_once_and_the_rest_in_turn() {
-        let mut pace = Pace::new(32, Duration::from_millis(1));
+        let mut pace = RateLimit::new(32, Duration::from_millis(1));
         let sent = sent_at(&mut pace, 1000, 1000);
         assert!(sent[..32].iter().all(|at| *at == 1000), "{sent:?}");
         assert_eq!(sent[32..36], [1001, 1002, 1003, 1004]);

@@ -37,7 +37,7 @@ use crate::election::target::{Blocker, VipOrder, VipReport, VipTarget};
 use crate::election::time::Timestamp;
 use crate::vip::announce::Announcing;
 use crate::vip::announce::Schedule;
-use crate::vip::pace::Pace;
+use crate::vip::pace::RateLimit;
 
 /// How long before its end a lifetime is prolonged if no new confirm has prolonged it earlier: the
 /// kernel may be 20 ms early, and we may be late.
@@ -69,11 +69,11 @@ const DUPLICATE: &str = "another machine has the address (IPv6 duplicate address
 
 /// The rate limit for putting the address back, or in its place, after others have interfered: they
 /// may be a program that never stops.
-const PUT_BACK: Pace = Pace::new(5, Duration::from_millis(500));
+const PUT_BACK: RateLimit = RateLimit::new(5, Duration::from_millis(500));
 
 /// The rate limit for giving the address a limited lifetime again after others have made the kernel
 /// keep it for longer. Until that is done, the kernel would not remove the address by itself.
-const RESTORE_LIFETIME_PACE: Pace = Pace::new(20, Duration::from_millis(50));
+const RESTORE_LIFETIME_PACE: RateLimit = RateLimit::new(20, Duration::from_millis(50));
 
 /// One step to take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -139,8 +139,8 @@ pub struct Reconciler {
     not_before: Timestamp,
     failed_adds: u32,
     refused: Option<(String, Timestamp)>,
-    put_back: Pace,
-    lent_again: Pace,
+    put_back: RateLimit,
+    lent_again: RateLimit,
 }
 
 /// A lifetime that the kernel was given.

@@ -4,7 +4,7 @@ use vip_core::election::session::SessionId;
 
 use super::*;
 use crate::peers::wire::Key;
-use crate::peers::wire::list::{self, Head, Sealed};
+use crate::peers::wire::list::{self, Head, Unverified};
 
 fn at(millis: u64) -> Timestamp {
     Timestamp::from_boot(Duration::from_millis(100_000 + millis))
@@ -36,7 +36,7 @@ fn list(leader: u8, sequence: u64, clients: impl Iterator<Item = u16>) -> Vec<Pa
     };
     let key = Key::new(&Secret([7; 32]));
     let letters = list::write(&head, &connections(clients)).unwrap();
-    let read = |letter: &list::UnsignedPart| Sealed::parse(&letter.seal(&key))?.open(&key);
+    let read = |letter: &list::UnsignedPart| Unverified::parse(&letter.sign(&key))?.open(&key);
     letters.iter().map(|letter| read(letter).unwrap()).collect()
 }
 

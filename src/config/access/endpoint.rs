@@ -11,7 +11,7 @@ use super::super::file::Entry;
 use super::super::layers::ConfigLayers;
 use super::super::options::ADDR;
 use super::super::origin::{Origin, Sourced, Written};
-use super::super::report::{Caution, Fault, Findings};
+use super::super::report::{Fault, Findings, WarningKind};
 use super::switch;
 
 /// The default of Consul's own tools.
@@ -99,13 +99,13 @@ fn accept(
         meaning => findings.accept(ADDR.name, written, meaning),
     }?;
     if reader == Reader::VipManager && !written.value.contains("://") {
-        findings.warning(ADDR.name, written, Caution::SchemeMissing);
+        findings.warning(ADDR.name, written, WarningKind::SchemeMissing);
     }
     if reader == Reader::VipManager
         && let Endpoint::Http(url) = &mut endpoint.value
         && url.path() != "/"
     {
-        findings.warning(ADDR.name, written, Caution::PathLeftOut);
+        findings.warning(ADDR.name, written, WarningKind::PathLeftOut);
         url.set_path("/");
     }
     Some(endpoint)

@@ -11,7 +11,7 @@ use super::super::origin::Origin;
     missing_docs,
     reason = "the messages say it, and fields are the words in them"
 )]
-pub enum Caution {
+pub enum WarningKind {
     #[error("is an older name, which only vip-manager up to 4.2 reads; write {new}")]
     OlderName { new: String },
     #[error("is no name that vip-manager reads, though its sample file has it; write {new}")]

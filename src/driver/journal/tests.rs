@@ -24,14 +24,26 @@ fn codes(log: impl FnOnce()) -> Vec<&'static str> {
 #[test]
 fn the_code_of_an_outage_follows_the_request_and_not_the_message() {
     for (doing, phase, code) in [
-        (Doing::Renewing, Phase::Standby, code::RENEW_FAILED),
-        (Doing::Living, Phase::Standby, code::RENEW_FAILED),
-        (Doing::Living, Phase::Joining, code::REQUEST_FAILED),
-        (Doing::Leaving, Phase::Resigning, code::DESTROY_FAILED),
-        (Doing::Deposing, Phase::Standby, code::REQUEST_FAILED),
-        (Doing::Reading, Phase::Standby, code::REQUEST_FAILED),
+        (StoreOperation::Renewing, Phase::Standby, code::RENEW_FAILED),
+        (StoreOperation::Living, Phase::Standby, code::RENEW_FAILED),
+        (StoreOperation::Living, Phase::Joining, code::REQUEST_FAILED),
+        (
+            StoreOperation::Leaving,
+            Phase::Resigning,
+            code::DESTROY_FAILED,
+        ),
+        (
+            StoreOperation::Deposing,
+            Phase::Standby,
+            code::REQUEST_FAILED,
+        ),
+        (
+            StoreOperation::Reading,
+            Phase::Standby,
+            code::REQUEST_FAILED,
+        ),
     ] {
-        let trouble = Trouble {
+        let trouble = StoreProblem {
             doing,
             kind: FailureKind::Unavailable,
             message: "no answer".to_owned(),

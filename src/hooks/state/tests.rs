@@ -4,7 +4,7 @@ use std::time::Duration;
 use vip_core::election::call::FailureKind;
 use vip_core::election::lease::{Lease, LeaseTerms};
 use vip_core::election::session::SessionId;
-use vip_core::election::status::{Ending, Holder, Trouble};
+use vip_core::election::status::{Ending, Holder, StoreProblem};
 use vip_core::election::target::Blocker;
 use vip_core::election::time::Timestamp;
 
@@ -38,8 +38,8 @@ fn standby(leader: Option<&str>) -> Status {
     }
 }
 
-fn trouble(doing: Doing) -> Status {
-    let trouble = Trouble {
+fn trouble(doing: StoreOperation) -> Status {
+    let trouble = StoreProblem {
         doing,
         kind: FailureKind::Unavailable,
         message: "no answer".to_owned(),
@@ -126,15 +126,15 @@ fn each_status_and_what_it_is_told_as() {
         ),
         (
             None,
-            trouble(Doing::Reading),
+            trouble(StoreOperation::Reading),
             "fault term=- leader=-: no answer",
         ),
         (
             None,
-            trouble(Doing::Joining),
+            trouble(StoreOperation::Joining),
             "fault term=- leader=-: no answer",
         ),
-        (None, trouble(Doing::Living), "nothing"),
+        (None, trouble(StoreOperation::Living), "nothing"),
         (
             None,
             blocked,

@@ -17,7 +17,7 @@ use crate::config::{Origin, Problem, duration};
 use crate::logging::code;
 
 /// One of our log events.
-pub(super) struct Said {
+pub(super) struct LogEvent {
     /// One of [`code`], or any other text if the Go tool has no such event.
     pub(super) code: &'static str,
     pub(super) level: Level,
@@ -28,7 +28,7 @@ pub(super) struct Said {
 }
 
 /// Returns the lines that the Go tool writes for an event.
-pub(super) fn to_go_lines(mut said: Said) -> Vec<Line> {
+pub(super) fn to_go_lines(mut said: LogEvent) -> Vec<Line> {
     const INFO: Level = Level::INFO;
     const WARN: Level = Level::WARN;
     let mut lines = match said.code {
@@ -137,7 +137,7 @@ pub(super) fn refused(problem: &Problem) -> Line {
     })
 }
 
-impl Said {
+impl LogEvent {
     /// Removes a field and returns its value, so that it is not written under our name too. If the
     /// event does not have the field, its value is the one that the group logged when it started,
     /// or else empty, as in Go.
@@ -184,7 +184,7 @@ mod tests {
             ("an event without a code", "our message"),
         ] {
             let error = ("error", Value::from("no answer"));
-            let lines = to_go_lines(Said {
+            let lines = to_go_lines(LogEvent {
                 code,
                 level: Level::WARN,
                 message: "our message".to_owned(),

@@ -15,7 +15,7 @@ use vip_core::election::time::Timestamp;
 use super::audiences::Audiences;
 use super::inboxes::{InboxState, LatestHeartbeat};
 use super::listeners::Listeners;
-use super::{LONGEST_CROWD_BEAT, PeerSocket, Question, REMEMBERED, Repeat};
+use super::{LONGEST_SPARSE_BEAT, PeerSocket, Question, REMEMBERED, Repeat};
 use crate::peers::wire::Key;
 use crate::peers::{Heard, News};
 
@@ -164,10 +164,10 @@ impl Inbox {
             }
         }
         let route = (contact.address, contact.secret, datagram.from.clone());
-        // The group's own next heartbeat may be late by an interval, and one of a crowd may be missed.
+        // The group's own next heartbeat may be late by an interval, and a group of a large process may be missed.
         let until = match self.inside.is_prompt {
             true => now + interval * PROMPT_REPEATS,
-            false => now + interval + (LONGEST_CROWD_BEAT * 2).max(interval),
+            false => now + interval + (LONGEST_SPARSE_BEAT * 2).max(interval),
         };
         let mut repeats = self.socket.repeats();
         let first = !repeats.contains_key(&route);

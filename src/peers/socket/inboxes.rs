@@ -27,7 +27,7 @@ const SPARE_LEADERS: usize = 64;
 /// For how long the last heartbeat of a leader is kept.
 const KEPT: Duration = Duration::from_secs(60);
 
-/// Of a crowd, each question about a leader is given to one group of so many. All of them know the same, but
+/// Of a large process, each question about a leader is given to one group of so many. All of them know the same, but
 /// some may not know who asks; the next question goes to others.
 const ASKED: u64 = 16;
 

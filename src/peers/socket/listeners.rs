@@ -67,7 +67,7 @@ impl Listeners {
     /// Sends a part of a list to one of these hosts. It is lost if it cannot be sent at once. Any
     /// thread may call this.
     pub fn tell(&self, host: &Contact, part: &UnsignedPart) {
-        let bytes = part.seal(&Key::new(&host.secret));
+        let bytes = part.sign(&Key::new(&host.secret));
         self.socket.send(host.address, &bytes);
     }
 }

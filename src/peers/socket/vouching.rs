@@ -20,7 +20,7 @@ use vip_core::election::voters::VoterKind;
 
 use super::inboxes::SharedInboxes;
 use super::{Inbox, PeerSocket};
-use crate::peers::wire::vouch::{MAX_GROUPS, Sealed, Vouch};
+use crate::peers::wire::vouch::{MAX_GROUPS, Unverified, Vouch};
 use crate::peers::wire::{Key, SecretId};
 
 /// For how long the answers of a host are accepted after it was last asked.
@@ -83,7 +83,7 @@ impl Vouching {
     }
 
     /// Returns which host vouches, and what it says, if it was asked to.
-    pub(super) fn open(&self, sealed: &Sealed<'_>) -> Option<(Secret, Vouch)> {
+    pub(super) fn open(&self, sealed: &Unverified<'_>) -> Option<(Secret, Vouch)> {
         let asked = lock(&self.asked);
         let (key, by, _) = asked.get(&sealed.by())?;
         let said = sealed.open(key)?;
@@ -154,7 +154,7 @@ impl PeerSocket {
                 voter,
                 groups: groups.to_vec(),
             };
-            self.send(to, &said.seal(key));
+            self.send(to, &said.sign(key));
         }
     }
 }

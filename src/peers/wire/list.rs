@@ -21,6 +21,8 @@ use vip_core::election::peer::GroupId;
 use vip_core::election::session::SessionId;
 
 use super::{ID, Key, MAGIC, SIGNATURE, SecretId, VERSION, hmac, take, uuid};
+#[doc(hidden)]
+pub use crate::compat::renamed::peers_wire_list::*;
 
 /// The maximum length of a part in bytes. Every network can carry it without fragmentation.
 pub const LONGEST: usize = 1200;
@@ -129,7 +131,7 @@ pub fn write(head: &Head, connections: &[Connection]) -> Option<Vec<UnsignedPart
 
 impl UnsignedPart {
     /// Signs it for the host that has this secret.
-    pub fn seal(&self, key: &Key) -> Vec<u8> {
+    pub fn sign(&self, key: &Key) -> Vec<u8> {
         let mut bytes = self.0.clone();
         if let Some(id) = bytes.get_mut(MAGIC.len() + 2..MAGIC.len() + 2 + ID) {
             id.copy_from_slice(&key.id.0);
@@ -142,13 +144,13 @@ impl UnsignedPart {
 
 /// Bytes that look like a part. The sender is not verified yet.
 #[derive(Clone, Copy, Debug)]
-pub struct Sealed<'a> {
+pub struct Unverified<'a> {
     to: SecretId,
     body: &'a [u8],
     signature: &'a [u8; SIGNATURE],
 }
 
-impl<'a> Sealed<'a> {
+impl<'a> Unverified<'a> {
     /// Checks length, magic, version and kind.
     pub fn parse(bytes: &'a [u8]) -> Option<Self> {
         let (body, signature) = bytes.split_last_chunk()?;

@@ -20,13 +20,13 @@ fn heartbeat() -> Datagram {
 }
 
 fn sealed() -> [u8; LENGTH] {
-    Key::new(&OURS).seal(&heartbeat()).unwrap()
+    Key::new(&OURS).sign(&heartbeat()).unwrap()
 }
 
 /// Returns what a receiver with this secret reads.
 fn read(bytes: &[u8], secret: &Secret) -> Option<Datagram> {
     let key = Key::new(secret);
-    let sealed = Sealed::parse(bytes)?;
+    let sealed = Unverified::parse(bytes)?;
     (sealed.to() == key.id())
         .then(|| sealed.open(&key))
         .flatten()
@@ -64,12 +64,12 @@ fn what_a_standby_has_found_is_nothing_to_the_released_version() {
         },
         ..heartbeat()
     };
-    let bytes = Key::new(&OURS).seal(&asked).unwrap();
+    let bytes = Key::new(&OURS).sign(&asked).unwrap();
     assert_eq!(bytes[..6], *b"vipe\x01\x07");
     assert_eq!(bytes[62..70], 9_u64.to_be_bytes());
     assert_eq!(bytes[70..74], 5_000_u32.to_be_bytes());
-    assert!(vouch::Sealed::parse(&bytes).is_none());
-    assert!(list::Sealed::parse(&bytes).is_none());
+    assert!(vouch::Unverified::parse(&bytes).is_none());
+    assert!(list::Unverified::parse(&bytes).is_none());
 }
 
 /// Compares the id and the signature of one datagram with those of another implementation of
@@ -102,7 +102,7 @@ fn every_changed_bit_is_refused() {
 #[test]
 fn what_is_no_datagram_is_not_looked_at_any_further() {
     let bytes = sealed();
-    assert!(Sealed::parse(&bytes).is_some());
+    assert!(Unverified::parse(&bytes).is_some());
     let changed = |place: usize, value: u8| {
         let mut bytes = bytes;
         bytes[place] = value;
@@ -116,7 +116,7 @@ fn what_is_no_datagram_is_not_looked_at_any_further() {
         ("kind 5", changed(5, 5)),
         ("kind 9", changed(5, 9)),
     ] {
-        assert!(Sealed::parse(&changed).is_none(), "{what}");
+        assert!(Unverified::parse(&changed).is_none(), "{what}");
     }
 }
 
@@ -127,7 +127,10 @@ fn every_other_length_is_refused() {
         .chain(LENGTH + 1..LENGTH + 64)
         .chain([1500, 2000])
     {
-        assert!(Sealed::parse(&long[..length]).is_none(), "{length} bytes");
+        assert!(
+            Unverified::parse(&long[..length]).is_none(),
+            "{length} bytes"
+        );
     }
 }
 
@@ -138,7 +141,10 @@ fn another_secret_reads_nothing() {
     let bytes = sealed();
     assert_eq!(read(&bytes, &other), None);
     // Not even if the id were right.
-    assert_eq!(Sealed::parse(&bytes).unwrap().open(&Key::new(&other)), None);
+    assert_eq!(
+        Unverified::parse(&bytes).unwrap().open(&Key::new(&other)),
+        None
+    );
 }
 
 #[test]
@@ -163,7 +169,7 @@ fn only_the_text_of_a_uuid_as_consul_writes_it_can_be_sent() {
             } else {
                 datagram.leader = wrong;
             }
-            assert_eq!(Key::new(&OURS).seal(&datagram), None, "{session:?}");
+            assert_eq!(Key::new(&OURS).sign(&datagram), None, "{session:?}");
         }
     }
 }
@@ -224,7 +230,7 @@ proptest! {
         secret in any::<[u8; 32]>().prop_map(Secret),
     ) {
         let datagram = Datagram { from, leader, sequence, message };
-        let bytes = Key::new(&secret).seal(&datagram).unwrap();
+        let bytes = Key::new(&secret).sign(&datagram).unwrap();
         prop_assert_eq!(read(&bytes, &secret), Some(datagram));
     }
 

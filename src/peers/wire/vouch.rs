@@ -15,6 +15,8 @@ use vip_core::election::peer::GroupId;
 use vip_core::election::voters::VoterKind;
 
 use super::{ID, Key, MAGIC, SIGNATURE, SecretId, VERSION, hmac, take};
+#[doc(hidden)]
+pub use crate::compat::renamed::peers_wire_vouch::*;
 
 /// How many groups a datagram can name. Every network can carry it without fragmentation.
 pub const MAX_GROUPS: usize = 128;
@@ -36,7 +38,7 @@ pub struct Vouch {
 
 impl Vouch {
     /// Writes and signs it with the sender's secret.
-    pub fn seal(&self, key: &Key) -> Vec<u8> {
+    pub fn sign(&self, key: &Key) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(HEAD + GROUP * self.groups.len() + SIGNATURE);
         bytes.extend(MAGIC);
         bytes.extend([VERSION, KIND]);
@@ -58,13 +60,13 @@ impl Vouch {
 
 /// Bytes that look like such a datagram. The sender is not verified yet.
 #[derive(Clone, Copy, Debug)]
-pub struct Sealed<'a> {
+pub struct Unverified<'a> {
     by: SecretId,
     body: &'a [u8],
     signature: &'a [u8; SIGNATURE],
 }
 
-impl<'a> Sealed<'a> {
+impl<'a> Unverified<'a> {
     /// Checks length, magic, version and kind.
     pub fn parse(bytes: &'a [u8]) -> Option<Self> {
         let (body, signature) = bytes.split_last_chunk()?;
@@ -128,20 +130,20 @@ mod tests {
                 voter,
                 groups: (0..groups as u64).map(GroupId).collect(),
             };
-            let bytes = said.seal(&ours);
+            let bytes = said.sign(&ours);
             assert!(bytes.len() <= 1200, "{}", bytes.len());
-            let sealed = Sealed::parse(&bytes).unwrap();
+            let sealed = Unverified::parse(&bytes).unwrap();
             assert_eq!(sealed.by(), ours.id());
             assert_eq!(sealed.open(&ours), Some(said));
             assert_eq!(sealed.open(&theirs), None);
             for place in 0..bytes.len() {
                 let mut changed = bytes.clone();
                 changed[place] ^= 1;
-                let opened = Sealed::parse(&changed).and_then(|sealed| sealed.open(&ours));
+                let opened = Unverified::parse(&changed).and_then(|sealed| sealed.open(&ours));
                 // The id only says which secret to look for.
                 assert!(opened.is_none(), "byte {place}");
             }
-            assert!(Sealed::parse(&bytes[..bytes.len() - 1]).is_none());
+            assert!(Unverified::parse(&bytes[..bytes.len() - 1]).is_none());
         }
     }
 }

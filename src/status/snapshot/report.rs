@@ -8,7 +8,7 @@ use vip_base::calendar::rfc3339;
 use vip_base::lock::lock;
 use vip_core::election::health::Health;
 use vip_core::election::session::SessionId;
-use vip_core::election::status::{Backing, Feature};
+use vip_core::election::status::{Feature, VoterSupport};
 use vip_core::election::time::Timestamp;
 
 use super::{About, Snapshot};
@@ -53,8 +53,8 @@ impl Snapshot {
             mismatch: self.status.mismatch.as_ref().map(mistakes::describe),
             voters: self.voters().map(<[String]>::to_vec),
             no_voters: match &self.status.backing {
-                Some(Backing::Nobody(why)) => Some(why.to_string()),
-                Some(Backing::Voters { .. }) | None => None,
+                Some(VoterSupport::Nobody(why)) => Some(why.to_string()),
+                Some(VoterSupport::Voters { .. }) | None => None,
             },
             on_voters_since: self
                 .stands_on_voters()

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use vip_core::election::call::{Answer, Call, Change};
 
-use crate::consul::binding::{Binding, change};
+use crate::consul::binding::{ConsulGroup, change};
 use crate::consul::client::Client;
 use crate::consul::kv::KeyRead;
 use crate::consul::txn::KeyLookup;
@@ -33,7 +33,7 @@ impl ConsulBackend {
 impl Backend for ConsulBackend {
     const NAME: &'static str = "consul";
 
-    type Group = Binding;
+    type Group = ConsulGroup;
 
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.client.spawn(work);
@@ -43,15 +43,15 @@ impl Backend for ConsulBackend {
         self.client.has_own_thread()
     }
 
-    fn enter(&self, group: &Binding) {
+    fn enter(&self, group: &ConsulGroup) {
         self.watches.enter(group.key());
     }
 
-    fn leave(&self, group: &Binding) {
+    fn leave(&self, group: &ConsulGroup) {
         self.watches.depart(group.key());
     }
 
-    async fn read(&self, groups: &[Arc<Binding>], timeout: Duration) -> Vec<Outcome> {
+    async fn read(&self, groups: &[Arc<ConsulGroup>], timeout: Duration) -> Vec<Outcome> {
         if let [group] = groups {
             return vec![group.call(Call::Read, timeout).await];
         }
@@ -85,21 +85,25 @@ impl Backend for ConsulBackend {
         results
     }
 
-    async fn change(&self, changes: &[(Arc<Binding>, Change)], timeout: Duration) -> Vec<Outcome> {
-        let changes: Vec<(&Binding, &Change)> = changes
+    async fn change(
+        &self,
+        changes: &[(Arc<ConsulGroup>, Change)],
+        timeout: Duration,
+    ) -> Vec<Outcome> {
+        let changes: Vec<(&ConsulGroup, &Change)> = changes
             .iter()
             .map(|(group, change)| (&**group, change))
             .collect();
         change::carry_out(&self.client, &changes, timeout).await
     }
 
-    async fn call(&self, group: &Binding, call: Call, timeout: Duration) -> Outcome {
+    async fn call(&self, group: &ConsulGroup, call: Call, timeout: Duration) -> Outcome {
         group.call(call, timeout).await
     }
 
     fn watch<'a>(
         &'a self,
-        group: &'a Binding,
+        group: &'a ConsulGroup,
         call: Call,
         timeout: Duration,
     ) -> impl Future<Output = Outcome> + Send + 'a {

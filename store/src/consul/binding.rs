@@ -25,7 +25,7 @@ use crate::entries;
 use crate::reason::NotLeadingReason;
 
 /// Carries out the calls of one group in Consul.
-pub struct Binding {
+pub struct ConsulGroup {
     client: Client,
     settings: BindingSettings,
     liveness: Option<Liveness>,
@@ -46,7 +46,7 @@ pub struct Binding {
 /// Returns since when this host has had its present role.
 type SinceSource = Box<dyn Fn() -> SystemTime + Send + Sync>;
 
-impl Binding {
+impl ConsulGroup {
     /// Returns a binding that sends the calls of a group through `client`.
     pub fn new(client: Client, terms: BindingSettings) -> Self {
         Self {
@@ -234,7 +234,7 @@ impl Binding {
     }
 }
 
-impl crate::Group for Binding {
+impl crate::Group for ConsulGroup {
     fn key(&self) -> &str {
         &self.settings.key
     }

@@ -15,7 +15,7 @@ use crate::connection::{
     BindingSettings, Connection, GuardedStore, HostDrains, ProvenLock, Published,
 };
 use crate::consul::backend::ConsulBackend;
-use crate::consul::binding::Binding;
+use crate::consul::binding::ConsulGroup;
 use crate::consul::client::Client;
 use crate::consul::kv::Consistency;
 use crate::consul::owner::{Guarded, SharedLooks};
@@ -24,7 +24,7 @@ use crate::consul::transport::Transport;
 use crate::consul::{LIVENESS_SERVICE, head_start, token};
 use crate::entries::HOST_DRAINS;
 use crate::hub::{GroupClient, Hub};
-use crate::reason::{HostWord, ListedHosts};
+use crate::reason::{HostReason, ListedHosts};
 
 /// A client, and the requests that the groups of a process share through it.
 #[derive(Clone)]
@@ -63,7 +63,7 @@ impl Connection for ConsulConnection {
         previous: &PreviousSession,
     ) -> Self::Group {
         let key = settings.key.clone();
-        let binding = Binding::new(self.client.clone(), settings)
+        let binding = ConsulGroup::new(self.client.clone(), settings)
             .with_reason_source(published.reason)
             .with_since_source(published.since)
             .with_addresses(published.addresses)
@@ -140,9 +140,9 @@ impl<S: Store> GuardedStore for Guarded<S> {
     }
 }
 
-fn word(instance: Instance) -> Option<HostWord> {
+fn word(instance: Instance) -> Option<HostReason> {
     let (group, host) = place(&instance.id)?;
-    Some(HostWord {
+    Some(HostReason {
         host: host.to_owned(),
         group: group.to_owned(),
         is_alive: instance.alive,

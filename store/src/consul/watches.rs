@@ -26,7 +26,7 @@ use vip_core::election::call::{Answer, Call, Failure};
 use self::refresh::Refresh;
 use self::stream::Stream;
 use crate::Group as _;
-use crate::consul::binding::Binding;
+use crate::consul::binding::ConsulGroup;
 use crate::consul::blocking::{WATCH_TIMEOUT, WATCH_WAIT};
 use crate::consul::client::Client;
 use crate::consul::kv::{Entry, KeyRead, Listing, PrefixRead};
@@ -180,7 +180,7 @@ impl FolderWatches {
     /// Carries out a watch.
     pub(super) fn watch<'a>(
         &'a self,
-        binding: &'a Binding,
+        binding: &'a ConsulGroup,
         call: Call,
         timeout: Duration,
     ) -> impl Future<Output = Result<Answer, Failure>> + Send + 'a {
@@ -219,7 +219,7 @@ impl FolderWatches {
     /// second instead.
     async fn alone(
         &self,
-        binding: &Binding,
+        binding: &ConsulGroup,
         watch: Watch,
         timeout: Duration,
     ) -> Result<Answer, Failure> {
@@ -270,7 +270,7 @@ impl Folder {
 
     /// Returns the last known keys below the trigger key. The returned index is not lower than
     /// `index`, which the caller has already seen.
-    fn group(&self, binding: &Binding, index: u64) -> Answer {
+    fn group(&self, binding: &ConsulGroup, index: u64) -> Answer {
         let (newest, entries) = self.keys().below(binding.key());
         let mut group = binding.group(PrefixRead {
             index: newest,

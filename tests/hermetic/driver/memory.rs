@@ -12,12 +12,12 @@ use vip_base::clock::Clock;
 use vip_core::election::call::{Answer, Call, Change, Failure, FailureKind};
 use vip_core::election::candidate::Contact;
 use vip_core::election::lease::{Lease, LeaseTerms};
-use vip_core::election::note::Note;
+use vip_core::election::note::SessionRecord;
 use vip_core::election::peer::{Datagram, Neighbours};
 use vip_core::election::session::SessionId;
 use vip_core::election::time::Timestamp;
 use vip_core::vip::reconcile::{Observed, ObservedLink, ObservedVip, Step, VipState};
-use vip_elector::driver::Memory;
+use vip_elector::driver::SessionRecorder;
 use vip_elector::peers::{Heard, News, Peers};
 use vip_elector::vip::task::Kernel;
 use vip_store::Store;
@@ -55,10 +55,10 @@ impl Clock for PausedClock {
 /// A runtime directory that keeps nothing.
 pub(crate) struct Forgetful;
 
-impl Memory for Forgetful {
+impl SessionRecorder for Forgetful {
     fn remember(
         &mut self,
-        _: Note,
+        _: SessionRecord,
     ) -> impl Future<Output = (bool, Option<String>)> + Send + 'static {
         ready((true, None))
     }
@@ -78,10 +78,10 @@ impl Freezing {
     }
 }
 
-impl Memory for Freezing {
+impl SessionRecorder for Freezing {
     fn remember(
         &mut self,
-        _: Note,
+        _: SessionRecord,
     ) -> impl Future<Output = (bool, Option<String>)> + Send + 'static {
         let mut still = self.0.subscribe();
         async move {

@@ -194,7 +194,7 @@ async fn of_the_groups_that_share_a_secret_one_hears_that_the_lock_is_its_own() 
 #[tokio::test]
 async fn who_is_asked_about_a_leader_hears_its_newest_heartbeat_first() {
     let Host { contact, post, .. } = Host::new().await;
-    // Of the crowd, it is this group's turn.
+    // Of the large process, it is this group's turn.
     let mut asked = post.open_sparse(&contact.secret, Duration::from_secs(60), GroupId(13));
     // To the socket, each of these looks like a process of its own.
     let mut others: Vec<_> = (0..3)

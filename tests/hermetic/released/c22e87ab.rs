@@ -15,12 +15,12 @@ use vip_core::election::session::SessionId;
 use vip_core::election::voters::{MachineId, VoterKind};
 use vip_elector::config::{HookKind, MetricsDetail};
 use vip_elector::operate::{GroupData, Inspector, survey};
-use vip_elector::peers::wire::{Key, Sealed, group_id, list, vouch};
+use vip_elector::peers::wire::{Key, Unverified, group_id, list, vouch};
 use vip_elector::runtime::RuntimeDirectory;
 use vip_elector::runtime::address::{AddressFile, AddressRecord};
 use vip_elector::runtime::secret::SecretFile;
 use vip_elector::status::Role;
-use vip_store::consul::{Binding, BindingSettings};
+use vip_store::consul::{BindingSettings, ConsulGroup};
 use vip_store::reason::NotLeadingReason;
 
 use super::consul::Consul;
@@ -177,9 +177,9 @@ fn datagrams_are_read_and_written_to_the_byte() {
             message,
         };
         let (key, bytes) = datagram(name);
-        let read = Sealed::parse(&bytes).and_then(|sealed| sealed.open(&key));
+        let read = Unverified::parse(&bytes).and_then(|sealed| sealed.open(&key));
         assert_eq!(read.as_ref(), Some(&means), "{name}");
-        assert_eq!(key.seal(&means).unwrap()[..], bytes, "{name}");
+        assert_eq!(key.sign(&means).unwrap()[..], bytes, "{name}");
     }
 }
 
@@ -191,9 +191,9 @@ fn the_answer_of_a_voter_is_read_and_written_to_the_byte() {
         voter: VoterKind::Prompt,
         groups: vec![group_id(KEY)],
     };
-    assert_eq!(means.seal(&key), bytes);
+    assert_eq!(means.sign(&key), bytes);
     assert_eq!(
-        vouch::Sealed::parse(&bytes).unwrap().open(&key),
+        vouch::Unverified::parse(&bytes).unwrap().open(&key),
         Some(means)
     );
 }
@@ -211,10 +211,10 @@ fn a_list_of_clients_is_read_and_written_to_the_byte() {
         port: 5432,
         client: "10.77.0.1:40000".parse().unwrap(),
     }];
-    let read = list::Sealed::parse(&bytes).unwrap().open(&key).unwrap();
+    let read = list::Unverified::parse(&bytes).unwrap().open(&key).unwrap();
     assert_eq!((&read.head, read.number, read.of), (&head, 0, 1));
     assert_eq!(read.connections().collect::<Vec<_>>(), clients);
-    assert_eq!(list::write(&head, &clients).unwrap()[0].seal(&key), bytes);
+    assert_eq!(list::write(&head, &clients).unwrap()[0].sign(&key), bytes);
 }
 
 #[test]
@@ -365,7 +365,7 @@ fn web4() -> Candidate {
     }
 }
 
-fn binding(consul: &Consul, host: Candidate) -> Binding {
+fn binding(consul: &Consul, host: Candidate) -> ConsulGroup {
     let settings = BindingSettings {
         key: KEY.to_owned(),
         witness: host == web4(),
@@ -379,7 +379,7 @@ fn binding(consul: &Consul, host: Candidate) -> Binding {
         liveness_ttl: Some(Duration::from_secs(3)),
         machine: host.machine,
     };
-    Binding::new(consul.client.clone(), settings)
+    ConsulGroup::new(consul.client.clone(), settings)
         .with_addresses(host.addresses)
         .with_since_source(SystemTime::now)
 }

@@ -8,14 +8,14 @@ use vip_base::clock;
 use vip_core::election::call::Answer;
 use vip_core::election::candidate::{Candidate, GroupRead};
 use vip_core::election::lock::{LockRead, LockState};
-use vip_core::election::status::{Doing, Trouble, Unanswered};
+use vip_core::election::status::{StoreOperation, StoreProblem, Unanswered};
 use vip_core::election::voters::{ListNumber, Voters, VotersRead};
 use vip_elector::config::MetricsDetail;
 use vip_elector::status::board::{Board, GroupSnapshots};
 use vip_elector::status::counters::Conflict;
 use vip_elector::status::http::{Response, parse};
 use vip_elector::status::serve::respond;
-use vip_elector::status::words::HostWord;
+use vip_elector::status::words::HostReason;
 
 use super::*;
 
@@ -131,7 +131,7 @@ fn a_group_is_told_with_all_its_hosts() {
         Answer::Group(entries(&["web1", "web2"], &["web4"])),
     );
     let board = board([group]);
-    let said = HostWord {
+    let said = HostReason {
         host: "web3".into(),
         group: "a".into(),
         is_alive: true,
@@ -188,8 +188,8 @@ fn what_is_wrong_is_said() {
     assert!(said.iter().any(|what| what.starts_with(why)), "{said:?}");
     let mut deaf = standby("a");
     then(&mut deaf, |status| {
-        status.trouble = Some(Trouble {
-            doing: Doing::Standing,
+        status.trouble = Some(StoreProblem {
+            doing: StoreOperation::Standing,
             kind: FailureKind::Unavailable,
             message: "no answer".into(),
         });

@@ -5,7 +5,9 @@ use std::time::Duration;
 use vip_core::election::call::FailureKind;
 use vip_core::election::health::Health;
 use vip_core::election::session::SessionId;
-use vip_core::election::status::{Doing, Ending, Holder, LockDelay, Phase, Status, Trouble};
+use vip_core::election::status::{
+    Ending, Holder, LockDelay, Phase, Status, StoreOperation, StoreProblem,
+};
 use vip_core::election::target::Blocker;
 use vip_elector::status::snapshot::{EventSummary, Snapshot};
 use vip_elector::status::{Report, Role, TRANSITIONS};
@@ -151,8 +153,8 @@ fn what_keeps_a_host_from_leading_is_dated_from_when_it_came_up() {
     when(blocked, down, Some(12), Some(down));
     fn trouble(status: &mut Status, kind: FailureKind, message: &str) {
         status.phase = Phase::Joining;
-        status.trouble = Some(Trouble {
-            doing: Doing::Joining,
+        status.trouble = Some(StoreProblem {
+            doing: StoreOperation::Joining,
             kind,
             message: message.into(),
         });

@@ -32,7 +32,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use fastrand::Rng;
-use vip_core::election::note::Note;
+use vip_core::election::note::SessionRecord;
 use vip_core::election::rules::Rule;
 use vip_core::election::session::SessionId;
 use vip_store::entries;
@@ -139,7 +139,7 @@ struct World<'a> {
 struct Host {
     clock: Clock,
     process: Option<Process>,
-    notes: Vec<Note>,
+    notes: Vec<SessionRecord>,
     no_notes: u32,
     /// How many active faults have removed each group from the configuration.
     out: Vec<u32>,
@@ -159,7 +159,7 @@ impl<'a> World<'a> {
         let host = |(drift, _): &(i64, Duration)| Host {
             clock: Clock::new(Duration::ZERO, Duration::from_secs(100), *drift),
             process: None,
-            notes: vec![Note::Nothing; groups],
+            notes: vec![SessionRecord::Nothing; groups],
             no_notes: 0,
             out: vec![0; groups],
             unfit: vec![0; groups],

@@ -10,7 +10,7 @@ use vip_core::election::candidate::Secret;
 use vip_core::election::check::CheckJudge;
 use vip_core::election::health::Health;
 use vip_core::election::machine::Machine;
-use vip_core::election::note::{Note, PreviousSession};
+use vip_core::election::note::{PreviousSession, SessionRecord};
 use vip_core::election::peer::{Datagram, Neighbours};
 use vip_core::election::session::SessionId;
 use vip_core::election::target::{VipOrder, VipReport};
@@ -211,17 +211,21 @@ impl Process {
 
 /// Returns what the previous process left, as `runtime::session` judges its note. `same_terms` says
 /// whether that process ran in the same boot and with the same settings.
-pub(crate) fn previous_session(note: Note, same_terms: bool) -> PreviousSession {
+pub(crate) fn previous_session(note: SessionRecord, same_terms: bool) -> PreviousSession {
     match note {
-        Note::Nothing => PreviousSession::Nothing,
-        Note::Live { name, session } if same_terms => PreviousSession::Adoptable { name, session },
-        Note::Creating { name } => PreviousSession::Leftover {
+        SessionRecord::Nothing => PreviousSession::Nothing,
+        SessionRecord::Live { name, session } if same_terms => {
+            PreviousSession::Adoptable { name, session }
+        }
+        SessionRecord::Creating { name } => PreviousSession::Leftover {
             name,
             session: None,
         },
-        Note::Live { name, session } | Note::Spent { name, session } => PreviousSession::Leftover {
-            name,
-            session: Some(session),
-        },
+        SessionRecord::Live { name, session } | SessionRecord::Spent { name, session } => {
+            PreviousSession::Leftover {
+                name,
+                session: Some(session),
+            }
+        }
     }
 }

@@ -27,7 +27,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use vip_core::election::lock::LockProof;
-use vip_core::election::note::Note;
+use vip_core::election::note::SessionRecord;
 use vip_core::election::rules::Rule;
 
 use self::agent::Service;
@@ -162,7 +162,7 @@ struct Host {
     nftables_busy_until: Duration,
     /// The note in the runtime directory, with the host's boot number and settings at the time of
     /// writing.
-    note: Option<(Note, u32, HostPlan)>,
+    note: Option<(SessionRecord, u32, HostPlan)>,
     boot: u32,
     /// What a process that is about to start has proven of the lock, and the boot in which it did so.
     proven: Option<(LockProof, u32)>,

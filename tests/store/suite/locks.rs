@@ -41,7 +41,7 @@ pub(super) async fn the_id_of_a_session_fits_into_a_heartbeat(server: impl Serve
         sequence: 1,
         message: Message::Question,
     };
-    assert!(Key::new(&Secret([0; 32])).seal(&datagram).is_some(), "{id}");
+    assert!(Key::new(&Secret([0; 32])).sign(&datagram).is_some(), "{id}");
 }
 
 pub(super) async fn a_session_is_found_and_renewed_until_it_is_ended(server: impl Server) {
@@ -101,10 +101,12 @@ pub(super) async fn the_end_of_a_session_does_not_look_like_a_release(server: im
         let id = session(&ours).await;
         lead(&ours, &id).await;
         ask(&theirs, Call::Depose(id)).await;
-        match lock(&theirs).await {
+        let left = lock(&theirs).await;
+        if let LockState::Abandoned { value, .. } = &left {
+            assert_eq!(value, "host1");
+        } else {
             // A leader for whom others vouch must find its name there, to take the lock again.
-            LockState::Abandoned { value, .. } => assert_eq!(value, "host1"),
-            left => assert_eq!((left, machine), (LockState::Missing, None)),
+            assert_eq!((left, machine), (LockState::Missing, None));
         }
         assert_eq!(candidates(&theirs).await.candidates, []);
     }

@@ -10,11 +10,11 @@ use alloc::string::String;
 
 use super::attempt::Series;
 use super::session::Session;
-use super::{CALL_TIMEOUT, Core, DeadlineReason, State};
+use super::{CALL_TIMEOUT, DeadlineReason, MachineContext, State};
 use crate::election::backoff::Backoff;
 use crate::election::call::{Answer, Call, Failure, FailureKind, OpId};
 use crate::election::session::SessionId;
-use crate::election::status::{Doing, Outcome};
+use crate::election::status::{Outcome, StoreOperation};
 use crate::election::time::Timestamp;
 
 #[derive(Debug)]
@@ -35,11 +35,11 @@ impl Adopting {
         }
     }
 
-    pub(super) fn deadline(&self, core: &Core) -> Option<(Timestamp, DeadlineReason)> {
+    pub(super) fn deadline(&self, core: &MachineContext) -> Option<(Timestamp, DeadlineReason)> {
         (!core.stopping).then(|| self.find.deadline(DeadlineReason::Retry))
     }
 
-    pub(super) fn send(&mut self, core: &mut Core, now: Timestamp) {
+    pub(super) fn send(&mut self, core: &mut MachineContext, now: Timestamp) {
         if core.stopping {
             return;
         }
@@ -51,20 +51,20 @@ impl Adopting {
         self.find.send_if_due(core, now, pace, CALL_TIMEOUT, find);
     }
 
-    pub(super) fn next_state(&self, core: &Core) -> Option<State> {
+    pub(super) fn next_state(&self, core: &MachineContext) -> Option<State> {
         let gives_up = core.stopping && !self.find.is_under_way();
         gives_up.then_some(State::Stopped(Outcome::SessionLeft))
     }
 
     pub(super) fn completed(
         &mut self,
-        core: &mut Core,
+        core: &mut MachineContext,
         now: Timestamp,
         op: OpId,
         result: Result<Answer, Failure>,
     ) -> Option<State> {
         let sent = self.find.answered_by(op)?;
-        core.note(Doing::Joining, &result);
+        core.note(StoreOperation::Joining, &result);
         match result {
             Ok(Answer::Found(Some(found))) if found == self.session => {
                 let name = self.name.clone();

@@ -7,7 +7,7 @@ use alloc::sync::Arc;
 use core::net::IpAddr;
 use core::time::Duration;
 
-use super::Core;
+use super::MachineContext;
 use crate::election::candidate::differ;
 use crate::election::session::SessionId;
 use crate::election::status::Mismatch;
@@ -16,7 +16,7 @@ use crate::election::status::Mismatch;
 /// different last leaders would wait for each other.
 pub(super) const GIVES_WAY_FOR: Duration = Duration::from_secs(10);
 
-impl Core {
+impl MachineContext {
     /// Remembers the addresses of the host that was last seen to hold the lock: its entry goes with its session.
     pub(super) fn record_leader_vips(&mut self, holder: &SessionId) {
         if self.has_had(holder) {

@@ -4,7 +4,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::{Core, DeadlineReason};
+use super::{DeadlineReason, MachineContext};
 use crate::election::call::{Call, OpId, Pending};
 use crate::election::time::Timestamp;
 
@@ -27,7 +27,7 @@ impl Attempt {
 
     pub(super) fn send_if_due(
         &mut self,
-        core: &mut Core,
+        core: &mut MachineContext,
         now: Timestamp,
         timeout: Duration,
         call: impl FnOnce() -> Call,
@@ -97,7 +97,7 @@ impl Series {
     /// earlier one is still unanswered, and so overdue.
     pub(super) fn send_if_due(
         &mut self,
-        core: &mut Core,
+        core: &mut MachineContext,
         now: Timestamp,
         pace: Duration,
         counts: Duration,

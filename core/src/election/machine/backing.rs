@@ -12,13 +12,15 @@ use core::num::NonZero;
 use core::time::Duration;
 
 use self::hosts::KnownHost;
-use super::{CALL_TIMEOUT, Core};
+use super::{CALL_TIMEOUT, MachineContext};
 use crate::election::call::{Answer, Call, Change, Failure, OpId, Pending};
 use crate::election::candidate::Contact;
 use crate::election::lock::LockState;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
-use crate::election::status::{Backing as Shown, Caution, Doing, Feature, Unbacked};
+use crate::election::status::{
+    Feature, LongLeaseReason, NoVotersReason, StoreOperation, VoterSupport as Shown,
+};
 use crate::election::time::Timestamp;
 use crate::election::voters::{Host, ListNumber, Voters};
 
@@ -30,7 +32,7 @@ const SILENT_FOR: Duration = Duration::from_secs(2);
 const LIST_PACE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
-pub(super) struct Backing {
+pub(super) struct VoterSupport {
     /// The other hosts of the group that can vouch.
     known: Vec<KnownHost>,
     /// The lists that may be in force: one that a proof has shown, and those that were sent since.
@@ -56,7 +58,7 @@ pub(super) struct Backing {
     /// Until when the lease stays long, because a short one has cost a healthy leader its address.
     wary_until: Timestamp,
     /// Why the lease is to be long even if the voters and the store allow a short one.
-    caution: Option<Caution>,
+    caution: Option<LongLeaseReason>,
     /// Whether the last proof came late, and the last two of them.
     late: [bool; 2],
 }
@@ -83,7 +85,7 @@ impl SentList {
     }
 }
 
-impl Backing {
+impl VoterSupport {
     fn known(&self, host: &Host) -> Option<&KnownHost> {
         self.known.iter().find(|known| known.host == *host)
     }
@@ -124,7 +126,7 @@ impl Backing {
     }
 }
 
-impl Core {
+impl MachineContext {
     /// Returns when the oldest question was sent that the voters have answered, if all of them have:
     /// those on the list that is in force, and those on every list that may be.
     pub(super) fn backed(&self) -> Option<Timestamp> {
@@ -212,18 +214,22 @@ impl Core {
     /// own leader is left out if another one answers: if that host is lost, the store is silent until
     /// it has another leader. It stays if it is the only one that is ready, because the others may not reach the
     /// store to free the lock for it.
-    fn wanted_voters(&self, now: Timestamp, own: &SessionId) -> Result<Vec<&KnownHost>, Unbacked> {
+    fn wanted_voters(
+        &self,
+        now: Timestamp,
+        own: &SessionId,
+    ) -> Result<Vec<&KnownHost>, NoVotersReason> {
         if self.params.options.machine.is_none() {
-            return Err(Unbacked::Off);
+            return Err(NoVotersReason::Off);
         }
         if !self.has(Feature::Voters) || !self.has_candidates() {
-            return Err(Unbacked::NotAllowed);
+            return Err(NoVotersReason::NotAllowed);
         }
         let value = &self.params.value;
         let others = self.group.others(own);
         let mut mute = others.filter(|other| other.machine.is_none() || other.contact.is_none());
         if let Some(other) = mute.find(|other| other.value != *value) {
-            return Err(Unbacked::CannotVouch(other.value.clone()));
+            return Err(NoVotersReason::CannotVouch(other.value.clone()));
         }
         let silent_for = SILENT_FOR * self.pacing.voter_time_factor;
         let answering = |known: &&KnownHost| known.answered.is_some_and(|at| now < at + silent_for);
@@ -239,7 +245,7 @@ impl Core {
             voters.retain(|voter| voter.is_apart());
         }
         match voters.is_empty() {
-            true => Err(Unbacked::NobodyAnswers),
+            true => Err(NoVotersReason::NobodyAnswers),
             false => Ok(voters),
         }
     }
@@ -256,7 +262,7 @@ impl Core {
                 needed,
             },
             (_, Err(why)) => Shown::Nobody(why),
-            (None, Ok(_)) => Shown::Nobody(Unbacked::NotYet),
+            (None, Ok(_)) => Shown::Nobody(NoVotersReason::NotYet),
         }
     }
 
@@ -333,7 +339,7 @@ impl Core {
         if writing.take_if(|pending| pending.op == op).is_none() {
             return false;
         }
-        self.note(Doing::Locking, result);
+        self.note(StoreOperation::Locking, result);
         // A command ends when it sees the list, and the operator may stop the store then.
         self.backing.wants_proof = result.is_ok() && self.backing.in_force.is_none();
         // A list that was refused still counts until the next proof. The request may have been sent

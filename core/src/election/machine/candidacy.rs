@@ -4,12 +4,12 @@ use alloc::format;
 use core::time::Duration;
 
 use super::attempt::Attempt;
-use super::{Core, DeadlineReason};
+use super::{DeadlineReason, MachineContext};
 use crate::election::backoff::{Backoff, jitter};
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind, OpId};
 use crate::election::candidate::GroupRead;
 use crate::election::session::SessionId;
-use crate::election::status::{Doing, Feature};
+use crate::election::status::{Feature, StoreOperation};
 use crate::election::time::Timestamp;
 
 /// The pause before trying again to write our entry, if another session still holds it.
@@ -46,12 +46,12 @@ impl Candidacy {
         }
     }
 
-    pub(super) fn deadline(&self, core: &Core) -> Option<(Timestamp, DeadlineReason)> {
+    pub(super) fn deadline(&self, core: &MachineContext) -> Option<(Timestamp, DeadlineReason)> {
         let due = self.entry.deadline(DeadlineReason::Retry);
         due.filter(|_| core.has_candidates() && self.is_wrong(core))
     }
 
-    pub(super) fn send(&mut self, core: &mut Core, now: Timestamp, own: &SessionId) {
+    pub(super) fn send(&mut self, core: &mut MachineContext, now: Timestamp, own: &SessionId) {
         if !core.has_candidates() {
             return;
         }
@@ -82,13 +82,13 @@ impl Candidacy {
         }
     }
 
-    fn stands(&self, core: &Core) -> bool {
+    fn stands(&self, core: &MachineContext) -> bool {
         core.stands() && !self.left_out
     }
 
     /// Returns whether the entry must be written or deleted. A group that waits for its turn deletes it then:
     /// if all did so now, the first handovers would wait behind them, with their addresses on no host.
-    fn is_wrong(&self, core: &Core) -> bool {
+    fn is_wrong(&self, core: &MachineContext) -> bool {
         let differs = self.stands(core) != self.registered || self.outdated && self.registered;
         differs && !core.wants_turn
     }
@@ -96,7 +96,7 @@ impl Candidacy {
     /// Handles an answer. Returns whether `op` is the id of the request for the entry.
     pub(super) fn completed(
         &mut self,
-        core: &mut Core,
+        core: &mut MachineContext,
         now: Timestamp,
         op: OpId,
         own: &SessionId,
@@ -106,7 +106,7 @@ impl Candidacy {
             return false;
         }
         if !self.left_out {
-            core.note(Doing::Standing, result);
+            core.note(StoreOperation::Standing, result);
         }
         self.entry_changed(core, now, result);
         self.is_taken = matches!(result, Err(failure) if failure.kind == FailureKind::Held);
@@ -117,12 +117,12 @@ impl Candidacy {
     }
 
     /// Compares what is believed of the entry with what a read of the group has just shown.
-    pub(super) fn compare(&mut self, core: &mut Core, now: Timestamp, own: &SessionId) {
+    pub(super) fn compare(&mut self, core: &mut MachineContext, now: Timestamp, own: &SessionId) {
         let is_full = core.group.is_full(core.params.options.witness);
         let is_listed = core.group.by_session(own).is_some();
         let left_out = is_full && !is_listed;
         if core::mem::replace(&mut self.left_out, left_out) != left_out {
-            core.note(Doing::Standing, &self.room());
+            core.note(StoreOperation::Standing, &self.room());
         }
         if is_listed {
             self.entry_backoff.reset();
@@ -152,7 +152,12 @@ impl Candidacy {
         }
     }
 
-    fn entry_changed(&mut self, core: &mut Core, now: Timestamp, result: &Result<Answer, Failure>) {
+    fn entry_changed(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        result: &Result<Answer, Failure>,
+    ) {
         let asked = self.asked.take().unwrap_or_default();
         self.outdated |= asked && result.is_err();
         let pause = match result {

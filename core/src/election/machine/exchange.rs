@@ -7,7 +7,7 @@ use core::time::Duration;
 use crate::election::call::{Answer, Call, Failure, OpId};
 use crate::election::candidate::Contact;
 use crate::election::health::Health;
-use crate::election::note::Note;
+use crate::election::note::SessionRecord;
 use crate::election::peer::{Datagram, Neighbours, Reachability, VoterAnswer};
 use crate::election::session::SessionId;
 use crate::election::status::Occupant;
@@ -96,7 +96,7 @@ pub enum Action {
         /// The id to report the result with.
         op: OpId,
         /// The note. It replaces the previous one.
-        note: Note,
+        note: SessionRecord,
     },
     /// Send this datagram to another host, at once and without waiting for anything.
     Send {

@@ -6,8 +6,8 @@
 
 use core::time::Duration;
 
-use super::{Action, Core, DeadlineReason};
-use crate::election::status::{Doing, Occupant};
+use super::{Action, DeadlineReason, MachineContext};
+use crate::election::status::{Occupant, StoreOperation};
 use crate::election::time::Timestamp;
 
 /// What a failover takes besides the end of the leader's session and the lock-delay.
@@ -34,7 +34,7 @@ pub(super) struct FirstLeader {
     answered: Option<(Timestamp, Timestamp)>,
 }
 
-impl Core {
+impl MachineContext {
     /// Returns whether this host has to ask before it takes the lock.
     pub(super) fn would_lead_first(&self) -> bool {
         self.params.options.probes && self.params.terms.is_managed() && !self.has_trace_of_leader()
@@ -104,7 +104,7 @@ impl Core {
         self.would_lead_first()
             && self.may_lead()
             && self.first_leader.asked_at.is_none()
-            && !self.troubles.contains_key(&Doing::Renewing)
+            && !self.troubles.contains_key(&StoreOperation::Renewing)
     }
 
     /// Once the other group is known to be there, its slowest failover counts. The longer it has been there, the less likely

@@ -12,7 +12,7 @@ use core::cmp::Reverse;
 use core::net::IpAddr;
 use core::time::Duration;
 
-use super::Core;
+use super::MachineContext;
 use crate::election::call::{Failure, FailureKind, Successor};
 use crate::election::candidate::{Candidate, GroupRead, Member, NamedVips, Request};
 use crate::election::health::Health;
@@ -274,7 +274,7 @@ fn draw(group: GroupId, value: &str) -> u64 {
     mix(value.bytes().fold(group.0, add))
 }
 
-impl Core {
+impl MachineContext {
     pub(super) fn has_candidates(&self) -> bool {
         self.params.options.candidates && self.has(Feature::Candidates)
     }

@@ -3,7 +3,7 @@
 use super::attempt::Attempt;
 use super::group::Drain;
 use super::times::{WATCH_DELAY_AFTER_NEWS, WATCH_PACE};
-use super::{CALL_TIMEOUT, Core, DeadlineReason};
+use super::{CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::backoff::Backoff;
 use crate::election::call::{Answer, Call, Failure, OpId};
 use crate::election::status::Feature;
@@ -32,12 +32,12 @@ impl GroupWatch {
         }
     }
 
-    pub(super) fn deadline(&self, core: &Core) -> Option<(Timestamp, DeadlineReason)> {
+    pub(super) fn deadline(&self, core: &MachineContext) -> Option<(Timestamp, DeadlineReason)> {
         let due = self.watch.deadline(DeadlineReason::Retry);
         due.filter(|_| core.has_candidates())
     }
 
-    pub(super) fn send(&mut self, core: &mut Core, now: Timestamp) {
+    pub(super) fn send(&mut self, core: &mut MachineContext, now: Timestamp) {
         if !core.has_candidates() {
             return;
         }
@@ -55,7 +55,7 @@ impl GroupWatch {
     /// Handles an answer. Returns whether the group was read, or `None` if `op` is the id of another request.
     pub(super) fn completed(
         &mut self,
-        core: &mut Core,
+        core: &mut MachineContext,
         now: Timestamp,
         op: OpId,
         result: &Result<Answer, Failure>,

@@ -4,12 +4,12 @@
 use core::time::Duration;
 
 use super::times::WAIT_EXTRA;
-use super::{Core, Params};
+use super::{MachineContext, Params};
 use crate::election::call::VotersChange;
 use crate::election::rules::Rule;
 use crate::election::voters::{ListNumber, Voters};
 
-impl Core {
+impl MachineContext {
     /// Returns how long a voter waits for a lock that the last leader has not released. Nobody waits for less.
     pub(super) fn wait_for(&self, list: Option<ListNumber>) -> Duration {
         match self.voters_of(list).map(|it| it.lock_delay + WAIT_EXTRA) {

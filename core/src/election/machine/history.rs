@@ -13,7 +13,7 @@
 use alloc::collections::VecDeque;
 
 use super::times::WAIT_EXTRA;
-use super::{CALL_TIMEOUT, Core};
+use super::{CALL_TIMEOUT, MachineContext};
 use crate::election::call::Call;
 use crate::election::lease::MAX_LOCK_DELAY;
 use crate::election::lock::{FORCED, LockRead, LockState, VACANT};
@@ -171,7 +171,7 @@ impl History {
     }
 }
 
-impl Core {
+impl MachineContext {
     /// Records the state of the key, as a watch or a consistent read has shown it.
     pub(super) fn record_lock_state(&mut self, now: Timestamp, read: &LockRead) {
         let newest = self.history.newest.map(|(newest, _)| newest);

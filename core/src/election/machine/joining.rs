@@ -7,12 +7,12 @@ use core::time::Duration;
 use super::attempt::Attempt;
 use super::resigning::{DEREGISTER_TIMEOUT, Resigning};
 use super::session::Session;
-use super::{CALL_TIMEOUT, Core, DeadlineReason, Leftover, State};
+use super::{CALL_TIMEOUT, DeadlineReason, Leftover, MachineContext, State};
 use crate::election::backoff::{Backoff, jitter};
 use crate::election::call::{Answer, Call, Failure, FailureKind, OpId};
-use crate::election::note::Note;
+use crate::election::note::SessionRecord;
 use crate::election::session::SessionId;
-use crate::election::status::{Doing, Ending, Feature, Outcome};
+use crate::election::status::{Ending, Feature, Outcome, StoreOperation};
 use crate::election::time::Timestamp;
 
 /// How often to retry if a check is missing or critical. Consul itself runs no check more often
@@ -41,7 +41,7 @@ pub(super) struct Joining {
 }
 
 impl Joining {
-    pub(super) fn new(core: &mut Core, now: Timestamp) -> Self {
+    pub(super) fn new(core: &mut MachineContext, now: Timestamp) -> Self {
         // The token may have been given more rights since the last session was created.
         core.without.clear();
         core.recheck_drain();
@@ -60,7 +60,7 @@ impl Joining {
         self.attempt.deadline(DeadlineReason::Retry)
     }
 
-    pub(super) fn send(&mut self, core: &mut Core, now: Timestamp) {
+    pub(super) fn send(&mut self, core: &mut MachineContext, now: Timestamp) {
         if let Attempt::Due(_) = self.attempt
             && core.stopping
             && core.liveness.may_exist()
@@ -87,7 +87,7 @@ impl Joining {
             None if self.registering => Call::RegisterLivenessCheck { leads: false },
             None => {
                 let name = our_name(core);
-                core.remember(Note::Creating { name: name.clone() });
+                core.remember(SessionRecord::Creating { name: name.clone() });
                 Call::CreateSession { name, liveness }
             }
         };
@@ -104,7 +104,7 @@ impl Joining {
 
     /// Returns the next state if the process is stopping. A creation that is under way is waited
     /// for, so that its session can be destroyed.
-    pub(super) fn next_state(&self, core: &Core) -> Option<State> {
+    pub(super) fn next_state(&self, core: &MachineContext) -> Option<State> {
         match &self.attempt {
             Attempt::Due(_) if core.stopping && core.liveness.may_exist() => None,
             Attempt::Due(_) if core.stopping && (self.unanswered || self.leftover.is_some()) => {
@@ -117,7 +117,7 @@ impl Joining {
 
     pub(super) fn completed(
         &mut self,
-        core: &mut Core,
+        core: &mut MachineContext,
         now: Timestamp,
         op: OpId,
         result: Result<Answer, Failure>,
@@ -136,12 +136,12 @@ impl Joining {
             core.record_sign_of_life();
         }
         if self.registering {
-            core.note(Doing::Living, &result);
+            core.note(StoreOperation::Living, &result);
             self.attempt =
                 Attempt::Due(self.service_registered(core, now, sent.issued_at, &result));
             return None;
         }
-        core.note(Doing::Joining, &result);
+        core.note(StoreOperation::Joining, &result);
         self.attempt = match result {
             Ok(Answer::Created(session)) => {
                 return Some(joined(core, now, session, Some(sent.issued_at)));
@@ -197,7 +197,7 @@ impl Joining {
     /// Handles the answer to the registration of the liveness check. Returns when to go on.
     fn service_registered(
         &mut self,
-        core: &mut Core,
+        core: &mut MachineContext,
         now: Timestamp,
         sent_at: Timestamp,
         result: &Result<Answer, Failure>,
@@ -218,7 +218,7 @@ impl Joining {
     /// Searches for a session before another one is created. In a large cluster, a search among all
     /// sessions may never be answered. So the search for an earlier process's session is given up
     /// after a while: that session dies when its own TTL is over.
-    fn search(&mut self, core: &mut Core) {
+    fn search(&mut self, core: &mut MachineContext) {
         match &self.leftover {
             Some((_, None)) if self.searches >= SEARCHES => self.give_up_searching(core),
             Some(_) => self.searches += 1,
@@ -229,19 +229,19 @@ impl Joining {
     /// Gives up searching. An unanswered creation may still be carried out later. That makes a
     /// session that nobody renews, so the next session gets another name and is not taken for that
     /// one.
-    fn give_up_searching(&mut self, core: &mut Core) {
+    fn give_up_searching(&mut self, core: &mut MachineContext) {
         core.sessions += u64::from(self.unanswered);
         self.unanswered = false;
         self.leftover = None;
     }
 }
 
-fn our_name(core: &Core) -> String {
+fn our_name(core: &MachineContext) -> String {
     format!("{}-{}", core.params.session_name, core.sessions)
 }
 
 fn joined(
-    core: &mut Core,
+    core: &mut MachineContext,
     now: Timestamp,
     session: SessionId,
     made_at: Option<Timestamp>,
@@ -253,7 +253,7 @@ fn joined(
     // What was found out without a session may be old.
     core.without.remove(&Feature::Candidates);
     core.recheck_drain();
-    core.remember(Note::Live {
+    core.remember(SessionRecord::Live {
         name: name.clone(),
         session: session.clone(),
     });

@@ -11,7 +11,7 @@ use super::member::Next;
 use super::standby::Standby;
 use super::tenure::Tenure;
 use super::times::RECOVERY;
-use super::{CALL_TIMEOUT, Core, DeadlineReason};
+use super::{CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::backoff::jitter;
 use crate::election::call::{Answer, Call, Change, Failure, OpId, Pending};
 use crate::election::candidate::Request;
@@ -20,7 +20,7 @@ use crate::election::lease::Lease;
 use crate::election::lock::{LockRead, LockState};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
-use crate::election::status::{Doing, Ending, Holder};
+use crate::election::status::{Ending, Holder, StoreOperation};
 use crate::election::time::Timestamp;
 
 /// How old what a new leader knows of the group may be. For so long, it leaves a switchover request
@@ -76,7 +76,7 @@ impl Leading {
     /// Returns why this host should give the lock up, and to whom, if there is a reason.
     pub(super) fn reason_to_resign(
         &self,
-        core: &mut Core,
+        core: &mut MachineContext,
         now: Timestamp,
         own: &SessionId,
     ) -> Option<(Ending, HandoverPlan)> {
@@ -128,7 +128,7 @@ impl Leading {
     }
 
     /// Returns the best of the better candidates that have been there for long enough.
-    fn challenger(&self, core: &Core, now: Timestamp, own: &SessionId) -> Option<String> {
+    fn challenger(&self, core: &MachineContext, now: Timestamp, own: &SessionId) -> Option<String> {
         let options = &core.params.options;
         let after = options.preempt_after?;
         if now < self.tenure.since + NEWS_DELAY || core.came_unanswered() {
@@ -145,7 +145,7 @@ impl Leading {
     }
 
     /// Returns when the first better candidate has been there for long enough.
-    fn challenged_at(&self, core: &Core, own: &SessionId) -> Option<Timestamp> {
+    fn challenged_at(&self, core: &MachineContext, own: &SessionId) -> Option<Timestamp> {
         let options = &core.params.options;
         let is_over = core.wants_turn || core.came_unanswered();
         let after = options.preempt_after.filter(|_| !is_over)?;
@@ -159,7 +159,7 @@ impl Leading {
 
     /// Returns the switchover request that was made to this leader, unless it was found that it
     /// cannot be followed.
-    fn new_request<'a>(&self, core: &'a Core) -> Option<&'a Request> {
+    fn new_request<'a>(&self, core: &'a MachineContext) -> Option<&'a Request> {
         let request = core.group.request()?;
         let dropped = self
             .dropping
@@ -170,7 +170,7 @@ impl Leading {
 
     /// Returns the switchover request that is not followed, when to delete it, and whether it is
     /// older than this leader's tenure.
-    fn unwanted<'a>(&self, core: &'a Core) -> Option<(&'a Request, Timestamp, bool)> {
+    fn unwanted<'a>(&self, core: &'a MachineContext) -> Option<(&'a Request, Timestamp, bool)> {
         let (request, taken_at) = (core.group.request()?, self.tenure.taken_at?);
         let known = |(index, _): &(u64, _)| *index >= request.index;
         // A request that waits for its turn is followed.
@@ -182,7 +182,7 @@ impl Leading {
         Some((request, at, old))
     }
 
-    fn drop_request(&mut self, core: &mut Core, now: Timestamp) {
+    fn drop_request(&mut self, core: &mut MachineContext, now: Timestamp) {
         let Some((request, at, old)) = self.unwanted(core) else {
             return;
         };
@@ -205,7 +205,7 @@ impl Leading {
 
     pub(super) fn deadlines(
         &self,
-        core: &Core,
+        core: &MachineContext,
         own: &SessionId,
         into: &mut Vec<(Timestamp, DeadlineReason)>,
     ) {
@@ -232,7 +232,7 @@ impl Leading {
         );
     }
 
-    pub(super) fn send(&mut self, core: &mut Core, now: Timestamp, own: &SessionId) {
+    pub(super) fn send(&mut self, core: &mut MachineContext, now: Timestamp, own: &SessionId) {
         core.choose_terms(now, own, &self.tenure.lease);
         if self.tenure.follow(core.tenure_terms()) {
             self.relaxed = false;
@@ -287,7 +287,7 @@ impl Leading {
     /// Handles what a watch shows. That is a reason to look, and no more.
     pub(super) fn on_watch_result(
         &mut self,
-        core: &Core,
+        core: &MachineContext,
         now: Timestamp,
         own: &SessionId,
         read: &LockRead,
@@ -308,7 +308,7 @@ impl Leading {
 
     pub(super) fn completed(
         &mut self,
-        core: &mut Core,
+        core: &mut MachineContext,
         now: Timestamp,
         op: OpId,
         own: &SessionId,
@@ -322,7 +322,7 @@ impl Leading {
             if matches!(&result, Ok(Answer::Lock(read)) if core.is_overtaken(sent, &read.state)) {
                 return None;
             }
-            core.note(Doing::Reading, &result);
+            core.note(StoreOperation::Reading, &result);
             return self.confirmed(core, now, sent, own, result);
         }
         if let Some((_, attempt)) = &mut self.dropping
@@ -336,7 +336,7 @@ impl Leading {
             return None;
         }
         self.restore.as_ref()?.answered_by(op)?;
-        core.note(Doing::Locking, &result);
+        core.note(StoreOperation::Locking, &result);
         // The next confirm will show whether that worked.
         self.restore = Some(Attempt::Due(now + RESTORE_PAUSE));
         None
@@ -344,7 +344,7 @@ impl Leading {
 
     fn confirmed(
         &mut self,
-        core: &mut Core,
+        core: &mut MachineContext,
         now: Timestamp,
         sent: Pending,
         own: &SessionId,
@@ -407,7 +407,7 @@ impl Leading {
 
     /// Returns when to send a confirm that is due at `at`. With several groups, that is a little
     /// earlier, at an instant at which the other groups of the process can confirm, too.
-    fn shared_confirm_time(&self, core: &Core, at: Timestamp) -> Timestamp {
+    fn shared_confirm_time(&self, core: &MachineContext, at: Timestamp) -> Timestamp {
         if !core.pacing.aligns_confirms {
             return at;
         }
@@ -432,7 +432,7 @@ impl Leading {
     }
 
     /// Makes the lease count from this proof, unless there was a newer one.
-    fn prolong(&mut self, core: &Core, sent: Pending, now: Timestamp, again: bool) {
+    fn prolong(&mut self, core: &MachineContext, sent: Pending, now: Timestamp, again: bool) {
         let terms = *self.tenure.lease.terms();
         let lease = Lease::from_confirm(terms, sent.issued_at, now);
         if self.is_proof_old(now) {
@@ -467,7 +467,7 @@ pub(super) fn ending_of(state: &LockState) -> Ending {
 }
 
 /// Returns whether our session holds the lock, and the key says what we write into it.
-fn is_ours(core: &Core, own: &SessionId, state: &LockState) -> bool {
+fn is_ours(core: &MachineContext, own: &SessionId, state: &LockState) -> bool {
     let LockState::Held {
         by,
         value,

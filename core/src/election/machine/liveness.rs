@@ -10,9 +10,9 @@
 
 use core::time::Duration;
 
-use super::{CALL_TIMEOUT, Core};
+use super::{CALL_TIMEOUT, MachineContext};
 use crate::election::call::{Answer, Call, Failure, FailureKind, OpId, Pending};
-use crate::election::status::{Doing, Feature};
+use crate::election::status::{Feature, StoreOperation};
 use crate::election::time::Timestamp;
 
 #[derive(Debug, Default)]
@@ -56,7 +56,7 @@ impl Liveness {
     }
 }
 
-impl Core {
+impl MachineContext {
     /// Returns the TTL of the check, if there is one.
     pub(super) fn liveness_ttl(&self) -> Option<Duration> {
         let ttl = self.params.options.liveness_ttl?;
@@ -123,7 +123,7 @@ impl Core {
         else {
             return false;
         };
-        self.note(Doing::Living, result);
+        self.note(StoreOperation::Living, result);
         match result {
             Ok(_) => {
                 self.liveness.registered_leads =

@@ -14,11 +14,11 @@ use super::standby::Standby;
 use super::tenure::Tenure;
 use super::times::DELAY_AFTER_SETBACK;
 use super::watch::{Hint, Watches};
-use super::{Core, DeadlineReason, State};
+use super::{DeadlineReason, MachineContext, State};
 use crate::election::backoff::jitter;
 use crate::election::call::{Answer, Failure, OpId};
 use crate::election::session::SessionId;
-use crate::election::status::{Doing, Ending};
+use crate::election::status::{Ending, StoreOperation};
 use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
 
@@ -38,7 +38,7 @@ pub(super) enum Position {
 
 impl Member {
     /// Returns a standby that knows what was proven before the machine ran, if anything was.
-    pub(super) fn new(core: &mut Core, now: Timestamp) -> Self {
+    pub(super) fn new(core: &mut MachineContext, now: Timestamp) -> Self {
         let mut watches = Watches::new(core, now);
         let standby = match core.params.proven.clone() {
             Some(proven) => {
@@ -56,7 +56,12 @@ impl Member {
     }
 
     /// Looks at everything anew, because a session begins or ends. A wait that has begun goes on.
-    pub(super) fn change_session(&mut self, core: &Core, now: Timestamp, is_adopted: bool) {
+    pub(super) fn change_session(
+        &mut self,
+        core: &MachineContext,
+        now: Timestamp,
+        is_adopted: bool,
+    ) {
         self.watches = Watches::new(core, now);
         self.group_watch = GroupWatch::new(now);
         self.position = Position::Standby(match self.standby() {
@@ -97,7 +102,7 @@ impl Member {
 
     pub(super) fn deadlines(
         &self,
-        core: &Core,
+        core: &MachineContext,
         session: Option<&Session>,
         into: &mut Vec<(Timestamp, DeadlineReason)>,
     ) {
@@ -125,7 +130,7 @@ impl Member {
 
     pub(super) fn send(
         &mut self,
-        core: &mut Core,
+        core: &mut MachineContext,
         now: Timestamp,
         mut session: Option<&mut Session>,
     ) {
@@ -170,7 +175,7 @@ impl Member {
 
     pub(super) fn next_state(
         &mut self,
-        core: &mut Core,
+        core: &mut MachineContext,
         now: Timestamp,
         session: &Session,
     ) -> Option<State> {
@@ -244,7 +249,7 @@ impl Member {
 
     pub(super) fn completed(
         &mut self,
-        core: &mut Core,
+        core: &mut MachineContext,
         now: Timestamp,
         op: OpId,
         mut session: Option<&mut Session>,
@@ -271,7 +276,7 @@ impl Member {
         }
         let own = session.as_ref().map(|session| &session.id);
         let next = if let Some(hint) = self.watches.completed(core, now, op, &result) {
-            core.note(Doing::Watching, &result);
+            core.note(StoreOperation::Watching, &result);
             self.on_watch_result(core, now, own, hint?)
         } else {
             match &mut self.position {
@@ -304,7 +309,12 @@ impl Member {
     /// before that wait is.
     ///
     /// A leader goes on until then, and longer if its voters vouch for it.
-    fn session_gone(&mut self, core: &mut Core, now: Timestamp, session: &Session) -> State {
+    fn session_gone(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        session: &Session,
+    ) -> State {
         let standby = Position::Standby(Standby::unknown(now));
         match core::mem::replace(&mut self.position, standby) {
             Position::Leading(leading) if core.params.options.machine.is_some() => {
@@ -325,7 +335,7 @@ impl Member {
     /// Handles what a watch shows. That never decides anything: it only makes us look.
     fn on_watch_result(
         &mut self,
-        core: &mut Core,
+        core: &mut MachineContext,
         now: Timestamp,
         own: Option<&SessionId>,
         hint: Hint,

@@ -7,7 +7,7 @@
 use core::time::Duration;
 
 use super::session::Session;
-use super::{CALL_TIMEOUT, Core, DeadlineReason};
+use super::{CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::call::{Call, Change};
 use crate::election::candidate::{Contact, GroupRead, Member};
 use crate::election::health::Health;
@@ -35,19 +35,29 @@ impl MemberEntry {
 
     pub(super) fn deadline(
         &self,
-        core: &Core,
+        core: &MachineContext,
         session: Option<&Session>,
     ) -> Option<(Timestamp, DeadlineReason)> {
         wanted(core, session).map(|_| (self.not_before, DeadlineReason::Retry))
     }
 
     /// Writes or deletes this host's own entry, if that is due.
-    pub(super) fn send(&mut self, core: &mut Core, now: Timestamp, session: Option<&Session>) {
+    pub(super) fn send(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        session: Option<&Session>,
+    ) {
         self.change(core, now, wanted(core, session));
     }
 
     /// Deletes the entry of a host that has long not answered this one, which has led since `led_since`.
-    pub(super) fn delete_silent(&mut self, core: &mut Core, now: Timestamp, led_since: Timestamp) {
+    pub(super) fn delete_silent(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        led_since: Timestamp,
+    ) {
         let since = core.group.members_since.max(Some(led_since));
         let is_silent = |member: &&Member| {
             let heard = core.backing.last_answer_of(&member.value).max(since);
@@ -57,7 +67,7 @@ impl MemberEntry {
         self.change(core, now, silent);
     }
 
-    fn change(&mut self, core: &mut Core, now: Timestamp, change: Option<Change>) {
+    fn change(&mut self, core: &mut MachineContext, now: Timestamp, change: Option<Change>) {
         if let Some(change) = change.filter(|_| now >= self.not_before) {
             self.not_before = now + core.queued_timeout(PACE);
             core.call(now, core.queued_timeout(CALL_TIMEOUT), Call::Change(change));
@@ -65,8 +75,8 @@ impl MemberEntry {
     }
 }
 
-impl Core {
-    /// Deletes this host's entry because it stops. A crowd leaves that to the leaders, so that it stops in time.
+impl MachineContext {
+    /// Deletes this host's entry because it stops. A large process leaves that to the leaders, so that it stops in time.
     pub(super) fn leave_members(&mut self, now: Timestamp) {
         let own = self
             .entry_with_our_name()
@@ -109,7 +119,7 @@ impl Core {
 }
 
 /// Returns how this host's own entry has to change. A host that is about to be a candidate writes none.
-fn wanted(core: &Core, session: Option<&Session>) -> Option<Change> {
+fn wanted(core: &MachineContext, session: Option<&Session>) -> Option<Change> {
     let is_read = core.minds_voters() && core.group.members_since.is_some();
     if !is_read || core.has_withdrawn || core.wants_turn {
         return None;

@@ -1,12 +1,12 @@
 //! Pure: the datagrams with which two hosts speed up a handover. Neither proves anything.
 //!
-//! The last leader sends its successor a *notice*, because a watch would show the new lock later. In a crowd, the
+//! The last leader sends its successor a *notice*, because a watch would show the new lock later. In a large process, the
 //! successor sends a *receipt* when it has the address. Only then is it the turn of another group to hand over: a
 //! host that gave thousands of addresses up faster than the next one adds them would leave them on no host.
 
 use core::time::Duration;
 
-use super::Core;
+use super::MachineContext;
 use super::shared::Vip;
 use crate::election::candidate::Contact;
 use crate::election::peer::{Datagram, Message};
@@ -29,7 +29,12 @@ pub(super) struct Notice {
 
 impl Notice {
     /// Sends the notice again if that is due. Returns whether to go on waiting for the receipt.
-    pub(super) fn repeat(&mut self, core: &mut Core, now: Timestamp, own: &SessionId) -> bool {
+    pub(super) fn repeat(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        own: &SessionId,
+    ) -> bool {
         if now < self.due {
             return true;
         }
@@ -44,12 +49,12 @@ impl Notice {
         true
     }
 
-    pub(super) fn is_answered_by(&self, core: &Core, said: &Datagram) -> bool {
+    pub(super) fn is_answered_by(&self, core: &MachineContext, said: &Datagram) -> bool {
         said.from == self.successor && core.says_given(said, &self.successor)
     }
 }
 
-impl Core {
+impl MachineContext {
     /// Tells the next leader that the lock is now its own. Returns the notice if its receipt is waited for.
     pub(super) fn notify_successor(
         &mut self,
@@ -67,7 +72,7 @@ impl Core {
     }
 
     /// Returns whether the last leader says that it has given the lock to `own`. Its session never leads again,
-    /// so the same datagram means nothing once another leader is seen. What a crowd knows of its leaders may be
+    /// so the same datagram means nothing once another leader is seen. What a large process knows of its leaders may be
     /// seconds old, so there the notice of any candidate counts.
     pub(super) fn accept_notice(&mut self, own: Option<&SessionId>, said: &Datagram) -> bool {
         if !own.is_some_and(|own| self.says_given(said, own)) {

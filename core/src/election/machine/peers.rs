@@ -27,13 +27,13 @@ use core::time::Duration;
 
 use super::heartbeat_monitor::{HeartbeatMonitor, Verdict};
 use super::times::RECOVERY;
-use super::{Action, Core, DeadlineReason};
+use super::{Action, DeadlineReason, MachineContext};
 use crate::election::call::{Answer, Call, Failure, FailureKind, OpId, Pending};
 use crate::election::candidate::Contact;
 use crate::election::peer::{Datagram, Message, Neighbours};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
-use crate::election::status::{Doing, Feature, Holder};
+use crate::election::status::{Feature, Holder, StoreOperation};
 use crate::election::time::Timestamp;
 
 /// For how long we suspect nobody after we have ended a session, or have lost the lead ourselves.
@@ -55,9 +55,9 @@ const UNHEARD_PACE: Duration = Duration::from_secs(60);
 
 /// The longest time from one heartbeat of a group to its next, while the process's UDP socket repeats it in
 /// between. A group with a long lock-delay sends one for each confirm, and another if that is late.
-pub const LONGEST_CROWD_BEAT: Duration = Duration::from_millis(3400);
+pub const LONGEST_SPARSE_BEAT: Duration = Duration::from_millis(3400);
 
-/// How many heartbeats a leader of a crowd sends in a lock-delay while it needs the answers of its voters,
+/// How many heartbeats a leader in a large process sends in a lock-delay while it needs the answers of its voters,
 /// which it takes note of with each of them.
 const BEATS_ON_VOTERS: u32 = 15;
 
@@ -160,8 +160,8 @@ pub(super) enum KnownLeader {
     Leader(Holder),
 }
 
-impl Core {
-    /// Records whether this leader needs the answers of its voters from now on. Only one of a crowd has
+impl MachineContext {
+    /// Records whether this leader needs the answers of its voters from now on. Only a group of a large process has
     /// to know, because all others take note of each answer.
     pub(super) fn rely_on_voters(&mut self, now: Timestamp, needs_them: bool) {
         if self.pacing.own_beat_interval.is_none() {
@@ -190,7 +190,7 @@ impl Core {
         if now < self.peers.beat_at {
             return;
         }
-        // In a crowd, the process's UDP socket repeats this heartbeat in between.
+        // In a large process, the process's UDP socket repeats this heartbeat in between.
         let patience = self.tenure_terms().patience(interval);
         let question = match self.params.options.machine {
             Some(_) => now.sequence(),
@@ -201,7 +201,7 @@ impl Core {
         let lock_delay = self.params.terms.lock_delay();
         let pause = match (self.pacing.own_beat_interval, self.peers.needs_voters) {
             (None, _) => Duration::ZERO,
-            (Some(usual), false) => usual.max((lock_delay / 3).min(LONGEST_CROWD_BEAT)),
+            (Some(usual), false) => usual.max((lock_delay / 3).min(LONGEST_SPARSE_BEAT)),
             (Some(usual), true) => usual.min(lock_delay / BEATS_ON_VOTERS),
         };
         self.peers.beat_at = now + interval.max(pause);
@@ -219,7 +219,7 @@ impl Core {
         }
     }
 
-    /// Tells the voters not to vouch for this host if another one can lead. The groups of a crowd do not share
+    /// Tells the voters not to vouch for this host if another one can lead. The groups of a large process do not share
     /// this datagram, so they send it more rarely.
     fn say_giving_way(&mut self, now: Timestamp) {
         let Some(own) = self
@@ -517,7 +517,7 @@ impl Core {
     ) -> Option<bool> {
         let deposing = &mut self.peers.deposing;
         let (_, leader, silence) = deposing.take_if(|(pending, _, _)| pending.op == op)?;
-        self.note(Doing::Deposing, result);
+        self.note(StoreOperation::Deposing, result);
         let gone = match result {
             Ok(_) => true,
             Err(failure) if failure.is_final() => {

@@ -6,14 +6,14 @@
 //! can have that address now. If the session is in use all the same, its groups lose their locks for a
 //! lock-delay, which never makes a second holder.
 
-use super::{CALL_TIMEOUT, Core};
+use super::{CALL_TIMEOUT, MachineContext};
 use crate::election::call::Call;
 use crate::election::candidate::{Candidate, Contact};
 use crate::election::note::PreviousSession;
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
-impl Core {
+impl MachineContext {
     /// Looks for that session among the entries, once: two hosts that were cloned with their
     /// addresses must not end each other's sessions for ever. If the request fails, it is repeated
     /// whenever that session is found in the way of our own entry.

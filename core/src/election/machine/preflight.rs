@@ -3,11 +3,11 @@
 
 use super::attempt::Attempt;
 use super::joining::Joining;
-use super::{CALL_TIMEOUT, Core, DeadlineReason, State};
+use super::{CALL_TIMEOUT, DeadlineReason, MachineContext, State};
 use crate::election::backoff::Backoff;
 use crate::election::call::{Answer, Call, Failure, OpId};
 use crate::election::lock::LockState;
-use crate::election::status::{Doing, Outcome};
+use crate::election::status::{Outcome, StoreOperation};
 use crate::election::time::Timestamp;
 
 #[derive(Debug)]
@@ -28,20 +28,20 @@ impl Preflight {
         self.read.deadline(DeadlineReason::Retry)
     }
 
-    pub(super) fn send(&mut self, core: &mut Core, now: Timestamp) {
+    pub(super) fn send(&mut self, core: &mut MachineContext, now: Timestamp) {
         self.read
             .send_if_due(core, now, CALL_TIMEOUT, || Call::Read);
     }
 
     pub(super) fn completed(
         &mut self,
-        core: &mut Core,
+        core: &mut MachineContext,
         now: Timestamp,
         op: OpId,
         result: Result<Answer, Failure>,
     ) -> Option<State> {
         self.read.answered_by(op)?;
-        core.note(Doing::Reading, &result);
+        core.note(StoreOperation::Reading, &result);
         if let Ok(Answer::Lock(read)) = result {
             return Some(match read.state {
                 LockState::NotALock { found, .. } => State::Stopped(Outcome::NotALock(found)),

@@ -6,7 +6,7 @@
 use core::time::Duration;
 
 use super::attempt::Attempt;
-use super::{CALL_TIMEOUT, Core, DeadlineReason, LOW_PRIORITY_DELAY};
+use super::{CALL_TIMEOUT, DeadlineReason, LOW_PRIORITY_DELAY, MachineContext};
 use crate::election::backoff::jitter;
 use crate::election::call::{Answer, Call, Failure, FailureKind, OpId};
 use crate::election::session::SessionId;
@@ -16,14 +16,14 @@ use crate::election::time::Timestamp;
 const PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
-pub(super) struct Question {
+pub(super) struct LockDelayQuery {
     /// The holder whose lock-delay is being asked for, until there is an answer.
     open: Option<(SessionId, Attempt)>,
     /// The holder that the last answer was about.
     answered: Option<SessionId>,
 }
 
-impl Question {
+impl LockDelayQuery {
     /// Asks for the lock-delay of the session that holds the lock, unless it is known. The question
     /// is sent a moment later, because a new holder has just sent the read that it needs before it
     /// may take the address.
@@ -45,7 +45,7 @@ impl Question {
     }
 }
 
-impl Core {
+impl MachineContext {
     pub(super) fn send_question(&mut self, now: Timestamp) {
         let mut question = core::mem::take(&mut self.question);
         if let Some((holder, attempt)) = &mut question.open {

@@ -15,7 +15,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::{Core, DeadlineReason, Machine};
+use super::{DeadlineReason, Machine, MachineContext};
 use crate::election::candidate::Contact;
 use crate::election::note::PreviousSession;
 use crate::election::peer::{Datagram, Message, Reachability};
@@ -103,7 +103,7 @@ impl Machine {
     }
 }
 
-impl Core {
+impl MachineContext {
     /// Records whether the address of `leader` answers this host.
     pub(super) fn record_reachability(
         &mut self,

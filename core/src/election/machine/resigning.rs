@@ -17,15 +17,15 @@ use super::leading::HandoverPlan;
 use super::notice::Notice;
 use super::session::Session;
 use super::vacating::Vacating;
-use super::{CALL_TIMEOUT, Core, DeadlineReason, LOW_PRIORITY_DELAY, State};
+use super::{CALL_TIMEOUT, DeadlineReason, LOW_PRIORITY_DELAY, MachineContext, State};
 use crate::election::backoff::Backoff;
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind, OpId, Successor};
-use crate::election::note::Note;
+use crate::election::note::SessionRecord;
 use crate::election::pacing::Pacing;
 use crate::election::peer::Datagram;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
-use crate::election::status::{Doing, Outcome};
+use crate::election::status::{Outcome, StoreOperation};
 use crate::election::time::Timestamp;
 
 /// How long a stop waits for the liveness check to be removed. Consul would do that by itself
@@ -146,7 +146,7 @@ impl Resigning {
         }
     }
 
-    pub(super) fn deadline(&self, core: &Core) -> Option<(Timestamp, DeadlineReason)> {
+    pub(super) fn deadline(&self, core: &MachineContext) -> Option<(Timestamp, DeadlineReason)> {
         let next = match &self.step {
             Step::AddressOff { .. } | Step::Spend(_) => None,
             Step::Vacate(vacating) => vacating.deadline(),
@@ -168,7 +168,7 @@ impl Resigning {
     /// process with many groups gives their locks away one after the other. A host that considered
     /// it dead meanwhile would end the session of all of them. This is limited in time, because
     /// this host may be cut off. The wait for vip-manager has its own limit.
-    fn is_heard(&self, core: &Core, at: Timestamp) -> bool {
+    fn is_heard(&self, core: &MachineContext, at: Timestamp) -> bool {
         let until = self.heard_until.filter(|_| self.holds_the_lock());
         core.pacing.shares_heartbeats && until.is_some_and(|until| at < until)
             || matches!(self.step, Step::Vacate(_))
@@ -197,19 +197,23 @@ impl Resigning {
     }
 
     /// Goes on if this datagram is the successor's receipt.
-    pub(super) fn heard(&mut self, core: &Core, now: Timestamp, said: &Datagram) {
+    pub(super) fn heard(&mut self, core: &MachineContext, now: Timestamp, said: &Datagram) {
         if matches!(&self.step, Step::Receipt(notice) if notice.is_answered_by(core, said)) {
             self.step = Step::Destroy(Attempt::Due(now));
         }
     }
 
-    pub(super) fn next_state(&mut self, core: &mut Core, now: Timestamp) -> Option<State> {
+    pub(super) fn next_state(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+    ) -> Option<State> {
         let terms = core.params.terms;
         if let Step::AddressOff { name } = &self.step
             && (core.vip_is_off() || !terms.keeps(Rule::ReleaseAfterAddressOff))
         {
             self.step = if terms.keeps(Rule::SpentSessionNeverLeads) {
-                Step::Spend(core.remember(Note::Spent {
+                Step::Spend(core.remember(SessionRecord::Spent {
                     name: name.clone(),
                     session: self.session.clone(),
                 }))
@@ -227,7 +231,7 @@ impl Resigning {
         None
     }
 
-    pub(super) fn send(&mut self, core: &mut Core, now: Timestamp) {
+    pub(super) fn send(&mut self, core: &mut MachineContext, now: Timestamp) {
         if self.is_heard(core, now) {
             core.beat(now, &self.session);
         } else {
@@ -286,7 +290,7 @@ impl Resigning {
 
     /// Returns the step that gives the lock to the successor in one transaction or, without a
     /// successor, to the first host that asks for it.
-    fn give_away(&self, core: &Core, now: Timestamp) -> Step {
+    fn give_away(&self, core: &MachineContext, now: Timestamp) -> Step {
         let to = self.plan.to.as_deref();
         let successor = core
             .has_candidates()
@@ -301,7 +305,7 @@ impl Resigning {
     /// leads again.
     fn lead_again(
         &self,
-        core: &Core,
+        core: &MachineContext,
         now: Timestamp,
         result: &Result<Answer, Failure>,
     ) -> Option<State> {
@@ -317,7 +321,13 @@ impl Resigning {
         })
     }
 
-    pub(super) fn remembered(&mut self, core: &Core, now: Timestamp, op: OpId, kept: bool) {
+    pub(super) fn remembered(
+        &mut self,
+        core: &MachineContext,
+        now: Timestamp,
+        op: OpId,
+        kept: bool,
+    ) {
         if !matches!(self.step, Step::Spend(waiting) if waiting == op) {
             return;
         }
@@ -331,7 +341,7 @@ impl Resigning {
 
     pub(super) fn looked(
         &mut self,
-        core: &mut Core,
+        core: &mut MachineContext,
         now: Timestamp,
         stays_for: Option<Duration>,
         is_seen: bool,
@@ -347,7 +357,7 @@ impl Resigning {
 
     pub(super) fn completed(
         &mut self,
-        core: &mut Core,
+        core: &mut MachineContext,
         now: Timestamp,
         op: OpId,
         result: Result<Answer, Failure>,
@@ -394,7 +404,7 @@ impl Resigning {
             }
             Step::HandOver(successor, attempt) => {
                 attempt.answered_by(op)?;
-                core.note(Doing::Locking, &result);
+                core.note(StoreOperation::Locking, &result);
                 self.has_given_away = result.is_ok();
                 if let Some(role) = self.lead_again(core, now, &result) {
                     return Some(role);
@@ -417,7 +427,7 @@ impl Resigning {
             }
             Step::Release(attempt) => {
                 attempt.answered_by(op)?;
-                core.note(Doing::Locking, &result);
+                core.note(StoreOperation::Locking, &result);
                 self.has_given_away = result.is_ok();
                 if let Some(role) = self.lead_again(core, now, &result) {
                     return Some(role);
@@ -444,7 +454,7 @@ impl Resigning {
             }
             Step::Destroy(attempt) => {
                 attempt.answered_by(op)?;
-                core.note(Doing::Leaving, &result);
+                core.note(StoreOperation::Leaving, &result);
                 let gone = match &result {
                     Ok(_) => true,
                     Err(failure) => failure.kind == FailureKind::SessionGone,
@@ -453,7 +463,7 @@ impl Resigning {
                 core.lacks_session |= !gone;
                 match (gone, core.stopping) {
                     (true, true) => {
-                        core.remember(Note::Nothing);
+                        core.remember(SessionRecord::Nothing);
                         if core.liveness.may_exist() {
                             self.step = Step::Deregister(Attempt::Due(now));
                             return None;

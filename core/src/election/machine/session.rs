@@ -6,11 +6,11 @@ use core::time::Duration;
 
 use super::attempt::Series;
 use super::candidacy::Candidacy;
-use super::{Core, DeadlineReason};
+use super::{DeadlineReason, MachineContext};
 use crate::election::backoff::Backoff;
 use crate::election::call::{Answer, Call, Failure, FailureKind, OpId};
 use crate::election::session::SessionId;
-use crate::election::status::Doing;
+use crate::election::status::StoreOperation;
 use crate::election::time::Timestamp;
 
 #[derive(Debug)]
@@ -31,7 +31,7 @@ pub(super) struct Session {
 impl Session {
     /// Returns a session that was requested at `made_at`, if that is known.
     pub(super) fn new(
-        core: &Core,
+        core: &MachineContext,
         name: String,
         id: SessionId,
         made_at: Option<Timestamp>,
@@ -50,14 +50,23 @@ impl Session {
     }
 
     /// Returns the session of the previous process.
-    pub(super) fn adopted(core: &Core, name: String, id: SessionId, now: Timestamp) -> Self {
+    pub(super) fn adopted(
+        core: &MachineContext,
+        name: String,
+        id: SessionId,
+        now: Timestamp,
+    ) -> Self {
         Self {
             is_adopted: true,
             ..Self::new(core, name, id, None, now)
         }
     }
 
-    pub(super) fn deadlines(&self, core: &Core, into: &mut Vec<(Timestamp, DeadlineReason)>) {
+    pub(super) fn deadlines(
+        &self,
+        core: &MachineContext,
+        into: &mut Vec<(Timestamp, DeadlineReason)>,
+    ) {
         into.push(self.renewal.deadline(DeadlineReason::Renew));
         into.extend(self.candidacy.deadline(core));
     }
@@ -72,7 +81,7 @@ impl Session {
     /// Handles an answer. Returns whether the session is gone, or `None` if `op` is not the id of a renewal.
     pub(super) fn renewed(
         &mut self,
-        core: &mut Core,
+        core: &mut MachineContext,
         now: Timestamp,
         op: OpId,
         leads: bool,
@@ -84,7 +93,7 @@ impl Session {
             // A renewal that was sent later has already been answered.
             return Some(false);
         }
-        core.note(Doing::Renewing, result);
+        core.note(StoreOperation::Renewing, result);
         let next = match failed {
             None => {
                 self.backoff.reset();
@@ -111,19 +120,24 @@ impl Session {
     }
 
     /// Returns whether another renewal should have been answered by now.
-    pub(super) fn is_proof_old(&self, core: &Core, now: Timestamp) -> bool {
+    pub(super) fn is_proof_old(&self, core: &MachineContext, now: Timestamp) -> bool {
         self.proven_at
             .is_none_or(|at| now >= at + core.renewal_interval() * 2)
     }
 
     /// Returns whether the store answers this host, and has done so for that long.
-    pub(super) fn reaches_store_for(&self, core: &Core, now: Timestamp, time: Duration) -> bool {
+    pub(super) fn reaches_store_for(
+        &self,
+        core: &MachineContext,
+        now: Timestamp,
+        time: Duration,
+    ) -> bool {
         !self.is_proof_old(core, now) && self.proven_at >= Some(self.renewed_since + time)
     }
 
     /// Renews the session if that is due. A renewal may take as long as a leader's confirm, so that
     /// a host which is able to lead can keep its session, too.
-    pub(super) fn renew(&mut self, core: &mut Core, now: Timestamp) {
+    pub(super) fn renew(&mut self, core: &mut MachineContext, now: Timestamp) {
         let terms = core.params.terms;
         let pace = (terms.ttl() / 5).min(core.renewal_interval());
         let renewal = || Call::RenewSession(self.id.clone());
@@ -135,7 +149,7 @@ impl Session {
 
     /// Handles a renewal that has failed or is overdue. The liveness check may still be passed as
     /// long as the session's TTL has not run out since the last successful renewal.
-    fn handle_late_renewal(&self, core: &mut Core, now: Timestamp) {
+    fn handle_late_renewal(&self, core: &mut MachineContext, now: Timestamp) {
         let ttl = core.params.terms.ttl();
         if self.proven_at.is_some_and(|at| now < at + ttl) {
             core.record_sign_of_life();
@@ -145,7 +159,7 @@ impl Session {
 
 /// Returns the interval between two renewals. A leader's confirms prove as well as renewals that it is
 /// alive, as long as they come often enough for the liveness check.
-fn renewal_interval(core: &Core, leads: bool) -> Duration {
+fn renewal_interval(core: &MachineContext, leads: bool) -> Duration {
     let terms = &core.params.terms;
     match leads && terms.confirm_interval() <= core.renewal_interval() {
         true => terms.ttl() / 3,

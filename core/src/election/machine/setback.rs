@@ -7,7 +7,7 @@
 
 use core::time::Duration;
 
-use super::{Core, DeadlineReason};
+use super::{DeadlineReason, MachineContext};
 use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
 
@@ -19,7 +19,7 @@ const LONGEST: Duration = Duration::from_secs(600);
 const HOLDS: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
-pub(super) struct Setbacks {
+pub(super) struct FlapDamping {
     /// How many setbacks there were in a row.
     count: u32,
     /// What prevented us from holding the address the last time, and until when the host is not a
@@ -29,7 +29,7 @@ pub(super) struct Setbacks {
     counts: bool,
 }
 
-impl Core {
+impl MachineContext {
     /// Records that this host gives up the lock, which it has had since `led_since`, because it
     /// cannot hold the address.
     pub(super) fn record_setback(
@@ -38,7 +38,7 @@ impl Core {
         led_since: Timestamp,
         blocker: Blocker,
     ) {
-        let Setbacks { count, last, .. } = &mut self.setbacks;
+        let FlapDamping { count, last, .. } = &mut self.setbacks;
         let long_ago = last
             .as_ref()
             .is_none_or(|(_, until)| now >= *until + LONGEST);

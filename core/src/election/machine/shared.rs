@@ -7,15 +7,15 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use super::backing::Backing;
+use super::backing::VoterSupport;
 use super::first_leader::FirstLeader;
 use super::group::Group;
 use super::history::History;
 use super::liveness::Liveness;
 use super::peers::Peers;
-use super::question::Question;
+use super::question::LockDelayQuery;
 use super::reachability::AddressReachability;
-use super::setback::Setbacks;
+use super::setback::FlapDamping;
 use super::tenure::Carried;
 use super::times::WATCH_TIMEOUT;
 use super::vouching::Vouching;
@@ -25,19 +25,19 @@ use crate::election::candidate::Contact;
 use crate::election::health::Health;
 use crate::election::lease::LeaseTerms;
 use crate::election::lock::LockProof;
-use crate::election::note::Note;
+use crate::election::note::SessionRecord;
 use crate::election::pacing::Pacing;
 use crate::election::peer::Datagram;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
-use crate::election::status::{self, Doing, Ending, Feature, Holder, Trouble};
+use crate::election::status::{self, Ending, Feature, Holder, StoreOperation, StoreProblem};
 use crate::election::target::{Blocker, VipOrder, VipReport, VipTarget};
 use crate::election::time::Timestamp;
 use crate::election::voters::ListNumber;
 
 /// The state that all roles share.
 #[derive(Debug)]
-pub(super) struct Core {
+pub(super) struct MachineContext {
     pub(super) params: Params,
     pub(super) pacing: Arc<Pacing>,
     pub(super) rng: fastrand::Rng,
@@ -69,23 +69,23 @@ pub(super) struct Core {
     /// The lock is not acquired before this instant. A host that could not hold the address lets
     /// others go first.
     pub(super) campaign_after: Timestamp,
-    pub(super) setbacks: Setbacks,
+    pub(super) setbacks: FlapDamping,
     /// The longest lock-delay of any holder or candidate seen. Another leader may act for that long
     /// without our knowledge.
     pub(super) others_lock_delay: Duration,
-    pub(super) question: Question,
+    pub(super) question: LockDelayQuery,
     pub(super) history: History,
     pub(super) health: Health,
     pub(super) group: Group,
     pub(super) liveness: Liveness,
     pub(super) peers: Peers,
     pub(super) reachability: AddressReachability,
-    pub(super) backing: Backing,
+    pub(super) backing: VoterSupport,
     pub(super) vouching: Vouching,
     /// How this host leads without a session, if it does.
     pub(super) carried: Option<Carried>,
     /// Who keeps this host leading, as the status shows it.
-    pub(super) shown_backing: Option<status::Backing>,
+    pub(super) shown_backing: Option<status::VoterSupport>,
     /// The features that the current session does without.
     pub(super) without: BTreeSet<Feature>,
     /// The features that any session has done without, each with the reason.
@@ -96,7 +96,7 @@ pub(super) struct Core {
     pub(super) deposed: Option<(Holder, Duration)>,
     pub(super) ending: Option<Ending>,
     pub(super) overwritten: u64,
-    pub(super) troubles: BTreeMap<Doing, Trouble>,
+    pub(super) troubles: BTreeMap<StoreOperation, StoreProblem>,
     pub(super) actions: Vec<Action>,
 }
 
@@ -110,7 +110,7 @@ pub(super) struct Vip {
     pub(super) report: Option<VipReport>,
 }
 
-impl Core {
+impl MachineContext {
     /// Returns the state before any event.
     pub(super) fn new(
         params: Params,
@@ -146,14 +146,14 @@ impl Core {
             has_turn: false,
             vip,
             campaign_after: now,
-            setbacks: Setbacks::default(),
+            setbacks: FlapDamping::default(),
             others_lock_delay: Duration::ZERO,
-            question: Question::default(),
+            question: LockDelayQuery::default(),
             history: History::default(),
             group: Group::default(),
             liveness: Liveness::default(),
             peers: Peers::new(now),
-            backing: Backing::default(),
+            backing: VoterSupport::default(),
             vouching: Vouching::default(),
             carried: None,
             shown_backing: None,
@@ -186,7 +186,7 @@ impl Core {
     }
 
     /// Has the driver write a note for the next process.
-    pub(super) fn remember(&mut self, note: Note) -> OpId {
+    pub(super) fn remember(&mut self, note: SessionRecord) -> OpId {
         let op = self.next_op();
         self.actions.push(Action::Remember { op, note });
         op
@@ -228,7 +228,7 @@ impl Core {
         vip.order.target = target;
     }
 
-    /// Returns the timeout of a request that usually has this one. In a crowd, it may wait behind those of all
+    /// Returns the timeout of a request that usually has this one. In a large process, it may wait behind those of all
     /// other groups. To give it up and ask again would only be more work for a store that is slow already.
     pub(super) fn queued_timeout(&self, usual: Duration) -> Duration {
         match self.pacing.longest_queue {

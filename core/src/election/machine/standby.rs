@@ -1,7 +1,7 @@
 //! Pure: watching the lock, and acquiring it when it is free.
 
+mod acquire_order;
 mod answers;
-mod turn;
 mod voter;
 mod wait;
 
@@ -11,14 +11,14 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use self::turn::AFTER_ALL_RANKS;
+use self::acquire_order::AFTER_ALL_RANKS;
 use super::agreement::GIVES_WAY_FOR;
 use super::leading::Leading;
 use super::member::Next;
 use super::peers::KnownLeader;
 use super::tenure::Tenure;
 use super::times::{DELAY_AFTER_SETBACK, WAIT_EXTRA};
-use super::{CALL_TIMEOUT, Core, DeadlineReason};
+use super::{CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::backoff::Backoff;
 use crate::election::call::{Call, Change, Pending, VotersChange};
 use crate::election::lease::Lease;
@@ -85,7 +85,7 @@ enum Request {
     },
 }
 
-impl Core {
+impl MachineContext {
     /// Returns for how long the last leader, whoever it was, may still act after a proof that
     /// nobody holds the lock.
     pub(super) fn longest_wait(&self) -> Duration {
@@ -143,7 +143,7 @@ impl Standby {
     }
 
     /// Returns a standby that starts from a proof that the lock is not ours.
-    pub(super) fn seeing(core: &mut Core, now: Timestamp, state: LockState) -> Self {
+    pub(super) fn seeing(core: &mut MachineContext, now: Timestamp, state: LockState) -> Self {
         let mut standby = Self::in_doubt(now);
         standby.prove(core, now, state);
         standby
@@ -151,7 +151,10 @@ impl Standby {
 
     /// Returns a standby that starts from what was proven before the machine ran. If the key has changed
     /// since, a watch shows that, and an acquire fails.
-    pub(super) fn after(core: &mut Core, LockProof { read, answered }: LockProof) -> Self {
+    pub(super) fn after(
+        core: &mut MachineContext,
+        LockProof { read, answered }: LockProof,
+    ) -> Self {
         let mut standby = Self::unknown(answered);
         standby.prove(core, answered, read.state);
         standby
@@ -202,7 +205,7 @@ impl Standby {
     }
 
     /// Returns the leader that this host vouches for although the leader's session has ended.
-    pub(super) fn vouches_for(&self, core: &Core, now: Timestamp) -> Option<String> {
+    pub(super) fn vouches_for(&self, core: &MachineContext, now: Timestamp) -> Option<String> {
         let ((value, since), last) = (self.abandoned_by()?, core.vouching.last_at?);
         (since < last && now < last + core.longest_wait()).then(|| value.to_owned())
     }
@@ -227,7 +230,7 @@ impl Standby {
 
     pub(super) fn deadlines(
         &self,
-        core: &Core,
+        core: &MachineContext,
         own: Option<&SessionId>,
         into: &mut Vec<(Timestamp, DeadlineReason)>,
     ) {
@@ -239,7 +242,12 @@ impl Standby {
         own.is_some() && matches!(self.view, View::Known(LockState::Abandoned { .. }))
     }
 
-    pub(super) fn send(&mut self, core: &mut Core, now: Timestamp, own: Option<&SessionId>) {
+    pub(super) fn send(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        own: Option<&SessionId>,
+    ) {
         if self.waits_for_lock(own) {
             core.probe(now);
         }
@@ -277,7 +285,7 @@ impl Standby {
     /// Returns the next request, when to send it, and why then.
     fn wanted(
         &self,
-        core: &Core,
+        core: &MachineContext,
         own: Option<&SessionId>,
     ) -> Option<(Timestamp, DeadlineReason, Request)> {
         if self.under_way.is_some() {
@@ -364,7 +372,7 @@ impl Standby {
     }
 
     /// Records a proof of the lock's state.
-    fn prove(&mut self, core: &mut Core, now: Timestamp, state: LockState) {
+    fn prove(&mut self, core: &mut MachineContext, now: Timestamp, state: LockState) {
         let each = core.params.terms.keeps(Rule::EachEndingWaitedOut);
         if let LockState::Abandoned { index, .. } = &state
             && self
@@ -379,7 +387,7 @@ impl Standby {
         self.know(core, now, state);
     }
 
-    fn know(&mut self, core: &mut Core, now: Timestamp, state: LockState) {
+    fn know(&mut self, core: &mut MachineContext, now: Timestamp, state: LockState) {
         let lets_others_go_first = core.setback().is_some() || core.is_cut_off();
         if matches!(state, LockState::Released { .. }) && lets_others_go_first {
             // This host could not hold the address lately, or nobody could reach it here.
@@ -400,7 +408,7 @@ impl Standby {
     /// Handles what a watch shows. That may be old, and somebody may have undone it since.
     pub(super) fn on_watch_result(
         &mut self,
-        core: &mut Core,
+        core: &mut MachineContext,
         now: Timestamp,
         own: Option<&SessionId>,
         read: &LockRead,
@@ -487,7 +495,7 @@ impl Standby {
 
     /// Forgets the abandoned lock that was seen, because something else has happened since. If
     /// Consul brings that state back from a snapshot, it must be waited out anew.
-    fn forget_ending(&mut self, core: &Core) {
+    fn forget_ending(&mut self, core: &MachineContext) {
         let terms = &core.params.terms;
         if terms.keeps(Rule::EachEndingWaitedOut) && terms.keeps(Rule::RestoredStateIsWaitedOut) {
             self.abandoned = None;

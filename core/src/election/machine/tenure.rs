@@ -1,7 +1,7 @@
 //! Pure: the time for which this host leads. It may outlast the session with which the lock was
 //! taken.
 
-use super::Core;
+use super::MachineContext;
 use crate::election::health::Health;
 use crate::election::lease::{Lease, LeaseTerms};
 use crate::election::rules::Rule;
@@ -80,7 +80,7 @@ impl Tenure {
     }
 }
 
-impl Core {
+impl MachineContext {
     /// Lets the lease of a leader follow the answers of its voters.
     pub(super) fn prolong_by_voters(&mut self, now: Timestamp, leading: Option<&mut Tenure>) {
         let Some(backed) = self.backed() else { return };

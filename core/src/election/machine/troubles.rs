@@ -3,21 +3,21 @@
 use alloc::format;
 use core::time::Duration;
 
-use super::Core;
+use super::MachineContext;
 use crate::election::call::{Answer, Failure, FailureKind};
-use crate::election::status::{Doing, Trouble};
+use crate::election::status::{StoreOperation, StoreProblem};
 
-impl Core {
+impl MachineContext {
     /// Records that an answer took so long that a leader could not hold the address on it.
     pub(super) fn record_slow_answer(&mut self, took: Duration) {
-        let (doing, kind) = (Doing::Reading, FailureKind::Refused);
+        let (doing, kind) = (StoreOperation::Reading, FailureKind::Refused);
         let message = format!(
             "consul answers after {} ms, and with this lock-delay the address can be held on answers that take {} ms at \
              most; find out why consul is slow, or raise --lock-delay",
             took.as_millis(),
             self.params.terms.longest_answer().as_millis()
         );
-        let trouble = Trouble {
+        let trouble = StoreProblem {
             doing,
             kind,
             message,
@@ -26,10 +26,10 @@ impl Core {
     }
 
     /// Records the result of a request, under what we were doing.
-    pub(super) fn note(&mut self, doing: Doing, result: &Result<Answer, Failure>) {
+    pub(super) fn note(&mut self, doing: StoreOperation, result: &Result<Answer, Failure>) {
         let Err(failure) = result else {
             self.troubles.remove(&doing);
-            if !matches!(doing, Doing::Watching | Doing::Living) {
+            if !matches!(doing, StoreOperation::Watching | StoreOperation::Living) {
                 // An agent that has carried out a request is reachable, and has a server. A watch does
                 // not show that: any server answers it, even one that has lost its leader. Nor does
                 // the liveness check, which the agent keeps by itself.
@@ -48,7 +48,7 @@ impl Core {
             }
             // A watch is only a hint. Whether Consul is reachable shows in the requests that must
             // be answered.
-            FailureKind::Unavailable if doing == Doing::Watching => {}
+            FailureKind::Unavailable if doing == StoreOperation::Watching => {}
             FailureKind::CheckMissing
             | FailureKind::CheckCritical
             | FailureKind::CheckPending
@@ -58,7 +58,7 @@ impl Core {
                 let Failure { kind, message } = failure.clone();
                 self.troubles.insert(
                     doing,
-                    Trouble {
+                    StoreProblem {
                         doing,
                         kind,
                         message,

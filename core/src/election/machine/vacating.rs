@@ -7,10 +7,10 @@
 use core::time::Duration;
 
 use super::attempt::Attempt;
-use super::{Action, CALL_TIMEOUT, Core, DeadlineReason};
+use super::{Action, CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::call::{Answer, Call, Change, Failure, OpId};
 use crate::election::session::SessionId;
-use crate::election::status::Doing;
+use crate::election::status::StoreOperation;
 use crate::election::time::Timestamp;
 
 /// The pause between two looks at this host's addresses.
@@ -54,7 +54,7 @@ impl Vacating {
 
     pub(super) fn send(
         &mut self,
-        core: &mut Core,
+        core: &mut MachineContext,
         now: Timestamp,
         own: &SessionId,
         timeout: Duration,
@@ -91,7 +91,7 @@ impl Vacating {
     /// Handles an answer. Returns `false` if the key could not be written.
     pub(super) fn completed(
         &mut self,
-        core: &mut Core,
+        core: &mut MachineContext,
         now: Timestamp,
         op: OpId,
         result: &Result<Answer, Failure>,
@@ -100,7 +100,7 @@ impl Vacating {
             self.renewal = Attempt::Due(sent.issued_at + core.renewal_interval());
             core.record_sign_of_life();
         } else if matches!(&self.step, Step::Write(attempt) if attempt.answered_by(op).is_some()) {
-            core.note(Doing::Locking, result);
+            core.note(StoreOperation::Locking, result);
             (self.step, self.written_at) = (Step::Look(now), Some(now));
             return result.is_ok();
         }

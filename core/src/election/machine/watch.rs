@@ -4,14 +4,14 @@
 //! leader learns of a lone commit only with the leader's next message, up to a tenth of a second
 //! later. A read through a raft leader that has vanished hangs until its timeout.
 //!
-//! A crowd of groups shares both, so each group needs only one watch of what they have shown.
+//! The groups of a large process share both, so each group needs only one watch of what they have shown.
 
 use alloc::vec;
 use alloc::vec::Vec;
 
 use super::attempt::Attempt;
 use super::times::{WATCH_DELAY_AFTER_NEWS, WATCH_PACE};
-use super::{Core, DeadlineReason};
+use super::{DeadlineReason, MachineContext};
 use crate::election::backoff::Backoff;
 use crate::election::call::{Answer, Call, Failure, OpId};
 use crate::election::lock::{LockRead, LockState};
@@ -46,7 +46,7 @@ pub(super) enum Hint {
 }
 
 impl Watches {
-    pub(super) fn new(core: &Core, now: Timestamp) -> Self {
+    pub(super) fn new(core: &MachineContext, now: Timestamp) -> Self {
         let watch = |call: fn(u64) -> Call| Watch {
             call,
             attempt: Attempt::Due(now),
@@ -75,7 +75,7 @@ impl Watches {
         }
     }
 
-    pub(super) fn send(&mut self, core: &mut Core, now: Timestamp) {
+    pub(super) fn send(&mut self, core: &mut MachineContext, now: Timestamp) {
         if self.seen == 0 {
             return;
         }
@@ -92,7 +92,7 @@ impl Watches {
     /// watch failed.
     pub(super) fn completed(
         &mut self,
-        core: &mut Core,
+        core: &mut MachineContext,
         now: Timestamp,
         op: OpId,
         result: &Result<Answer, Failure>,

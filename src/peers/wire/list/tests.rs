@@ -26,11 +26,11 @@ fn key() -> Key {
 fn sealed(address: &str, mut connections: Vec<Connection>) -> Vec<Vec<u8>> {
     connections.sort();
     let letters = write(&head(address), &connections).unwrap();
-    letters.iter().map(|letter| letter.seal(&key())).collect()
+    letters.iter().map(|letter| letter.sign(&key())).collect()
 }
 
 fn read(bytes: &[u8]) -> Option<Part> {
-    let sealed = Sealed::parse(bytes)?;
+    let sealed = Unverified::parse(bytes)?;
     assert_eq!(sealed.to(), key().id());
     sealed.open(&key())
 }
@@ -80,11 +80,11 @@ fn every_changed_bit_and_every_length_is_refused() {
     for place in 0..8 * whole.len() {
         let mut bytes = whole.clone();
         bytes[place / 8] ^= 1 << (place % 8);
-        let read = Sealed::parse(&bytes).and_then(|sealed| sealed.open(&key()));
+        let read = Unverified::parse(&bytes).and_then(|sealed| sealed.open(&key()));
         assert_eq!(read, None, "bit {place}");
     }
     for length in 0..whole.len() {
-        let read = Sealed::parse(&whole[..length]).and_then(|sealed| sealed.open(&key()));
+        let read = Unverified::parse(&whole[..length]).and_then(|sealed| sealed.open(&key()));
         assert_eq!(read, None, "{length} bytes");
     }
 }
@@ -107,7 +107,7 @@ fn what_makes_no_sense_is_refused_although_it_is_signed() {
     let mut long = good;
     long.truncate(HEAD);
     long.resize(LONGEST + 1, 0);
-    assert!(Sealed::parse(&signed(long)).is_none());
+    assert!(Unverified::parse(&signed(long)).is_none());
 }
 
 #[test]

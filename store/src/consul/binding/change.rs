@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use vip_core::election::call::{Answer, Change, Failure};
 
-use super::Binding;
+use super::ConsulGroup;
 use crate::consul::client::Client;
 use crate::consul::error;
 use crate::consul::txn::{Part, Transaction, Writer};
@@ -17,7 +17,7 @@ use crate::consul::txn::{Part, Transaction, Writer};
 /// Each result has its own [`Failure`].
 pub(in crate::consul) async fn carry_out(
     client: &Client,
-    changes: &[(&Binding, &Change)],
+    changes: &[(&ConsulGroup, &Change)],
     timeout: Duration,
 ) -> Vec<Result<Answer, Failure>> {
     let changes: Vec<Result<Transaction<'_>, Failure>> = changes
@@ -45,7 +45,7 @@ pub(in crate::consul) async fn carry_out(
 }
 
 /// Returns what this host says about itself at this moment.
-fn writer<'a>(binding: &'a Binding, change: &Change) -> Writer<'a> {
+fn writer<'a>(binding: &'a ConsulGroup, change: &Change) -> Writer<'a> {
     let settings = &binding.settings;
     let writes_list = matches!(change, Change::SetVoters { voters, .. } if voters.is_some());
     let since_source = binding.since_source.as_ref().filter(|_| writes_list);

@@ -9,7 +9,7 @@ use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::check::GRACE;
 use vip_core::election::session::SessionId;
 
-use super::Binding;
+use super::ConsulGroup;
 use crate::consul::agent::CheckState;
 use crate::consul::deadline::Deadline;
 use crate::consul::error;
@@ -24,7 +24,7 @@ const CHECK_TRAVELS: Duration = Duration::from_millis(20);
 /// with a timeout.
 const LAST_TRY: Duration = Duration::from_millis(100);
 
-impl Binding {
+impl ConsulGroup {
     pub(super) async fn create(
         &self,
         name: &str,

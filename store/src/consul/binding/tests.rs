@@ -130,7 +130,7 @@ async fn sessions_are_renewed_and_destroyed_only_by_an_answer_that_says_so() {
     }
 }
 
-fn binding(server: &Server) -> Binding {
+fn binding(server: &Server) -> ConsulGroup {
     let terms = BindingSettings {
         key: "a/k".to_owned(),
         value: "host1".to_owned(),
@@ -144,5 +144,5 @@ fn binding(server: &Server) -> Binding {
         machine: None,
         witness: false,
     };
-    Binding::new(Client::new(&access(&[server.url()])).unwrap(), terms)
+    ConsulGroup::new(Client::new(&access(&[server.url()])).unwrap(), terms)
 }

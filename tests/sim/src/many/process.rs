@@ -9,6 +9,7 @@ use vip_core::election::health::Health;
 use vip_core::election::lease::LeaseTerms;
 use vip_core::election::machine::{Event as Input, Machine, Options, Params};
 use vip_core::election::note::PreviousSession;
+use vip_core::election::pacing::Pacing;
 use vip_core::election::peer::{GroupId, VoterAnswer};
 use vip_core::election::session::SessionId;
 use vip_core::election::target::{VipOrder, VipReport, VipTarget};
@@ -189,9 +190,6 @@ impl World<'_> {
             options: Options {
                 candidates: self.schedule.candidates,
                 health: self.health(host, group),
-                one_of_many: true,
-                confirm_slots: 4,
-                in_crowd: true,
                 peer_interval: self.schedule.vouches.then_some(PEER_INTERVAL),
                 first_contact: contact.filter(|_| self.schedule.vouches),
                 machine: self.schedule.vouches.then(|| group::machine(host)),
@@ -201,7 +199,13 @@ impl World<'_> {
         let order = params.first_order();
         let seed = self.draw.u64(..);
         let local = self.hosts[host].clock.read(self.now);
-        let (machine, actions) = Machine::start(params, local, seed);
+        let pacing = Pacing {
+            confirm_slots: 4,
+            most_quick_hosts: usize::MAX,
+            settle_time: None,
+            ..Pacing::LARGE
+        };
+        let (machine, actions) = Machine::start_paced(params, pacing.into(), local, seed);
         let member = Member {
             local_id,
             machine,

@@ -79,21 +79,13 @@ impl World<'_> {
                 first_contact: plan.peer_interval.map(|_| group::contact(host, secret)),
                 machine: plan.vouches().then_some(plan.identity.machine),
                 witness: plan.witness,
-                one_of_many: false,
-                confirm_slots: 1,
-                waits_for_calm: false,
-                most_quick_hosts: usize::MAX,
-                in_crowd: false,
-                addresses: None,
-                vips: [].into(),
-                probes: false,
-                gives_up_unanswered: false,
                 candidates: plan.candidates,
                 health: if plan.unknown || plan.has_check_id {
                     Health::Unknown
                 } else {
                     self.fitness(host)
                 },
+                ..Options::default()
             },
         };
         let before = params.previous_session.clone();

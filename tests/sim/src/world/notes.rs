@@ -1,6 +1,6 @@
 //! Pure: the notes that daemons leave in the runtime directories of their hosts.
 
-use vip_core::election::note::{Note, PreviousSession};
+use vip_core::election::note::{PreviousSession, SessionRecord};
 
 use super::World;
 use crate::fault::Record;
@@ -10,9 +10,9 @@ use crate::trace::Who;
 impl World<'_> {
     /// Replaces the note, as `runtime::session` does with a file. Returns whether the next process
     /// will find this note, or at least no older one.
-    pub(super) fn remember(&mut self, host: usize, note: Note) -> bool {
+    pub(super) fn remember(&mut self, host: usize, note: SessionRecord) -> bool {
         let it = &mut self.hosts[host];
-        let written = it.full == 0 || note == Note::Nothing;
+        let written = it.full == 0 || note == SessionRecord::Nothing;
         if it.read_only > 0 {
             self.tally.saw("notes that were not kept");
             return false;

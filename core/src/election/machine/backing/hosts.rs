@@ -4,9 +4,9 @@ use alloc::borrow::ToOwned;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::{Backing, SILENT_FOR};
+use super::{SILENT_FOR, VoterSupport};
 use crate::election::candidate::{Contact, Secret};
-use crate::election::machine::Core;
+use crate::election::machine::MachineContext;
 use crate::election::rules::Rule;
 use crate::election::time::Timestamp;
 use crate::election::voters::{Host, MachineId, VoterKind};
@@ -61,7 +61,7 @@ impl KnownHost {
     }
 }
 
-impl Core {
+impl MachineContext {
     /// Returns whether the host with this trigger value has vouched after `since`, and then stopped while another
     /// one went on. It is probably dead, which the store notices only seconds later.
     pub(in crate::election::machine) fn has_fallen_silent(
@@ -98,7 +98,7 @@ impl Core {
         entered.retain(|known| known.host.value != self.params.value);
         let silent_for = SILENT_FOR * self.pacing.voter_time_factor;
         let keeps_rule = self.params.terms.keeps(Rule::SecretHasOneHost);
-        let Backing { known, lists, .. } = &mut self.backing;
+        let VoterSupport { known, lists, .. } = &mut self.backing;
         for old in known.drain(..) {
             let listed = lists.iter().any(|list| list.others.contains(&old.host));
             let answers = old.answered.is_some_and(|at| now < at + silent_for);

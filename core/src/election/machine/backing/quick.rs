@@ -9,18 +9,18 @@ use core::time::Duration;
 
 use super::{KnownHost, SentList};
 use crate::election::lease::{Lease, LeaseTerms};
-use crate::election::machine::Core;
+use crate::election::machine::MachineContext;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
-use crate::election::status::Caution;
+use crate::election::status::LongLeaseReason;
 use crate::election::time::Timestamp;
 use crate::election::voters::VoterKind;
 
 /// For how long a leader is not quick after a short lease has run out although it kept the lock. The hosts are too busy
 /// for such leases. With many groups, to take the addresses again is more work still: each loss would bring on the next.
-const WARY: Duration = Duration::from_secs(10 * 60);
+const HOLD_DOWN: Duration = Duration::from_secs(10 * 60);
 
-impl Core {
+impl MachineContext {
     /// Returns the terms of the lease of this host while it leads.
     pub(in crate::election::machine) fn tenure_terms(&self) -> LeaseTerms {
         let usual = self.params.terms;
@@ -60,35 +60,36 @@ impl Core {
     }
 
     /// Returns why this leader is not to be quick even if the voters and the store allow it.
-    fn caution(&self, now: Timestamp, own: &SessionId) -> Option<Caution> {
+    fn caution(&self, now: Timestamp, own: &SessionId) -> Option<LongLeaseReason> {
         let (backing, pacing) = (&self.backing, &self.pacing);
         let report = self.vip.as_ref().and_then(|vip| vip.report.as_ref());
         if report.is_some_and(|report| report.is_bypassed) {
-            Some(Caution::Bypassed)
+            Some(LongLeaseReason::Bypassed)
         } else if self.group.other_voters(own).count() + self.group.members.len()
             >= pacing.most_quick_hosts
         {
-            Some(Caution::TooManyHosts(pacing.most_quick_hosts))
+            Some(LongLeaseReason::TooManyHosts(pacing.most_quick_hosts))
         } else if now < backing.wary_until {
-            Some(Caution::Lapsed)
+            Some(LongLeaseReason::Lapsed)
         } else {
             let settle_time = pacing.settle_time?;
             let is_calming = backing
                 .calm_since
                 .is_none_or(|since| now < since + settle_time);
-            is_calming.then_some(Caution::Calming)
+            is_calming.then_some(LongLeaseReason::Calming)
         }
     }
 
     /// Returns that for the status. Until a calm time has begun, the voters or the store are the reason.
-    pub(in crate::election::machine) fn shown_caution(&self) -> Option<Caution> {
+    pub(in crate::election::machine) fn shown_caution(&self) -> Option<LongLeaseReason> {
         let backing = &self.backing;
-        let is_reason = |caution: &_| *caution != Caution::Calming || backing.calm_since.is_some();
+        let is_reason =
+            |caution: &_| *caution != LongLeaseReason::Calming || backing.calm_since.is_some();
         let is_seldom =
             |known: &KnownHost| known.answered.is_some() && known.voter == VoterKind::Seldom;
         let waits_for_voter = !backing.is_quick && backing.known.iter().any(is_seldom);
         let caution = backing.caution.filter(is_reason);
-        caution.or(waits_for_voter.then_some(Caution::SeldomVoter))
+        caution.or(waits_for_voter.then_some(LongLeaseReason::SeldomVoter))
     }
 
     /// Records that the lease has run out.
@@ -99,7 +100,7 @@ impl Core {
     /// Records that a tenure begins. If the lock is still guarded, no other host has had it since the last one.
     pub(in crate::election::machine) fn judge_lapse(&mut self, now: Timestamp, is_guarded: bool) {
         if core::mem::take(&mut self.backing.has_lapsed) && is_guarded {
-            self.backing.wary_until = now + WARY;
+            self.backing.wary_until = now + HOLD_DOWN;
         }
     }
 

@@ -7,13 +7,13 @@ use crate::election::backoff::jitter;
 use crate::election::call::{Answer, Failure, FailureKind, OpId, Pending, VotersChange};
 use crate::election::lease::Lease;
 use crate::election::lock::{LockRead, LockState};
-use crate::election::machine::Core;
+use crate::election::machine::MachineContext;
 use crate::election::machine::leading::{Leading, ending_of};
 use crate::election::machine::member::Next;
 use crate::election::machine::tenure::Tenure;
 use crate::election::machine::times::WATCH_PACE;
 use crate::election::session::SessionId;
-use crate::election::status::Doing;
+use crate::election::status::StoreOperation;
 use crate::election::time::Timestamp;
 
 /// The pause before an acquire is tried again that Consul refuses because of the lock-delay.
@@ -26,7 +26,7 @@ const MAX_DELIVERY: Duration = Duration::from_secs(60);
 impl Standby {
     pub(in crate::election::machine) fn completed(
         &mut self,
-        core: &mut Core,
+        core: &mut MachineContext,
         now: Timestamp,
         op: OpId,
         own: Option<&SessionId>,
@@ -42,11 +42,11 @@ impl Standby {
         let (sent, request) = self.under_way.take()?;
         match request {
             Request::Proof => {
-                core.note(Doing::Reading, &result);
+                core.note(StoreOperation::Reading, &result);
                 self.proven(core, now, sent, own, result)
             }
             Request::Mark { .. } | Request::Free { .. } => {
-                core.note(Doing::Locking, &result);
+                core.note(StoreOperation::Locking, &result);
                 self.view = View::Unknown;
                 self.pause_after(core, now, &result);
                 if result.is_err() && matches!(request, Request::Mark { index: Some(_) }) {
@@ -56,7 +56,7 @@ impl Standby {
                 None
             }
             Request::Acquire { index, voters, .. } => {
-                core.note(Doing::Locking, &result);
+                core.note(StoreOperation::Locking, &result);
                 self.acquired(core, now, sent, index, voters, result)
             }
         }
@@ -64,7 +64,7 @@ impl Standby {
 
     fn proven(
         &mut self,
-        core: &mut Core,
+        core: &mut MachineContext,
         now: Timestamp,
         sent: Pending,
         own: Option<&SessionId>,
@@ -120,7 +120,7 @@ impl Standby {
 
     fn acquired(
         &mut self,
-        core: &mut Core,
+        core: &mut MachineContext,
         now: Timestamp,
         sent: Pending,
         index: u64,
@@ -170,7 +170,7 @@ impl Standby {
     /// address cannot be held on it.
     fn lead(
         &mut self,
-        core: &mut Core,
+        core: &mut MachineContext,
         now: Timestamp,
         sent: Pending,
         taken_at: Option<u64>,
@@ -195,7 +195,12 @@ impl Standby {
         None
     }
 
-    fn pause_after(&mut self, core: &mut Core, now: Timestamp, result: &Result<Answer, Failure>) {
+    fn pause_after(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        result: &Result<Answer, Failure>,
+    ) {
         self.not_before = match result {
             Err(failure) if failure.kind != FailureKind::Changed => {
                 now + self.backoff.next(&mut core.rng)

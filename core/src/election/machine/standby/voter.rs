@@ -5,11 +5,11 @@ use core::time::Duration;
 use super::Standby;
 use crate::election::machine::history::remember;
 use crate::election::machine::times::RECOVERY;
-use crate::election::machine::{CALL_TIMEOUT, Core};
+use crate::election::machine::{CALL_TIMEOUT, MachineContext};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
-impl Core {
+impl MachineContext {
     /// Stops vouching for `leader` if another tenure holds the lock. It also does if nobody has held the lock for
     /// as long as `loyalty`, and another host could lead. Only a new proof decides, so a silent store ends nothing.
     pub(in crate::election::machine) fn review_leader(

@@ -2,7 +2,7 @@
 
 use super::{Standby, View};
 use crate::election::lock::LockState;
-use crate::election::machine::Core;
+use crate::election::machine::MachineContext;
 use crate::election::rules::Rule;
 use crate::election::status::LockDelay;
 use crate::election::time::Timestamp;
@@ -12,7 +12,7 @@ impl Standby {
     /// Returns what we wait for if the lock is free, but a leader that was lost may still act.
     pub(in crate::election::machine) fn lock_delay(
         &self,
-        core: &Core,
+        core: &MachineContext,
         now: Timestamp,
     ) -> Option<LockDelay> {
         if let Some(until) = self.unlisted_until(core).filter(|until| now < *until) {
@@ -37,7 +37,7 @@ impl Standby {
     }
 
     /// Returns until when this host waits for a free lock because it was no voter of the last leader.
-    fn unlisted_until(&self, core: &Core) -> Option<Timestamp> {
+    fn unlisted_until(&self, core: &MachineContext) -> Option<Timestamp> {
         let by_list = match &self.view {
             View::Known(LockState::Abandoned { list, .. }) => {
                 let wait = core.unlisted_wait(*list).zip(self.abandoned);
@@ -55,7 +55,7 @@ impl Standby {
     /// proven, and its lease is no longer than its lock-delay. So the wait counts from the *answer*
     /// of our proof, never from its request. If the leader relied on voters, the wait also counts
     /// from when this host last vouched, or is much longer if this host is none of them.
-    pub(super) fn waited_out(&self, core: &Core, list: Option<ListNumber>) -> Timestamp {
+    pub(super) fn waited_out(&self, core: &MachineContext, list: Option<ListNumber>) -> Timestamp {
         let terms = &core.params.terms;
         if !terms.keeps(Rule::UncleanEndingWaitedOut) {
             return self.not_before;

@@ -88,16 +88,16 @@ fn a_session_is_remembered_before_it_is_asked_for_and_spent_before_its_release()
     assert_eq!(
         bench.notes,
         [
-            Note::Creating { name: name() },
-            Note::Live {
+            SessionRecord::Creating { name: name() },
+            SessionRecord::Live {
                 name: name(),
                 session: session()
             },
-            Note::Spent {
+            SessionRecord::Spent {
                 name: name(),
                 session: session()
             },
-            Note::Nothing,
+            SessionRecord::Nothing,
         ]
     );
 }

@@ -27,7 +27,7 @@ pub(super) struct Bench {
     /// The question who has the address, until a test takes it.
     pub(super) probe: Option<Action>,
     /// The notes that were written, in order.
-    pub(super) notes: Vec<Note>,
+    pub(super) notes: Vec<SessionRecord>,
     /// Whether notes can be written into the runtime directory.
     pub(super) remembers: bool,
 }

@@ -243,7 +243,7 @@ impl Watcher {
                         Some(order.version),
                         "released too early"
                     );
-                    let spent = |note: &Note| matches!(note, Note::Spent { session: id, .. } if id == session);
+                    let spent = |note: &SessionRecord| matches!(note, SessionRecord::Spent { session: id, .. } if id == session);
                     assert!(
                         self.bench.notes.last().is_some_and(spent),
                         "released unremembered"

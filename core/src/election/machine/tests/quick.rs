@@ -4,7 +4,7 @@ use super::vouching::{backed_by, guarded, leading_beside_voters, silence, vouche
 use super::*;
 use crate::election::lease::QUICK_LOCK_DELAY;
 use crate::election::pacing::SETTLE_TIME;
-use crate::election::status::Caution;
+use crate::election::status::LongLeaseReason;
 use crate::election::voters::{ListNumber, VoterKind};
 
 pub(super) fn terms() -> LeaseTerms {
@@ -105,7 +105,7 @@ fn nor_is_it_short_where_the_voters_may_answer_too_late() {
 #[test]
 fn the_status_says_that_a_voter_answers_seldom() {
     let (mut bench, number) = backed_by(terms(), VoterKind::Seldom);
-    assert_eq!(seen(&bench), (D, Some(Caution::SeldomVoter)));
+    assert_eq!(seen(&bench), (D, Some(LongLeaseReason::SeldomVoter)));
     calm(&mut bench, number, ms(500), &[2, 3]);
     assert_eq!(bench.machine.status().caution, None);
 }
@@ -121,7 +121,7 @@ fn calm(bench: &mut Bench, number: ListNumber, time: Duration, hosts: &[u8]) {
     }
 }
 
-fn seen(bench: &Bench) -> (Duration, Option<Caution>) {
+fn seen(bench: &Bench) -> (Duration, Option<LongLeaseReason>) {
     let lock_delay = bench.lease().terms().lock_delay();
     (lock_delay, bench.machine.status().caution)
 }
@@ -131,19 +131,19 @@ fn a_leader_of_many_groups_is_quick_only_after_a_calm_time() {
     let (mut bench, number) = backed_by(terms(), VoterKind::Seldom);
     bench.pacing().settle_time = Some(SETTLE_TIME);
     calm(&mut bench, number, ms(4_000), &[2, 3]);
-    assert_eq!(seen(&bench), (D, Some(Caution::Calming)));
+    assert_eq!(seen(&bench), (D, Some(LongLeaseReason::Calming)));
     // A voter is restarted.
     calm(&mut bench, number, ms(700), &[2]);
     assert_eq!(seen(&bench), (D, None));
     calm(&mut bench, number, ms(4_500), &[2, 3]);
-    assert_eq!(seen(&bench), (D, Some(Caution::Calming)));
+    assert_eq!(seen(&bench), (D, Some(LongLeaseReason::Calming)));
     calm(&mut bench, number, ms(1_000), &[2, 3]);
     assert_eq!(seen(&bench), (QUICK_LOCK_DELAY, None));
 }
 
 #[test]
 fn a_leader_is_not_quick_with_more_hosts_than_its_number_of_groups_allows() {
-    let too_many = (D, Some(Caution::TooManyHosts(2)));
+    let too_many = (D, Some(LongLeaseReason::TooManyHosts(2)));
     for (most, expected) in [(3, (QUICK_LOCK_DELAY, None)), (2, too_many)] {
         let (mut bench, number) = backed_by(terms(), VoterKind::Seldom);
         bench.pacing().most_quick_hosts = most;
@@ -197,10 +197,13 @@ fn a_leader_whose_short_lease_has_run_out_keeps_a_long_one_for_ten_minutes() {
     calm(&mut bench, short, ms(1_000), &[2, 3]);
     assert_eq!(announced(&bench), Some(D));
     // The list in force is still the short one.
-    assert_eq!(seen(&bench), (QUICK_LOCK_DELAY, Some(Caution::Lapsed)));
+    assert_eq!(
+        seen(&bench),
+        (QUICK_LOCK_DELAY, Some(LongLeaseReason::Lapsed))
+    );
     let long = confirm_list(&mut bench, 11);
     calm(&mut bench, long, Duration::from_secs(590), &[2, 3]);
-    assert_eq!(seen(&bench), (D, Some(Caution::Lapsed)));
+    assert_eq!(seen(&bench), (D, Some(LongLeaseReason::Lapsed)));
     calm(&mut bench, long, Duration::from_secs(10), &[2, 3]);
     assert_eq!(seen(&bench), (QUICK_LOCK_DELAY, None));
 }
@@ -239,7 +242,7 @@ fn a_leader_of_many_groups_does_not_skip_the_calm_time_after_a_long_lease_has_ru
     silence(&mut bench, ms(200), &[2, 3]);
     bench.answer_read(guarded(10, "ours", number));
     silence(&mut bench, ms(200), &[2, 3]);
-    assert_eq!(seen(&bench), (D, Some(Caution::Calming)));
+    assert_eq!(seen(&bench), (D, Some(LongLeaseReason::Calming)));
 }
 
 #[test]

@@ -10,7 +10,7 @@ use crate::election::candidate::{Candidate, GroupRead, Secret};
 use crate::election::lock::{LockState, VACANT};
 use crate::election::pacing::Pacing;
 use crate::election::peer::{Message, VoterAnswer};
-use crate::election::status::{Backing, Unbacked};
+use crate::election::status::{NoVotersReason, VoterSupport};
 use crate::election::voters::{
     Host, ListNumber, MachineId, UNLISTED_WAIT, VoterKind, Voters, VotersRead,
 };
@@ -181,7 +181,7 @@ fn a_leader_rides_out_a_silent_store_while_all_its_voters_answer() {
     let (mut bench, _) = backed();
     silence(&mut bench, Duration::from_secs(300), &[2, 3]);
     assert!(bench.leads());
-    let Some(Backing::Voters {
+    let Some(VoterSupport::Voters {
         needed: true,
         hosts,
     }) = bench.machine.status().backing
@@ -301,8 +301,11 @@ fn a_host_that_cannot_vouch_keeps_the_others_from_it() {
     bench.answer_read(held(8, "ours"));
     bench.pass(ms(500));
     assert_eq!(written(&bench), None);
-    let why = Unbacked::CannotVouch("old".to_owned());
-    assert_eq!(bench.machine.status().backing, Some(Backing::Nobody(why)));
+    let why = NoVotersReason::CannotVouch("old".to_owned());
+    assert_eq!(
+        bench.machine.status().backing,
+        Some(VoterSupport::Nobody(why))
+    );
 }
 
 #[test]

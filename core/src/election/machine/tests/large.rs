@@ -10,7 +10,7 @@ use crate::election::peer::Message;
 
 const GIVEN: Message = Message::Given { group: GroupId(1) };
 
-fn crowd() -> Options {
+fn large() -> Options {
     Options {
         peer_interval: Some(ms(100)),
         ..options()
@@ -18,7 +18,7 @@ fn crowd() -> Options {
 }
 
 fn standby(candidates: Vec<Candidate>) -> Bench {
-    Bench::paced_with(Pacing::LARGE, crowd(), candidates)
+    Bench::paced_with(Pacing::LARGE, large(), candidates)
 }
 
 fn registered(mut bench: Bench) -> Bench {
@@ -114,7 +114,7 @@ fn a_standby_that_stops_takes_no_lock_and_waits_for_its_turn_unless_the_store_is
 
 #[test]
 fn one_of_several_that_stops_waits_for_a_slow_store_to_say_whether_it_was_given_the_lock() {
-    let mut bench = registered(Bench::paced_with(Pacing::SEVERAL, crowd(), others()));
+    let mut bench = registered(Bench::paced_with(Pacing::SEVERAL, large(), others()));
     // No leader works with a store that takes longer.
     let slowest = bench.machine.core.params.terms.longest_answer();
     let newest_timeout = |bench: &Bench| *bench.timeouts.values().last().unwrap();
@@ -154,7 +154,7 @@ fn turn_at_the_start(candidates: Vec<Candidate>) -> Duration {
     let mut bench = Bench::paced(
         Pacing::LARGE,
         Params {
-            options: crowd(),
+            options: large(),
             ..params(LeaseTerms::managed(D, T))
         },
     );

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use crate::election::machine::agreement::GIVES_WAY_FOR;
 use crate::election::machine::times::DELAY_AFTER_SETBACK;
-use crate::election::machine::{Core, Params};
+use crate::election::machine::{MachineContext, Params};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
@@ -26,7 +26,7 @@ const MAX_RANK: u32 = 10;
 /// How long it takes until candidates of every rank have asked.
 pub(super) const AFTER_ALL_RANKS: Duration = RANK_PAUSE.saturating_mul(MAX_RANK + 1);
 
-impl Core {
+impl MachineContext {
     /// Returns when it is this host's turn to ask for a lock that may be taken from `free_at` on.
     pub(super) fn turn_at(
         &self,

@@ -16,17 +16,17 @@ pub const AT_ONCE: usize = 32;
 
 /// The turns of all groups of a process. Clones share them.
 #[derive(Clone, Debug)]
-pub struct AddTurns(Arc<Semaphore>);
+pub struct AddPermits(Arc<Semaphore>);
 
-impl Default for AddTurns {
+impl Default for AddPermits {
     fn default() -> Self {
         Self(Arc::new(Semaphore::new(AT_ONCE)))
     }
 }
 
 /// The turn of one group.
-pub(super) struct AddTurn {
-    turns: AddTurns,
+pub(super) struct AddPermit {
+    turns: AddPermits,
     state: State,
     /// Whether the current pass has asked for it.
     is_wanted: bool,
@@ -49,8 +49,8 @@ impl State {
     }
 }
 
-impl AddTurn {
-    pub(super) const fn new(turns: AddTurns) -> Self {
+impl AddPermit {
+    pub(super) const fn new(turns: AddPermits) -> Self {
         Self {
             turns,
             state: State::Idle,
