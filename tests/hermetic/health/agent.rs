@@ -11,7 +11,7 @@ fn show(agent: &Server, node: &str, status: &str) {
     agent.show(200, &format!(r#"{{"web":{check}}}"#));
 }
 
-async fn passing(node: &str, delay: Duration) -> Server {
+fn passing(node: &str, delay: Duration) -> Server {
     let agent = Server::agent(delay);
     show(&agent, node, "passing");
     agent
@@ -29,7 +29,7 @@ async fn a_broken_connection_excuses_a_check_without_output_and_an_error_does_no
         (server::BREAK, Health::Unknown),
         (500, Health::Bad(CRITICAL.to_owned())),
     ] {
-        let agent = passing("n", Duration::ZERO).await;
+        let agent = passing("n", Duration::ZERO);
         let mut host = Host::start(None, Some("web"), &agent);
         host.is_good().await;
         agent.show(trouble, "");
@@ -45,7 +45,7 @@ async fn a_broken_connection_excuses_a_check_without_output_and_an_error_does_no
 
 #[tokio::test]
 async fn a_slow_agent_is_heard() {
-    let agent = passing("n", Duration::from_secs(3)).await;
+    let agent = passing("n", Duration::from_secs(3));
     show(&agent, "n", "critical");
     Host::start(None, Some("web"), &agent)
         .is_bad(CRITICAL)
@@ -54,8 +54,8 @@ async fn a_slow_agent_is_heard() {
 
 #[tokio::test]
 async fn another_endpoint_counts_only_if_it_leads_to_the_same_node() {
-    let own = passing("n", Duration::ZERO).await;
-    let other = passing("m", Duration::ZERO).await;
+    let own = passing("n", Duration::ZERO);
+    let other = passing("m", Duration::ZERO);
     show(&own, "n", "critical");
     let endpoint =
         |server: &Server| Endpoint::Http(format!("http://{}", server.address).parse().unwrap());
