@@ -204,10 +204,14 @@ fn manager(group: &Group) -> Option<(Option<IpAddr>, Duration)> {
 /// Returns two addresses that differ from this one and from each other by a third of the last byte's range, so that no
 /// machine is likely to have all three. A leader may have all virtual IPs, so the next address stands in for one of those.
 pub(crate) fn far_from(address: IpAddr, is_vip: impl Fn(&IpAddr) -> bool) -> [IpAddr; 2] {
-    [85, 170].map(|distance: u8| {
+    let next = |distance: u8, taken: IpAddr| {
         let mut further = (0..=u8::MAX).map(|more| shifted(address, distance.wrapping_add(more)));
-        further.find(|it| !is_vip(it)).unwrap_or(address)
-    })
+        further
+            .find(|it| !is_vip(it) && *it != taken)
+            .unwrap_or(address)
+    };
+    let first = next(85, address);
+    [first, next(170, first)]
 }
 
 fn shifted(address: IpAddr, distance: u8) -> IpAddr {
@@ -237,5 +241,7 @@ mod tests {
         let is_vip = |it: &IpAddr| (at(100)..at(200)).contains(it);
         assert_eq!(far_from(at(100), is_vip), [at(200), at(14)]);
         assert_eq!(far_from(at(190), is_vip), [at(19), at(200)]);
+        let is_vip = |it: &IpAddr| (at(10)..=at(200)).contains(it);
+        assert_eq!(far_from(at(10), is_vip), [at(201), at(202)]);
     }
 }

@@ -70,9 +70,11 @@ impl MachineContext {
     /// Asks for the addresses if that is due.
     pub(super) fn probe(&mut self, now: Timestamp) {
         let (interval, may_probe) = (self.probe_interval(), self.may_probe());
+        let lacks_store = self.lacks_store();
         let own = &mut self.first_leader;
-        if own.asked_at.is_none() && own.due.is_some_and(|due| now > due + interval) {
-            // Nobody knows who would have answered in a time without questions.
+        // Nobody knows who would have answered in a time without questions.
+        let has_paused = own.asked_at.is_none() && own.due.is_some_and(|due| now > due + interval);
+        if has_paused || lacks_store {
             (own.probes, own.silent_since, own.unused_at) = (0, None, None);
         }
         if may_probe && own.due <= Some(now) {
@@ -99,12 +101,16 @@ impl MachineContext {
         }
     }
 
-    /// The other group cannot fail over while the store is silent, so that time must not count.
     fn may_probe(&self) -> bool {
         self.would_lead_first()
             && self.may_lead()
             && self.first_leader.asked_at.is_none()
-            && !self.troubles.contains_key(&StoreOperation::Renewing)
+            && !self.lacks_store()
+    }
+
+    /// The other group cannot fail over while the store is silent, so that time must not count.
+    fn lacks_store(&self) -> bool {
+        self.troubles.contains_key(&StoreOperation::Renewing)
     }
 
     /// Once the other group is known to be there, its slowest failover counts. The longer it has been there, the less likely
@@ -114,7 +120,7 @@ impl MachineContext {
             Some((first, last)) => {
                 self.failover_time(None) + last.since(first).min(self.params.terms.unlisted_wait())
             }
-            None => self.failover_time(self.params.options.liveness_ttl),
+            None => self.failover_time(self.liveness_ttl()),
         }
     }
 
@@ -126,6 +132,6 @@ impl MachineContext {
     }
 
     fn probe_interval(&self) -> Duration {
-        self.failover_time(self.params.options.liveness_ttl) / (PROBES - 1)
+        self.failover_time(self.liveness_ttl()) / (PROBES - 1)
     }
 }

@@ -94,6 +94,35 @@ fn a_time_without_the_store_is_no_silence() {
 }
 
 #[test]
+fn an_outage_between_two_questions_begins_the_silence_anew() {
+    let mut bench = first();
+    assert!(!asks_within(&mut bench, 5_000, false));
+    bench.answer("RenewSession", Err(failure(FailureKind::Unavailable)));
+    assert!(!asks_within(&mut bench, 4_000, false));
+    bench.answer("RenewSession", Ok(Answer::Done));
+    assert!(!asks_within(&mut bench, 6_900, false));
+    assert!(asks_within(&mut bench, 200, false));
+}
+
+#[test]
+fn a_liveness_check_that_the_store_refuses_shortens_no_wait() {
+    let mut params = params(LeaseTerms::managed(D, T));
+    (params.options.probes, params.options.liveness_ttl) = (true, Some(D));
+    let mut bench = Bench::of(params);
+    bench.off();
+    bench.answer_read(left(5, VACANT, None));
+    bench.answer("RegisterLivenessCheck", Err(failure(FailureKind::Denied)));
+    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("ours"))));
+    bench.answer_read(left(5, VACANT, None));
+    bench.pass(ms(10));
+    while bench.asks("Read") {
+        bench.answer_read(left(5, VACANT, None));
+    }
+    assert!(!asks_within(&mut bench, 23_900, false));
+    assert!(asks_within(&mut bench, 12_000, false));
+}
+
+#[test]
 fn nobody_is_asked_after_any_trace_of_a_leader() {
     let mut deleted = seeing(held(4, "theirs"));
     deleted.answer("Watch {", Ok(Answer::Lock(left(5, VACANT, None))));
