@@ -156,6 +156,8 @@ impl UnmarkedAddress {
 impl Drop for UnmarkedAddress {
     fn drop(&mut self) {
         if self.own.is_none() && !self.is_added && self.state.send_replace(None).is_some() {
+            // A write that has begun would bring the record back.
+            let _writer = lock(&self.writer);
             self.file.remove();
         }
     }
@@ -163,4 +165,38 @@ impl Drop for UnmarkedAddress {
 
 fn is_single(address: &Address) -> bool {
     address.is(vip_netlink::Vip::host(address.address))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::runtime::RuntimeDirectory;
+
+    #[test]
+    fn a_write_that_has_begun_leaves_no_record_behind_a_group_that_ends() {
+        let directory = tempfile::tempdir().unwrap();
+        let directory = RuntimeDirectory::of(directory.path().to_str());
+        let ip = "192.0.2.1".parse().unwrap();
+        let file = AddressFile::of(&directory, "key", ip);
+        let (state, writer) = watch::channel(Some(State::Ours(None)));
+        let writer = Arc::new(Mutex::new(writer));
+        let address = UnmarkedAddress {
+            file: file.clone(),
+            evidence: None,
+            is_added: false,
+            own: None,
+            state,
+            writer: Arc::clone(&writer),
+        };
+        let writing = lock(&writer);
+        let ending = std::thread::spawn(move || drop(address));
+        std::thread::sleep(Duration::from_millis(50));
+        let record = AddressRecord::now("eth0", ip).unwrap();
+        file.write(&record).unwrap();
+        drop(writing);
+        ending.join().unwrap();
+        assert_eq!(file.read(), None);
+    }
 }
