@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use vip_core::election::lock::VACANT;
+
 use super::{Agent, Cluster, Error, Host, Key};
 use crate::time::{Timeout, until};
 
@@ -38,6 +40,25 @@ impl Cluster {
         let left = limit.saturating_sub(start.elapsed());
         until("one host to lead and all others to stand by", left, || {
             self.settled()
+        })
+    }
+
+    /// Releases a new lock once all hosts wait for it, which spares a test the wait of a key's first leader. The
+    /// write checks the index, so it never frees a lock that somebody has had.
+    pub(super) fn skip_first_wait(&self, limit: Duration) -> Result<(), Timeout> {
+        if !self.elects || self.groups.len() > 1 {
+            return Ok(());
+        }
+        let agent = self.hosts[0].agent();
+        until("all hosts to wait for the lock", limit, || {
+            let lock = agent.key(self.key()).map_err(said)?.ok_or("no lock")?;
+            if lock.value.as_deref() != Some(VACANT) {
+                return Ok(());
+            }
+            self.ready()?;
+            let (flags, index) = (lock.flags, lock.modify_index);
+            let path = format!("/v1/kv/{}?flags={flags}&cas={index}", self.key());
+            agent.put(&path, "").map(drop).map_err(said)
         })
     }
 

@@ -45,6 +45,7 @@ impl Setup {
         let mut cluster = self.start().map_err(|error| Failure::at_start(&error))?;
         let stalls = Stalls::watch().map_err(|error| Failure::at_start(&error))?;
         let result = catch_unwind(AssertUnwindSafe(|| {
+            cluster.skip_first_wait(SETTLE_LIMIT)?;
             let leader = cluster.settle(SETTLE_LIMIT)?;
             test(&mut cluster, &leader)
         }));
