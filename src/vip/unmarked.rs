@@ -131,9 +131,11 @@ impl UnmarkedAddress {
         spawn_blocking(move || {
             let writer = lock(&writer);
             let state = *writer.borrow();
-            let Some(State::Ours(created)) = state else {
-                file.remove();
-                return;
+            let created = match state {
+                Some(State::Ours(created)) => created,
+                Some(State::NotOurs) => return file.remove(),
+                // The group has ended, and the record may be that of its next start.
+                None => return,
             };
             let written = AddressRecord::now(&interface, address).and_then(|mut record| {
                 record.created = created;
@@ -171,32 +173,58 @@ fn is_single(address: &Address) -> bool {
 mod tests {
     use std::time::Duration;
 
+    use vip_core::vip::announce::Announcing;
+
     use super::*;
     use crate::runtime::RuntimeDirectory;
+
+    /// Returns an address that has a record and is not up, and that record.
+    fn absent(directory: &tempfile::TempDir) -> (UnmarkedAddress, Vip, AddressRecord) {
+        let address = "192.0.2.1".parse().unwrap();
+        let vip = Vip {
+            address,
+            prefix: 24,
+            interface: "eth0".to_owned(),
+            label: None,
+            announcing: Announcing::of(address),
+        };
+        let directory = RuntimeDirectory::of(directory.path().to_str());
+        let unmarked = UnmarkedAddress::new(AddressFile::of(&directory, "key", address), &vip);
+        unmarked.state.send_replace(Some(State::Ours(None)));
+        (unmarked, vip, AddressRecord::now("eth0", address).unwrap())
+    }
 
     #[test]
     fn a_write_that_has_begun_leaves_no_record_behind_a_group_that_ends() {
         let directory = tempfile::tempdir().unwrap();
-        let directory = RuntimeDirectory::of(directory.path().to_str());
-        let ip = "192.0.2.1".parse().unwrap();
-        let file = AddressFile::of(&directory, "key", ip);
-        let (state, writer) = watch::channel(Some(State::Ours(None)));
-        let writer = Arc::new(Mutex::new(writer));
-        let address = UnmarkedAddress {
-            file: file.clone(),
-            evidence: None,
-            is_added: false,
-            own: None,
-            state,
-            writer: Arc::clone(&writer),
-        };
+        let (address, _, record) = absent(&directory);
+        let (file, writer) = (address.file.clone(), Arc::clone(&address.writer));
         let writing = lock(&writer);
         let ending = std::thread::spawn(move || drop(address));
         std::thread::sleep(Duration::from_millis(50));
-        let record = AddressRecord::now("eth0", ip).unwrap();
         file.write(&record).unwrap();
         drop(writing);
         ending.join().unwrap();
         assert_eq!(file.read(), None);
+    }
+
+    #[test]
+    fn a_write_that_has_not_begun_leaves_the_record_of_the_next_start_alone() {
+        let directory = tempfile::tempdir().unwrap();
+        let (address, vip, record) = absent(&directory);
+        let file = address.file.clone();
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .max_blocking_threads(1)
+            .build()
+            .unwrap();
+        let _inside = runtime.enter();
+        let (go_on, held_up) = std::sync::mpsc::channel::<()>();
+        spawn_blocking(move || held_up.recv());
+        address.write(&vip);
+        drop(address);
+        file.write(&record).unwrap();
+        drop(go_on);
+        runtime.block_on(spawn_blocking(|| ())).unwrap();
+        assert_eq!(file.read(), Some(record));
     }
 }
