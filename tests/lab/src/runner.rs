@@ -16,7 +16,7 @@ use crate::{chain, sandbox};
 
 /// How many sandboxes run at once if neither `--test-threads` nor the environment variable sets a
 /// number. The tests depend on order and real time, and each may use more than one core.
-const AT_ONCE: usize = 3;
+const AT_ONCE: usize = 4;
 
 /// The environment variable that sets how many sandboxes run at once.
 const VARIABLE: &str = "VIP_LAB_SANDBOXES";
