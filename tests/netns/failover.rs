@@ -169,7 +169,10 @@ fn routed(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
     set_address(cluster, leader, "add")?;
     refused(cluster, other, &FORCE, "still answers, on another machine")?;
     set_address(cluster, leader, "del")?;
-    forced(cluster, other).map(drop)
+    // Either host may lead. An address on loopback is not announced, so the client may not find it for a minute.
+    let (is_done, said) = run(cluster, other, &FORCE)?;
+    assert!(is_done && said.contains("leads now"), "{said}");
+    Ok(())
 }
 
 fn gateway(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
