@@ -116,8 +116,8 @@ pub struct Flags {
     #[arg(long, value_name = "DURATION", help_heading = "Election")]
     pub ttl: Option<String>,
 
-    /// How long all hosts wait after a leader is lost, up to 60s [default: 3s with --manage-vip, and
-    /// 0.5s while other hosts vouch for the leader; without it, vip-manager's interval plus 1s]
+    /// How long a leader may be silent before another host takes over, up to 60s [default: 850ms with
+    /// --manage-vip, and 3s while no other host vouches for the leader; without it, vip-manager's interval plus 1s]
     #[arg(long, value_name = "DURATION", help_heading = "Election")]
     pub lock_delay: Option<String>,
 

@@ -3,5 +3,6 @@
 //! Nothing else in this workspace uses them. `tests/released/paths.rs` lists them all.
 
 pub mod doctor_group;
+pub(crate) mod limits;
 pub(crate) mod moved;
 pub(crate) mod renamed;

@@ -56,12 +56,14 @@ use self::report::Findings;
 pub use self::report::{Fault, Problem, Problems, Report, Warning, WarningKind};
 pub use self::scale::{
     LongTimes, MANY_GROUPS, MOST_GROUPS, MOST_PROMPT_GROUPS, MOST_VOUCHING_GROUPS,
-    most_quick_hosts, quick_limit,
 };
-pub(crate) use self::short_lease::ShortLeaseObstacle;
+pub(crate) use self::session::LEAST_WITHOUT_VOTERS;
+pub(crate) use self::short_lease::{FenceNeed, ShortLeaseObstacle};
 pub(crate) use self::texts::Texts;
 pub use self::usable::load_usable;
 use crate::cli::Cli;
+#[doc(hidden)]
+pub use crate::compat::limits::{most_quick_hosts, quick_limit};
 #[doc(hidden)]
 pub use crate::compat::renamed::config::*;
 
@@ -164,7 +166,9 @@ pub struct Session {
     pub ttl: Duration,
     /// The lock-delay: at most 60 s, and at least 1 s with [`Config::manage_vip`].
     pub lock_delay: Duration,
-    /// Whether somebody has chosen the lock-delay. If not, it may be shorter for a while.
+    /// The lock-delay while the list of voters is direct: the chosen one, also if that is below 1 s.
+    pub direct_lock_delay: Duration,
+    /// Whether somebody has chosen the lock-delay.
     pub chose_lock_delay: bool,
     /// Whether somebody has set the TTL.
     pub chose_ttl: bool,

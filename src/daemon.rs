@@ -52,7 +52,7 @@ use self::store::AccessError;
 use self::supervisor::FailurePolicy;
 use self::threads::WorkerThreads;
 pub use self::threads::set_up_heap;
-use crate::config::{Config, KernelLease};
+use crate::config::{Config, FenceNeed, KernelLease, WarningKind};
 use crate::health;
 use crate::logging::{Logging, code};
 use crate::peers::own;
@@ -114,6 +114,11 @@ pub enum Error {
          it out, or write auto"
     )]
     Unmarked,
+    /// The lock-delay is below 1 s, and the kernel cannot mute an address, for this reason.
+    #[error(
+        "a --lock-delay below 1s needs a kernel that can mute an address, but {0}; write 1s or more, or leave it out"
+    )]
+    NoFence(String),
     /// A group's trigger key is not a lock: something else uses it. Everything else was released in
     /// order.
     #[error("{0}")]
@@ -194,6 +199,13 @@ async fn supervise(
         true => Some(Arc::new(open_kernel(&config, addresses.as_ref())?)),
         false => None,
     };
+    if let Some(why) = kernel.as_ref().and_then(|it| it.no_fence.borrow().clone()) {
+        match FenceNeed::of(&config) {
+            FenceNeed::Required => return Err(Error::NoFence(why)),
+            FenceNeed::Advised => warn!("lock-delay {}", WarningKind::KernelTooLate),
+            FenceNeed::Optional => {}
+        }
+    }
     let clients = kernel.as_ref().and_then(|kernel| kernel.clients.clone());
     let peer_network = PeerNetwork::open(&config, store.clone(), kernel.as_ref()).await;
     if let Some(delivering) = peer_network.deliver() {

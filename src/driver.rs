@@ -19,7 +19,7 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use vip_base::clock::Clock;
 use vip_core::election::health::Health;
-use vip_core::election::machine::{DeadlineReason, Event, Machine, Params};
+use vip_core::election::machine::{Action, DeadlineReason, Event, Machine, Params};
 use vip_core::election::pacing::Pacing;
 use vip_core::election::status::{Outcome, Phase, Status};
 use vip_core::election::target::{VipOrder, VipReport};
@@ -151,6 +151,14 @@ struct Driver<S, C, M, O> {
     turn: Option<HandoverPermit>,
 }
 
+/// What a step of the machine has led to.
+#[derive(PartialEq, Eq)]
+enum Effect {
+    /// No request, and no other order for the address.
+    OnlyDatagrams,
+    More,
+}
+
 /// The permit to give up the lock.
 enum HandoverPermit {
     /// It stays in the queue while other events come.
@@ -204,7 +212,9 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             let event = self.next_event(wake_at.map(|(at, _)| at)).await;
             // The machine learns of a promise in its name before it decides anything.
             if self.runner.peers.take_proxy_back() {
-                self.machine.has_vouched(self.clock.now());
+                let at = self.runner.peers.vouched_at();
+                self.machine
+                    .has_vouched(at.unwrap_or_else(|| self.clock.now()));
             }
             if is_reported && self.runner.peers.has_listened_since(asleep_at) {
                 self.machine.was_running(self.clock.now());
@@ -307,6 +317,8 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             false
         });
         let Some(event) = event else { return };
+        let leads = matches!(self.snapshot_tx.borrow().status.phase, Phase::Leading(_));
+        let is_beat = leads && matches!(event, Event::DeadlineReached | Event::Vouched(_));
         let status_delay = if matches!(event, Event::Heard { .. }) {
             self.pacing.heard_status_delay
         } else if matches!(event, Event::Vouched(_)) {
@@ -314,7 +326,11 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         } else {
             Duration::ZERO
         };
-        self.step(now, event);
+        // Most turns of a leader only send a heartbeat, or wait for the other voters' answers.
+        let status_delay = match self.step(now, event) == Effect::OnlyDatagrams && is_beat {
+            true => self.pacing.heard_status_delay,
+            false => status_delay,
+        };
         if !status_delay.is_zero() && now < self.published_at + status_delay {
             return;
         }
@@ -338,8 +354,9 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
 
     /// Passes an event to the machine, and carries out what it wants, also of the address. It also gets the
     /// results of calls that need no request.
-    fn step(&mut self, now: Timestamp, event: Event) {
+    fn step(&mut self, now: Timestamp, event: Event) -> Effect {
         let actions = self.machine.step(now, event);
+        let mut is_quiet = actions.iter().all(|it| matches!(it, Action::Send { .. }));
         self.runner.carry_out(actions);
         for _ in 0..KNOWN_AT_ONCE {
             let Some((op, result)) = self.runner.known.pop_front() else {
@@ -351,8 +368,11 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         self.runner.write_note();
         // This comes last, so that a heartbeat is sent before the address is prolonged.
         if let (Some(link), Some(order)) = (&self.link, self.machine.vip_order()) {
-            link.orders
+            is_quiet &= !link
+                .orders
                 .send_if_modified(|last| std::mem::replace(last, order) != order);
+        } else {
+            is_quiet = false;
         }
         if self.machine.wants_turn() {
             let turns = &self.turns;
@@ -361,6 +381,10 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             });
         } else if !self.machine.uses_turn() {
             self.turn = None;
+        }
+        match is_quiet {
+            true => Effect::OnlyDatagrams,
+            false => Effect::More,
         }
     }
 

@@ -70,6 +70,11 @@ pub trait Peers: Send {
         false
     }
 
+    /// Returns when that was last done, if it is known.
+    fn vouched_at(&self) -> Option<Timestamp> {
+        None
+    }
+
     /// Says from now on, whenever the group vouches, that the leader cannot count on every answer.
     fn give_notice(&mut self) {}
 
@@ -128,6 +133,10 @@ impl<P: Peers> Peers for Option<P> {
 
     fn take_proxy_back(&mut self) -> bool {
         self.as_mut().is_some_and(Peers::take_proxy_back)
+    }
+
+    fn vouched_at(&self) -> Option<Timestamp> {
+        self.as_ref()?.vouched_at()
     }
 
     fn give_notice(&mut self) {

@@ -105,14 +105,17 @@ pub struct GroupReport {
     /// Why no host vouches for this leader.
     #[serde(default)]
     pub no_voters: Option<String>,
+    /// The candidates that do not answer this leader's heartbeats, or the leader that this standby does not hear.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub silent_hosts: Vec<String>,
     /// Since when this leader stands on the word of its voters, because Consul is silent.
     #[serde(default)]
     pub on_voters_since: Option<String>,
-    /// How long the other hosts wait before one of them takes over from this leader, once they have
-    /// noticed that it is dead, in milliseconds. `None` on a standby, and without `--manage-vip`.
+    /// How long the other hosts wait before one of them takes over from this leader, in milliseconds. `None` on a
+    /// standby, and without `--manage-vip`.
     #[serde(default)]
     pub lock_delay_ms: Option<u64>,
-    /// Why they do not wait for half a second only. On a standby: why the kernel would not let them, if
+    /// Why that wait begins only when they have noticed its death. On a standby: why the kernel would make it so, if
     /// it led.
     #[serde(default)]
     pub not_quick: Option<String>,

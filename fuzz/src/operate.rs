@@ -59,6 +59,7 @@ fn look(agent: &Agent, daemon: &[u8]) {
             ttl: Duration::from_secs(10),
             lock_delay: Duration::from_secs(1),
             chose_lock_delay: false,
+            direct_lock_delay: Duration::from_secs(3),
             chose_ttl: false,
             check_id: Some(CHECK.to_owned()),
         },

@@ -33,9 +33,6 @@ const LAST_LIST: Duration = Duration::from_millis(5);
 /// and would otherwise look for the address here.
 const END: Duration = Duration::from_millis(200);
 
-/// After this time, a host that is cut off from Consul assumes that another host leads.
-const CUT_OFF: Duration = Duration::from_secs(10);
-
 /// From how many holders lists are accepted at a time.
 const HOLDERS: usize = 3;
 
@@ -218,14 +215,12 @@ impl Address {
         }
     }
 
-    /// Returns from when on connections that are left on this host are to be ended. This is so if
-    /// another host leads (`replaced`), or if it is not known who leads (`cut_off`). If nobody
-    /// leads, the connections may continue here.
-    pub(super) fn end_at(&self, replaced: bool, cut_off: bool) -> Option<Timestamp> {
-        match (self.stage, replaced, cut_off) {
-            (Stage::Left { at, listed: true }, true, _) => Some(at + END),
-            (Stage::Left { at, listed: true }, false, true) => Some(at + CUT_OFF),
-            (Stage::Left { .. } | Stage::Away | Stage::Here, _, _) => None,
+    /// Returns from when on connections that are left on this host are to be ended, if another host leads (`replaced`).
+    /// Until that is known, they may continue here.
+    pub(super) fn end_at(&self, replaced: bool) -> Option<Timestamp> {
+        match self.stage {
+            Stage::Left { at, listed: true } if replaced => Some(at + END),
+            Stage::Left { .. } | Stage::Away | Stage::Here => None,
         }
     }
 

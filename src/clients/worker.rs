@@ -13,7 +13,6 @@ use std::time::Duration;
 use tracing::{debug, info, warn};
 use vip_base::clock;
 use vip_base::error_chain::Chain;
-use vip_core::election::call::FailureKind;
 use vip_core::election::time::Timestamp;
 use vip_netlink::{Connections, Error, Netlink, Resets, Tables};
 
@@ -234,10 +233,7 @@ impl Worker {
         if !last.is_empty() {
             self.list(clock::now(), &last);
         }
-        let ends = |place: &ListedAddress| {
-            let replaced = place.group.snapshot.borrow().replaced;
-            place.address.end_at(replaced, false)
-        };
+        let ends = ListedAddress::end_at;
         if let Some(last) = self.addresses.values().filter_map(ends).max() {
             thread::sleep(last.since(clock::now()));
             let replaced = self.due(ends, last);
@@ -443,10 +439,7 @@ impl Worker {
 
 impl ListedAddress {
     fn end_at(&self) -> Option<Timestamp> {
-        let snapshot = self.group.snapshot.borrow();
-        let trouble = snapshot.status.trouble.as_ref();
-        let cut_off = trouble.is_some_and(|trouble| trouble.kind == FailureKind::Unavailable);
-        self.address.end_at(snapshot.replaced, cut_off)
+        self.address.end_at(self.group.snapshot.borrow().replaced)
     }
 
     /// Sends the other hosts the list of clients that are connected to the address. Takes and

@@ -86,7 +86,8 @@ impl Group {
             session:
                 Session {
                     ttl,
-                    lock_delay,
+                    lock_delay: _,
+                    direct_lock_delay: _,
                     chose_lock_delay,
                     // To write the default down is not worth a new session.
                     chose_ttl: _,
@@ -102,9 +103,9 @@ impl Group {
         changes.compare("trigger-value", options::ELECTION, &from, &to);
         changes.value(&options::ADDRESSES, &all(vips), &all(&next.vips));
         changes.time(&options::TTL, Some(*ttl), Some(next.session.ttl));
-        let (from, to) = (Some(*lock_delay), Some(next.session.lock_delay));
+        let [from, to] = [self, next].map(|it| Some(it.session.shown_lock_delay()));
         changes.time(&options::LOCK_DELAY, from, to);
-        if *lock_delay == next.session.lock_delay {
+        if from == to {
             let (from, to) = (*chose_lock_delay, next.session.chose_lock_delay);
             let said = |is_chosen| if is_chosen { "set" } else { "not set" };
             changes.value(&options::LOCK_DELAY, &Some(said(from)), &Some(said(to)));

@@ -16,7 +16,7 @@ pub enum ParseError {
     NoUnit {
         /// The number as written.
         number: String,
-        /// Its value in milliseconds, if seconds were meant.
+        /// The milliseconds that were probably meant.
         milliseconds: u128,
     },
     /// A part without a number, or a unit that Go does not know.
@@ -60,7 +60,12 @@ pub fn parse(text: &str) -> Result<Duration, ParseError> {
         .all(|byte| byte == b'.' || byte.is_ascii_digit())
     {
         let seconds = parse(&format!("{text}s"))?;
-        let (number, milliseconds) = (text.to_owned(), seconds.as_millis());
+        // Who writes 850 means milliseconds.
+        let milliseconds = match seconds.as_secs() {
+            whole @ 100.. => whole.into(),
+            _ => seconds.as_millis(),
+        };
+        let number = text.to_owned();
         return Err(ParseError::NoUnit {
             number,
             milliseconds,

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use url::Host;
-use vip_core::election::lease::{self, MAX_LOCK_DELAY, STRICT_LOCK_DELAY};
+use vip_core::election::lease::{self, MAX_LOCK_DELAY};
 
 use super::duration::Go;
 use super::group::Draft;
@@ -19,7 +19,7 @@ use super::process::Process;
 use super::report::{Fault, Findings, WarningKind};
 use super::resolver::Time;
 use super::scale::{LongTimes, MANY_GROUPS, MANY_IPV6_ADDRESSES};
-use super::session::SessionOptions;
+use super::session::{LEAST_WITHOUT_VOTERS, SessionOptions};
 use super::{KernelLease, Probe, ProbeTarget};
 
 // Consul's limits: <https://developer.hashicorp.com/consul/api-docs/session>.
@@ -29,8 +29,8 @@ const MAX_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 /// With a shorter TTL, a busy agent or host would be mistaken for a dead daemon.
 const MIN_LIVENESS_TTL: Duration = Duration::from_secs(1);
 
-/// The shortest lock-delay with which a lease can be confirmed again before it ends.
-const MIN_LOCK_DELAY_MANAGED: Duration = Duration::from_secs(1);
+/// The shortest lock-delay into which enough of the default heartbeats fit.
+const MIN_LOCK_DELAY_MANAGED: Duration = Duration::from_millis(250);
 
 /// The highest number of folders without a warning. Each folder needs two blocking queries, and an
 /// agent accepts 200 of those.
@@ -105,38 +105,34 @@ fn check_terms(process: &Process, terms: &SessionOptions, findings: &mut Finding
         findings.problem(TTL.name, &shown(ttl), Fault::Ttl);
     }
     if let Some(lock_delay) = &terms.lock_delay {
-        check_lock_delay(lock_delay, process.manages(), findings);
+        check_lock_delay(lock_delay, process, findings);
     }
     check_liveness(process, terms, findings);
 }
 
-fn check_lock_delay(lock_delay: &Sourced<Time>, manage_vip: bool, findings: &mut Findings) {
-    let value = lock_delay.value.duration;
+fn check_lock_delay(lock_delay: &Sourced<Time>, process: &Process, findings: &mut Findings) {
+    let (value, manage_vip) = (lock_delay.value.duration, process.manages());
+    let least = match process.kernel_lease.as_ref().map(|lease| lease.value) {
+        Some(KernelLease::Off) => LEAST_WITHOUT_VOTERS,
+        Some(KernelLease::Auto) | None => MIN_LOCK_DELAY_MANAGED,
+    };
     if value > MAX_LOCK_DELAY {
         findings.problem(LOCK_DELAY.name, &shown(lock_delay), Fault::LockDelay);
-    } else if manage_vip && value < MIN_LOCK_DELAY_MANAGED {
+    } else if manage_vip && value < least {
         findings.problem(
             LOCK_DELAY.name,
             &shown(lock_delay),
             Fault::LockDelayBelowLease,
         );
-    } else if manage_vip && value < STRICT_LOCK_DELAY {
-        findings.warning(
-            LOCK_DELAY.name,
-            &shown(lock_delay),
-            WarningKind::KernelTooLate,
-        );
     }
 }
 
 fn check_liveness(process: &Process, terms: &SessionOptions, findings: &mut Findings) {
-    let (Some(liveness), Some(ttl), Some(lock_delay)) =
-        (&terms.liveness_ttl, &terms.ttl, &terms.lock_delay)
-    else {
+    let (Some(liveness), Some(session)) = (&terms.liveness_ttl, terms.session()) else {
         return;
     };
     let value = liveness.value.duration;
-    let (ttl, lock_delay) = (ttl.value.duration, lock_delay.value.duration);
+    let (ttl, lock_delay) = (session.ttl, session.lock_delay);
     let lease = process.kernel_lease.as_ref().map(|lease| lease.value);
     let by_kernel = process.manages() && lease == Some(KernelLease::Auto);
     let least = lease::LeaseTerms::managed(lock_delay, ttl).least_liveness_ttl();

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use vip_core::election::pacing::{Pacing, SETTLE_TIME};
+use vip_core::election::pacing::Pacing;
 use vip_core::sharing::OPERATIONS;
 
 use super::{Config, Group, Session};
@@ -31,18 +31,8 @@ pub const MANY_GROUPS: usize = 2_000;
 /// The highest number of IPv6 addresses without a warning.
 pub(super) const MANY_IPV6_ADDRESSES: usize = 500;
 
-/// The highest product of groups and hosts at which a leader is quick. After each change of a leader or its voters, every
-/// host reads the entries of all hosts in all groups. More can keep voters and store busy for as long as a short lease lasts.
-const MOST_QUICK_ENTRIES: usize = 500;
-
 /// How many groups confirm at the same instant. The proof of a new leader waits behind their requests.
 const CONFIRMS_AT_ONCE: usize = 4 * OPERATIONS;
-
-/// How many lists of voters are written in one transaction. Each takes four operations.
-const LISTS_AT_ONCE: usize = OPERATIONS / 4;
-
-/// Few groups have so many hosts.
-const MANY_HOSTS: usize = 50;
 
 /// The times for more than so many groups, or more than so many IPv6 addresses. The longest come first.
 const STEPS: [(usize, usize, LongTimes); 3] = [
@@ -73,23 +63,7 @@ fn pacing(groups: usize, may_be_several: bool) -> Pacing {
     Pacing {
         confirm_slots: u32::try_from(slots).unwrap_or(u32::MAX).max(1),
         vouches: groups <= MOST_VOUCHING_GROUPS,
-        most_quick_hosts: most_quick_hosts(groups),
-        settle_time: (groups > LISTS_AT_ONCE).then_some(SETTLE_TIME),
         ..usual
-    }
-}
-
-/// Returns how many hosts a group may have for a leader to be quick, in a process with so many groups.
-pub fn most_quick_hosts(groups: usize) -> usize {
-    MOST_QUICK_ENTRIES / groups.max(1)
-}
-
-/// Returns beyond what a process with so many groups is not quick, unless that is far off.
-pub fn quick_limit(groups: usize) -> Option<String> {
-    let hosts = most_quick_hosts(groups);
-    match groups > MOST_PROMPT_GROUPS {
-        true => Some(format!("{MOST_PROMPT_GROUPS} groups")),
-        false => (hosts < MANY_HOSTS).then(|| format!("{hosts} hosts in a group")),
     }
 }
 
@@ -158,18 +132,9 @@ mod tests {
             (0..=MOST_GROUPS).find(|groups| applies(pacing(*groups, true)))
         };
         assert_eq!(first(|it| it.shares_heartbeats), Some(0));
-        assert_eq!(first(|it| it.settle_time.is_some()), Some(17));
         assert_eq!(first(|it| !it.allows_short_lease), Some(101));
         assert_eq!(first(|it| it.confirm_slots == 2), Some(257));
         assert_eq!(first(|it| !it.vouches), Some(2001));
         assert!(!pacing(1, false).shares_heartbeats);
-    }
-
-    #[test]
-    fn the_limit_of_quick_leaders_is_named_where_it_is_near() {
-        let limits = [0, 10, 11, 100, 101].map(|groups| quick_limit(groups).unwrap_or_default());
-        let near = ["45 hosts in a group", "5 hosts in a group", "100 groups"];
-        assert_eq!(limits[..2], ["", ""]);
-        assert_eq!(limits[2..], near);
     }
 }

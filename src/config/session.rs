@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use vip_core::election::lease::MAX_LOCK_DELAY;
+use vip_core::election::lease::{DIRECT_LOCK_DELAY, MAX_LOCK_DELAY};
 
 use super::describe::Lines;
 use super::duration::Go;
@@ -38,10 +38,22 @@ const DEFAULT_TTL: Duration = Duration::from_secs(10);
 const LOCK_DELAY_BEYOND_INTERVAL: Duration = Duration::from_secs(1);
 /// Long enough for the kernel's own expiry of the address to be in time without the daemon.
 const LOCK_DELAY_MANAGED: Duration = Duration::from_secs(3);
+/// The shortest lock-delay with which Consul alone can confirm a lease again before it ends.
+pub(crate) const LEAST_WITHOUT_VOTERS: Duration = Duration::from_secs(1);
 const DEFAULT_LIVENESS_TTL: Duration = Duration::from_secs(3);
 const PRIORITIES: std::ops::RangeInclusive<i32> = -1000..=1000;
 const DEFAULT_PREEMPT_DELAY: Duration = Duration::from_secs(60);
 const MAX_PREEMPT_DELAY: Duration = Duration::from_secs(24 * 60 * 60);
+
+impl Session {
+    /// Returns the lock-delay as one would write it: the chosen one, or the default.
+    pub(super) fn shown_lock_delay(&self) -> Duration {
+        match self.chose_lock_delay || self.lock_delay == LOCK_DELAY_MANAGED {
+            true => self.direct_lock_delay,
+            false => self.lock_delay,
+        }
+    }
+}
 
 impl SessionOptions {
     /// Reads the options from the flags, which apply to all groups, and from the file of this
@@ -102,10 +114,20 @@ impl SessionOptions {
     /// Returns the options of the Consul session, or `None` if a problem was reported.
     pub(super) fn session(&self) -> Option<Session> {
         let check_id = self.check_id.as_ref();
+        let written = self.lock_delay.as_ref()?;
+        let (lock_delay, is_chosen) = (written.value.duration, written.origin != Origin::Default);
+        let is_managed = self.removal_time.is_none();
         Some(Session {
             ttl: self.ttl.as_ref()?.value.duration,
-            lock_delay: self.lock_delay.as_ref()?.value.duration,
-            chose_lock_delay: self.lock_delay.as_ref()?.origin != Origin::Default,
+            lock_delay: match is_managed && lock_delay < LEAST_WITHOUT_VOTERS {
+                true => LOCK_DELAY_MANAGED,
+                false => lock_delay,
+            },
+            direct_lock_delay: match is_chosen || !is_managed {
+                true => lock_delay,
+                false => DIRECT_LOCK_DELAY,
+            },
+            chose_lock_delay: is_chosen,
             chose_ttl: self.ttl.as_ref()?.origin != Origin::Default,
             check_id: check_id.map(|check_id| check_id.value.clone()),
         })
@@ -156,7 +178,11 @@ impl SessionOptions {
             }
             for (name, written, time) in [
                 (TTL.name, &self.ttl, session.ttl),
-                (LOCK_DELAY.name, &self.lock_delay, session.lock_delay),
+                (
+                    LOCK_DELAY.name,
+                    &self.lock_delay,
+                    session.shown_lock_delay(),
+                ),
                 (
                     LIVENESS_TTL.name,
                     &self.liveness_ttl,

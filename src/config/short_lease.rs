@@ -1,18 +1,15 @@
-//! Pure: which setting keeps the leaders of a group from shortening their lease.
+//! Pure: which setting keeps the leaders of a group from writing direct lists, and which needs a fence.
 
-use std::time::Duration;
+use vip_core::election::lease::{LEAST_BEATS, LONGEST_DIRECT_LOCK_DELAY, STRICT_LOCK_DELAY};
 
 use super::{Config, Group, KernelLease};
-
-/// Voters answer once for each heartbeat. With a longer interval, a short lease would end between two answers.
-const LONGEST_INTERVAL: Duration = Duration::from_millis(300);
 
 /// A setting that rules a short lease out, whatever the kernel can do and the other hosts say.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ShortLeaseObstacle {
     NoKernelLease,
     TooManyGroups,
-    ChosenLockDelay,
+    LongLockDelay,
     RareHeartbeats,
 }
 
@@ -24,15 +21,45 @@ impl ShortLeaseObstacle {
             Some(Self::NoKernelLease)
         } else if !pacing_allows {
             Some(Self::TooManyGroups)
-        } else if group.session.chose_lock_delay {
-            Some(Self::ChosenLockDelay)
+        } else if group.session.direct_lock_delay > LONGEST_DIRECT_LOCK_DELAY {
+            Some(Self::LongLockDelay)
         } else if config
             .peers
-            .is_some_and(|it| it.interval > LONGEST_INTERVAL)
+            .is_some_and(|it| it.interval * LEAST_BEATS > group.session.direct_lock_delay)
         {
             Some(Self::RareHeartbeats)
         } else {
             None
         }
+    }
+}
+
+/// How much the lock-delays of a process depend on a kernel that can mute an address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum FenceNeed {
+    /// Without it, a failover only takes longer.
+    Optional,
+    /// Without it, the kernel may remove the address too late.
+    Advised,
+    /// Without it, the lock-delay cannot be kept to.
+    Required,
+}
+
+impl FenceNeed {
+    pub(crate) fn of(config: &Config) -> Self {
+        let of_group = |group: &Group| {
+            let session = &group.session;
+            if config.address_options.is_witness {
+                Self::Optional
+            } else if session.chose_lock_delay && session.direct_lock_delay < session.lock_delay {
+                Self::Required
+            } else if session.lock_delay < STRICT_LOCK_DELAY {
+                Self::Advised
+            } else {
+                Self::Optional
+            }
+        };
+        let needs = config.groups.iter().map(|group| of_group(group));
+        needs.max().unwrap_or(Self::Optional)
     }
 }

@@ -17,7 +17,7 @@ use super::addresses::GroupAddresses;
 use super::group_runtime::GroupRuntime;
 use super::host::HostLocks;
 use super::peer_network::PeerNetwork;
-use super::plan::{GroupPlan, Host, Scale, session_terms};
+use super::plan::{GroupPlan, Host, Scale, released_session_terms, session_terms};
 use super::reservations::{AddressReservation, AddressReservations};
 use super::store::StoreConnection;
 use super::{Error, setup};
@@ -123,13 +123,13 @@ impl ProcessContext {
             value = group.trigger_value,
             check_id = session.check_id,
             ttl = ?session.ttl,
-            lock_delay = ?session.lock_delay,
+            lock_delay = ?terms.direct().lock_delay(),
             manage_vip = self.config.manage_vip,
             "taking part in the election"
         );
         let memory = match last {
             Some(_) => Some(SessionWriter {
-                file: self.session_file(group)?,
+                file: self.session_file(group, session_terms(&self.config, group))?,
                 disk: self.disk.clone(),
             }),
             None => None,
@@ -180,10 +180,10 @@ impl ProcessContext {
         plan: GroupPlan,
         last: &LastRecord,
     ) -> Result<(GroupPlan, PreviousSession), Error> {
-        let before = self.session_file(&plan.group)?.judge(last);
+        let before = self.judge(&plan.group, last)?;
         if matches!(before, PreviousSession::Leftover { .. }) {
             for group in plan.possible_times() {
-                let before = self.session_file(&group)?.judge(last);
+                let before = self.judge(&group, last)?;
                 if matches!(before, PreviousSession::Adoptable { .. }) {
                     return Ok((plan.with_times(self.host(), group), before));
                 }
@@ -200,8 +200,16 @@ impl ProcessContext {
         }
     }
 
-    fn session_file(&self, group: &Group) -> Result<SessionFile, Error> {
-        let terms = session_terms(&self.config, group);
+    /// Returns what a record means to this group, whichever version has written it.
+    fn judge(&self, group: &Group, last: &LastRecord) -> Result<PreviousSession, Error> {
+        let by = |terms| Ok::<_, Error>(self.session_file(group, terms)?.judge(last));
+        match by(session_terms(&self.config, group))? {
+            PreviousSession::Leftover { .. } => by(released_session_terms(&self.config, group)),
+            before @ (PreviousSession::Nothing | PreviousSession::Adoptable { .. }) => Ok(before),
+        }
+    }
+
+    fn session_file(&self, group: &Group, terms: String) -> Result<SessionFile, Error> {
         SessionFile::of(&self.directory, group.name(), &group.trigger_value, terms)
             .map_err(setup("the record of the session"))
     }

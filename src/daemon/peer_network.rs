@@ -1,5 +1,5 @@
 //! Wires up the socket for messages between hosts, and follows the address at which the others
-//! reach this one. If there is no socket, the daemon goes on without it: only the time until a lost
+//! reach this one. While the port cannot be had, the daemon goes on without it: only the time until a lost
 //! host is noticed depends on it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,7 +54,7 @@ pub(super) struct PeerNetwork {
 
 /// The address at which other hosts reach this one.
 struct OwnContact {
-    listen: Option<SocketAddr>,
+    socket: Option<PeerSocket>,
     /// `None` beside vip-manager, which then manages the address. The route to Consul then
     /// determines this host's own address.
     managed: Option<(Arc<Netlink>, Arc<Reach>)>,
@@ -82,19 +82,16 @@ impl PeerNetwork {
         store: StoreConnection,
         kernel: Option<&Arc<SharedKernel>>,
     ) -> Self {
-        let socket = match config.peers {
-            None => None,
-            Some(peers) => PeerSocket::bind(peers.listen)
-                .await
-                .inspect_err(|error| {
-                    warn!(
-                        error = %Chain(error),
-                        "hosts cannot hear one another here, going on without: a host that is lost is \
-                         replaced when consul has noticed; free the port or set --peer-listen, then restart"
-                    );
-                })
-                .ok(),
-        };
+        let socket = config.peers.map(|peers| PeerSocket::unbound(peers.listen));
+        if let Some(socket) = &socket
+            && let Err(error) = socket.try_to_bind().await
+        {
+            warn!(
+                error = %Chain(&error),
+                "hosts cannot hear one another here, going on without: a host that is lost is \
+                 replaced when consul has noticed; free the port, which is tried again every second, or set --peer-listen"
+            );
+        }
         let socket = socket.map(
             |socket| match kernel.map(|kernel| Arc::clone(&kernel.netlink)) {
                 Some(netlink) => socket.with_carriers(move |address| {
@@ -129,7 +126,7 @@ impl PeerNetwork {
                 });
         Self {
             own: Arc::new(OwnContact {
-                listen: socket.as_ref().map(PeerSocket::listen),
+                socket: socket.clone(),
                 managed,
                 vips: Mutex::default(),
                 store,
@@ -206,7 +203,7 @@ impl PeerNetwork {
         lock(&self.own.published).push(Arc::downgrade(&published));
         self.own.look_for(&[Arc::clone(&published)]).await;
         let contact = published.contact.subscribe();
-        if contact.borrow().is_none() {
+        if contact.borrow().is_none() && socket.bound_to().is_some() {
             info!(
                 group = name,
                 "this host has no address that others could reach it by, and is not heard by them until it has one; \
@@ -276,7 +273,9 @@ impl OwnContact {
 
     /// Updates the address that these groups publish.
     async fn look_for(&self, groups: &[Arc<Published>]) {
-        let Some(listen) = self.listen else { return };
+        let Some(listen) = self.socket.as_ref().and_then(PeerSocket::bound_to) else {
+            return;
+        };
         let mut interfaces = BTreeMap::new();
         let mut sources = None;
         for group in groups {
@@ -288,7 +287,13 @@ impl OwnContact {
                     }
                     let own = interfaces.get(&vip.interface).map(Vec::as_slice);
                     let own = own.unwrap_or_default();
-                    contact::on_interface(listen, vip.address, &lock(&self.vips), own)
+                    let vips = Arc::clone(&lock(&self.vips));
+                    // An interface without an address of its own: the hosts reach each other where they reach the store.
+                    contact::on_interface(listen, vip.address, &vips, own).or_else(|| {
+                        let sources = sources.get_or_insert_with(|| own::sources(&self.towards()));
+                        sources.retain(|source| !vips.contains(source));
+                        contact::on_route(listen, sources)
+                    })
                 }
                 (_, _) => {
                     let sources = sources.get_or_insert_with(|| own::sources(&self.towards()));
@@ -367,6 +372,10 @@ impl Peers for GroupPeers {
 
     fn take_proxy_back(&mut self) -> bool {
         self.inbox.take_proxy_back()
+    }
+
+    fn vouched_at(&self) -> Option<Timestamp> {
+        self.inbox.vouched_at()
     }
 
     fn give_notice(&mut self) {

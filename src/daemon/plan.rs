@@ -122,7 +122,9 @@ impl GroupPlan {
         let terms = match (host.has_fence, machine.is_some() && obstacle.is_none()) {
             (false, _) => usual,
             (true, false) => usual.with_fence(),
-            (true, true) => usual.with_fence().with_quick_lock_delay(),
+            (true, true) => usual
+                .with_fence()
+                .with_direct_lock_delay(group.session.direct_lock_delay),
         };
         let is_bound = config.check_mode == CheckMode::Session;
         let bound_check = group.session.check_id.clone().filter(|_| is_bound);
@@ -165,11 +167,23 @@ fn addresses_id(group: &Group) -> Option<AddressesId> {
 
 /// Returns what a session was created for, as text. The next process adopts the session only if its
 /// own text is the same. If not, the address that belonged to the session is removed, or expires,
-/// while the old lock-delay runs. A change to this text therefore makes an upgrade cost a failover.
+/// while the old lock-delay runs.
+///
+/// A version that does not know direct lists would lead on a read, so it must find another text than its own.
 pub(super) fn session_terms(config: &Config, group: &Group) -> String {
+    let released = released_session_terms(config, group);
+    match config.manage_vip {
+        true => released + " direct-lists",
+        false => released,
+    }
+}
+
+/// Returns that text as released versions write it. Their sessions are adopted, or an upgrade would cost a failover.
+pub(super) fn released_session_terms(config: &Config, group: &Group) -> String {
     let Session {
         ttl,
         lock_delay,
+        direct_lock_delay: _,
         chose_lock_delay: _,
         chose_ttl: _,
         check_id,
@@ -234,6 +248,27 @@ mod tests {
     }
 
     #[test]
+    fn a_kernel_without_a_fence_refuses_less_than_a_second_and_is_warned_of_below_two_and_a_half() {
+        use crate::config::FenceNeed::{self, Advised, Optional, Required};
+        let need = |option| {
+            FenceNeed::of(&config_with(&format!(
+                "ip: 10.77.0.100, netmask: 24, vip-elector: {{{option}}}"
+            )))
+        };
+        let options = [
+            "ttl: 10s",
+            "lock-delay: 999ms",
+            "lock-delay: 1s",
+            "lock-delay: 2499ms",
+            "lock-delay: 2.5s",
+        ];
+        assert_eq!(
+            options.map(need),
+            [Optional, Required, Advised, Advised, Optional]
+        );
+    }
+
+    #[test]
     fn many_groups_lose_the_short_lease_first_and_then_their_voters() {
         let config = config_with("ip: 10.77.0.100, netmask: 24");
         let features = |groups| {
@@ -250,7 +285,13 @@ mod tests {
         let config = config_with("ip: 10.77.0.100, netmask: 24");
         let sample = include_str!("../../tests/released/live.session");
         let sample: serde_json::Value = serde_json::from_str(sample).unwrap();
-        assert_eq!(session_terms(&config, &config.groups[0]), sample["terms"]);
+        let group = &config.groups[0];
+        assert_eq!(released_session_terms(&config, group), sample["terms"]);
+        assert_ne!(
+            session_terms(&config, group),
+            sample["terms"],
+            "and not back"
+        );
     }
 
     #[test]
@@ -261,7 +302,7 @@ mod tests {
             ));
             plan(&config, 1).obstacle.is_none()
         };
-        assert_eq!(["300ms", "500ms"].map(is_quick), [true, false]);
+        assert_eq!(["170ms", "171ms"].map(is_quick), [true, false]);
     }
 
     #[test]

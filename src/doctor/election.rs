@@ -9,6 +9,7 @@ use super::consul::GIVE_TOKEN;
 use super::report::Findings;
 use crate::operate::{bring_back, lost_leader, seconds, way_out};
 use crate::status::mistakes::{IF_MISMATCHED, IF_OCCUPIED};
+use crate::status::takeover::OPEN_THE_PORT;
 use crate::status::{GroupReport, Role, twin_words};
 
 /// What the store contains about the group.
@@ -302,18 +303,31 @@ fn judge_vouching(facts: &Facts, candidates: &[Candidate], findings: &mut Findin
     let hosts = candidates.iter().chain(&facts.members);
     let mut others = hosts.filter(|it| it.value != facts.value);
     if let Some(other) = others.clone().find(|it| !it.vouches) {
+        // A host that only lacks its port keeps no other one from vouching.
+        let cost = match facts.lock_state().and_then(LockState::list) {
+            Some(_) => "the leader has one voter less",
+            None => COST,
+        };
         findings.warning(
             "vouching",
-            format!("{} cannot vouch for the leader: {COST}", other.value),
+            format!("{} cannot vouch for the leader: {cost}", other.value),
             "upgrade it, and take --vouch=off and --peer-watch=off from it; if its log says that hosts cannot hear one another \
-             there, another program has the port: set --peer-listen to a free one",
+             there, another program has the port: free it, or set --peer-listen to another one",
         );
     } else if let Some(leader) = facts.unheard_leader() {
         findings.warning(
             "vouching",
             format!("no other host vouches for {leader}: {COST}, and is replaced later if it dies"),
-            "let UDP of --peer-listen through between the hosts, both ways; vip-elector status on the leader's host says more",
+            format!("{OPEN_THE_PORT}; vip-elector status on the leader's host says more"),
         );
+    } else if let Some(daemon) = facts
+        .daemon
+        .as_ref()
+        .filter(|it| !it.silent_hosts.is_empty())
+    {
+        let hosts = daemon.silent_hosts.join(", ");
+        let what = format!("this host hears no heartbeats or answers from {hosts}");
+        findings.warning("vouching", what, OPEN_THE_PORT);
     } else if others.next().is_some() {
         let what = "the hosts can vouch for the leader when consul falls silent";
         findings.ok("vouching", what);

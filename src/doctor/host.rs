@@ -259,7 +259,7 @@ fn judge_heartbeats(facts: &Facts, findings: &mut Findings) {
         Some(true) if runs && facts.daemon_has_port == Some(false) => findings.warning(
             "heartbeats",
             format!("another program has UDP {listen}, and not the daemon: a lost host is replaced later"),
-            "free the port (ss -ulnp shows who has it), or set --peer-listen to a free one, then restart the daemon",
+            "free the port (ss -ulnp shows who has it), or set --peer-listen to a free one and restart the daemon",
         ),
         Some(true) if may_run => findings.unknown(
             "heartbeats",
@@ -281,8 +281,7 @@ fn judge_heartbeats(facts: &Facts, findings: &mut Findings) {
 }
 
 fn judge_takeover(facts: &Facts, findings: &mut Findings) {
-    const COST: &str =
-        "after a leader has died, the others wait for the whole lock-delay, not for 0.5 s";
+    const COST: &str = "the others first have to notice a leader's death, and then wait for the lock-delay (3 s by default)";
     let lacks_capabilities =
         !matches!(&facts.missing_capabilities, Ok(missing) if missing.is_empty());
     match &facts.takeover {

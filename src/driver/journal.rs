@@ -170,13 +170,21 @@ fn log_takeover(group: &str, before: &Status, after: &Status) {
         );
     }
     if let Some((leader, silence)) = &after.deposed {
+        let done = match matches!(after.phase, Phase::Leading(_)) {
+            true => {
+                "for the lock-delay, its lock was taken; if that host is well, raise --lock-delay"
+            }
+            false => {
+                "and no other candidate hears it, its session was ended; if that host is well, let \
+                      UDP of --peer-listen through between the hosts"
+            }
+        };
         warn!(
             group,
             leader = leader.value,
             session = %leader.session,
             silent_ms = millis(*silence),
-            "the leader is silent and no other candidate hears it, its session was ended; if that host is well, let \
-             UDP of --peer-listen through between the hosts"
+            "the leader is silent {done}"
         );
     }
 }

@@ -92,6 +92,7 @@ pub fn survey(group: &str, own: &str, check_id: Option<&str>, seen: GroupData) -
             .map(|request| request.to.clone().unwrap_or_default()),
         voters,
         lock_delay_ms: lock_delay.and_then(|delay| delay.as_millis().try_into().ok()),
+        is_direct: list.is_some_and(|list| list.is_direct),
         leader,
         hosts,
         members: members.map(|member| member.value.clone()).collect(),

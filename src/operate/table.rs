@@ -9,6 +9,7 @@ use super::text::{named, one_line, seconds, sentence};
 use super::view::{GroupView, HostRole, HostView, Lock, Survey};
 use crate::cli::style::Colour;
 use crate::status::problems::KEEP_RUNNING;
+use crate::status::takeover::OPEN_THE_PORT;
 use crate::status::{GroupReport, RefusedReload, Role as Own, Transition};
 
 /// How many of a daemon's latest transitions are shown.
@@ -85,9 +86,14 @@ fn standing_elsewhere(view: &GroupView) -> String {
         (Some(leader), voters) => {
             let has_next = view.candidates().next().is_some();
             let after = view.lock_delay_ms.filter(|_| has_next).map(|delay| {
+                let when = if view.is_direct {
+                    "later"
+                } else {
+                    "after that is noticed"
+                };
                 format!(
-                    "  if {leader} dies, another host takes over {} after that is noticed\n",
-                    seconds(delay)
+                    "  if {leader} dies, another host takes over {} {when}\n",
+                    lock_delay(delay)
                 )
             });
             format!(
@@ -101,7 +107,25 @@ fn standing_elsewhere(view: &GroupView) -> String {
 
 /// Returns what follows if Consul is silent while this host leads, or if this host dies.
 fn standing(daemon: &GroupReport) -> String {
-    standing_without_consul(daemon) + &takeover(daemon)
+    standing_without_consul(daemon) + &takeover(daemon) + &silent_hosts(daemon)
+}
+
+fn silent_hosts(daemon: &GroupReport) -> String {
+    match daemon.silent_hosts.as_slice() {
+        [] => String::new(),
+        hosts => format!(
+            "  this host hears no heartbeats or answers from {}: {OPEN_THE_PORT}\n",
+            named(hosts)
+        ),
+    }
+}
+
+/// Shows hundredths of a second only where a lock-delay has them.
+fn lock_delay(millis: u64) -> String {
+    match millis % 100 / 10 {
+        0 => seconds(millis),
+        _ => format!("{}.{:02} s", millis / 1000, millis % 1000 / 10),
+    }
 }
 
 /// Returns how soon another host takes over from this one, and why not sooner.
@@ -117,7 +141,10 @@ fn takeover(daemon: &GroupReport) -> String {
             )
         }
         (Some(delay), why) => {
-            let why = why.map(|why| format!(", not 0.5 s: {why}"));
+            let when = match why {
+                Some(why) => format!("after that is noticed: {why}"),
+                None => "later".to_owned(),
+            };
             let election = match daemon.beside_raft_leader {
                 true => {
                     "  if consul's raft leader dies with it, which runs here, too, consul first elects another one, \
@@ -126,9 +153,8 @@ fn takeover(daemon: &GroupReport) -> String {
                 false => "",
             };
             format!(
-                "  if this host dies, another one takes over {} after that is noticed{}\n{election}",
-                seconds(delay),
-                why.unwrap_or_default()
+                "  if this host dies, another one takes over {} {when}\n{election}",
+                lock_delay(delay)
             )
         }
     }

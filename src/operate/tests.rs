@@ -149,6 +149,7 @@ pub(super) fn daemon(value: &str, role: Own, why: Option<&str>) -> GroupReport {
         on_voters_since: None,
         lock_delay_ms: None,
         not_quick: None,
+        silent_hosts: Vec::new(),
         beside_raft_leader: false,
         leader: Some("web1".to_owned()),
         hosts: Vec::new(),
@@ -287,6 +288,7 @@ fn a_leader_that_goes_on_without_a_session_leads() {
     };
     let voters = Voters {
         number,
+        is_direct: false,
         unlisted_wait: Duration::from_secs(600),
         lock_delay: Duration::from_secs(3),
         hosts: vec![host("web1"), host("web2")],
@@ -496,6 +498,7 @@ fn the_leader_itself_says_since_when_it_leads_a_group() {
     let hosts = Vec::new();
     let voters = Voters {
         number,
+        is_direct: false,
         unlisted_wait: Duration::from_secs(600),
         lock_delay: Duration::from_secs(3),
         hosts,

@@ -37,10 +37,12 @@ pub struct GroupView {
     /// The hosts that vouch for the leader, so that it keeps the address while Consul is silent.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub voters: Vec<String>,
-    /// How long these hosts wait before one of them takes over from the leader, once they have noticed
-    /// that it is dead, in milliseconds.
+    /// How long these hosts wait before one of them takes over from the leader, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lock_delay_ms: Option<u64>,
+    /// Whether that wait begins with the leader's death, and not when they have noticed it.
+    #[serde(rename = "direct", skip_serializing_if = "std::ops::Not::not")]
+    pub is_direct: bool,
     /// The hosts of the group, sorted by trigger value.
     pub hosts: Vec<HostView>,
     /// The hosts that are no candidates, and can vouch all the same.

@@ -36,7 +36,7 @@ mod vouching;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::fd::AsRawFd;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -45,7 +45,7 @@ use nix::sys::socket::{SockaddrStorage, sendto, setsockopt};
 use thiserror::Error;
 use tokio::net::UdpSocket;
 use tokio::time::sleep;
-use tracing::trace;
+use tracing::{info, trace};
 use vip_base::clock;
 use vip_base::lock::lock;
 use vip_core::election::candidate::{Contact, Secret};
@@ -83,6 +83,9 @@ const REMEMBERED: Duration = Duration::from_secs(5);
 /// The pause after a failed read, and the longest wait before heartbeats are checked again.
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// The pause before a port is tried again that could not be had.
+const BIND_PAUSE: Duration = Duration::from_secs(1);
+
 /// The socket could not be opened.
 #[derive(Debug, Error)]
 #[error("listening for other hosts on udp {listen}")]
@@ -117,8 +120,9 @@ impl fmt::Debug for Lists {
 /// The socket, and the inboxes that it fills. Clones share both.
 #[derive(Clone, Debug)]
 pub struct PeerSocket {
-    socket: Arc<UdpSocket>,
-    listen: SocketAddr,
+    /// The socket and its address, once it is open.
+    bound: Arc<OnceLock<(UdpSocket, SocketAddr)>>,
+    wanted: SocketAddr,
     inboxes: Arc<Mutex<BTreeMap<SecretId, SharedInboxes>>>,
     repeats: Arc<Mutex<BTreeMap<Route, Repeat>>>,
     /// The questions that were sent recently.
@@ -198,6 +202,17 @@ impl PeerSocket {
     ///
     /// When the address does not belong to this host, or the port is taken.
     pub async fn bind(listen: SocketAddr) -> Result<Self, BindError> {
+        let socket = Self::unbound(listen);
+        socket.try_to_bind().await?;
+        Ok(socket)
+    }
+
+    /// Opens the socket of [`unbound`](Self::unbound), unless it is open.
+    pub(crate) async fn try_to_bind(&self) -> Result<&UdpSocket, BindError> {
+        if let Some((socket, _)) = self.bound.get() {
+            return Ok(socket);
+        }
+        let listen = self.wanted;
         let bound = match UdpSocket::bind(listen).await {
             Err(error) if has_no_ipv6(&error) && listen.ip().is_unspecified() => {
                 UdpSocket::bind((Ipv4Addr::UNSPECIFIED, listen.port())).await
@@ -212,9 +227,15 @@ impl PeerSocket {
         // Before the socket was writable once, an attempt to send would fail without asking the
         // kernel.
         socket.writable().await.map_err(failed)?;
-        Ok(Self {
-            listen: socket.local_addr().map_err(failed)?,
-            socket: Arc::new(socket),
+        let address = socket.local_addr().map_err(failed)?;
+        Ok(&self.bound.get_or_init(|| (socket, address)).0)
+    }
+
+    /// Returns a socket that loses all datagrams until it is open. [`deliver`](Self::deliver) keeps trying to open it.
+    pub(crate) fn unbound(listen: SocketAddr) -> Self {
+        Self {
+            wanted: listen,
+            bound: Arc::default(),
             inboxes: Arc::default(),
             repeats: Arc::default(),
             questions: Arc::default(),
@@ -226,7 +247,7 @@ impl PeerSocket {
             reading: Arc::default(),
             carriers: None,
             lists: None,
-        })
+        }
     }
 
     /// Sends nothing to an address while there is no carrier towards it.
@@ -250,8 +271,13 @@ impl PeerSocket {
 
     /// Returns the address that it listens on, with the port that the kernel chose if 0 was
     /// requested.
-    pub const fn listen(&self) -> SocketAddr {
-        self.listen
+    pub fn listen(&self) -> SocketAddr {
+        self.bound_to().unwrap_or(self.wanted)
+    }
+
+    /// The same, or `None` while the socket is not open.
+    pub(crate) fn bound_to(&self) -> Option<SocketAddr> {
+        self.bound.get().map(|(_, address)| *address)
     }
 
     /// Returns the counters, which continue to be updated.
@@ -309,6 +335,16 @@ impl PeerSocket {
 
     /// Fills the inboxes and repeats heartbeats, for as long as it is polled.
     pub async fn deliver(self) {
+        let was_open = self.bound_to().is_some();
+        let socket = loop {
+            match self.try_to_bind().await {
+                Ok(socket) => break socket,
+                Err(_) => sleep(BIND_PAUSE).await,
+            }
+        };
+        if !was_open {
+            info!(listen = %self.listen(), "the port is free now, and hosts can hear one another");
+        }
         // One byte more than the longest datagram, so that a longer one is recognised.
         let mut bytes = [0; list::LONGEST + 1];
         loop {
@@ -322,23 +358,25 @@ impl PeerSocket {
             let wait = self.repeat(now);
             let wait = silence.map_or(wait, |at| wait.min(at.since(now)));
             let readable = tokio::select! {
-                readable = self.socket.readable() => readable,
+                readable = socket.readable() => readable,
                 () = sleep(wait) => continue,
             };
-            match readable.and_then(|()| self.take_turn(&mut bytes)) {
+            match readable.and_then(|()| self.take_turn(socket, &mut bytes)) {
                 Err(error) if error.kind() != io::ErrorKind::WouldBlock => {
                     trace!(%error, "nothing can be heard from other hosts");
                     sleep(PAUSE).await;
                 }
-                Ok(()) | Err(_) => tokio::task::yield_now().await,
+                // Everything was read, so the next wait lets other tasks run.
+                Err(_) => {}
+                Ok(()) => tokio::task::yield_now().await,
             }
         }
     }
 
     /// Reads some of the datagrams that have arrived.
-    fn take_turn(&self, bytes: &mut [u8]) -> io::Result<()> {
+    fn take_turn(&self, socket: &UdpSocket, bytes: &mut [u8]) -> io::Result<()> {
         for _ in 0..TURN {
-            let (length, from) = self.socket.try_recv_from(bytes)?;
+            let (length, from) = socket.try_recv_from(bytes)?;
             self.dispatch(&bytes[..length], from);
         }
         Ok(())
@@ -446,13 +484,14 @@ impl PeerSocket {
 
     fn send(&self, to: SocketAddr, bytes: &[u8]) {
         let there = self.carriers.as_ref();
-        if !there.is_none_or(|Carriers(there)| there(to.ip())) {
+        let has_carrier = there.is_none_or(|Carriers(there)| there(to.ip()));
+        let Some((socket, listen)) = self.bound.get().filter(|_| has_carrier) else {
             return count(&self.counts.unsent, 1);
-        }
-        let address = as_seen_from(self.listen.is_ipv6(), to);
+        };
+        let address = as_seen_from(listen.is_ipv6(), to);
         let flags = self.confirms.take_flags(to.ip());
         match sendto(
-            self.socket.as_raw_fd(),
+            socket.as_raw_fd(),
             bytes,
             &SockaddrStorage::from(address),
             flags,

@@ -219,7 +219,7 @@ impl Timed {
             | Call::Change(Change::MarkAbandoned { .. })
             | Call::Change(Change::SetVoters { .. })
             | Call::Change(Change::Free { .. })
-            | Call::Change(Change::Acquire { .. })
+            | Call::Change(Change::Acquire { .. } | Change::TakeOver { .. })
             | Call::Change(Change::Restore(_) | Change::Vacate(_))
             | Call::Change(Change::Release { .. })
             | Call::Change(Change::HandOver { .. })

@@ -80,8 +80,6 @@ pub struct Snapshot {
     /// Whether the kernel has confirmed that at least one of the addresses is up and was added by
     /// us.
     pub held: bool,
-    /// Whether the kernel has said that it mutes the addresses when the lease ends.
-    is_fenced: bool,
     /// Whether another host has got the lock since this host last led.
     pub replaced: bool,
     /// The latest changes of the role, newest last.
@@ -135,7 +133,6 @@ impl Snapshot {
             ready: Arc::default(),
             sight: ObservedHosts::default(),
             held: false,
-            is_fenced: false,
             replaced: false,
             transitions: VecDeque::new(),
             counters: Counters::default(),
@@ -174,7 +171,6 @@ impl Snapshot {
         self.candidates = None;
         self.ready = Arc::default();
         self.held = false;
-        self.is_fenced = false;
         if std::mem::replace(&mut self.role, role) != role {
             self.since = at;
         }
@@ -187,10 +183,7 @@ impl Snapshot {
         self.loop_ran_at = now;
         match event {
             Some(Event::Completed { result, .. }) => return self.hear_answer(result),
-            Some(Event::Vip(VipReport {
-                held, is_fenced, ..
-            })) => {
-                self.is_fenced = *is_fenced;
+            Some(Event::Vip(VipReport { held, .. })) => {
                 let moved = std::mem::replace(&mut self.held, *held) != *held;
                 return EventSummary {
                     moved,
@@ -356,7 +349,7 @@ impl Snapshot {
         let About {
             terms, obstacles, ..
         } = &self.about;
-        takeover::of(terms, obstacles, &self.status, self.is_fenced)
+        takeover::of(terms, obstacles, &self.status)
     }
 
     /// Returns the lease while this host leads.

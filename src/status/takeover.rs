@@ -6,12 +6,16 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use vip_core::election::lease::{LeaseTerms, QUICK_LOCK_DELAY};
+use vip_core::election::lease::LeaseTerms;
 use vip_core::election::status::{LongLeaseReason, Phase, Status, VoterSupport};
 
-use crate::config::{Config, Group, ShortLeaseObstacle, quick_limit};
+use crate::config::{Config, Group, ShortLeaseObstacle};
 
-/// What may keep the leaders of a group on this host from being quick.
+/// What to do if hosts that reach the store do not answer one another.
+pub(crate) const OPEN_THE_PORT: &str =
+    "let UDP 8547, or the port of --peer-listen, through between the hosts, both ways";
+
+/// What may keep the leaders of a group on this host from writing direct lists.
 #[derive(Clone, Debug)]
 pub struct Obstacles {
     /// A setting that does.
@@ -42,7 +46,7 @@ impl Default for Obstacles {
     }
 }
 
-/// Returns the setting that keeps the leaders of a group from being quick, whatever the kernel can do
+/// Returns the setting that keeps the leaders of a group from writing direct lists, whatever the kernel can do
 /// and the other hosts say. `has_too_many_groups` says whether the pacing rules that out.
 pub fn setting(config: &Config, group: &Group, has_too_many_groups: bool) -> Option<&'static str> {
     ShortLeaseObstacle::of(config, group, !has_too_many_groups).map(name_setting)
@@ -55,73 +59,54 @@ pub(crate) const fn name_setting(obstacle: ShortLeaseObstacle) -> &'static str {
         ShortLeaseObstacle::TooManyGroups => {
             "this process had more than 100 groups when the group began; with fewer, a restart ends that"
         }
-        ShortLeaseObstacle::ChosenLockDelay => "--lock-delay is set",
-        ShortLeaseObstacle::RareHeartbeats => "--peer-interval is longer than 300ms",
+        ShortLeaseObstacle::LongLockDelay => "--lock-delay is longer than 2s",
+        ShortLeaseObstacle::RareHeartbeats => {
+            "--peer-interval is longer than a fifth of the lock-delay"
+        }
     }
 }
 
-/// Says for `check-config` whether leaders shorten their lock-delay. `None` if no address is managed.
+/// Says for `check-config` how soon a dead leader is replaced. `None` if no address is managed.
 pub fn outlook(config: &Config) -> Option<String> {
     if !config.manage_vip || config.groups.is_empty() {
         return None;
     }
     let obstacle = |group: &Arc<Group>| match config.vouches() {
-        true => setting(config, group, false),
+        true => setting(config, group, !config.pacing().allows_short_lease),
         false => Some("the hosts do not vouch for one another"),
     };
     let obstacles: Option<Vec<_>> = config.groups.iter().map(obstacle).collect();
-    let shortened =
-        "a default lock-delay is shortened to 0.5 s while other hosts vouch for the leader";
-    let limit = quick_limit(config.groups.len());
-    Some(match (obstacles.as_deref(), limit) {
-        (Some([why, ..]), _) => format!("the lock-delay is never shortened to 0.5 s: {why}"),
-        (_, Some(limit)) => format!("{shortened}, but not with more than {limit}"),
-        (_, None) => shortened.to_owned(),
+    Some(match obstacles.as_deref() {
+        Some([why, ..]) => {
+ let wait = config.groups.iter().map(|it| it.session.lock_delay).max().unwrap_or_default();
+ format!("the other hosts first notice a leader's death, and then wait for {wait:?}: {why}") },
+        _ => "a dead leader is replaced after the lock-delay (by default 0.85 s) while other hosts vouch for it".to_owned(),
     })
 }
 
 /// How soon another host takes over from a leader that has died.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Takeover {
-    /// How long the other hosts wait once they have noticed it.
+    /// How long the other hosts wait: under a direct list from the leader's death, otherwise once they have noticed it.
     pub(super) lock_delay: Duration,
-    /// Why they do not wait for [`QUICK_LOCK_DELAY`] only.
+    /// Why the list is not direct.
     pub(super) not_quick: Option<String>,
 }
 
 /// Returns how soon another host takes over from this one. `None` if this host does not lead, or does
-/// not manage the address. `terms` are those of the group, and `is_fenced` says whether the kernel has
-/// said that it mutes the address in time.
-pub(super) fn of(
-    terms: &LeaseTerms,
-    obstacles: &Obstacles,
-    status: &Status,
-    is_fenced: bool,
-) -> Option<Takeover> {
-    let Phase::Leading(lease) = &status.phase else {
-        return None;
-    };
-    if !terms.is_managed() {
+/// not manage the address. `terms` are those of the group.
+pub(super) fn of(terms: &LeaseTerms, obstacles: &Obstacles, status: &Status) -> Option<Takeover> {
+    if !matches!(status.phase, Phase::Leading(_)) || !terms.is_managed() {
         return None;
     }
-    // A leader shortens its lease before it lets the others wait for no longer.
-    let is_short = lease.terms().lock_delay() < terms.lock_delay();
-    let not_quick = obstacles.first().or_else(|| {
-        let why = match (&status.backing, status.caution) {
-            (Some(VoterSupport::Nobody(_)) | None, _) => "nobody vouches for it",
-            (_, Some(caution)) => return Some(explain(caution)),
-            _ if !is_short => {
-                "consul or a host that vouches answers late, or the only such host runs its raft leader"
-            }
-            _ if !is_fenced => "it has just begun to lead",
-            _ => return None,
-        };
-        Some(why.to_owned())
+    let not_quick = obstacles.first().or_else(|| match &status.backing {
+        Some(VoterSupport::Nobody(_)) | None => Some("nobody vouches for it".to_owned()),
+        Some(VoterSupport::Voters { .. }) => status.caution.map(explain),
     });
     Some(Takeover {
         lock_delay: match not_quick {
             Some(_) => terms.lock_delay(),
-            None => QUICK_LOCK_DELAY,
+            None => terms.direct().lock_delay(),
         },
         not_quick,
     })
@@ -134,17 +119,8 @@ fn explain(caution: LongLeaseReason) -> String {
              interface, which needs arp_ignore=1 and arp_announce=2"
                 .to_owned()
         }
-        LongLeaseReason::TooManyHosts(most) => {
-            format!("with as many groups as this process had when the group began, that needs {most} hosts or fewer")
-        }
-        LongLeaseReason::Lapsed => {
-            "a lease of 0.5 s has run out in the last 10 minutes: a host or consul may be too busy for it"
-                .to_owned()
-        }
-        LongLeaseReason::Calming => {
-            "with more than 16 groups, it first waits for 5 s without a handover, a restart or a late answer"
-                .to_owned()
-        }
+        LongLeaseReason::MissedVoter => "a host that vouches has just not answered in time".to_owned(),
+        LongLeaseReason::NotYet => "it has just begun to lead".to_owned(),
         LongLeaseReason::SeldomVoter => {
             "another host is stopping, or had more than 100 groups when the group began there; with fewer, a restart of \
              that host ends that"
@@ -155,7 +131,7 @@ fn explain(caution: LongLeaseReason) -> String {
 
 #[cfg(test)]
 mod tests {
-    use vip_core::election::lease::Lease;
+    use vip_core::election::lease::{DIRECT_LOCK_DELAY, Lease};
     use vip_core::election::status::NoVotersReason;
     use vip_core::election::time::Timestamp;
 
@@ -165,11 +141,13 @@ mod tests {
 
     fn usual() -> LeaseTerms {
         LeaseTerms::managed(Duration::from_secs(3), TTL)
+            .with_fence()
+            .with_direct_lock_delay(DIRECT_LOCK_DELAY)
     }
 
     /// A leader that is quick, and whom others vouch for.
     fn quick() -> Status {
-        leading(LeaseTerms::managed(QUICK_LOCK_DELAY, TTL), true)
+        leading(usual().direct(), true)
     }
 
     fn leading(terms: LeaseTerms, has_voters: bool) -> Status {
@@ -190,63 +168,45 @@ mod tests {
     fn how_soon_a_dead_leader_is_replaced_and_why_not_sooner() {
         let none = Obstacles::default();
         let setting = Obstacles {
-            setting: Some("--lock-delay is set"),
+            setting: Some("--kernel-lease=off"),
             ..Obstacles::default()
         };
         let removed = Obstacles {
             no_fence: watch::channel(Some("somebody has removed it".to_owned())).1,
             ..setting.clone()
         };
-        let on_many_hosts = Status {
-            caution: Some(LongLeaseReason::TooManyHosts(5)),
+        let new = Status {
+            caution: Some(LongLeaseReason::NotYet),
             ..leading(usual(), true)
         };
         let rows = [
-            (
-                &none,
-                on_many_hosts,
-                true,
-                Some(
-                    "with as many groups as this process had when the group began, that needs 5 hosts or fewer",
-                ),
-            ),
-            (&none, quick(), true, None),
-            (&none, quick(), false, Some("it has just begun to lead")),
+            (&none, quick(), None),
+            (&none, new, Some("it has just begun to lead")),
             (
                 &none,
                 leading(usual(), false),
-                true,
                 Some("nobody vouches for it"),
             ),
-            (
-                &none,
-                leading(usual(), true),
-                true,
-                Some(
-                    "consul or a host that vouches answers late, or the only such host runs its raft leader",
-                ),
-            ),
-            (&removed, quick(), true, Some("somebody has removed it")),
+            (&removed, quick(), Some("somebody has removed it")),
             (
                 &setting,
                 leading(usual(), false),
-                true,
-                Some("--lock-delay is set"),
+                Some("--kernel-lease=off"),
             ),
         ];
-        for (obstacles, status, is_fenced, not_quick) in rows {
+        for (obstacles, status, not_quick) in rows {
             let expected = Takeover {
                 lock_delay: match not_quick {
                     Some(_) => Duration::from_secs(3),
-                    None => Duration::from_millis(500),
+                    None => DIRECT_LOCK_DELAY,
                 },
                 not_quick: not_quick.map(str::to_owned),
             };
-            let found = of(&usual(), obstacles, &status, is_fenced);
+            let found = of(&usual(), obstacles, &status);
             assert_eq!(found, Some(expected));
         }
-        assert_eq!(of(&usual(), &none, &Status::default(), false), None);
+        assert_eq!(of(&usual(), &none, &Status::default()), None);
         let companion = LeaseTerms::companion(Duration::from_secs(2), TTL);
-        assert_eq!(of(&companion, &none, &quick(), false), None);
+        assert_eq!(of(&companion, &none, &quick()), None);
     }
 }

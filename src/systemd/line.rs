@@ -97,6 +97,7 @@ mod tests {
             on_voters_since: None,
             lock_delay_ms: None,
             not_quick: None,
+            silent_hosts: Vec::new(),
             beside_raft_leader: false,
             leader: None,
             hosts: Vec::new(),

@@ -5,7 +5,7 @@
 //! the fence back whenever another program has removed it. [`AddressFence::open`] starts it, and it
 //! ends with the last reference to the fence. Renewals never wait, and need no thread.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
@@ -220,8 +220,20 @@ impl<K: KernelFence> AddressFence<K> {
         }
     }
 
-    /// Forgets an address that is off, or that the kernel removes in time by itself.
+    /// Takes an address out that stays up, because the kernel removes it in time by itself. It is kept out when somebody
+    /// loads a saved ruleset that has it.
+    pub(super) async fn exempt(&self, address: IpAddr) {
+        lock(&self.leases.exempt).insert(address);
+        self.take_out(address).await;
+    }
+
+    /// Forgets an address that is off.
     pub async fn release(&self, address: IpAddr) {
+        lock(&self.leases.exempt).remove(&address);
+        self.take_out(address).await;
+    }
+
+    async fn take_out(&self, address: IpAddr) {
         if self.leases.remove(address) {
             let (done_tx, done) = oneshot::channel();
             let _ = self.changes.send(Change::Release(address, done_tx));
@@ -241,9 +253,14 @@ fn why_not(error: &Error) -> String {
     }
 }
 
-/// The addresses of this process that are in the fence, or are being put there.
+/// The addresses of this process.
 #[derive(Default)]
-struct Leases(Mutex<BTreeMap<IpAddr, FencedLease>>);
+struct Leases {
+    /// Those that are in the fence, or are being put there.
+    fenced: Mutex<BTreeMap<IpAddr, FencedLease>>,
+    /// Those that are up, and must not be in the fence.
+    exempt: Mutex<BTreeSet<IpAddr>>,
+}
 
 #[derive(Clone)]
 struct FencedLease {
@@ -259,6 +276,7 @@ struct FencedLease {
 impl Leases {
     /// Records a lease. Returns whether the kernel knows of an earlier one on this interface.
     fn put(&self, link: &Link, address: IpAddr, end: Timestamp) -> bool {
+        lock(&self.exempt).remove(&address);
         let mut leases = self.lock();
         let before = leases.get(&address);
         let is_confirmed =
@@ -314,7 +332,7 @@ impl Leases {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<IpAddr, FencedLease>> {
-        lock(&self.0)
+        lock(&self.fenced)
     }
 }
 
@@ -374,6 +392,7 @@ impl<K: KernelFence> Keeper<K> {
         self.restore_at = restored.is_err().then(|| Instant::now() + RETRY_PAUSE);
         let Err(error) = restored else {
             self.renew_all();
+            self.keep_exempt_out();
             self.trouble.send_replace(None);
             return info!("somebody had removed the nftables table vip-elector, and it is back");
         };
@@ -392,6 +411,17 @@ impl<K: KernelFence> Keeper<K> {
         self.trouble.send_replace(Some(format!(
             "somebody has removed the nftables table vip-elector, and it cannot be put back: {why}"
         )));
+    }
+
+    /// A saved ruleset has the addresses that were in the fence when it was saved. One that is fenced again meanwhile is
+    /// put in by this thread, so after this.
+    fn keep_exempt_out(&self) {
+        let exempt = lock(&self.leases.exempt).clone();
+        for address in exempt {
+            if self.kernel.has(address).unwrap_or(true) {
+                let _ = self.kernel.release(address);
+            }
+        }
     }
 
     /// Gives all addresses what is left of their leases by now: they may have been renewed while the

@@ -8,6 +8,7 @@ use vip_core::election::lease::KernelLifetime;
 use vip_core::election::target::{Blocker, VipTarget};
 use vip_core::vip::reconcile::{Observed, Step};
 
+use crate::config::LEAST_WITHOUT_VOTERS;
 use crate::logging::TRANSITION;
 
 /// What was last logged about an address.
@@ -95,10 +96,11 @@ impl Journal {
             return;
         };
         let terms = lease.terms();
-        let consequence = if terms.may_be_quick() {
-            "the lock-delay is not shortened to 0.5 s"
-        } else if terms.is_fenced() {
+        // A shorter lock-delay holds only under a direct list, which the leader gives up now.
+        let consequence = if terms.is_fenced() && terms.lock_delay() >= LEAST_WITHOUT_VOTERS {
             "with a --lock-delay below 2.5s two hosts may answer if this daemon is killed or frozen"
+        } else if terms.may_be_direct() {
+            "a failover takes longer"
         } else {
             return;
         };

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use tracing::warn;
 use vip_base::clock;
 use vip_base::error_chain::Chain;
-use vip_core::election::lease::KernelLifetime;
+use vip_core::election::lease::{KernelLifetime, muted_lifetime};
 use vip_core::election::time::Timestamp;
 use vip_core::vip::announce::is_routine;
 use vip_core::vip::carrier::Carrier;
@@ -26,12 +26,9 @@ use crate::vip::shared_kernel::SharedKernel;
 use crate::vip::task::Kernel;
 use crate::vip::unmarked::UnmarkedAddress;
 
-/// The shortest lifetime of an address, in seconds.
-const SHORTEST: u64 = 1;
-
 /// An address that the kernel keeps for this much longer than its lease is not prolonged: the kernel may
 /// remove it 20 ms early.
-const SPARE: Duration = Duration::from_millis(100);
+const SPARE: Duration = Duration::from_millis(40);
 
 /// A virtual IP, the interface that it belongs on, and what is known of both.
 pub struct LinkKernel {
@@ -275,8 +272,9 @@ impl Kernel for LinkKernel {
         }
         match (step, &done) {
             (Step::Add { lifetime, .. } | Step::Refresh { lifetime, .. }, Ok(())) => {
-                if !matches!(lifetime, KernelLifetime::MutedAt(_)) {
-                    self.unfence().await;
+                let is_fenced = matches!(lifetime, KernelLifetime::MutedAt(_));
+                if let (false, Some(fence)) = (is_fenced, &self.shared.fence) {
+                    fence.exempt(self.vip.address).await;
                 }
                 self.set_here(true).await;
                 self.guard(link.index);
@@ -321,18 +319,11 @@ impl LinkKernel {
     /// connected to it any more.
     async fn set_here(&mut self, is_here: bool) {
         let was_here = std::mem::replace(&mut self.is_here, is_here);
-        if !is_here {
-            self.unfence().await;
+        if let (false, Some(fence)) = (is_here, &self.shared.fence) {
+            fence.release(self.vip.address).await;
         }
         if let (true, false, Some(clients)) = (was_here, is_here, &self.shared.clients) {
             clients.left(self.vip.address);
-        }
-    }
-
-    /// Takes the address out of the fence, if it is in there.
-    async fn unfence(&self) {
-        if let Some(fence) = &self.shared.fence {
-            fence.release(self.vip.address).await;
         }
     }
 
@@ -379,14 +370,7 @@ impl LinkKernel {
         let limited = |seconds| {
             Lifetime::seconds(seconds).ok_or_else(|| format!("{seconds} s is no lifetime"))
         };
-        let now = clock::now();
-        let lease = |lifetime| match lifetime {
-            KernelLifetime::Seconds(seconds) => limited(seconds),
-            // The fence mutes it in time. The lifetime only cleans up, and cannot be shorter.
-            KernelLifetime::MutedAt(_) => limited(SHORTEST),
-            KernelLifetime::Unlimited => Ok(Lifetime::unlimited()),
-        };
-        let mut keeps = None;
+        let mut muted_at = None;
         if let Step::Add { lifetime, .. } | Step::Refresh { lifetime, .. } = step
             && let (KernelLifetime::MutedAt(end), Some(fence)) = (lifetime, &self.shared.fence)
         {
@@ -401,8 +385,17 @@ impl LinkKernel {
             if prolongs && self.kept.is_some_and(stays) {
                 return Ok(());
             }
-            keeps = Some((link.index, now + Duration::from_secs(SHORTEST)));
+            muted_at = Some(end);
         }
+        // After the wait for the fence: the lifetime must not outlast the time for which that keeps the address mute.
+        let now = clock::now();
+        let lease = |lifetime| match lifetime {
+            KernelLifetime::Seconds(seconds) => limited(seconds),
+            KernelLifetime::MutedAt(end) => limited(muted_lifetime(end.since(now))),
+            KernelLifetime::Unlimited => Ok(Lifetime::unlimited()),
+        };
+        let lasts = |end: Timestamp| Duration::from_secs(muted_lifetime(end.since(now)));
+        let keeps = muted_at.map(|end| (link.index, now + lasts(end)));
         let netlink = &self.shared.netlink;
         match step {
             Step::Add { prefix, lifetime } => {

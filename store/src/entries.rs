@@ -155,6 +155,7 @@ pub(crate) fn describe_voters(
     serde_json::to_vec(&WireVoters {
         number: voters.number.0.get(),
         lock_delay_ms: milliseconds(voters.lock_delay),
+        direct: voters.is_direct,
         since: since.map(rfc3339),
         vips: named(vips).to_vec(),
         unlisted_wait_ms: Some(milliseconds(voters.unlisted_wait)),
@@ -319,6 +320,7 @@ fn voters(entry: &Entry) -> (VotersRead, Vec<IpAddr>, Option<String>) {
     let voters = Voters {
         number: ListNumber(NonZero::new(wire.number).unwrap_or(NonZero::<u32>::MIN)),
         lock_delay: Duration::from_millis(wire.lock_delay_ms).min(MAX_LOCK_DELAY),
+        is_direct: wire.direct,
         unlisted_wait: wire
             .unlisted_wait_ms
             .map_or(UNLISTED_WAIT, Duration::from_millis)
@@ -419,6 +421,8 @@ struct WireMember {
 struct WireVoters {
     number: u32,
     lock_delay_ms: u64,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    direct: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     since: Option<String>,
     hosts: BTreeMap<String, String>,

@@ -169,7 +169,7 @@ fn missing() -> io::Error {
 }
 
 #[test]
-fn check_config_says_whether_the_lock_delay_is_shortened() {
+fn check_config_says_how_soon_a_dead_leader_is_replaced() {
     let said_with = |flags: &[&str]| {
         let host = Host::minimal("ip: 192.168.0.10\nnetmask: 24\ninterface: bond0\n");
         let host = flags.iter().fold(host, |host, flag| host.argument(*flag));
@@ -179,15 +179,15 @@ fn check_config_says_whether_the_lock_delay_is_shortened() {
     for (flag, end) in [
         (
             "--ttl=20s",
-            "is shortened to 0.5 s while other hosts vouch for the leader",
+            "(by default 0.85 s) while other hosts vouch for it",
         ),
         (
             "--lock-delay=3s",
-            "never shortened to 0.5 s: --lock-delay is set",
+            "wait for 3s: --lock-delay is longer than 2s",
         ),
         (
             "--peer-watch=off",
-            "never shortened to 0.5 s: the hosts do not vouch for one another",
+            "wait for 3s: the hosts do not vouch for one another",
         ),
     ] {
         let said = said_with(&["--manage-vip", flag]).unwrap();

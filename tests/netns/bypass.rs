@@ -115,8 +115,8 @@ fn until_bypassed(cluster: &Cluster, host: &Host, is_bypassed: bool) -> Tried<()
     let look = || -> Tried<[bool; 3]> {
         let group = report(host, cluster.key())?.groups.remove(0);
         Ok([
-            cluster.quick_leaders()? == 0,
-            group.lease_left_ms.ok_or("it does not lead")? > 500,
+            cluster.direct_lists()? == 0,
+            group.lease_left_ms.ok_or("it does not lead")? > 850,
             group.not_quick.is_some_and(|why| why.contains(REMEDY)),
         ])
     };

@@ -112,7 +112,7 @@ fn until_vouched_for(cluster: &Cluster) -> Outcome {
         let list = agent.key(&voters).ok().flatten();
         let own = list.filter(|list| list.modify_index >= lock.modify_index);
         let list = own.and_then(|list| list.value).unwrap_or_default();
-        let is_quick = list.contains(r#""lock_delay_ms":500"#);
+        let is_quick = list.contains(r#""direct":true"#);
         is_quick.then_some(()).ok_or(list)
     })?)
 }

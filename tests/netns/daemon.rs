@@ -125,7 +125,7 @@ fn check_config(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
         "3s",
         "limits: 1 of 10000 groups, 193 of this shell's ",
         " open files, up to 256 hosts in a group",
-        "a default lock-delay is shortened to 0.5 s while other hosts vouch for the leader",
+        "a dead leader is replaced after the lock-delay (by default 0.85 s) while other hosts vouch for it",
     ] {
         assert!(printed.contains(value), "{value} is not in:\n{printed}");
     }

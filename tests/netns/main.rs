@@ -27,6 +27,7 @@ mod members;
 mod mistakes;
 mod network;
 mod operate;
+mod pauses;
 mod postgres;
 mod privileges;
 mod reload;
@@ -55,6 +56,7 @@ fn main() -> ExitCode {
         .chain(many::trials())
         .chain(adoption::trials())
         .chain(takeover::trials())
+        .chain(pauses::trials())
         .chain(cut_off::trials())
         .chain(bypass::trials())
         .chain(members::trials())

@@ -57,7 +57,7 @@ fn notice() -> Result<(), Box<dyn Error>> {
             let voter = until("a voter of a quick leader", LIMIT, || {
                 let list = agent.key(&format!("{key}/voters")).ok().flatten();
                 let list = list.and_then(|key| key.value).unwrap_or_default();
-                let is_quick = list.contains(r#""lock_delay_ms":500"#);
+                let is_quick = list.contains(r#""direct":true"#);
                 let mut hosts = cluster.hosts().iter().map(|host| host.name().to_owned());
                 let voter = hosts.find(|host| is_quick && host != leader && list.contains(host));
                 voter.ok_or(list)

@@ -56,6 +56,7 @@ pub(crate) fn trials<S: Server>() -> Vec<Trial> {
         locks::the_end_of_a_session_does_not_look_like_a_release,
         locks::only_the_holder_hands_over_and_only_to_a_candidate,
         locks::a_list_of_voters_changes_only_with_its_lock,
+        locks::a_held_lock_is_taken_over_only_if_its_holder_has_not_written,
         locks::a_request_for_a_switchover_is_not_overwritten,
         operators::an_operator_sees_the_leader_and_the_candidates,
         operators::two_hosts_are_not_drained_in_favour_of_each_other,

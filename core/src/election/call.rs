@@ -98,6 +98,20 @@ pub enum Change {
         /// What happens to the list of voters.
         voters: VotersChange,
     },
+    /// Takes the lock from a leader that still holds it, if the key has not changed since `index`. Deletes the list of
+    /// voters.
+    TakeOver {
+        /// The session that holds the lock.
+        holder: SessionId,
+        /// The trigger value of the candidate entry that this session holds. The entry is deleted: the session lives
+        /// on, and nobody must hand the lock back to a host that is dead.
+        entry: Option<String>,
+        /// The index of the lock.
+        index: u64,
+        /// The session that gets the lock. It must hold our candidate entry, so that a group which has left its
+        /// session gets nothing. Without one, the lock is released for others.
+        session: Option<SessionId>,
+    },
     /// Writes another list of voters, and guards the lock with its number. Without a list, removes
     /// the guard. The store carries this out only if the session holds the lock, and the lock has
     /// not changed since `index`.
@@ -243,6 +257,7 @@ impl Call {
                 Change::RegisterMember => 25,
                 Change::UnregisterMember { .. } => 26,
                 Change::Vacate(_) => 27,
+                Change::TakeOver { .. } => 28,
             },
         })
     }
@@ -274,6 +289,7 @@ impl fmt::Display for Change {
         f.write_str(match self {
             Self::MarkAbandoned { .. } => "marking the trigger key as vacant",
             Self::Acquire { .. } => "acquiring the lock",
+            Self::TakeOver { .. } => "taking the lock from the silent leader",
             Self::Restore(_) => "restoring the trigger key",
             Self::Vacate(_) => "taking our name out of the trigger key",
             Self::Release { .. } => "releasing the lock",

@@ -49,9 +49,18 @@ const TIMER_LATENESS: Duration = Duration::from_millis(50);
 /// hosts from having it, even if the daemon does nothing any more.
 pub const STRICT_LOCK_DELAY: Duration = Duration::from_millis(2500);
 
-/// The lock-delay of a leader for whom others vouch, if its address has a fence and no other
-/// lock-delay was set. Such a leader is confirmed with each heartbeat, so it rides out a silent store
-/// all the same.
+/// The lock-delay of a direct list where none was chosen. With it, a crash costs less than a second.
+pub const DIRECT_LOCK_DELAY: Duration = Duration::from_millis(850);
+
+/// The longest lock-delay of a direct list. With a longer one, the liveness check of a dead leader would end its session
+/// before the takeover, and the wait would begin anew.
+pub const LONGEST_DIRECT_LOCK_DELAY: Duration = Duration::from_secs(2);
+
+/// How many heartbeats must fit into the lock-delay of a direct list.
+pub const LEAST_BEATS: u32 = 5;
+
+// The lock-delay that the short lists of earlier versions say.
+#[doc(hidden)]
 pub const QUICK_LOCK_DELAY: Duration = Duration::from_millis(500);
 
 /// Consul allows no longer lock-delay: <https://developer.hashicorp.com/consul/api-docs/session>.
@@ -81,7 +90,8 @@ pub struct LeaseTerms {
     manage_vip: bool,
     kernel_lease: bool,
     has_fence: bool,
-    may_be_quick: bool,
+    /// The lock-delay of a direct list, if a leader may write one.
+    direct: Option<Duration>,
     unlisted_wait: Duration,
     broken: Option<Rule>,
 }
@@ -97,6 +107,13 @@ pub enum KernelLifetime {
     Unlimited,
 }
 
+/// Returns the lifetime, in seconds, of an address that the kernel mutes when `left` has passed. It outlasts the lease, so that a
+/// pause within the lease loses nothing. With [`KERNEL_LATENESS`], the address is gone 2.5 s after the lease, and the fence
+/// keeps it mute for 3 s.
+pub fn muted_lifetime(left: Duration) -> u64 {
+    (left + Duration::from_millis(1200)).as_secs()
+}
+
 impl LeaseTerms {
     /// Returns the terms of a group whose address this daemon manages.
     pub const fn managed(lock_delay: Duration, ttl: Duration) -> Self {
@@ -106,7 +123,7 @@ impl LeaseTerms {
             manage_vip: true,
             kernel_lease: true,
             has_fence: false,
-            may_be_quick: false,
+            direct: None,
             unlisted_wait: UNLISTED_WAIT,
             broken: None,
         }
@@ -123,7 +140,7 @@ impl LeaseTerms {
             manage_vip: false,
             kernel_lease: false,
             has_fence: false,
-            may_be_quick: false,
+            direct: None,
             unlisted_wait: UNLISTED_WAIT,
             broken: None,
         }
@@ -147,12 +164,18 @@ impl LeaseTerms {
         }
     }
 
-    /// Allows a leader to announce [`QUICK_LOCK_DELAY`] while others vouch for it. Needs a fence.
-    pub const fn with_quick_lock_delay(self) -> Self {
+    /// Allows a leader to write a direct list with this lock-delay, or with the usual one if that is shorter. Needs
+    /// a fence.
+    pub const fn with_direct_lock_delay(self, lock_delay: Duration) -> Self {
         Self {
-            may_be_quick: true,
+            direct: Some(lock_delay),
             ..self
         }
+    }
+
+    #[doc(hidden)]
+    pub const fn with_quick_lock_delay(self) -> Self {
+        self.with_direct_lock_delay(DIRECT_LOCK_DELAY)
     }
 
     /// Shortens the time for which a host waits that is no voter, so that a simulation gets there. The
@@ -190,21 +213,25 @@ impl LeaseTerms {
     /// Returns the lock-delay that the store is given for this host's sessions. It must not hold up
     /// those who have waited, so it is the shortest one that this host may announce.
     pub fn session_lock_delay(&self) -> Duration {
-        match self.may_be_quick() {
-            true => self.quick().lock_delay,
-            false => self.lock_delay,
-        }
+        self.direct().lock_delay
     }
 
-    /// Returns whether a leader may announce [`QUICK_LOCK_DELAY`].
+    /// Returns whether a leader may write a direct list.
+    pub fn may_be_direct(&self) -> bool {
+        let is_short = |direct: Duration| direct.min(self.lock_delay) <= LONGEST_DIRECT_LOCK_DELAY;
+        self.direct.is_some_and(is_short) && self.has_fence && self.kernel_lease
+    }
+
+    #[doc(hidden)]
     pub fn may_be_quick(&self) -> bool {
-        self.may_be_quick && self.has_fence && self.kernel_lease
+        self.may_be_direct()
     }
 
-    /// Returns the terms of a leader that may have announced [`QUICK_LOCK_DELAY`].
-    pub(super) fn quick(&self) -> Self {
+    /// Returns the terms of a leader whose list may be direct.
+    pub fn direct(&self) -> Self {
+        let direct = self.direct.filter(|_| self.may_be_direct());
         Self {
-            lock_delay: self.lock_delay.min(QUICK_LOCK_DELAY),
+            lock_delay: direct.map_or(self.lock_delay, |it| it.min(self.lock_delay)),
             ..*self
         }
     }
@@ -274,7 +301,11 @@ impl LeaseTerms {
     /// `ttl`.
     pub(super) fn feed_interval(&self, ttl: Duration) -> Duration {
         let third = ttl / 3;
-        if self.kernel_suffices() || !self.manage_vip {
+        let spare = ttl.saturating_sub(self.direct().lock_delay) / 2;
+        if self.may_be_direct() && spare >= STRICT_FEED_INTERVAL {
+            // The session of a dead leader has to last until the takeover.
+            third.min(spare)
+        } else if self.kernel_suffices() || !self.manage_vip {
             third
         } else {
             third.min(STRICT_FEED_INTERVAL)
@@ -292,7 +323,11 @@ impl LeaseTerms {
         };
         let few = (interval * MISSED_HEARTBEATS).max(least);
         if !self.keeps(Rule::PatienceOutlastsKernel) || self.is_fenced() {
-            return few;
+            // A group that sleeps is woken by this, and has to take over in time.
+            return match self.may_be_direct() && self.direct() == *self {
+                true => few.min(self.lock_delay),
+                false => few,
+            };
         }
         let kernel = self.longest_kernel_lifetime() + KERNEL_LATENESS + interval;
         few.max(kernel.saturating_sub(self.lock_delay))

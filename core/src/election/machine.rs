@@ -318,10 +318,13 @@ impl Machine {
 
     fn completed(&mut self, now: Timestamp, op: OpId, result: Result<Answer, Failure>) {
         let core = &mut self.core;
-        if core.question_completed(now, op, &result)
-            || core.liveness_completed(op, &result)
-            || core.voters_written(op, &result)
-        {
+        if core.question_completed(now, op, &result) || core.liveness_completed(op, &result) {
+            return;
+        }
+        if let Some(proof) = core.voters_written(now, op, &result) {
+            if let (Some(sent), Some(tenure)) = (proof, self.member.tenure()) {
+                tenure.prove(core.tenure_terms(), sent.issued_at, now);
+            }
             return;
         }
         if let Some(gone) = core.deposed(now, op, &result) {
@@ -396,6 +399,7 @@ impl Machine {
     }
 
     fn remembered(&mut self, now: Timestamp, op: OpId, kept: bool) {
+        self.core.adoption_note.take_if(|note| kept && op >= *note);
         if let State::Resigning(resigning) = &mut self.state {
             resigning.remembered(&self.core, now, op, kept);
         }

@@ -63,12 +63,8 @@ pub struct Pacing {
     /// For how long a voter must at least have been silent before a handover avoids it.
     pub least_voter_silence: Duration,
 
-    /// Whether a leader may be quick at all.
+    /// Whether a leader takes note of each answer of its voters, and so may write a direct list.
     pub allows_short_lease: bool,
-    /// How many hosts the group may have for that.
-    pub most_quick_hosts: usize,
-    /// If set, a leader is quick only after it has had all that it needs for this long: see [`SETTLE_TIME`].
-    pub settle_time: Option<Duration>,
 
     /// The longest time for which the driver's loop waits.
     pub loop_interval: Duration,
@@ -81,11 +77,6 @@ pub struct Pacing {
     /// Whether locks are looked at while groups are prepared, and one group gets a session before the others start.
     pub staggers_start: bool,
 }
-
-/// After a handover or the restart of a host, the store is busy with the lists of voters of all groups, and the next
-/// host often follows. A short lease would run out then, and each change between the two leases is more work for
-/// the store. This is how long a leader waits for that to pass.
-pub const SETTLE_TIME: Duration = Duration::from_secs(5);
 
 impl Pacing {
     /// For the only group of a process.
@@ -113,10 +104,8 @@ impl Pacing {
         voter_time_factor: 1,
         least_voter_silence: Duration::ZERO,
         allows_short_lease: true,
-        most_quick_hosts: usize::MAX,
-        settle_time: None,
         loop_interval: Duration::from_secs(1),
-        heard_status_delay: Duration::ZERO,
+        heard_status_delay: Duration::from_millis(250),
         vouched_status_delay: Duration::ZERO,
         has_worker_threads: false,
         staggers_start: false,
@@ -131,7 +120,6 @@ impl Pacing {
         handover_needs_permit: true,
         stop_notice: Some(Duration::from_secs(2)),
         shares_heartbeats: true,
-        heard_status_delay: Duration::from_millis(250),
         ..Self::SINGLE
     };
 

@@ -87,6 +87,19 @@ pub enum Rule {
     /// A list with a short lock-delay is written only over another list, so that a process which finds no
     /// list may take a long lease. If broken, the first list may be short.
     ShortListFollowsList,
+    /// A read that shows a direct list, or one of another process, neither starts nor prolongs a lease. If broken, it
+    /// does like any other.
+    DirectLeaseNeedsWrite,
+    /// The answers of the voters prolong only a lease that is live. If broken, they bring one back.
+    VouchNeedsLiveLease,
+    /// A voter takes a lock that is held only if its list is direct. If broken, it does beside any list.
+    TakeoverNeedsDirectList,
+    /// It does so no earlier than a lock-delay after it first saw the lock's index. If broken, only its vouch counts.
+    TakeoverWaitsForIndex,
+    /// It does so no earlier than a lock-delay after it last vouched. If broken, only the index counts.
+    TakeoverWaitsForVouch,
+    /// A takeover fails if the leader has written since. If broken, it only checks who holds the lock.
+    TakeoverChecksIndex,
     /// A host is on a list only if its address is, too. If broken, a clone counts as listed.
     VoterIsOneMachine,
     /// A leader forgets a host whose secret has come back under another name or address. If broken, the
@@ -125,7 +138,7 @@ impl Rule {
     ];
 
     /// All rules about a single group.
-    pub const ALL: [Self; 30] = [
+    pub const ALL: [Self; 36] = [
         Self::LeaseWithinLockDelay,
         Self::ConfirmByConsistentRead,
         Self::LeaseCountsFromRequest,
@@ -151,6 +164,12 @@ impl Rule {
         Self::GuardIsRestored,
         Self::OvertakenProofIsIgnored,
         Self::ShortListFollowsList,
+        Self::DirectLeaseNeedsWrite,
+        Self::VouchNeedsLiveLease,
+        Self::TakeoverNeedsDirectList,
+        Self::TakeoverWaitsForIndex,
+        Self::TakeoverWaitsForVouch,
+        Self::TakeoverChecksIndex,
         Self::VoterIsOneMachine,
         Self::SecretHasOneHost,
         Self::MemberNeedsNoSession,
@@ -186,6 +205,12 @@ impl Rule {
             Self::GuardIsRestored => "a lock is guarded while there are voters",
             Self::OvertakenProofIsIgnored => "an overtaken proof counts for nothing",
             Self::ShortListFollowsList => "a short list is written only over another list",
+            Self::DirectLeaseNeedsWrite => "beside a direct list, a read gives no lease",
+            Self::VouchNeedsLiveLease => "a vouch prolongs only a live lease",
+            Self::TakeoverNeedsDirectList => "a held lock is taken only beside a direct list",
+            Self::TakeoverWaitsForIndex => "a takeover waits from the lock's last change",
+            Self::TakeoverWaitsForVouch => "a takeover waits from the last vouch",
+            Self::TakeoverChecksIndex => "a takeover checks that the leader has not written",
             Self::VoterIsOneMachine => "a voter is one machine",
             Self::SecretHasOneHost => "an answer counts for the host as it is now",
             Self::MemberNeedsNoSession => "a member needs neither health nor a session",

@@ -4,6 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::fmt;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
@@ -61,14 +62,16 @@ pub struct Status {
     pub twin: Option<SocketAddr>,
     /// Why a switchover request cannot be followed, if that was found out in the last step.
     pub refused_request: Option<String>,
-    /// The silent leader whose session we ended in the last step, and for how long it had been
-    /// silent.
+    /// The silent leader whose session we ended or whose lock we took in the last step, and for how
+    /// long it had been silent.
     pub deposed: Option<(Holder, Duration)>,
     /// Whether nobody on the network of the address answers this host. It is not a candidate then.
     pub cut_off: bool,
     /// Who keeps this host leading if the store is silent, if it leads.
     pub backing: Option<VoterSupport>,
-    /// Why this leader keeps the usual lock-delay although it could be quick, if it does.
+    /// The candidates that have not answered this leader's heartbeats for seconds, or the leader that this standby does not hear.
+    pub silent_hosts: Vec<String>,
+    /// Why this leader has no direct list although it has voters, if that is so.
     pub caution: Option<LongLeaseReason>,
     /// Whether the address of the leader answers this standby, if it knows that.
     pub address_answers: Option<bool>,
@@ -133,17 +136,15 @@ pub enum VoterSupport {
     Nobody(NoVotersReason),
 }
 
-/// Why a leader is not quick although it has voters.
+/// Why a leader has no direct list although it has voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LongLeaseReason {
     /// Another interface of its host answers for the address, and the fence does not mute it there.
     Bypassed,
-    /// The group has more than so many hosts, which are all that the number of groups allows.
-    TooManyHosts(usize),
-    /// A short lease has run out lately.
-    Lapsed,
-    /// It has many groups, and will be quick if nothing happens for some seconds.
-    Calming,
+    /// It has missed an answer of a voter within the last second.
+    MissedVoter,
+    /// It has not written a direct list yet.
+    NotYet,
     /// A voter answers only some of the heartbeats.
     SeldomVoter,
 }

@@ -14,6 +14,9 @@
 //! - It does not know about voters: another program, or an earlier version. The lock is *guarded*
 //!   then: it carries a mark that those do not take for a lock.
 //!
+//! If the list is *direct*, a voter does not wait for the leader's session to end: it takes the lock from the leader.
+//! `machine/standby/takeover.rs` has the argument.
+//!
 //! A host that acquires the lock does so only if the lock, and with it the list, is still as it was
 //! when the host judged its case. So a leader has to count with every list that may be in force:
 //! the last one that a proof has shown, and those that it has sent since.
@@ -89,6 +92,8 @@ pub struct Voters {
     pub number: ListNumber,
     /// The lock-delay of the leader that wrote it.
     pub lock_delay: Duration,
+    /// Whether a voter may take the lock from a leader that still holds it.
+    pub is_direct: bool,
     /// For how long that leader may act without a proof, so that a host which is not on the list has to wait.
     pub unlisted_wait: Duration,
     /// The leader, and the hosts that it relies on.

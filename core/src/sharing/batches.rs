@@ -186,6 +186,7 @@ pub(super) fn most_operations(change: &Change) -> usize {
         }
         Change::Free { .. } => 3,
         Change::SetVoters { .. } => 4,
+        Change::TakeOver { .. } => 6,
         Change::Restore(_)
         | Change::Vacate(_)
         | Change::UnregisterCandidate(_)

@@ -149,25 +149,24 @@ fn connections_that_are_left_end_where_another_host_leads() {
     assert_eq!(address.last_list_at(), None);
     address.announced(at(0));
     assert_eq!(address.last_list_at(), None);
-    assert_eq!(address.end_at(true, true), None, "it is here");
+    assert_eq!(address.end_at(true), None, "it is here");
     address.left(at(1000));
     assert_eq!(address.last_list_at(), Some(at(1005)));
-    assert_eq!(address.end_at(true, true), None, "they are not listed yet");
+    assert_eq!(address.end_at(true), None, "they are not listed yet");
     listed(&mut address, 1..3);
     assert_eq!(address.last_list_at(), None);
-    assert_eq!(address.end_at(false, false), None, "nobody leads");
-    assert_eq!(address.end_at(true, false), Some(at(1200)));
-    assert_eq!(address.end_at(false, true), Some(at(11_000)));
+    assert_eq!(address.end_at(false), None, "nobody leads");
+    assert_eq!(address.end_at(true), Some(at(1200)));
 
     // The address comes back before that, and the connections continue.
     address.announced(at(2000));
-    assert_eq!(address.end_at(true, true), None, "it is here again");
+    assert_eq!(address.end_at(true), None, "it is here again");
     assert_eq!(resets(&mut address, at(2000)), (vec![], vec![]));
 
     address.left(at(3000));
     listed(&mut address, 1..3);
     address.ended();
-    assert_eq!(address.end_at(true, true), None, "once is enough");
+    assert_eq!(address.end_at(true), None, "once is enough");
     // The holder in between may not have reset these clients.
     address.announced(at(4000));
     assert_eq!(resets(&mut address, at(4000)), (vec![1, 2], vec![]));
@@ -178,7 +177,7 @@ fn connections_that_a_process_before_has_left_end_as_well() {
     let mut address = Address::new(at(0), false);
     assert_eq!(address.last_list_at(), Some(at(5)));
     address.has_listed_last(at(5), connections(1..3));
-    assert_eq!(address.end_at(true, false), Some(at(200)));
+    assert_eq!(address.end_at(true), Some(at(200)));
 }
 
 #[test]
@@ -218,11 +217,11 @@ fn an_address_that_a_process_before_has_left_up_goes_later() {
     let mut address = Address::new(at(0), false);
     // Its clients are still connected, and nothing is done to them.
     address.has_listed_last(at(5), Vec::new());
-    assert_eq!(address.end_at(true, true), None);
+    assert_eq!(address.end_at(true), None);
     address.left(at(900));
     assert_eq!(address.last_list_at(), Some(at(905)));
     address.has_listed_last(at(905), connections(1..3));
-    assert_eq!(address.end_at(true, false), Some(at(1100)));
+    assert_eq!(address.end_at(true), Some(at(1100)));
 }
 
 #[test]

@@ -187,9 +187,9 @@ pub enum Fault {
     )]
     Interval,
     #[error(
-        "is too short with --manage-vip: a leader may keep the address without hearing from Consul \
-         for as long as the lock-delay, never longer, so it could not be held; write 1s or more \
-         (3s is the default)"
+        "is too short with --manage-vip: a leader may keep the address without an answer \
+         for as long as the lock-delay, never longer, so it could not be held; write 250ms or more, \
+         and 1s or more with --kernel-lease=off"
     )]
     LockDelayBelowLease,
     #[error("is given without check-id, the check to watch; name it, or leave check-mode out")]

@@ -243,7 +243,7 @@ fn a_leader_that_nobody_hears_is_warned_of_on_each_host() {
             let (level, said) = only(&led);
             assert_eq!(level, Level::Warning);
             assert!(said.contains(&format!("vouches for {name}")), "{said}");
-            assert!(said.contains("let UDP of --peer-listen through"), "{said}");
+            assert!(said.contains("let UDP 8547"), "{said}");
         } else {
             assert_eq!(bad(&led), [], "{led:?}");
         }
@@ -253,6 +253,25 @@ fn a_leader_that_nobody_hears_is_warned_of_on_each_host() {
         };
         assert_eq!(bad(&alone), [], "there is nobody to hear it");
     }
+}
+
+#[test]
+fn a_leader_names_the_one_host_that_does_not_hear_it() {
+    let both = [("web1", Some("n1")), ("web2", Some("n2"))];
+    let daemon = Some(GroupReport {
+        role: Role::Leader,
+        silent_hosts: vec!["web2".to_owned()],
+        ..standby()
+    });
+    let (level, said) = only(&Facts {
+        daemon,
+        ..facts(Some((LOCK_FLAG, "web1", Some("n1"))), &both)
+    });
+    assert_eq!(level, Level::Warning);
+    assert!(
+        said.contains("from web2") && said.contains("8547"),
+        "{said}"
+    );
 }
 
 #[test]

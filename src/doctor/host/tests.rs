@@ -184,7 +184,7 @@ fn what_is_wrong_and_how_much() {
             },
             warning,
             "takeover",
-            "the kernel has no egress hook (Linux 5.16): after a leader has died, the others wait",
+            "the kernel has no egress hook (Linux 5.16): the others first have to notice",
         ),
         (
             Facts {

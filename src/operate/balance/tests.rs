@@ -32,6 +32,7 @@ fn a_group_goes_to_ready_hosts_whose_priority_is_not_lower() {
         voters: Vec::new(),
         members: Vec::new(),
         lock_delay_ms: None,
+        is_direct: false,
         hosts: vec![
             host("web1", HostRole::Leader, 5),
             host("web2", HostRole::Candidate, 5),

@@ -24,6 +24,7 @@ fn voters(addresses: [&str; 2]) -> Voters {
     Voters {
         number: NUMBER,
         lock_delay: Duration::from_secs(3),
+        is_direct: false,
         unlisted_wait: UNLISTED_WAIT,
         hosts: hosts.collect(),
     }

@@ -33,6 +33,7 @@ fn group(number: usize) -> GroupView {
         voters: Vec::new(),
         members: Vec::new(),
         lock_delay_ms: None,
+        is_direct: false,
         hosts: vec![
             host(leader, HostRole::Leader, "healthy"),
             host(other, HostRole::Candidate, "healthy"),

@@ -12,8 +12,9 @@ fn how_soon_a_dead_leader_is_replaced() {
     });
     let voters = Voters {
         number,
+        is_direct: true,
         unlisted_wait: Duration::from_secs(600),
-        lock_delay: Duration::from_millis(500),
+        lock_delay: Duration::from_millis(850),
         hosts: hosts.into(),
     };
     let mut group = usual();
@@ -28,7 +29,9 @@ fn how_soon_a_dead_leader_is_replaced() {
     *list = Some(number);
     let lines = |own: &str, group: &GroupData| {
         let shown = shown(own, group.clone());
-        let lines = shown.lines().filter(|line| line.starts_with("  if "));
+        let lines = shown
+            .lines()
+            .filter(|line| line.starts_with("  if ") || line.starts_with("  this host hears "));
         lines.map(|line| format!("{line}\n")).collect::<String>()
     };
     let elsewhere = lines("desk", &group);
@@ -43,18 +46,21 @@ fn how_soon_a_dead_leader_is_replaced() {
         group.daemon = Some(daemon);
         lines("web1", &group)
     };
-    let quick = here(leader(true, 500, None));
-    let alone = here(leader(false, 3000, Some("nobody vouches for it")));
+    let quick = here(leader(true, 850, None));
+    let alone = here(GroupReport {
+        silent_hosts: vec!["web2".to_owned()],
+        ..leader(false, 3000, Some("nobody vouches for it"))
+    });
     let why =
         "the kernel has no egress hook of network devices (Linux 5.16, CONFIG_NETFILTER_EGRESS)";
     let old_kernel = here(leader(true, 3000, Some(why)));
     let beside_raft_leader = here(GroupReport {
         beside_raft_leader: true,
-        ..leader(true, 500, None)
+        ..leader(true, 850, None)
     });
     let silent = here(GroupReport {
         on_voters_since: Some("2026-11-22T12:04:05.678Z".to_owned()),
-        ..leader(true, 500, None)
+        ..leader(true, 850, None)
     });
     assert_eq!(silent, "", "nobody can take over while consul is silent");
     group.daemon = Some(GroupReport {

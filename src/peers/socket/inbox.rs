@@ -75,7 +75,7 @@ impl Inbox {
         let Heard {
             at: came_at, said, ..
         } = &beats.get(leader)?.heard;
-        let Message::Heartbeat { patience, .. } = said.message else {
+        let Message::Heartbeat { patience, question } = said.message else {
             return None;
         };
         let at_once = at_once || self.inside.is_prompt;
@@ -86,7 +86,16 @@ impl Inbox {
             return None;
         }
         self.last = Some((leader.clone(), said.sequence, *came_at));
-        Some(beats.get(leader)?.heard.clone())
+        let mut heard = beats.get(leader)?.heard.clone();
+        drop(beats);
+        // To vouch again now would put a takeover off.
+        if lock(&self.inside.proxy).has_answered(question) {
+            heard.said.message = Message::Heartbeat {
+                patience,
+                question: 0,
+            };
+        }
+        Some(heard)
     }
 
     /// Asks a question, unless another group has just asked the same.
@@ -170,6 +179,12 @@ impl Inbox {
             false => now + interval + (LONGEST_SPARSE_BEAT * 2).max(interval),
         };
         let mut repeats = self.socket.repeats();
+        // A group whose lease has run out asks for no vouch, but the others of its session need one.
+        let asks =
+            |said: &Datagram| matches!(said.message, Message::Heartbeat { question: 1.., .. });
+        if !asks(datagram) && repeats.get(&route).is_some_and(|it| asks(&it.said)) {
+            return;
+        }
         let first = !repeats.contains_key(&route);
         let repeat = repeats.entry(route).or_insert_with(|| Repeat {
             contact: *contact,
@@ -227,7 +242,15 @@ impl Inbox {
     pub fn reports_silence_of(&self, leader: &SessionId) -> bool {
         let sleeps = !self.inside.is_prompt || lock(&self.inside.proxy).is_given();
         let beats = lock(&self.heartbeats);
-        sleeps && beats.get(leader).is_some_and(|beat| !beat.is_missed)
+        // A leader that asks for no vouch is heard, and may have to be replaced all the same.
+        let counts = |beat: &LatestHeartbeat| {
+            let message = beat.heard.said.message;
+            !self.inside.is_prompt || !matches!(message, Message::Heartbeat { question: 0, .. })
+        };
+        sleeps
+            && beats
+                .get(leader)
+                .is_some_and(|beat| !beat.is_missed && counts(beat))
     }
 
     /// Returns whether the socket was read all the time since then.

@@ -93,7 +93,7 @@ impl SharedInboxes {
     /// Keeps a heartbeat that the groups share, and wakes those that have to look at it. Returns the groups for
     /// which the socket has to vouch, each with whether it is prompt.
     pub(super) fn put_heartbeat(&mut self, heard: Heard) -> Vec<(GroupId, bool)> {
-        let (leader, message) = (heard.said.leader.clone(), heard.said.message);
+        let (leader, message, at) = (heard.said.leader.clone(), heard.said.message, heard.at);
         let is_for_all = self.beat(heard).filter(|all| *all || self.has_prompt);
         let (Some(is_for_all), Message::Heartbeat { question, .. }) = (is_for_all, message) else {
             return Vec::new();
@@ -101,7 +101,7 @@ impl SharedInboxes {
         let mut asleep = Vec::new();
         let listening = self.listening_to(&leader);
         for inside in listening.filter(|inside| is_for_all || inside.is_prompt) {
-            if !lock(&inside.proxy).answer(question) {
+            if !lock(&inside.proxy).answer(question, at) {
                 inside.wakeup.notify_one();
             } else if question != 0 {
                 asleep.push((inside.group, inside.is_prompt));

@@ -172,6 +172,11 @@ impl Inbox {
         lock(&self.inside.proxy).take_back()
     }
 
+    /// Returns when the last question came that the socket has answered for the group.
+    pub(crate) fn vouched_at(&self) -> Option<Timestamp> {
+        lock(&self.inside.proxy).answered_at()
+    }
+
     /// Makes [`vouch`](Self::vouch) say from now on that the leader cannot count on every answer.
     pub const fn give_notice(&mut self) {
         self.is_leaving = true;

@@ -52,6 +52,7 @@ impl Snapshot {
             occupied: self.status.occupant.map(|it| it.to_string()),
             mismatch: self.status.mismatch.as_ref().map(mistakes::describe),
             voters: self.voters().map(<[String]>::to_vec),
+            silent_hosts: self.status.silent_hosts.clone(),
             no_voters: match &self.status.backing {
                 Some(VoterSupport::Nobody(why)) => Some(why.to_string()),
                 Some(VoterSupport::Voters { .. }) | None => None,

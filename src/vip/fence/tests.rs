@@ -209,6 +209,24 @@ async fn an_address_of_an_earlier_process_is_mute_once_its_fence_was_removed() {
     assert_eq!(kernel.made()[1..], ["release 192.0.2.9"]);
 }
 
+#[tokio::test]
+async fn an_address_that_needs_no_fence_is_taken_out_of_a_saved_ruleset() {
+    let (kernel, fence) = open();
+    let [gone, fenced_again] = ["192.0.2.10", "192.0.2.11"].map(|it| it.parse().unwrap());
+    for address in [address(), gone, fenced_again] {
+        fence.exempt(address).await;
+    }
+    fence.release(gone).await;
+    let end = clock::now() + PATIENCE;
+    fence.mute_at(&eth0(), fenced_again, end).await.unwrap();
+    kernel.0.has_more.store(true, Ordering::Relaxed);
+    let mut trouble = fence.trouble();
+    kernel.0.removed.notify_one();
+    timeout(PATIENCE, trouble.changed()).await.unwrap().unwrap();
+    let expected = ["restore 192.0.2.11 live", "release 192.0.2.9"];
+    assert_eq!(kernel.made()[1..], expected);
+}
+
 /// Each change takes milliseconds, and a process may have a thousand addresses.
 #[tokio::test]
 async fn an_address_that_was_never_fenced_is_not_taken_out() {

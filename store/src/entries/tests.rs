@@ -232,6 +232,7 @@ fn voters() -> Voters {
     };
     Voters {
         number: ListNumber(NonZero::new(77).unwrap()),
+        is_direct: false,
         unlisted_wait: Duration::from_secs(600),
         lock_delay: Duration::from_secs(3),
         hosts: vec![host("host1", 1), host("my \"host\"", u64::MAX)],

@@ -284,16 +284,16 @@ fn a_flag_settles_what_files_disagree_about() {
 }
 
 #[test]
-fn the_lock_delay_and_the_kernel() {
+fn only_the_daemon_knows_whether_the_kernel_keeps_to_a_lock_delay() {
     let managed = |lock_delay: &str| {
         Host::minimal("ip: 192.168.0.9\ninterface: bond0\n")
             .argument("--manage-vip")
             .argument(format!("--lock-delay={lock_delay}"))
             .good()
     };
-    assert_eq!(warnings(&managed("2.5s")), "");
-    assert_eq!(managed("2499ms").warnings.len(), 1);
-    insta::assert_snapshot!(warnings(&managed("1s")));
+    for lock_delay in ["250ms", "1s", "2s", "2.5s"] {
+        assert_eq!(warnings(&managed(lock_delay)), "");
+    }
 }
 
 #[test]

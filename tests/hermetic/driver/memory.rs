@@ -278,7 +278,7 @@ impl State {
                 Ok(Answer::Done)
             }
             Call::Change(Change::SetVoters { .. })
-            | Call::Change(Change::Free { .. } | Change::Vacate(_))
+            | Call::Change(Change::Free { .. } | Change::TakeOver { .. } | Change::Vacate(_))
             | Call::Change(Change::HandOver { .. })
             | Call::RegisterLivenessCheck { .. }
             | Call::PassLivenessCheck

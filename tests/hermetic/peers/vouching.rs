@@ -106,12 +106,12 @@ async fn the_socket_vouches_for_a_group_only_while_it_may_and_the_group_learns_o
     assert!(voter.reports_silence_of(&session));
     assert!(voter.take_proxy_back());
 
-    // The group finds the heartbeat later, and its own answer would say the same.
-    let Heard { from, said, .. } = voter.unheard(&session).unwrap();
-    let Message::Heartbeat { question, .. } = said.message else {
-        panic!("{said:?}");
-    };
-    voter.vouch(from, question);
+    // The group finds the heartbeat later. To vouch again then would put a takeover off.
+    let Heard { said, .. } = voter.unheard(&session).unwrap();
+    assert!(
+        matches!(said.message, Message::Heartbeat { question: 0, .. }),
+        "{said:?}"
+    );
     leader.send(&contact, &asking(2, 8));
     assert_eq!(
         soon(heard(&mut voter, Some(session))).await.said.sequence,

@@ -248,6 +248,7 @@ fn a_leader_that_was_there_before_the_daemon_says_since_when_it_leads() {
             index: 7,
             voters: Voters {
                 number,
+                is_direct: false,
                 unlisted_wait: Duration::from_secs(600),
                 lock_delay,
                 hosts,

@@ -5,6 +5,7 @@ mod fault;
 mod floor;
 mod keepalived;
 mod machine;
+mod pause;
 mod record;
 mod run;
 mod scale;
@@ -57,6 +58,9 @@ pub(super) struct Arguments {
     /// How many seconds to measure that, or what each number of --groups uses
     #[arg(long, value_name = "N", default_value_t = 60)]
     seconds: u64,
+    /// Also find the longest pause of the leader's host that each one rides out
+    #[arg(long)]
+    pauses: bool,
     /// Number of clients that keep a TCP connection to the virtual IP: a third is idle, a third
     /// waits for an answer, a third is busy
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=10_000))]
@@ -126,7 +130,7 @@ Many groups and hosts (half an hour; with --peers an hour), into groups.json and
 Sizes of your own:
   cargo lab bench --groups 20,200 --hosts 3,5
 Everything (hours), on a machine that does nothing else:
-  cargo lab bench --peers --weight
+  cargo lab bench --peers --weight --pauses
 
 keepalived takes part if it is installed (apt-get install keepalived); vip-manager 1.0.1 is fetched \
 into the lab's cache where it is not there yet.";
@@ -191,6 +195,10 @@ fn measure(
 ) -> anyhow::Result<()> {
     if plan.runs > 0 {
         series::run_all(stack, programs, plan, screen, seen)?;
+    }
+    if arguments.pauses {
+        let longest = pause::measure(stack, programs, screen)?;
+        seen.longest_pause = Some(record::milliseconds(longest));
     }
     if arguments.weight {
         let time = Duration::from_secs(arguments.seconds);

@@ -34,8 +34,11 @@ impl Sender {
     /// Returns the operations that make a change to the group with this trigger key.
     pub fn operations(&self, key: &str, change: &Change) -> Vec<Op> {
         let transaction = self.transaction(key, change);
-        // An acquire has the index 0 only if the rule is broken that it checks the index.
-        let is_unchecked = matches!(change, Change::Acquire { index: 0, .. });
+        // These have the index 0 only if the rule is broken that they check the index.
+        let is_unchecked = matches!(
+            change,
+            Change::Acquire { index: 0, .. } | Change::TakeOver { index: 0, .. }
+        );
         let operations = transaction.operations().into_iter();
         operations
             .filter(|operation| !is_unchecked || *operation != txn::Op::CheckIndex(key, 0))

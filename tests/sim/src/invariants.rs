@@ -196,7 +196,7 @@ impl Seen {
     /// Returns whether the address only answers because somebody has removed the fence.
     fn is_forsaken(&self, now: Duration) -> bool {
         // The clock of the host may be slow.
-        let lifetime = Duration::from_millis(1010) + KERNEL_LATENESS;
+        let lifetime = Duration::from_millis(1220) + KERNEL_LATENESS;
         self.forsaken_since
             .is_some_and(|since| since <= now && now <= since + lifetime)
     }
@@ -449,7 +449,9 @@ impl Invariants {
         let lately = |at: Option<Duration>| at.is_some_and(|at| now < at + lock_delay);
         let forgotten = |host: usize| {
             let proof = self.proofs[host];
-            self.restored.is_some_and(|it| it.excuses(now, proof))
+            self.restored
+                .as_ref()
+                .is_some_and(|it| it.excuses(now, proof))
         };
         if forgotten(elder.0) || forgotten(younger.0) {
             Some(Excused::Restored)

@@ -17,7 +17,7 @@
 use std::time::Duration;
 
 use fastrand::Rng;
-use vip_core::election::lease::KernelLifetime;
+use vip_core::election::lease::{KernelLifetime, muted_lifetime};
 use vip_core::vip::reconcile::{Observed, ObservedLink, ObservedVip, VipState};
 
 use crate::clock::Clock;
@@ -189,8 +189,10 @@ impl Kernel {
         let token = self.changes;
         let (seconds, lease_end) = match lifetime {
             KernelLifetime::Seconds(seconds) => (Some(seconds), None),
-            // An address with a fence is given the shortest lifetime.
-            KernelLifetime::MutedAt(end) => (Some(1), Some(clock.when(end))),
+            KernelLifetime::MutedAt(end) => {
+                let left = end.since(clock.read(now));
+                (Some(muted_lifetime(left)), Some(clock.when(end)))
+            }
             KernelLifetime::Unlimited => (None, None),
         };
         self.address = Some(Address {

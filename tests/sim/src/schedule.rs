@@ -1,6 +1,7 @@
 //! Pure: everything that a seed decides before a simulation begins.
 
 mod added;
+mod direct;
 mod mix;
 mod plan;
 mod shipped;
@@ -9,7 +10,10 @@ use std::fmt;
 use std::time::Duration;
 
 use fastrand::Rng;
-use vip_core::election::lease::{KERNEL_LATENESS, LeaseTerms, MISSED_HEARTBEATS};
+use vip_core::election::lease::{
+    DIRECT_LOCK_DELAY, KERNEL_LATENESS, LEAST_BEATS, LONGEST_DIRECT_LOCK_DELAY, LeaseTerms,
+    MISSED_HEARTBEATS,
+};
 use vip_core::election::status::Feature;
 use vip_core::election::voters;
 
@@ -57,8 +61,8 @@ pub struct HostPlan {
     pub kernel_lease: bool,
     /// Whether its kernel can mute the address exactly when a lease ends.
     pub has_fence: bool,
-    /// Whether its lock-delay is short while others vouch for it.
-    pub may_be_quick: bool,
+    /// The lock-delay of its direct lists, if it writes any.
+    pub direct: Option<Duration>,
     /// By how many millionths its clock runs fast (slow if negative).
     pub drift_ppm: i64,
     /// When its daemon starts.
@@ -103,6 +107,9 @@ impl Schedule {
         if shipped::has(seed) {
             return shipped::draw(seed);
         }
+        if direct::has(seed) {
+            return direct::draw(seed);
+        }
         let mut draw = Rng::with_seed(seed);
         let count = [2, 3, 3, 3, 3, 3, 3, 4][draw.usize(..8)];
         let mut hosts = plan::hosts(&mut draw, count);
@@ -117,7 +124,7 @@ impl Schedule {
         let all = draw.bool();
         for host in hosts.iter_mut().filter(|host| !host.old) {
             host.has_fence = host.kernel_lease && (all || draw.u8(..4) == 0);
-            host.may_be_quick = host.has_fence && host.vouches() && draw.u8(..4) > 0;
+            host.direct = direct_lock_delay(seed, host, &mut draw);
         }
         if added::has(seed) {
             added::to(seed, &mut hosts, &mut faults);
@@ -274,8 +281,8 @@ impl HostPlan {
         if self.has_fence {
             terms = terms.with_fence();
         }
-        if self.may_be_quick {
-            terms = terms.with_quick_lock_delay();
+        if let Some(lock_delay) = self.direct {
+            terms = terms.with_direct_lock_delay(lock_delay);
         }
         terms
     }
@@ -333,10 +340,10 @@ impl fmt::Display for Schedule {
                 } else {
                     ", no kernel lease"
                 },
-                match (plan.has_fence, plan.may_be_quick) {
-                    (_, true) => ", quick",
-                    (true, false) => ", fence",
-                    (false, false) => "",
+                match (plan.has_fence, plan.direct) {
+                    (_, Some(_)) => format!(", direct {:?}", plan.terms().direct().lock_delay()),
+                    (true, None) => ", fence".to_owned(),
+                    (false, None) => String::new(),
                 },
                 plan.extras(),
                 // Between -5000 and 5000.
@@ -350,6 +357,18 @@ impl fmt::Display for Schedule {
         }
         Ok(())
     }
+}
+
+/// Draws whether a host writes direct lists. Their lock-delay is the default, the shortest that the heartbeats allow,
+/// or the longest.
+fn direct_lock_delay(seed: u64, host: &HostPlan, draw: &mut Rng) -> Option<Duration> {
+    let is_direct = host.has_fence && host.vouches() && draw.u8(..4) > 0;
+    let lock_delay = match seed / 8 % 3 {
+        0 => DIRECT_LOCK_DELAY,
+        1 => host.peer_interval? * LEAST_BEATS,
+        _ => LONGEST_DIRECT_LOCK_DELAY,
+    };
+    is_direct.then_some(lock_delay)
 }
 
 fn lock_delay(draw: &mut Rng) -> Duration {

@@ -144,8 +144,12 @@ struct World<'a> {
     /// The leader whose daemon was killed or frozen by the only fault of the schedule, until
     /// another host has taken over.
     vacated: Option<LostLeader>,
+    /// The leader that has to stay so, because the only fault is a short pause.
+    rides_out: Option<usize>,
     /// The lists of voters that are in force, or can still be carried out.
     lists: Vec<SentList>,
+    /// The numbers of all direct lists that were sent.
+    direct_lists: std::collections::BTreeSet<vip_core::election::voters::ListNumber>,
     overdue: Overdue,
     tally: Tally,
     trace: Trace,
@@ -175,6 +179,10 @@ struct Host {
     check: Check,
     /// When it last vouched for a leader.
     vouched: Duration,
+    /// When the request was sent whose answer has last given it a lease.
+    granted: Duration,
+    /// From when its last lease counts, and when it ends.
+    lease: (Duration, Duration),
     /// The longest lock-delay that the host's last daemon knew of: its own, and those that Consul
     /// has reported for other holders.
     told: Duration,
@@ -227,6 +235,8 @@ impl<'a> World<'a> {
                 read_only: 0,
                 check: Check::default(),
                 vouched: Duration::ZERO,
+                granted: Duration::ZERO,
+                lease: (Duration::ZERO, Duration::ZERO),
                 told: plan.lock_delay,
                 off: 0,
                 unfit: 0,
@@ -268,7 +278,9 @@ impl<'a> World<'a> {
             last_holder: None,
             deposes: 0,
             vacated: None,
+            rides_out: None,
             lists: Vec::new(),
+            direct_lists: Default::default(),
             overdue: Overdue::default(),
             tally: Tally::default(),
             trace,

@@ -152,6 +152,7 @@ pub(super) async fn a_list_of_voters_changes_only_with_its_lock(server: impl Ser
     let list = |number| Voters {
         number: ListNumber(NonZero::new(number).unwrap()),
         lock_delay: Duration::from_secs(3),
+        is_direct: false,
         unlisted_wait: Duration::from_secs(600),
         hosts: Vec::new(),
     };
@@ -168,6 +169,55 @@ pub(super) async fn a_list_of_voters_changes_only_with_its_lock(server: impl Ser
     assert_eq!(candidates(&group).await.voters.unwrap().voters, list(1));
     ask(&group, release(&id)).await;
     assert_eq!(candidates(&group).await.voters, None);
+}
+
+pub(super) async fn a_held_lock_is_taken_over_only_if_its_holder_has_not_written(
+    server: impl Server,
+) {
+    let [ours, theirs] = [("host1", 1), ("host2", 2)].map(|(value, machine)| {
+        let host = Host::new(&server, value);
+        host.group_with(BindingSettings {
+            machine: Some(MachineId(machine)),
+            ..host.settings(KEY)
+        })
+    });
+    let (s, t) = (session(&ours).await, session(&theirs).await);
+    lead(&ours, &s).await;
+    ask(&theirs, Call::Change(Change::RegisterCandidate(t.clone()))).await;
+    let write = |number, index| {
+        Call::Change(Change::SetVoters {
+            session: s.clone(),
+            index,
+            voters: Some(Voters {
+                number: ListNumber(NonZero::new(number).unwrap()),
+                lock_delay: Duration::from_millis(850),
+                is_direct: true,
+                unlisted_wait: Duration::from_secs(600),
+                hosts: Vec::new(),
+            }),
+        })
+    };
+    let take_over = |index| {
+        Call::Change(Change::TakeOver {
+            holder: s.clone(),
+            entry: Some("host1".to_owned()),
+            index,
+            session: Some(t.clone()),
+        })
+    };
+    let seen = lock(&theirs).await.index().unwrap();
+    ask(&ours, write(1, seen)).await;
+    let refused = refusal(&theirs, take_over(seen)).await;
+    assert_eq!(refused, FailureKind::Changed);
+    assert!(candidates(&theirs).await.voters.unwrap().voters.is_direct);
+
+    let seen = lock(&theirs).await.index().unwrap();
+    ask(&theirs, take_over(seen)).await;
+    refusal(&ours, write(2, seen)).await;
+    assert_eq!(holder(&ours).await, Some(t));
+    let group = candidates(&ours).await;
+    assert_eq!((group.voters, group.candidates.len()), (None, 1));
+    assert_eq!(server.sessions(), 2, "no session ends");
 }
 
 pub(super) async fn a_request_for_a_switchover_is_not_overwritten(server: impl Server) {

@@ -1,8 +1,8 @@
 //! Pure: the hosts that vouch for this one while it leads, and the list of them beside the lock.
 //! [`voters`](crate::election::voters) has the argument.
 
+mod direct;
 mod hosts;
-mod quick;
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -13,7 +13,7 @@ use core::time::Duration;
 
 use self::hosts::KnownHost;
 use super::{CALL_TIMEOUT, MachineContext};
-use crate::election::call::{Answer, Call, Change, Failure, OpId, Pending};
+use crate::election::call::{Answer, Call, Change, Failure, FailureKind, OpId, Pending};
 use crate::election::candidate::Contact;
 use crate::election::lock::LockState;
 use crate::election::rules::Rule;
@@ -39,28 +39,26 @@ pub(super) struct VoterSupport {
     lists: Vec<SentList>,
     /// The number of the list that the last proof has shown to be in force.
     in_force: Option<ListNumber>,
-    /// The index of the lock at the last proof. A new list is written only over that.
+    /// The index of the lock at the last proof, unless this host has written since. A new list is written only over that.
     lock_index: Option<u64>,
-    /// When the last proof came.
-    proof_came_at: Timestamp,
-    /// The request that writes a list.
-    writing: Option<Pending>,
-    /// Whether the first list has just been written, and counts as soon as a proof shows it.
+    /// The lowest index that the lock can have by the last proof or write, and when that answer came.
+    least_index: Option<(u64, Timestamp)>,
+    /// The request that writes a list, the index that it checks, and the number of that list.
+    writing: Option<(Pending, u64, Option<ListNumber>)>,
+    /// Whether a write has ended, so that the lock's index is not known.
     wants_proof: bool,
     /// When the list may be changed next.
     change_at: Timestamp,
-    /// Whether a list with a short lock-delay may be in force, or is about to be sent.
-    is_quick: bool,
-    /// Since when the lease could have been short, if the leader waits for a calm time.
-    calm_since: Option<Timestamp>,
-    /// Whether the last tenure has ended because a short lease ran out.
-    has_lapsed: bool,
-    /// Until when the lease stays long, because a short one has cost a healthy leader its address.
-    wary_until: Timestamp,
-    /// Why the lease is to be long even if the voters and the store allow a short one.
-    caution: Option<LongLeaseReason>,
-    /// Whether the last proof came late, and the last two of them.
-    late: [bool; 2],
+    /// Whether to write the list even if it is as wanted.
+    must_write: bool,
+    /// Whether the list is to be direct.
+    wants_direct: bool,
+    /// Why it is not, although there are voters.
+    obstacle: Option<LongLeaseReason>,
+    /// When a voter was last missed, unless all have long answered since.
+    missed_at: Option<Timestamp>,
+    /// The last answer of the host that has most recently fallen silent.
+    silent_since: Option<Timestamp>,
 }
 
 /// A list that was sent to the store. Without a number, the request takes the guard off.
@@ -72,8 +70,7 @@ struct SentList {
     others: Vec<Host>,
     /// Their trigger values, which the status shows after each heartbeat.
     names: Arc<[String]>,
-    /// How long a voter waits before it takes the lock.
-    lock_delay: Duration,
+    is_direct: bool,
     /// The index of the lock that the request checks.
     index: u64,
 }
@@ -104,11 +101,19 @@ impl VoterSupport {
     }
 
     /// Records that a proof has shown the lock as ours. Requests that check an older index are void.
-    fn observe(&mut self, index: u64, number: Option<ListNumber>) {
+    fn observe(&mut self, now: Timestamp, index: u64, number: Option<ListNumber>) {
         self.lists
             .retain(|list| list.index == index || number.is_some() && list.number == number);
-        self.in_force = number;
+        self.enforce(now, number);
         self.lock_index = Some(index);
+        self.least_index = Some((index, now));
+    }
+
+    fn enforce(&mut self, now: Timestamp, number: Option<ListNumber>) {
+        if core::mem::replace(&mut self.in_force, number).is_none() && number.is_some() {
+            // The first list is not direct, and a direct one follows at once.
+            self.change_at = now;
+        }
     }
 
     /// Returns whether a proof is wanted, and resets that.
@@ -163,49 +168,44 @@ impl MachineContext {
     /// Returns whether a proof shows an older lock than one that came while it was under way. By its index, the
     /// lists that were sent since would be taken for void. An older lock in a later proof comes from a snapshot.
     pub(super) fn is_overtaken(&self, sent: Pending, state: &LockState) -> bool {
-        let backing = &self.backing;
-        state
-            .index()
-            .is_some_and(|index| Some(index) < backing.lock_index)
-            && sent.issued_at <= backing.proof_came_at
+        let known = self.backing.least_index.zip(state.index());
+        known.is_some_and(|((least, came_at), index)| index < least && sent.issued_at <= came_at)
             && self.params.terms.keeps(Rule::OvertakenProofIsIgnored)
     }
 
     /// Records that a proof has shown the lock as ours.
     pub(super) fn observe_lock(&mut self, now: Timestamp, index: u64, list: Option<ListNumber>) {
-        let backing = &mut self.backing;
-        if backing.in_force.is_none() && list.is_some() && self.pacing.settle_time.is_none() {
-            // The first list is long, and a short one follows at once.
-            backing.change_at = now;
-        }
-        backing.proof_came_at = now;
-        backing.observe(index, list);
+        self.backing.observe(now, index, list);
     }
 
-    /// Records that this host has just got the lock. Which list is in force is known after the next
-    /// proof. If the lock is guarded, the process before this one has written that list, and its
-    /// lock-delay may be short.
-    pub(super) fn forget_list(&mut self, is_guarded: bool) {
+    /// Records that this host has just got the lock, and that no list guards it.
+    pub(super) fn forget_lists(&mut self) {
+        self.backing.lists.clear();
         self.backing.in_force = None;
-        self.backing.is_quick = is_guarded;
-        self.backing.calm_since = None;
-        self.forget_lock_index();
     }
 
-    /// Records that this host has taken its lock again, beside the same list as before.
+    /// Records that this host leads after a time in which it did not hold the lock, or did not know.
     pub(super) fn forget_lock_index(&mut self) {
-        self.backing.lock_index = None;
+        let backing = &mut self.backing;
+        (backing.lock_index, backing.least_index) = (None, None);
+    }
+
+    /// Records that a tenure begins.
+    pub(super) fn forget_mode(&mut self) {
+        let backing = &mut self.backing;
+        (backing.wants_direct, backing.must_write) = (false, false);
+        (backing.obstacle, backing.missed_at) = (None, None);
     }
 
     /// Returns whether the lock is free, and nobody has had it since this host led: it says our
     /// trigger value, and is guarded by a list of ours.
-    pub(super) fn is_left_to_us(&mut self, state: &LockState) -> bool {
+    pub(super) fn is_left_to_us(&mut self, now: Timestamp, state: &LockState) -> bool {
         let LockState::Abandoned { index, value, list } = state else {
             return false;
         };
         let ours = *value == self.params.value && self.backing.wrote(*list);
         if ours {
-            self.backing.observe(*index, *list);
+            self.backing.observe(now, *index, *list);
         }
         ours
     }
@@ -227,7 +227,8 @@ impl MachineContext {
         }
         let value = &self.params.value;
         let others = self.group.others(own);
-        let mut mute = others.filter(|other| other.machine.is_none() || other.contact.is_none());
+        // A host that only hears nobody knows about lists, and a voter frees the lock for it.
+        let mut mute = others.filter(|other| other.machine.is_none());
         if let Some(other) = mute.find(|other| other.value != *value) {
             return Err(NoVotersReason::CannotVouch(other.value.clone()));
         }
@@ -276,22 +277,20 @@ impl MachineContext {
         }
         let wanted = self.wanted_voters(now, own).unwrap_or_default();
         let usual = self.params.terms;
-        let is_known = self.vip_is_fenced(&usual.quick()) || !usual.keeps(Rule::LeaseFollowsList);
-        let is_wanted = self.backing.is_quick && self.backing.caution.is_none();
+        let direct = usual.direct();
+        let is_kept = self.vip_is_fenced(&direct) || !usual.keeps(Rule::LeaseFollowsList);
         // The next process takes a long lease if it finds no list, and this one may still be on its way then.
-        let follows_list =
-            self.backing.in_force.is_some() || !usual.keeps(Rule::ShortListFollowsList);
-        let is_quick = is_wanted && is_known && follows_list && self.can_be_quick(now, own);
-        let terms = if is_quick { usual.quick() } else { usual };
-        let lock_delay = terms.lock_delay();
         let in_force = self.backing.in_force;
+        let follows_list = in_force.is_some() || !usual.keeps(Rule::ShortListFollowsList);
+        let is_direct = self.backing.wants_direct && is_kept && follows_list;
+        let lock_delay = if is_direct { direct } else { usual }.lock_delay();
         let address = self.contact.map(|own| own.address);
         let is_as_wanted = |list: &SentList| {
-            list.has_exactly(&wanted) && list.lock_delay == lock_delay && list.address == address
+            list.has_exactly(&wanted) && list.is_direct == is_direct && list.address == address
         };
         // A list that was lost on its way counts until the lock changes, so it is written over as well.
         let is_right = match self.backing.wrote(in_force) {
-            true => self.backing.lists.iter().all(is_as_wanted),
+            true => self.backing.lists.iter().all(is_as_wanted) && !self.backing.must_write,
             false => in_force.is_none() && wanted.is_empty(),
         };
         if is_right {
@@ -299,8 +298,12 @@ impl MachineContext {
         }
         let mut others: Vec<Host> = wanted.iter().map(|voter| voter.host.clone()).collect();
         others.sort();
-        let number = NonZero::new(self.rng.u32(1..)).filter(|_| !others.is_empty());
-        let number = number.map(ListNumber);
+        // With the same number again, the lock would keep its index.
+        let drawn = NonZero::new(self.rng.u32(1..)).map(ListNumber);
+        if drawn == in_force {
+            return;
+        }
+        let number = drawn.filter(|_| !others.is_empty());
         let host = |machine| Host {
             value: self.params.value.clone(),
             machine,
@@ -311,6 +314,7 @@ impl MachineContext {
         let voters = number.map(|number| Voters {
             number,
             lock_delay,
+            is_direct,
             unlisted_wait: usual.unlisted_wait(),
             hosts: leader.into_iter().chain(others.iter().cloned()).collect(),
         });
@@ -320,7 +324,7 @@ impl MachineContext {
             address,
             names: others.iter().map(|host| host.value.clone()).collect(),
             others,
-            lock_delay,
+            is_direct,
             index,
         });
         let change = Change::SetVoters {
@@ -329,19 +333,22 @@ impl MachineContext {
             voters,
         };
         let pending = self.call(now, CALL_TIMEOUT, Call::Change(change));
-        self.backing.writing = Some(pending);
+        self.backing.writing = Some((pending, index, number));
+        self.backing.must_write = false;
         self.backing.change_at = now + LIST_PACE * self.pacing.voter_time_factor;
     }
 
-    /// Handles an answer. Returns whether `op` is the id of the request that writes the list.
-    pub(super) fn voters_written(&mut self, op: OpId, result: &Result<Answer, Failure>) -> bool {
+    /// Handles an answer, if `op` is the id of the request that writes the list. The inner value is that request, if it
+    /// is the newest proof of the lock.
+    pub(super) fn voters_written(
+        &mut self,
+        now: Timestamp,
+        op: OpId,
+        result: &Result<Answer, Failure>,
+    ) -> Option<Option<Pending>> {
         let writing = &mut self.backing.writing;
-        if writing.take_if(|pending| pending.op == op).is_none() {
-            return false;
-        }
+        let (sent, index, number) = writing.take_if(|(pending, ..)| pending.op == op)?;
         self.note(StoreOperation::Locking, result);
-        // A command ends when it sees the list, and the operator may stop the store then.
-        self.backing.wants_proof = result.is_ok() && self.backing.in_force.is_none();
         // A list that was refused still counts until the next proof. The request may have been sent
         // twice, through two endpoints, and refused only because it had been carried out already.
         if let Err(failure) = result
@@ -349,6 +356,20 @@ impl MachineContext {
         {
             self.disable_feature(Feature::Voters, failure);
         }
-        true
+        let backing = &mut self.backing;
+        if result.is_err() || backing.lock_index != Some(index) {
+            backing.wants_proof |= result
+                .as_ref()
+                .is_err_and(|it| it.kind == FailureKind::Changed);
+            return Some(None);
+        }
+        // The lock has another index now, so all other lists are replaced or void.
+        backing
+            .lists
+            .retain(|list| number.is_some() && list.number == number);
+        backing.enforce(now, number);
+        (backing.lock_index, backing.least_index) = (None, Some((index + 1, now)));
+        backing.wants_proof = true;
+        Some(Some(sent))
     }
 }

@@ -6,7 +6,8 @@
 //!
 //! - If a candidate hears the leader, the doubt is over, and the silence is counted anew.
 //! - If a candidate misses the leader, too, more than one host has noticed the silence, and the
-//!   leader counts as dead.
+//!   leader counts as dead. But not if its host answers on the network of the address, and it has written to
+//!   the store during that silence or has taken this host off its list of voters: only datagrams are lost then.
 //! - If no candidate answers, another machine on that network must have answered this host, and
 //!   none on the leader's host. Otherwise this host is the one that is cut off, or nobody can tell,
 //!   and Consul's own detection decides.
@@ -41,6 +42,10 @@ pub(super) struct HeartbeatMonitor {
     /// Silence before this instant does not count.
     since: Timestamp,
     heartbeat: Option<Heartbeat>,
+    /// When the leader was last seen to change its lock.
+    wrote_at: Option<Timestamp>,
+    /// Whether its list of voters names this host. `None` until one has.
+    is_listed: Option<bool>,
     suspicion: Option<Suspicion>,
 }
 
@@ -63,6 +68,8 @@ struct Suspicion {
     last: u64,
     /// Whether another candidate misses the leader, too.
     is_shared: bool,
+    /// Whether the leader's host has answered on the network of the address.
+    host_answers: bool,
     /// When another machine on the network of the address answered this host.
     connected_at: Option<Timestamp>,
 }
@@ -87,6 +94,8 @@ impl HeartbeatMonitor {
             leader,
             since: now,
             heartbeat: None,
+            wrote_at: None,
+            is_listed: None,
             suspicion: None,
         }
     }
@@ -116,9 +125,11 @@ impl HeartbeatMonitor {
             return Verdict::Ask { first: true };
         }
         if now >= decided_at {
+            let has_written = self.wrote_at >= Some(heartbeat.at + interval * ANSWERS);
+            let is_well = doubt.host_answers && (has_written || self.is_listed == Some(false));
             return Verdict::Silent {
                 asked_at: doubt.since,
-                alone: !doubt.is_shared && doubt.connected_at.is_none(),
+                alone: is_well || !doubt.is_shared && doubt.connected_at.is_none(),
             };
         }
         if now >= ask_again_at {
@@ -130,6 +141,13 @@ impl HeartbeatMonitor {
     /// Returns for how long the leader has been silent.
     pub(super) fn silence(&self, now: Timestamp) -> Duration {
         now.since(self.heartbeat.map_or(self.since, |heard| heard.at))
+    }
+
+    /// Returns for how long the leader has been silent, if that was looked into. A group that sleeps has not looked.
+    pub(super) fn known_silence(&self, now: Timestamp) -> Option<Duration> {
+        let is_known =
+            self.suspicion.is_some() || self.heartbeat.is_none_or(|it| it.at < self.since);
+        is_known.then(|| self.silence(now))
     }
 
     /// Returns when the leader was last heard, if it was heard in this tenure.
@@ -203,6 +221,7 @@ impl HeartbeatMonitor {
                     asked_at: now,
                     last: question,
                     is_shared: false,
+                    host_answers: false,
                     connected_at: None,
                 });
             }
@@ -233,10 +252,65 @@ impl HeartbeatMonitor {
         }
     }
 
+    pub(super) const fn saw_write(&mut self, now: Timestamp) {
+        self.wrote_at = Some(now);
+    }
+
+    pub(super) const fn saw_list(&mut self, names_this_host: bool) {
+        if names_this_host || self.is_listed.is_some() {
+            self.is_listed = Some(names_this_host);
+        }
+    }
+
+    /// Records that the leader's host has answered on the network of the address.
+    pub(super) const fn host_answered(&mut self) {
+        if let Some(doubt) = &mut self.suspicion {
+            doubt.host_answers = true;
+        }
+    }
+
     /// Records that another machine on the network of the address has answered this host.
     pub(super) fn connected(&mut self, at: Timestamp) {
         if let Some(doubt) = self.suspicion.as_mut().filter(|doubt| at >= doubt.since) {
             doubt.connected_at.get_or_insert(at);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::borrow::ToOwned;
+
+    use super::*;
+    use crate::election::session::SessionId;
+
+    const INTERVAL: Duration = Duration::from_millis(50);
+
+    /// Returns whether a leader is deposed that nobody hears, after this host has seen such lists of voters.
+    fn deposes(host_answers: bool, has_written: bool, lists: &[bool]) -> bool {
+        let at = |beats| Timestamp::ZERO + INTERVAL * beats;
+        let (session, value) = (SessionId::new("theirs"), "web2".to_owned());
+        let mut monitor = HeartbeatMonitor::new(Holder { session, value }, at(0));
+        monitor.heartbeat((at(0), ([192, 0, 2, 7], 8547).into()), 1, INTERVAL * 6);
+        lists.iter().for_each(|names| monitor.saw_list(*names));
+        monitor.asked(at(4), 1, true);
+        monitor.answered(at(4), 1, INTERVAL * 4, INTERVAL);
+        if has_written {
+            monitor.saw_write(at(5));
+        }
+        if host_answers {
+            monitor.host_answered();
+        }
+        let verdict = monitor.verdict(at(6), INTERVAL);
+        matches!(verdict, Verdict::Silent { alone: false, .. })
+    }
+
+    #[test]
+    fn a_leader_whose_host_answers_stays_if_the_store_shows_that_it_misses_this_host() {
+        assert!(!deposes(true, true, &[true]));
+        assert!(!deposes(true, false, &[true, false]));
+        assert!(deposes(true, false, &[true]), "its daemon is dead");
+        assert!(deposes(true, false, &[false]), "it may write no lists");
+        assert!(deposes(false, true, &[true, false]), "nobody reaches it");
     }
 }

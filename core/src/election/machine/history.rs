@@ -223,6 +223,20 @@ impl MachineContext {
         list.is_some() && self.history.held_beside == list
     }
 
+    /// Returns whether the voters may take the lock from this leader, or have done so. The new holder and the end of the list
+    /// are seen one after the other, and perhaps while this host's own takeover is not answered yet.
+    pub(super) fn is_for_voters_to_take(&self, leader: &SessionId) -> bool {
+        let History {
+            lock, held_beside, ..
+        } = &self.history;
+        let list = self.group.voters().map(|read| &read.voters);
+        let is_plain = |number| list.is_some_and(|it| it.number == number && !it.is_direct);
+        held_beside.is_some_and(|number| !is_plain(number))
+            || lock
+                .as_ref()
+                .is_some_and(|lock| lock.holder.as_ref() != Some(leader))
+    }
+
     /// Returns whether this host has last seen the leader hold the lock beside a list that does not
     /// name this host, and no list was written since.
     pub(super) fn was_led_without_us(&self) -> bool {

@@ -222,8 +222,9 @@ impl Leading {
         into.push((self.tenure.lease.end(), DeadlineReason::LeaseEnd));
         let (at, reason) = self.confirm.deadline(DeadlineReason::Confirm);
         into.push((self.shared_confirm_time(core, at), reason));
+        into.extend(core.voter_deadline().map(|at| (at, reason)));
         if self.relaxed {
-            into.extend(core.backed().map(|at| (self.missed_at(at), reason)));
+            into.extend(core.backed().map(|at| (self.missed_at(core, at), reason)));
         }
         into.extend(
             self.restore
@@ -249,8 +250,8 @@ impl Leading {
             self.confirm_again(now);
         }
         let backed = core.backed();
-        let misses_voter = backed.is_none_or(|at| now >= self.missed_at(at));
-        if self.relaxed && (misses_voter || core.lease_is_to_grow()) {
+        let misses_voter = backed.is_none_or(|at| now >= self.missed_at(core, at));
+        if self.relaxed && misses_voter {
             self.relaxed = false;
             self.confirm.hurry(now);
         }
@@ -269,7 +270,10 @@ impl Leading {
         }
         let is_late = now >= self.tenure.proven_at + terms.confirm_interval() * 2;
         core.rely_on_voters(now, is_late);
-        core.write_voters(now, own, !self.is_proof_old(now));
+        // A restore that is carried out after a list would take its guard off.
+        if self.restore.is_none() {
+            core.write_voters(now, own, !self.is_proof_old(now));
+        }
         self.drop_request(core, now);
         if let Some((index, Some(attempt))) = &mut self.dropping {
             let index = *index;
@@ -354,7 +358,7 @@ impl Leading {
         let again = core::mem::take(&mut self.again);
         let Ok(Answer::Lock(read)) = result else {
             if result.is_ok() && !core.params.terms.keeps(Rule::ConfirmByConsistentRead) {
-                self.prolong(core, sent, now, again);
+                self.prolong(core, sent, now, again, true);
                 return None;
             }
             core.record_sign_of_life();
@@ -366,17 +370,20 @@ impl Leading {
             return None;
         };
         let state = &read.state;
-        if core.is_left_to_us(state) {
+        if core.is_left_to_us(now, state) {
             // Our session has ended, and nobody else has had the lock.
             return Some(Next::SessionGone);
         }
         let ending = match state {
+            // A list of the previous process has arrived late, and may say a shorter lock-delay than any lease of ours.
+            LockState::Held { by, list, .. } if by == own && core.is_foreign_list(*list) => {
+                return Some(Next::StandBy(Standby::in_doubt(now), Ending::LeaseExpired));
+            }
             LockState::Held {
                 by, index, list, ..
             } if by == own => {
                 core.observe_lock(now, *index, *list);
-                core.record_answer_time(now.since(sent.issued_at));
-                self.prolong(core, sent, now, again);
+                self.prolong(core, sent, now, again, core.read_gives_lease(*list));
                 core.record_sign_of_life();
                 core.record_lock_state(now, &read);
                 core.peers.beat_now(now);
@@ -427,20 +434,33 @@ impl Leading {
     }
 
     /// Returns when a voter has missed a question, if the oldest answer is to one sent at `at`.
-    fn missed_at(&self, at: Timestamp) -> Timestamp {
-        at.max(self.tenure.proven_at) + self.tenure.lease.terms().confirm_interval()
+    fn missed_at(&self, core: &MachineContext, at: Timestamp) -> Timestamp {
+        let interval = self.tenure.lease.terms().confirm_interval();
+        at.max(self.tenure.proven_at) + interval.max(core.voter_patience())
     }
 
-    /// Makes the lease count from this proof, unless there was a newer one.
-    fn prolong(&mut self, core: &MachineContext, sent: Pending, now: Timestamp, again: bool) {
-        let terms = *self.tenure.lease.terms();
-        let lease = Lease::from_confirm(terms, sent.issued_at, now);
+    /// Records a read that has shown the lock as ours. Unless it `gives_lease`, it only counts for the time that a
+    /// leader may rely on its voters.
+    fn prolong(
+        &mut self,
+        core: &MachineContext,
+        sent: Pending,
+        now: Timestamp,
+        again: bool,
+        gives_lease: bool,
+    ) {
         if self.is_proof_old(now) {
             self.confirmed_since = now;
         }
-        self.tenure.prove(lease, sent.issued_at);
-        let is_backed = core.backed().is_some_and(|at| now < self.missed_at(at));
-        self.relaxed = is_backed && core.pacing.relaxes_confirms && !core.lease_is_to_grow();
+        match gives_lease {
+            true => self.tenure.prove(core.tenure_terms(), sent.issued_at, now),
+            false => self.tenure.proven_at = self.tenure.proven_at.max(sent.issued_at),
+        }
+        let terms = *self.tenure.lease.terms();
+        let is_backed = core
+            .backed()
+            .is_some_and(|at| now < self.missed_at(core, at));
+        self.relaxed = is_backed && core.pacing.relaxes_confirms;
         let interval = match self.relaxed {
             true => terms.relaxed_interval(),
             false => terms.confirm_interval(),

@@ -195,9 +195,8 @@ impl Member {
             Position::Leading(leading) if !leading.tenure.lease.is_live(now) => {
                 // The lock may well still be ours. If a proof shows that, this host leads again.
                 core.ending = Some(Ending::LeaseExpired);
-                core.record_lapse();
                 core.peers.hold_off(now);
-                self.position = Position::Standby(Standby::in_doubt(now));
+                self.position = Position::Standby(Standby::lapsed(core, now));
                 self.next_state(core, now, session)
             }
             Position::Leading(leading) if core.stopping => {
@@ -365,6 +364,10 @@ impl Member {
 }
 
 /// What the member must do after one of its parts has handled an answer.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "it is taken apart as soon as it is returned"
+)]
 pub(super) enum Next {
     /// A proof was read at this index, which the watches continue from.
     Seen(u64),

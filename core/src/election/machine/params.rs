@@ -10,7 +10,7 @@ use crate::election::health::Health;
 use crate::election::lease::LeaseTerms;
 use crate::election::lock::LockProof;
 use crate::election::note::PreviousSession;
-use crate::election::pacing::{Pacing, SETTLE_TIME};
+use crate::election::pacing::Pacing;
 use crate::election::peer::GroupId;
 use crate::election::target::{VipOrder, VipTarget};
 use crate::election::voters::MachineId;
@@ -55,7 +55,7 @@ pub struct Options {
     pub machine: Option<MachineId>,
     /// Whether it only does that, and never leads.
     pub witness: bool,
-    // Released versions have exported these five. Only `Options::pacing` reads them.
+    // Released versions have exported these five. Only `Options::pacing` reads any of them.
     #[doc(hidden)]
     pub one_of_many: bool,
     #[doc(hidden)]
@@ -115,11 +115,6 @@ impl Options {
         };
         Pacing {
             confirm_slots: self.confirm_slots,
-            most_quick_hosts: self.most_quick_hosts,
-            settle_time: match self.waits_for_calm {
-                true => Some(SETTLE_TIME),
-                false => None,
-            },
             ..usual
         }
     }

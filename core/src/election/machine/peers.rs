@@ -10,6 +10,8 @@
 //! - The leader has missed several heartbeats in a row, for as long as a supervisor may take to
 //!   restart it. It has also been silent for so long that the kernel has removed its address when
 //!   the lock-delay is over ([`LeaseTerms::patience`](crate::election::lease::LeaseTerms)).
+//! - Its list of voters is not direct. Under such a list, the voters take the lock instead, and
+//!   the end of the session would make them wait anew.
 //! - This process itself was running all the time.
 //! - No other candidate that answers hears the leader. If none answers, this host is not the one
 //!   that is cut off ([`HeartbeatMonitor`]).
@@ -145,6 +147,18 @@ impl Peers {
         self.lost_consul = true;
     }
 
+    /// Records that the leader has changed its lock.
+    pub(super) fn saw_write(&mut self, now: Timestamp) {
+        if let Some(hearing) = &mut self.hearing {
+            hearing.saw_write(now);
+        }
+    }
+
+    /// Returns when the leader was last heard.
+    pub(super) fn heard_at(&self) -> Option<Timestamp> {
+        self.hearing.as_ref()?.heard_at()
+    }
+
     /// Suspects nobody for a while.
     pub(super) fn hold_off(&mut self, now: Timestamp) {
         self.not_before = now + HOLD_OFF;
@@ -211,6 +225,14 @@ impl MachineContext {
         }
     }
 
+    /// Sends a heartbeat that asks for no vouch. Returns the time until the next one.
+    pub(super) fn beat_without_question(&mut self, now: Timestamp, own: &SessionId) -> Duration {
+        let interval = self.peer_interval().unwrap_or(CUT_OFF_PACE);
+        let (patience, question) = (self.tenure_terms().patience(interval), 0);
+        self.say_to_all(now, own, own, Message::Heartbeat { patience, question });
+        interval
+    }
+
     /// Handles that voters vouch for this host although it does not lead. They take the heartbeats of the other groups
     /// of its last session for this one's. It first has time to lead again, as after a lease that has run out.
     pub(super) fn decline_vouching(&mut self, now: Timestamp) {
@@ -261,6 +283,8 @@ impl MachineContext {
                 return;
             }
         };
+        let list = self.group.voters().map(|read| read.voters.number);
+        let is_listed = self.voters_of(list).is_some();
         let hearing = match &mut self.peers.hearing {
             Some(hearing) if hearing.leader.session == leader.session => hearing,
             _ => {
@@ -276,6 +300,7 @@ impl MachineContext {
                 self.peers.hearing.insert(hearing)
             }
         };
+        hearing.saw_list(is_listed);
         if absent {
             hearing.restart(now);
         }
@@ -324,7 +349,11 @@ impl MachineContext {
                     hearing.connected(at.min(now));
                 }
             }
-            Neighbours::LeaderHost => {}
+            Neighbours::LeaderHost => {
+                if let Some(hearing) = &mut self.peers.hearing {
+                    hearing.host_answered();
+                }
+            }
             Neighbours::Nobody => self.peers.neighbours_at = now + CUT_OFF_PACE,
         }
     }
@@ -374,6 +403,17 @@ impl MachineContext {
         !self.peers.cut_off && hearing.is_some_and(HeartbeatMonitor::is_undoubted)
     }
 
+    /// Returns the leader if it sends heartbeats, and none has come for so long.
+    pub(super) fn unheard_leader(&self, now: Timestamp, time: Duration) -> Option<&str> {
+        let hearing = self.peers.hearing.as_ref()?;
+        let sends = self
+            .group
+            .by_session(&hearing.leader.session)?
+            .contact
+            .is_some();
+        (sends && hearing.known_silence(now)? >= time).then_some(&hearing.leader.value)
+    }
+
     /// Returns whether the leader's last heartbeat was that of a leader whose lease is shorter than usual.
     /// `None` if no heartbeat is known.
     pub(super) fn hears_quick_leader(&self) -> Option<bool> {
@@ -413,7 +453,12 @@ impl MachineContext {
     }
 
     fn may_depose(&self) -> bool {
-        self.peers.deposing.is_none() && self.stands() && self.has(Feature::PeerWatch)
+        self.peers.deposing.is_none()
+            && self.stands()
+            && self.has(Feature::PeerWatch)
+            && !self
+                .listens_to()
+                .is_some_and(|it| self.is_for_voters_to_take(it))
     }
 
     fn next_look(&self, now: Timestamp, interval: Duration) -> Option<Timestamp> {

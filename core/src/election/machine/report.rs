@@ -69,7 +69,8 @@ impl Machine {
             deposed: self.core.deposed.clone(),
             cut_off: self.core.is_cut_off(),
             backing: self.core.shown_backing.clone(),
-            caution: self.core.shown_caution().filter(|_| leads),
+            silent_hosts: self.core.shown_silent_hosts.clone(),
+            caution: self.core.long_lease_reason().filter(|_| leads),
         }
     }
 
@@ -83,6 +84,8 @@ impl Machine {
                 .map(|leading| core.shown_backing(now, &session.id, leading.stands_on_voters(now))),
             (None, _) => None,
         };
+        let leads_since = self.member.leading().map(|leading| leading.tenure.since);
+        self.core.shown_silent_hosts = core.silent_hosts(now, leads_since);
         self.core.shown_backing = shown.filter(|_| self.core.params.terms.is_managed());
     }
 }

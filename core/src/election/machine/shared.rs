@@ -45,7 +45,9 @@ pub(super) struct MachineContext {
     pub(super) sessions: u64,
     /// The session of an earlier process, to be found and destroyed.
     pub(super) leftover: Option<Leftover>,
-    /// Such a session that no note has named.
+    /// The note that replaces that of an adopted session, until it or a later one is written. No list is direct before.
+    pub(super) adoption_note: Option<OpId>,
+    /// A session of an earlier process that no note has named.
     pub(super) predecessor: Option<SessionId>,
     /// Whether a request has failed that this host needs for its next session.
     pub(super) lacks_session: bool,
@@ -86,6 +88,7 @@ pub(super) struct MachineContext {
     pub(super) carried: Option<Carried>,
     /// Who keeps this host leading, as the status shows it.
     pub(super) shown_backing: Option<status::VoterSupport>,
+    pub(super) shown_silent_hosts: Vec<String>,
     /// The features that the current session does without.
     pub(super) without: BTreeSet<Feature>,
     /// The features that any session has done without, each with the reason.
@@ -137,6 +140,7 @@ impl MachineContext {
             ops: 0,
             sessions: 0,
             leftover,
+            adoption_note: None,
             predecessor: None,
             stopping: false,
             has_withdrawn: false,
@@ -157,6 +161,7 @@ impl MachineContext {
             vouching: Vouching::default(),
             carried: None,
             shown_backing: None,
+            shown_silent_hosts: Vec::new(),
             without: BTreeSet::new(),
             lost: BTreeMap::new(),
             is_address_left: false,

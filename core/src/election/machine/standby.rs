@@ -2,6 +2,8 @@
 
 mod acquire_order;
 mod answers;
+mod lapse;
+mod takeover;
 mod voter;
 mod wait;
 
@@ -12,6 +14,8 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use self::acquire_order::AFTER_ALL_RANKS;
+use self::lapse::Lapse;
+use self::takeover::HeldLock;
 use super::agreement::GIVES_WAY_FOR;
 use super::leading::Leading;
 use super::member::Next;
@@ -35,6 +39,12 @@ const LATE_PROOFS: u32 = 3;
 pub(super) struct Standby {
     view: View,
     under_way: Option<(Pending, Request)>,
+    /// The proofs that were sent before that request, and may still be answered. The first answer counts.
+    earlier: Vec<Pending>,
+    /// When the last proof was sent.
+    asked_at: Option<Timestamp>,
+    held: Option<HeldLock>,
+    lapse: Option<Lapse>,
     not_before: Timestamp,
     backoff: Backoff,
     /// The index of an abandoned lock, and when that state was first proven.
@@ -65,6 +75,8 @@ pub(super) struct Standby {
 enum View {
     Unknown,
     Known(LockState),
+    /// Our session holds the lock at this index, beside a list with which only a write gives a lease.
+    Ours(u64),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,6 +90,17 @@ enum Request {
         session: SessionId,
         index: u64,
         voters: VotersChange,
+    },
+    /// Takes the guard off a lock that is ours.
+    Reclaim {
+        session: SessionId,
+        index: u64,
+    },
+    /// Takes the lock from its holder: for this session, or else for others.
+    TakeOver {
+        holder: Holder,
+        index: u64,
+        session: Option<SessionId>,
     },
     /// Releases the lock for others, because this host cannot lead.
     Free {
@@ -104,6 +127,10 @@ impl Standby {
         Self {
             view: View::Unknown,
             under_way: None,
+            earlier: Vec::new(),
+            asked_at: None,
+            held: None,
+            lapse: None,
             not_before: now,
             backoff: Backoff::default(),
             abandoned: None,
@@ -165,7 +192,18 @@ impl Standby {
     }
 
     pub(super) fn may_hold(&self) -> bool {
-        self.may_hold || matches!(self.under_way, Some((_, Request::Acquire { .. })))
+        let takes = matches!(
+            self.under_way,
+            Some((
+                _,
+                Request::Acquire { .. }
+                    | Request::TakeOver {
+                        session: Some(_),
+                        ..
+                    }
+            ))
+        );
+        self.may_hold || takes
     }
 
     /// Returns whether the lock is ours, but the proofs of that come too late to hold the address.
@@ -183,7 +221,7 @@ impl Standby {
                 session: by.clone(),
                 value: value.clone(),
             }),
-            View::Known(_) | View::Unknown => None,
+            View::Known(_) | View::Unknown | View::Ours(_) => None,
         }
     }
 
@@ -213,7 +251,7 @@ impl Standby {
     pub(super) fn not_a_lock(&self) -> Option<&Arc<NotALock>> {
         match &self.view {
             View::Known(LockState::NotALock { found, .. }) => Some(found),
-            View::Known(_) | View::Unknown => None,
+            View::Known(_) | View::Unknown | View::Ours(_) => None,
         }
     }
 
@@ -221,7 +259,7 @@ impl Standby {
     /// who leads.
     pub(super) fn seen_leader(&self) -> KnownLeader {
         match &self.view {
-            View::Unknown => KnownLeader::Unknown,
+            View::Unknown | View::Ours(_) => KnownLeader::Unknown,
             View::Known(_) => self
                 .holder()
                 .map_or(KnownLeader::Nobody, KnownLeader::Leader),
@@ -235,6 +273,7 @@ impl Standby {
         into: &mut Vec<(Timestamp, DeadlineReason)>,
     ) {
         into.extend(self.wanted(core, own).map(|(at, reason, _)| (at, reason)));
+        into.extend(self.beat_deadline(core).filter(|_| own.is_some()));
         into.extend(core.probe_deadline().filter(|_| self.waits_for_lock(own)));
     }
 
@@ -248,6 +287,9 @@ impl Standby {
         now: Timestamp,
         own: Option<&SessionId>,
     ) {
+        if let Some(own) = own {
+            self.beat(core, now, own);
+        }
         if self.waits_for_lock(own) {
             core.probe(now);
         }
@@ -276,8 +318,41 @@ impl Standby {
                 },
                 voters,
             }),
+            Request::Reclaim { ref session, index } => Call::Change(Change::SetVoters {
+                session: session.clone(),
+                index,
+                voters: None,
+            }),
+            Request::TakeOver {
+                ref holder,
+                index,
+                ref session,
+            } => {
+                self.forget_holder_proof();
+                let entry = core.group.by_session(&holder.session);
+                let entry = entry.filter(|it| it.value != core.params.value);
+                let checks = core.params.terms.keeps(Rule::TakeoverChecksIndex);
+                Call::Change(Change::TakeOver {
+                    holder: holder.session.clone(),
+                    entry: entry.map(|it| it.value.clone()),
+                    index: if checks { index } else { 0 },
+                    session: session.clone(),
+                })
+            }
             Request::Free { index } => Call::Change(Change::Free { index }),
         };
+        match request {
+            Request::Proof => {
+                self.asked_at = Some(now);
+                self.earlier
+                    .extend(self.under_way.take().map(|(sent, _)| sent));
+            }
+            Request::Mark { .. }
+            | Request::Acquire { .. }
+            | Request::Reclaim { .. }
+            | Request::TakeOver { .. }
+            | Request::Free { .. } => self.earlier.clear(),
+        }
         let timeout = core.queued_timeout(CALL_TIMEOUT);
         self.under_way = Some((core.call(now, timeout, call), request));
     }
@@ -288,8 +363,17 @@ impl Standby {
         core: &MachineContext,
         own: Option<&SessionId>,
     ) -> Option<(Timestamp, DeadlineReason, Request)> {
-        if self.under_way.is_some() {
-            return None;
+        let urgent = || {
+            Some((
+                self.urgent_proof_at(core)?,
+                DeadlineReason::Silence,
+                Request::Proof,
+            ))
+        };
+        match &self.under_way {
+            Some((_, Request::Proof)) => return urgent(),
+            Some(_) => return None,
+            None => {}
         }
         let at = self.not_before;
         let retry = |request| Some((at, DeadlineReason::Retry, request));
@@ -307,13 +391,21 @@ impl Standby {
             ))
         };
         match &self.view {
-            View::Unknown => retry(Request::Proof),
+            View::Unknown => urgent()
+                .filter(|(urgent_at, ..)| *urgent_at < at)
+                .or(retry(Request::Proof)),
+            View::Ours(index) => retry(Request::Reclaim {
+                session: own?.clone(),
+                index: *index,
+            }),
+            View::Known(LockState::Held { .. }) => self.takeover(core, own),
             // This host leads on without a session, and takes its lock again.
             View::Known(LockState::Abandoned {
                 index,
                 list: Some(number),
                 ..
             }) if core.carried.is_some() => {
+                core.carried.as_ref().filter(|carried| carried.is_backed)?;
                 let (number, index_of_list) = (*number, None);
                 let voters = VotersChange::Kept {
                     number,
@@ -363,7 +455,6 @@ impl Standby {
             }
             View::Known(
                 LockState::Missing
-                | LockState::Held { .. }
                 | LockState::Released { .. }
                 | LockState::Abandoned { .. }
                 | LockState::NotALock { .. },
@@ -401,6 +492,8 @@ impl Standby {
         if let LockState::Held { by, .. } = &state {
             core.question.about(now, by);
         }
+        self.lapse = None;
+        self.see_holder(core, now, &state);
         core.vouching.see(&state);
         self.view = View::Known(state);
     }
@@ -480,6 +573,7 @@ impl Standby {
     /// that is under way may show the key as it was before that, and does not count as a proof.
     pub(super) fn restored(&mut self, now: Timestamp) {
         self.invalidate(now);
+        self.earlier.clear();
         self.hint = match self.under_way {
             Some(_) => u64::MAX,
             None => 0,
@@ -499,6 +593,7 @@ impl Standby {
         let terms = &core.params.terms;
         if terms.keeps(Rule::EachEndingWaitedOut) && terms.keeps(Rule::RestoredStateIsWaitedOut) {
             self.abandoned = None;
+            self.held = None;
         }
     }
 }

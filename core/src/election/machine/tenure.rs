@@ -1,6 +1,8 @@
 //! Pure: the time for which this host leads. It may outlast the session with which the lock was
 //! taken.
 
+use core::time::Duration;
+
 use super::MachineContext;
 use crate::election::health::Health;
 use crate::election::lease::{Lease, LeaseTerms};
@@ -22,12 +24,14 @@ pub(super) struct Tenure {
 }
 
 /// A leader whose session has ended, and that takes the lock again with another one. Meanwhile, it
-/// leads on the word of its voters.
+/// leads while its voters vouch for it.
 #[derive(Debug)]
 pub(super) struct Carried {
     /// The session that has ended.
     pub(super) session: SessionId,
     pub(super) tenure: Tenure,
+    /// Whether its voters answer. If not, they may have ended its session because nobody reaches the address.
+    pub(super) is_backed: bool,
 }
 
 impl Tenure {
@@ -40,15 +44,6 @@ impl Tenure {
         }
     }
 
-    /// Goes on with a new lease, after the lock was taken again.
-    pub(super) fn renewed(self, lease: Lease) -> Self {
-        Self {
-            proven_at: lease.confirmed_at(),
-            lease: self.lease.later(lease),
-            ..self
-        }
-    }
-
     /// Counts the lease by these terms from now on. Returns whether it is shorter than before.
     pub(super) fn follow(&mut self, terms: LeaseTerms) -> bool {
         let before = self.lease;
@@ -58,10 +53,11 @@ impl Tenure {
         self.lease.end() < before.end()
     }
 
-    /// Makes the lease count from a proof, unless there was a newer one.
-    pub(super) fn prove(&mut self, lease: Lease, sent_at: Timestamp) {
+    /// Makes the lease count by these terms, and from a proof unless there was a newer one.
+    pub(super) fn prove(&mut self, terms: LeaseTerms, sent_at: Timestamp, now: Timestamp) {
+        self.follow(terms);
         self.proven_at = self.proven_at.max(sent_at);
-        self.lease = self.lease.later(lease);
+        self.lease = self.lease.later(Lease::from_confirm(terms, sent_at, now));
     }
 
     /// Makes the lease count from the oldest question that the voters have answered.
@@ -72,9 +68,13 @@ impl Tenure {
         let terms = *self.lease.terms();
         let lease = Lease::vouched(terms, backed, self.proven_at);
         // Each step makes the kernel prolong the address, so the steps are as long as those between
-        // two confirms.
-        let is_step = lease.end() >= self.lease.end() + terms.confirm_interval() * 3 / 4;
-        if is_step && self.lease.is_live(now) {
+        // two confirms. With a fence, every answer counts: the lease is short, and a step costs little.
+        let step = match terms.is_fenced() {
+            true => Duration::ZERO,
+            false => terms.confirm_interval() * 3 / 4,
+        };
+        let is_live = self.lease.is_live(now) || !terms.keeps(Rule::VouchNeedsLiveLease);
+        if lease.end() >= self.lease.end() + step && is_live {
             self.lease = lease;
         }
     }
@@ -97,6 +97,7 @@ impl MachineContext {
         self.carried = Some(Carried {
             session: session.clone(),
             tenure,
+            is_backed: false,
         });
     }
 
@@ -110,7 +111,11 @@ impl MachineContext {
 
     /// Ends the lead of a host without a session if its lease is over, or if something prevents it.
     pub(super) fn check_carried(&mut self, now: Timestamp) {
-        let Some(carried) = &self.carried else { return };
+        let is_backed = !self.misses_voter(now);
+        let Some(carried) = &mut self.carried else {
+            return;
+        };
+        carried.is_backed = is_backed;
         if !carried.tenure.lease.is_live(now) {
             self.drop_carried(now, Ending::LeaseExpired);
         } else if self.stopping {

@@ -202,6 +202,7 @@ const fn takes_back(change: &Change) -> bool {
         | Change::DetachSession { .. } => true,
         Change::MarkAbandoned { .. }
         | Change::Acquire { .. }
+        | Change::TakeOver { .. }
         | Change::SetVoters { .. }
         | Change::Free { .. }
         | Change::Restore(_)

@@ -53,7 +53,7 @@ pub struct Transaction<'a> {
     entry_key: String,
     request_key: String,
     voters_key: String,
-    /// The key of the entry that a handover checks, or of a member's entry. Otherwise empty.
+    /// The key of the entry that a handover checks or a takeover deletes, or of a member's entry. Otherwise empty.
     other_key: String,
     /// The content of the entry, the list or the value that is written. Otherwise empty.
     content: Vec<u8>,
@@ -74,6 +74,12 @@ impl<'a> Transaction<'a> {
         let doing = match change {
             Change::MarkAbandoned { .. } => format!("mark key '{key}' as vacant"),
             Change::Acquire { session, .. } => locking("acquire the lock", session),
+            Change::TakeOver { holder, entry, .. } => {
+                if let Some(value) = entry {
+                    other_key = entries::candidate_key(key, value);
+                }
+                format!("take the lock of key '{key}' from session {holder}")
+            }
             Change::SetVoters {
                 session, voters, ..
             } => {
@@ -172,6 +178,7 @@ impl<'a> Transaction<'a> {
             }
             Change::Restore(_) | Change::Vacate(_) => false,
             Change::SetVoters { .. }
+            | Change::TakeOver { .. }
             | Change::Free { .. }
             | Change::HandOver { .. }
             | Change::RegisterCandidate(_)
@@ -240,6 +247,21 @@ impl<'a> Transaction<'a> {
                 };
                 let checks = [Op::CheckIndex(key, *index)].into_iter().chain(list);
                 checks.chain([Op::Lock(ours, session)]).collect()
+            }
+            Change::TakeOver {
+                holder,
+                entry: theirs,
+                index,
+                session,
+            } => {
+                let session = session.as_ref();
+                let mut operations = vec![Op::CheckIndex(key, *index)];
+                operations.extend(session.map(|session| Op::CheckSession(entry, session)));
+                operations.push(Op::Unlock(trigger(b""), holder));
+                operations.extend(session.map(|session| Op::Lock(trigger(ours), session)));
+                operations.push(Op::Delete(list));
+                operations.extend(theirs.as_ref().map(|_| Op::Delete(&self.other_key)));
+                operations
             }
             Change::SetVoters {
                 session,
@@ -393,6 +415,10 @@ impl<'a> Transaction<'a> {
             // that the lock is ours.
             (
                 Change::Acquire { session, .. }
+                | Change::TakeOver {
+                    session: Some(session),
+                    ..
+                }
                 | Change::SetVoters { session, .. }
                 | Change::Restore(session),
                 Ok(keys),

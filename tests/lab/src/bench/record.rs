@@ -53,6 +53,8 @@ pub(super) struct StackReport {
     pub(super) floor_stale: Vec<f64>,
     /// The results of each fault.
     pub(super) faults: Vec<FaultReport>,
+    /// The longest pause of the leader's host that moves nothing, if that was measured.
+    pub(super) longest_pause: Option<f64>,
     /// The resources that it uses, for each role.
     pub(super) weight: Vec<Weight>,
     /// What was not measured, and why.
@@ -67,6 +69,7 @@ impl StackReport {
             floor_led: Vec::new(),
             floor_stale: Vec::new(),
             faults: Vec::new(),
+            longest_pause: None,
             weight: Vec::new(),
             missing: Vec::new(),
         }
@@ -89,6 +92,8 @@ pub(super) struct FaultReport {
     pub(super) title: String,
     /// From the fault to the first answer of another host.
     pub(super) takeover: Option<Summary>,
+    /// From Consul's first answer to that of another host, where the fault has hit Consul's Raft leader.
+    pub(super) after_consul: Option<Summary>,
     /// The longest time without an answer.
     pub(super) outage: Option<Summary>,
     /// From another host's first answer until all clients that keep a connection had reconnected to
@@ -113,6 +118,8 @@ pub(super) struct Run {
     pub(super) raft_leader: Option<String>,
     /// From the fault to the first answer of the next host; `None` if there was no answer.
     pub(super) takeover: Option<f64>,
+    /// From the fault until Consul answered again, where it has lost its Raft leader.
+    pub(super) consul_back: Option<f64>,
     /// The longest time without an answer, until the cluster was healthy again; `None` if it never
     /// was.
     pub(super) outage: Option<f64>,
@@ -215,6 +222,8 @@ impl FaultReport {
             fault,
             title,
             takeover: summary(|run| run.takeover),
+            after_consul: summary(|run| Some(run.takeover? - run.consul_back?))
+                .filter(|_| runs.iter().any(|run| run.consul_back.is_some())),
             outage: summary(|run| run.outage),
             clients_again: summary(|run| run.clients?.again),
             hanging_max: clients.map(|clients| clients.hanging).max().unwrap_or(0),
@@ -239,6 +248,7 @@ mod tests {
             after: takeover.map(|_| "web2".to_owned()),
             raft_leader: None,
             takeover,
+            consul_back: None,
             outage: Some(3.5),
             clients: takeover.map(|_| Clients {
                 connected: 3,

@@ -32,6 +32,10 @@ pub(super) fn run(
     }
     let start = Instant::now();
     inject(cluster, fault, &leader)?;
+    let consul_back = match fault == Fault::CrashRaftLeader && cluster.elects() {
+        true => cluster.wait_for_raft_leader(&leader, fault.limit()),
+        false => None,
+    };
     let next = cluster
         .wait_for_successor(start, &leader, fault.limit())
         .ok();
@@ -54,6 +58,7 @@ pub(super) fn run(
     let run = Run {
         clients: following.transpose()?.map(Into::into),
         takeover: next.as_ref().map(|next| milliseconds(next.at - start)),
+        consul_back: consul_back.map(|at| milliseconds(at - start)),
         after: next.map(|next| next.by.to_string()),
         raft_leader,
         outage: settled.is_ok().then(|| milliseconds(outage)),
@@ -75,7 +80,11 @@ pub(super) fn run(
 
 /// Moves the virtual IP to a host that suits the fault: it must be, or must not be, Consul's Raft
 /// leader. Returns the host that has the address then.
-fn make_way(cluster: &mut Cluster, wanted: RaftLeader, leader: &str) -> Result<String, Error> {
+pub(super) fn make_way(
+    cluster: &mut Cluster,
+    wanted: RaftLeader,
+    leader: &str,
+) -> Result<String, Error> {
     let raft_leader = cluster.raft_leader()?;
     let stopped: Vec<String> = match wanted {
         RaftLeader::Elsewhere if raft_leader == leader => vec![leader.to_owned()],

@@ -11,12 +11,7 @@ use super::fault::Fault;
 use super::keepalived::{self, Adverts};
 
 /// The flags of `ours-tuned`, in addition to those of `ours`.
-const TUNED: [&str; 4] = [
-    "--lock-delay=2.5s",
-    "--peer-interval=50ms",
-    "--liveness-ttl=2s",
-    "--health-interval=50ms",
-];
+const TUNED: [&str; 2] = ["--lock-delay=250ms", "--health-interval=50ms"];
 /// The flag that makes the daemon check the service itself.
 const HEALTH_URL: &str = "--health-url";
 
@@ -28,7 +23,7 @@ pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(1);
 pub(super) enum Stack {
     /// vip-elector, which manages the address itself, with every default
     Ours,
-    /// The same, as fast as its safety guarantee allows
+    /// The same with the shortest lock-delay, 250 ms
     OursTuned,
     /// The vip-elector of --with, with every default
     Other,
@@ -219,12 +214,12 @@ mod tests {
 
     #[test]
     fn what_is_missing_is_said() {
-        let programs = programs("--lock-delay <D> --peer-interval <D> --health-interval <D>");
+        let programs = programs("--lock-delay <D> --peer-interval <D>");
         let missing = |stack: Stack| stack.setup(&programs, Purpose::Faults).err();
         assert_eq!(missing(Stack::Ours), None);
         assert_eq!(
             missing(Stack::OursTuned).as_deref(),
-            Some("this daemon does not know --liveness-ttl")
+            Some("this daemon does not know --health-interval")
         );
         assert_eq!(
             missing(Stack::KeepalivedFast).as_deref(),

@@ -131,7 +131,25 @@ pub(super) fn notes(report: &Report) -> Vec<String> {
         });
         let missing = stack.missing.iter();
         let missing = missing.map(|missing| format!("{}: not measured: {missing}", stack.stack));
-        floors.chain(missing).collect::<Vec<_>>()
+        let after_consul = stack.faults.iter().filter_map(|fault| {
+            let times = four(Some(fault.after_consul.as_ref()?));
+            let (stack, title) = (&stack.stack, &fault.title);
+            Some(format!(
+                "{stack}: {title}: another host answers {times} ms after consul does"
+            ))
+        });
+        let pause = stack.longest_pause.map(|pause| {
+            format!(
+                "{}: the longest pause that moves nothing: {} ms",
+                stack.stack,
+                time(Some(pause))
+            )
+        });
+        floors
+            .chain(after_consul)
+            .chain(pause)
+            .chain(missing)
+            .collect::<Vec<_>>()
     };
     report.stacks.iter().flat_map(note).collect()
 }
@@ -217,6 +235,7 @@ mod tests {
             after: takeover.map(|_| "web2".to_owned()),
             raft_leader: None,
             takeover,
+            consul_back: None,
             outage: takeover,
             clients: takeover.map(|_| Clients {
                 connected: 3,
@@ -246,6 +265,7 @@ mod tests {
                     fault("stop", vec![run(Some(11.26), 0.0), run(Some(13.0), 0.01)]),
                     fault("freeze", vec![run(Some(6012.4), 0.0), run(None, 0.0)]),
                 ],
+                longest_pause: Some(750.0),
                 weight: vec![Weight {
                     role: "leader",
                     processes: 1,
@@ -289,6 +309,7 @@ mod tests {
             [
                 "ours: one commit and one wake-up of a watch through the raft leader: 5.0 ms, median of 3",
                 "ours: one commit and one wake-up of a watch at the own server: 80.0 ms, median of 2",
+                "ours: the longest pause that moves nothing: 750 ms",
                 "ours: not measured: switchover: this daemon has none",
             ]
         );

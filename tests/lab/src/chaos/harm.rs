@@ -30,6 +30,8 @@ impl Kind {
     fn harm(self) -> AffectedHosts {
         match self {
             Self::SecondDaemon
+            | Self::PauseBelowLockDelay
+            | Self::HeartbeatsOfLeader
             | Self::SlowAnswers
             | Self::LogDiskStill
             | Self::TaskLimit
@@ -41,6 +43,7 @@ impl Kind {
             | Self::HeartbeatsBothWays => AffectedHosts::Nobody,
             Self::KillSupervised
             | Self::Kill
+            | Self::PauseAboveLockDelay
             | Self::FreezePastLease
             | Self::FreezePastSession
             | Self::Crash
@@ -70,8 +73,7 @@ impl Kind {
             | Self::LocalHealth
             | Self::Drain
             | Self::Maintenance
-            | Self::ServiceForgotten
-            | Self::HeartbeatsOfLeader => AffectedHosts::Victim,
+            | Self::ServiceForgotten => AffectedHosts::Victim,
             Self::PartitionOfBothLeaders
             | Self::ServersTogether
             | Self::ServersInTurn

@@ -13,6 +13,10 @@ pub enum Kind {
     Kill,
     /// Somebody starts a second daemon by hand, beside the service.
     SecondDaemon,
+    /// The leader's daemon is suspended for up to 0.2 s less than the default lock-delay.
+    PauseBelowLockDelay,
+    /// The leader's daemon is suspended for about that lock-delay, or a little longer.
+    PauseAboveLockDelay,
     /// The daemon is suspended for longer than its lease.
     FreezePastLease,
     /// The daemon is suspended for longer than its session can live.
@@ -148,10 +152,12 @@ pub(super) enum Part {
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 53] = [
+    pub const ALL: [Self; 55] = [
         Self::KillSupervised,
         Self::Kill,
         Self::SecondDaemon,
+        Self::PauseBelowLockDelay,
+        Self::PauseAboveLockDelay,
         Self::FreezePastLease,
         Self::FreezePastSession,
         Self::Crash,
@@ -213,6 +219,8 @@ impl Kind {
     pub(super) fn victim(self) -> Victim {
         match self {
             Self::PartitionOfBothLeaders
+            | Self::PauseBelowLockDelay
+            | Self::PauseAboveLockDelay
             | Self::LogDiskStill
             | Self::TaskLimit
             | Self::SessionDestroyedUnheard
@@ -273,11 +281,14 @@ impl Kind {
             Self::KillSupervised
             | Self::Kill
             | Self::SecondDaemon
+            | Self::PauseAboveLockDelay
             | Self::FreezePastLease
             | Self::FreezePastSession
             | Self::DiskFull
             | Self::LogDiskStill
             | Self::TaskLimit => &[Part::Daemon],
+            // It is ridden out by a leader whose voters have answered for the last second.
+            Self::PauseBelowLockDelay => &[Part::Daemon, Part::Cable, Part::Heartbeats],
             Self::Crash => &[
                 Part::Daemon,
                 Part::Cable,
@@ -342,6 +353,8 @@ impl fmt::Display for Kind {
             Self::KillSupervised => "SIGKILL, supervised",
             Self::Kill => "SIGKILL, started by hand",
             Self::SecondDaemon => "second daemon by hand",
+            Self::PauseBelowLockDelay => "pauses below the lock-delay",
+            Self::PauseAboveLockDelay => "pause above the lock-delay",
             Self::FreezePastLease => "freeze past the lease",
             Self::FreezePastSession => "freeze past the session",
             Self::Crash => "host crash",

@@ -45,6 +45,23 @@ impl Kind {
             Self::KillSupervised => vec![(0, FaultAction::Strike), (3_000, FaultAction::Wait)],
             Self::Kill => vec![(0, FaultAction::Kill), (6_000, FaultAction::Start)],
             Self::SecondDaemon => vec![(0, FaultAction::StartSecond), (3_000, FaultAction::Wait)],
+            // At the slowest pace, a pause lasts for 0.65 s. A leader has a direct list a second after each.
+            Self::PauseBelowLockDelay => (1..=3)
+                .flat_map(|time| {
+                    [
+                        (time * 2_500 - 2_500, FaultAction::Wait),
+                        (time * 2_500 - 540, FaultAction::Freeze),
+                        (time * 2_500, FaultAction::Thaw),
+                    ]
+                })
+                .chain([(9_000, FaultAction::Wait)])
+                .collect(),
+            Self::PauseAboveLockDelay => vec![
+                (0, FaultAction::Wait),
+                (2_000, FaultAction::Freeze),
+                (2_900, FaultAction::Thaw),
+                (4_000, FaultAction::Wait),
+            ],
             Self::FreezePastLease => vec![(0, FaultAction::Freeze), (5_000, FaultAction::Thaw)],
             Self::FreezePastSession => vec![(0, FaultAction::Freeze), (32_000, FaultAction::Thaw)],
             Self::Crash => vec![(0, FaultAction::Crash), (12_000, FaultAction::Reboot)],
@@ -210,6 +227,9 @@ impl Kind {
     pub fn limit(self) -> Duration {
         match self {
             Self::SecondDaemon
+            | Self::PauseBelowLockDelay
+            | Self::PauseAboveLockDelay
+            | Self::HeartbeatsOfLeader
             | Self::AddressesFlushed
             | Self::SlowAnswers
             | Self::KeyOverwritten
@@ -236,8 +256,7 @@ impl Kind {
             | Self::SessionDestroyedUnheard
             | Self::KeyDeletedUnheard
             | Self::SessionDestroyedFrozen
-            | Self::ServiceForgotten
-            | Self::HeartbeatsOfLeader => LOST,
+            | Self::ServiceForgotten => LOST,
             Self::Kill
             | Self::FreezePastLease
             | Self::FreezePastSession

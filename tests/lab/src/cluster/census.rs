@@ -18,14 +18,14 @@ const BEFORE_KEYS: Duration = Duration::from_micros(100);
 type Holders<'a> = BTreeMap<&'a str, Arc<str>>;
 
 impl Cluster {
-    /// Returns in how many groups the list of voters has the lock-delay of 0.5 s.
-    pub fn quick_leaders(&self) -> Result<usize, Error> {
+    /// Returns in how many groups the list of voters is direct.
+    pub fn direct_lists(&self) -> Result<usize, Error> {
         let agent = self.hosts()[0].agent();
         let mut quick = 0;
         for group in self.groups() {
             let list = agent.key(&format!("{}/voters", group.key()))?;
             let list = list.and_then(|key| key.value).unwrap_or_default();
-            quick += usize::from(list.contains(r#""lock_delay_ms":500"#));
+            quick += usize::from(list.contains(r#""direct":true"#));
         }
         Ok(quick)
     }

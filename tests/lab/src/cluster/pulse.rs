@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::setup::failed;
-use super::{Cluster, Error, Host};
+use super::{Agent, Cluster, Error, Host};
 use crate::history::History;
 use crate::observer::measure::Span;
 use crate::worker::Worker;
@@ -14,6 +14,9 @@ use crate::worker::Worker;
 /// The time between two requests, and the timeout of each.
 const RHYTHM: Duration = Duration::from_millis(200);
 const LIMIT: Duration = Duration::from_millis(500);
+
+/// The same while the end of a silence is waited for. A request that was sent into it hangs for long after it.
+const EAGER: Duration = Duration::from_millis(30);
 
 /// The longest silence of Consul during which a leader is certain to keep its address, with a
 /// lock-delay of 3 s.
@@ -59,6 +62,26 @@ impl Cluster {
             self.pulses = pulses.collect::<Result<_, _>>()?;
         }
         Ok(())
+    }
+
+    /// Waits until Consul answers one of the hosts other than `dead`, for at most `limit`. Returns when it was asked.
+    pub fn wait_for_raft_leader(&self, dead: &str, limit: Duration) -> Option<Instant> {
+        let end = Instant::now() + limit;
+        let wait = |agent: Agent| {
+            while Instant::now() < end {
+                let asked = Instant::now();
+                if agent.has_leader(EAGER) {
+                    return Some(asked);
+                }
+                std::thread::sleep(EAGER.saturating_sub(asked.elapsed()));
+            }
+            None
+        };
+        std::thread::scope(|scope| {
+            let agents = self.others(dead).map(Host::agent);
+            let waits: Vec<_> = agents.map(|it| scope.spawn(move || wait(it))).collect();
+            waits.into_iter().filter_map(|it| it.join().ok()?).min()
+        })
     }
 
     /// Returns when, within `window`, a leader may have been without its address because Consul was

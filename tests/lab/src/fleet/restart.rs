@@ -18,9 +18,9 @@ const REST: Duration = Duration::from_secs(10);
 pub(super) fn run(site: &mut Site) -> anyhow::Result<bool> {
     // Leaders that have been at rest have short leases, which a restart endangers most.
     std::thread::sleep(REST);
-    let quick = site.cluster.quick_leaders()?;
+    let quick = site.cluster.direct_lists()?;
     site.screen
-        .note(&format!("{quick} leaders have a lock-delay of 0.5 s"));
+        .note(&format!("{quick} leaders have a direct list"));
     let start = Instant::now();
     let mut needless = 0;
     for host in site.hosts.clone() {

@@ -12,7 +12,7 @@ use crate::worker::{Stop, Worker, raise_priority};
 /// How often the thread of each processor wakes up.
 const RHYTHM: Duration = Duration::from_millis(50);
 
-/// The shortest pause that counts. A leader with a lock-delay of 0.5 s loses its address after 0.32 s.
+/// The shortest pause that counts. After it, a leader misses its voters and writes another list.
 const SHORTEST: Duration = Duration::from_millis(250);
 
 /// A record of the times for which a processor ran nothing of ours. Recording ends when this is dropped.

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 /// The last restore of Consul from a snapshot, or the last loss of all data.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Restored {
     at: Duration,
     shows: Shows,
     /// Whether a host got the lock because of the restored state, and could not know that this
     /// state was old.
     believed: bool,
+    earlier: Option<Box<Self>>,
 }
 
 /// What the restored trigger key shows.
@@ -33,7 +34,14 @@ impl Restored {
             at,
             shows,
             believed: false,
+            earlier: None,
         }
+    }
+
+    /// Keeps what the restore before this one excuses.
+    pub(crate) fn after(self, earlier: Option<Self>) -> Self {
+        let earlier = earlier.map(Box::new);
+        Self { earlier, ..self }
     }
 
     /// Records that a host has got the lock, by a request sent at `sent`. `knew` says whether the
@@ -45,6 +53,11 @@ impl Restored {
             Shows::NoData => !knew,
             Shows::Nothing | Shows::LockOf(_) => false,
         };
+    }
+
+    /// Records the same for a lock that was held: a restored direct list says nothing about later leaders.
+    pub(crate) fn took_over(&mut self, sent: Duration, knew: bool) {
+        self.believed |= !knew || sent <= self.at;
     }
 
     /// Records that a host was shown that it has the lock, perhaps by a read that was sent before
@@ -68,6 +81,8 @@ impl Restored {
     /// others have vouched for longer than that.
     pub(super) fn excuses(&self, now: Duration, (proof, lock_delay): (Duration, Duration)) -> bool {
         let is_waited_for = self.shows == Shows::NoData && now <= proof + lock_delay;
+        let earlier = self.earlier.as_ref();
         self.believed && proof <= self.at && !is_waited_for
+            || earlier.is_some_and(|it| it.excuses(now, (proof, lock_delay)))
     }
 }

@@ -179,9 +179,17 @@ impl World<'_> {
         });
         let process = self.hosts[host].process.as_ref();
         let contact = process.map(|process| group::contact(host, process.number));
+        let lock_delay = self.schedule.lock_delay;
+        let terms = LeaseTerms::managed(lock_delay, TTL).with_unlisted_wait(UNLISTED_WAIT);
+        let (terms, pacing) = match self.schedule.is_direct {
+            true => (
+                terms.with_fence().with_direct_lock_delay(lock_delay),
+                Pacing::SEVERAL,
+            ),
+            false => (terms, Pacing::LARGE),
+        };
         let params = Params {
-            terms: LeaseTerms::managed(self.schedule.lock_delay, TTL)
-                .with_unlisted_wait(UNLISTED_WAIT),
+            terms,
             value: request::value(host),
             session_name: format!("p{}", local_id.0),
             group: GroupId(u64::try_from(group).unwrap_or_default()),
@@ -201,9 +209,7 @@ impl World<'_> {
         let local = self.hosts[host].clock.read(self.now);
         let pacing = Pacing {
             confirm_slots: 4,
-            most_quick_hosts: usize::MAX,
-            settle_time: None,
-            ..Pacing::LARGE
+            ..pacing
         };
         let (machine, actions) = Machine::start_paced(params, pacing.into(), local, seed);
         let member = Member {
@@ -380,7 +386,7 @@ impl World<'_> {
                 member.inputs.push_back(Input::Vip(VipReport {
                     version,
                     held,
-                    is_fenced: false,
+                    is_fenced: held && self.schedule.is_direct,
                     is_bypassed: false,
                     blocker: None,
                 }));
@@ -415,7 +421,23 @@ impl World<'_> {
                         self.observer.proven(here, holder, own, request.sent);
                     }
                 }
-                (Call::Change(Change::Acquire { session, .. }), Ok(_)) => {
+                (
+                    Call::Change(Change::TakeOver {
+                        session: Some(session),
+                        ..
+                    }),
+                    Ok(_),
+                ) => {
+                    self.tally.saw("locks taken from their holder");
+                    self.observer
+                        .proven((host, part.group), session, true, request.sent);
+                }
+                (
+                    Call::Change(
+                        Change::Acquire { session, .. } | Change::SetVoters { session, .. },
+                    ),
+                    Ok(_),
+                ) => {
                     let here = (host, part.group);
                     self.observer.proven(here, session, true, request.sent);
                 }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use fastrand::Rng;
+use vip_core::election::lease::LONGEST_DIRECT_LOCK_DELAY;
 
 use crate::fault::{NetworkConditions, Target, Ways};
 use crate::network::LATEST;
@@ -28,6 +29,8 @@ pub struct Schedule {
     pub candidates: bool,
     /// Whether they send each other heartbeats, and vouch for the leaders while Consul is silent.
     pub vouches: bool,
+    /// Whether the processes have few enough groups for direct lists, and kernels with a fence.
+    pub is_direct: bool,
     /// If set, all faults concern only this group.
     pub alone: Option<usize>,
     /// The faults, in the order in which they begin.
@@ -102,10 +105,14 @@ impl Schedule {
             lock_delay: Duration::from_millis(lock_delay),
             candidates: draw.u8(..4) > 0,
             vouches: false,
+            is_direct: false,
             alone: (draw.u8(..4) == 0).then(|| draw.usize(..groups)),
             faults: Vec::new(),
         };
         schedule.vouches = schedule.candidates && draw.u8(..4) > 0;
+        if schedule.vouches && seed % 4 == 3 {
+            (schedule.is_direct, schedule.lock_delay) = (true, LONGEST_DIRECT_LOCK_DELAY);
+        }
         schedule.strike(&mut draw);
         schedule
     }
@@ -258,8 +265,13 @@ impl fmt::Display for Schedule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
-            "lock-delay {:?}, candidates {}, vouches {}, bonds of the groups {:?}, hosts (ppm, start) {:?}",
-            self.lock_delay, self.candidates, self.vouches, self.session_classes, self.hosts
+            "lock-delay {:?}, candidates {}, vouches {}, direct {}, bonds of the groups {:?}, hosts (ppm, start) {:?}",
+            self.lock_delay,
+            self.candidates,
+            self.vouches,
+            self.is_direct,
+            self.session_classes,
+            self.hosts
         )?;
         for (number, timed) in self.faults.iter().enumerate() {
             let (at, until) = (timed.at.as_secs_f64(), timed.until.as_secs_f64());

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-use super::{CALM, HostPlan, Timed, millis};
+use super::{CALM, HostPlan, Timed, direct_lock_delay, millis};
 use crate::fault::{Fault, Target};
 
 /// Returns whether the schedule of this seed has such faults.
@@ -17,7 +17,7 @@ pub(super) const fn has(seed: u64) -> bool {
 /// a removed fence may take its place, but not that of the few that end a daemon.
 pub(super) fn to(seed: u64, hosts: &mut [HostPlan], faults: &mut Vec<Timed>) {
     let mut draw = Rng::with_seed(seed.rotate_left(32));
-    give_fences(&mut draw, hosts);
+    give_fences(seed, &mut draw, hosts);
     if let [alone] = faults.as_mut_slice() {
         if !ends_a_daemon(&alone.fault) && draw.bool() {
             alone.fault = removal(&mut draw, Target::Leader);
@@ -59,11 +59,11 @@ pub(super) fn to(seed: u64, hosts: &mut [HostPlan], faults: &mut Vec<Timed>) {
 }
 
 /// Gives a fence to every host, or to all but one.
-fn give_fences(draw: &mut Rng, hosts: &mut [HostPlan]) {
+fn give_fences(seed: u64, draw: &mut Rng, hosts: &mut [HostPlan]) {
     let without = draw.bool().then(|| draw.usize(..hosts.len()));
     for (number, host) in hosts.iter_mut().enumerate() {
         host.has_fence = host.kernel_lease && !host.old && without != Some(number);
-        host.may_be_quick = host.has_fence && host.vouches() && draw.u8(..4) > 0;
+        host.direct = direct_lock_delay(seed, host, draw);
     }
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fastrand::Rng;
-use vip_core::election::lease::{LeaseTerms, STRICT_LOCK_DELAY};
+use vip_core::election::lease::{DIRECT_LOCK_DELAY, LeaseTerms, STRICT_LOCK_DELAY};
 use vip_core::election::status::Feature;
 
 use super::{HostPlan, lock_delay, millis};
@@ -63,7 +63,7 @@ pub(super) fn shipped_hosts(draw: &mut Rng, count: usize) -> Vec<HostPlan> {
     let shipped = |number| HostPlan {
         has_check_id,
         has_fence: true,
-        may_be_quick: true,
+        direct: Some(DIRECT_LOCK_DELAY),
         old: false,
         ..host(draw, &common, number)
     };
@@ -118,7 +118,7 @@ fn host(draw: &mut Rng, common: &Common, number: usize) -> HostPlan {
         lock_delay: common.lock_delay.unwrap_or_else(|| lock_delay(draw)),
         kernel_lease: common.kernel_lease,
         has_fence: false,
-        may_be_quick: false,
+        direct: None,
         clock_reads: Duration::from_secs(draw.u64(10..1_000_000)),
         // The ends of the range are more likely, because problems would show there.
         drift_ppm: match draw.u8(..4) {

@@ -109,16 +109,31 @@ impl World<'_> {
             }
             (Call::Depose(_), true) if ended => {
                 self.tally.saw("deposes");
-                self.deposes += 1;
-                if self
-                    .schedule
-                    .deposes()
-                    .is_some_and(|most| self.deposes > most)
-                {
-                    self.violation = Some(Violation::WrongDepose(self.deposes));
-                }
+                self.count_depose();
+            }
+            (
+                Call::Change(Change::TakeOver {
+                    holder, session, ..
+                }),
+                true,
+            ) => {
+                self.tally.saw(match session {
+                    Some(_) => "locks taken from their holder",
+                    None => "locks taken from their holder for others",
+                });
+                self.count_depose();
+                self.took_over(request);
+                self.look_at_takeover(request, holder);
             }
             _ => {}
+        }
+    }
+
+    fn count_depose(&mut self) {
+        self.deposes += 1;
+        let most = self.schedule.deposes();
+        if most.is_some_and(|most| self.deposes > most) {
+            self.violation = Some(Violation::WrongDepose(self.deposes));
         }
     }
 

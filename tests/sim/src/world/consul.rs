@@ -262,7 +262,16 @@ impl World<'_> {
             self.tally.saw("late or doubled answers");
         }
         let proof = match (&request.call, &result) {
-            (Call::Change(Change::Acquire { .. }), Ok(_)) => true,
+            (
+                Call::Change(
+                    Change::Acquire { .. }
+                    | Change::SetVoters { .. }
+                    | Change::TakeOver {
+                        session: Some(_), ..
+                    },
+                ),
+                Ok(_),
+            ) => true,
             (Call::Read, Ok(Answer::Lock(read))) => read
                 .state
                 .holder()
@@ -270,9 +279,16 @@ impl World<'_> {
             _ => false,
         };
         if proof {
+            let is_direct = |list| self.direct_lists.contains(&list);
+            if !matches!(&result, Ok(Answer::Lock(read)) if read.state.list().is_some_and(is_direct))
+            {
+                it.granted = it.granted.max(request.sent);
+            }
             self.invariants
                 .proven(host, request.sent, request.plan.lock_delay);
-            if let (Call::Read, Some(restored)) = (&request.call, &mut self.invariants.restored) {
+            if let (Call::Read | Call::Change(Change::SetVoters { .. }), Some(restored)) =
+                (&request.call, &mut self.invariants.restored)
+            {
                 restored.proven(host, process.knew);
             }
         }

@@ -23,7 +23,7 @@ const AT_ONCE: Duration = Duration::from_millis(1);
 
 /// How much later than it arrives a heartbeat is handled by the driver, with its time of arrival. A
 /// heartbeat changes nothing until the silence after it counts. This delay is shorter than any
-/// silence that counts, and makes the simulation faster.
+/// silence that counts, and makes the simulation faster. A leader that may write direct lists needs each answer at once.
 const LINGERS: Duration = Duration::from_millis(180);
 
 impl World<'_> {
@@ -191,7 +191,10 @@ impl World<'_> {
             process.heard.pop_back();
         }
         process.heard.push_back((Some(local), from, datagram));
-        self.wake_driver(host, self.now + LINGERS);
+        match self.hosts[from].plan.direct {
+            Some(_) => self.pump(host),
+            None => self.wake_driver(host, self.now + LINGERS),
+        }
     }
 }
 

@@ -36,7 +36,8 @@ impl World<'_> {
         if snapshot.read(KEY).entry.is_none() {
             self.invariants.deleted(self.now);
         }
-        self.invariants.restored = Some(Restored::new(self.now, shows));
+        let earlier = self.invariants.restored.take();
+        self.invariants.restored = Some(Restored::new(self.now, shows).after(earlier));
     }
 
     /// Records the state of the lock just before all servers lose everything.
@@ -44,7 +45,8 @@ impl World<'_> {
         self.tally.saw("losses of all data");
         self.record_who_knows(leader);
         self.invariants.deleted(self.now);
-        self.invariants.restored = Some(Restored::new(self.now, Shows::NoData));
+        let earlier = self.invariants.restored.take();
+        self.invariants.restored = Some(Restored::new(self.now, Shows::NoData).after(earlier));
     }
 
     /// Records which daemons have seen who holds the lock. Returns the holder's host.
@@ -67,6 +69,15 @@ impl World<'_> {
         let process = process.filter(|process| process.number == request.process);
         if let Some(restored) = &mut self.invariants.restored {
             restored.acquired(request.sent, process.is_some_and(|process| process.knew));
+        }
+    }
+
+    /// Records that a host has taken the lock from its holder.
+    pub(super) fn took_over(&mut self, request: &Request) {
+        let process = self.hosts[request.host].process.as_ref();
+        let knew = process.is_some_and(|process| process.number == request.process && process.knew);
+        if let Some(restored) = &mut self.invariants.restored {
+            restored.took_over(request.sent, knew);
         }
     }
 

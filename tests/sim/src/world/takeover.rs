@@ -9,6 +9,12 @@ use crate::invariants::{Violation, takeover_bound};
 /// How long after it came up every host that listens has heard a leader.
 const KNOWN: Duration = Duration::from_secs(1);
 
+/// By how many heartbeats a pause must be shorter than the lock-delay: 0.2 s by default.
+const RIDE_OUT_BEATS: u32 = 4;
+
+/// What a takeover may take besides the lock-delay: a proof, the turns of better candidates, and the transaction.
+const TAKEOVER_MARGIN: Duration = Duration::from_millis(200);
+
 /// A leader whose daemon was killed or frozen.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LostLeader {
@@ -26,6 +32,9 @@ impl World<'_> {
         if !deadly || !self.schedule.is_alone() || self.holder() != Some(host) {
             return;
         }
+        if let Some(lock_delay) = self.law_for(host) {
+            return self.hold_to_law(host, lock_delay);
+        }
         let longest = self.schedule.longest_lock_delay();
         // A leader that has only just come up was not heard by every host yet.
         let leads_since = self.hosts[host].kernel.answers_since(self.now);
@@ -42,8 +51,47 @@ impl World<'_> {
         });
     }
 
+    /// Returns the lock-delay of a leader's list, if that has long been direct and names a host that can lead.
+    fn law_for(&self, leader: usize) -> Option<Duration> {
+        let list = self.direct_list(self.now.saturating_sub(KNOWN))?;
+        let can_lead = |host: usize| host != leader && !self.hosts[host].plan.witness;
+        let has_successor =
+            (0..self.hosts.len()).any(|it| can_lead(it) && self.is_listed(it, list));
+        // A session that ends first makes the voters wait anew.
+        let plan = &self.hosts[leader].plan;
+        let liveness = plan.liveness(&plan.terms());
+        let lasts = liveness.is_none_or(|ttl| ttl >= list.lock_delay + KNOWN);
+        (has_successor && lasts).then_some(list.lock_delay)
+    }
+
+    /// A short pause moves nothing, and a daemon that stays away is replaced within the lock-delay and a little more.
+    fn hold_to_law(&mut self, host: usize, lock_delay: Duration) {
+        let alone = &self.schedule.faults[0];
+        let lasts = alone.until - alone.at;
+        let margin = self.hosts[host].plan.peer_interval.unwrap_or_default() * RIDE_OUT_BEATS;
+        if matches!(alone.fault, Fault::Freeze { .. }) && lasts + margin < lock_delay {
+            self.tally.saw("pauses that must move nothing");
+            self.rides_out = Some(host);
+        } else if lasts > lock_delay * 2 + KNOWN {
+            self.tally.saw("deaths under a direct list");
+            self.vacated = Some(LostLeader {
+                host,
+                at: self.now,
+                bound: lock_delay.mul_f64(1.005) + TAKEOVER_MARGIN,
+                watched: true,
+            });
+        }
+    }
+
     /// Checks whether another host has taken over, and whether it takes too long.
     pub(super) fn see_whether_taken_over(&mut self) {
+        if self
+            .rides_out
+            .zip(self.holder())
+            .is_some_and(|(was, is)| was != is)
+        {
+            self.violation = Some(Violation::WrongDepose(1));
+        }
         let Some(vacated) = self.vacated else { return };
         let since = self.now.saturating_sub(vacated.at);
         let others = self.hosts.iter().enumerate();

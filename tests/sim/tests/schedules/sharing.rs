@@ -16,9 +16,10 @@ const SLICE: Range<u64> = 0..1_500;
 
 /// What must have happened in these runs, and at least how often, so that the result means
 /// something.
-const MUST_BE_SEEN: [(&str, u64); 12] = [
+const MUST_BE_SEEN: [(&str, u64); 13] = [
     ("leaderships", 8_000),
     ("handovers", 900),
+    ("locks taken from their holder", 50),
     ("members registered", 200),
     ("groups started with a session to adopt", 1_500),
     ("groups started with a leftover", 100),

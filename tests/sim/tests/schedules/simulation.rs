@@ -20,7 +20,7 @@ const SLICE: Range<u64> = 0..10_000;
 
 /// What must have happened in these runs, and at least how often, so that the result means
 /// something.
-const MUST_BE_SEEN: [(&str, u64); 33] = [
+const MUST_BE_SEEN: [(&str, u64); 37] = [
     ("leaderships", 20_000),
     ("failovers", 7_000),
     ("adoptions", 700),
@@ -54,6 +54,10 @@ const MUST_BE_SEEN: [(&str, u64); 33] = [
     ("members registered", 5_000),
     ("locks freed by a voter", 200),
     ("failovers forced", 15),
+    ("locks taken from their holder", 500),
+    ("locks taken from their holder for others", 40),
+    ("deaths under a direct list", 50),
+    ("pauses that must move nothing", 50),
 ];
 
 #[test]
@@ -77,14 +81,14 @@ fn what_was_proven_before_a_group_ran_makes_no_second_holder() {
 
 /// A restored Consul, a list of voters that was written and refused at once, a lease that becomes
 /// short, a key that somebody wrote over, a leader that gets no answers, clones that end each other's
-/// sessions, and an acquire of a key that has changed: each of these schedules has found a fault that the
+/// sessions, a takeover that is seen before it is answered, and an acquire of a key that has changed: each of these schedules has found a fault that the
 /// others did not.
 #[test]
 fn rare_schedules_stay_right() {
     for seed in [
         540, 567, 692, 1_890, 4_457, 19_193, 30_808, 38_404, 39_064, 90_730, 125_561, 132_235,
-        135_639, 284_152, 546_855, 620_783, 698_694, 741_461, 745_214, 2_032_101, 2_069_253,
-        2_093_363,
+        135_639, 144_766, 172_079, 284_152, 546_855, 620_783, 698_694, 741_461, 745_214, 2_032_101,
+        2_069_253, 2_093_363,
     ] {
         let ended = RunOptions::default().run_seed(seed, Trace::default());
         assert_eq!(ended.violation, None, "seed {seed}");
@@ -93,19 +97,25 @@ fn rare_schedules_stay_right() {
 
 /// The rules whose break is noticed only after many schedules, and where the search for them begins.
 /// `cargo lab simulate --rules` prints the first schedule for each.
-const NOTICED_LATE: [(Rule, u64); 12] = [
-    (Rule::AcquireChecksIndex, 19_190),
-    (Rule::LongestLockDelayWaited, 1_780),
-    (Rule::PatienceOutlastsKernel, 1_480),
+const NOTICED_LATE: [(Rule, u64); 18] = [
+    (Rule::AcquireChecksIndex, 730),
+    (Rule::LongestLockDelayWaited, 490),
+    (Rule::SpentSessionNeverLeads, 2_040),
     (Rule::LivenessOutlastsKernel, 2_340),
+    (Rule::PatienceOutlastsKernel, 290),
     (Rule::CutOffDeposesNobody, 9_460),
-    (Rule::LeaseWithinUnlistedWait, 1_500),
-    (Rule::OvertakenProofIsIgnored, 2_760),
-    (Rule::ShortListFollowsList, 430),
-    (Rule::SecretHasOneHost, 670),
-    (Rule::MemberNeedsNoSession, 770),
-    (Rule::IllLeaderLetsGo, 340),
-    (Rule::StaleLeaderGivesWay, 550),
+    (Rule::RestoredStateIsWaitedOut, 250),
+    (Rule::EveryListCounts, 200),
+    (Rule::UnlistedWaitsLonger, 200),
+    (Rule::LeaseWithinUnlistedWait, 4_780),
+    (Rule::ShortListFollowsList, 870),
+    (Rule::VouchNeedsLiveLease, 2_710),
+    (Rule::TakeoverWaitsForIndex, 19_900),
+    (Rule::TakeoverChecksIndex, 160),
+    (Rule::SecretHasOneHost, 1_630),
+    (Rule::MemberNeedsNoSession, 640),
+    (Rule::IllLeaderLetsGo, 640),
+    (Rule::StaleLeaderGivesWay, 480),
 ];
 
 #[test]

@@ -1,18 +1,17 @@
 //! Pure: the other hosts that can vouch for this one, and when each has last done so.
 
 use alloc::borrow::ToOwned;
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use super::direct::MISSED_BEATS;
 use super::{SILENT_FOR, VoterSupport};
 use crate::election::candidate::{Contact, Secret};
 use crate::election::machine::MachineContext;
 use crate::election::rules::Rule;
 use crate::election::time::Timestamp;
 use crate::election::voters::{Host, MachineId, VoterKind};
-
-/// How many heartbeats a host must have missed that another one has answered, before a handover avoids it.
-const MISSED_BEATS: u32 = 4;
 
 /// A host that is still a candidate after so long a silence is alive: only its datagrams are lost.
 const PRESUMED_DEAD_FOR: Duration = Duration::from_secs(30);
@@ -25,6 +24,8 @@ pub(super) struct KnownHost {
     pub(super) is_ready: bool,
     /// When the newest question was sent that this host has answered.
     pub(super) answered: Option<Timestamp>,
+    /// When its entry was first read.
+    met_at: Option<Timestamp>,
     /// What it said when it last vouched. Before that, nothing is expected of it.
     pub(super) voter: VoterKind,
 }
@@ -47,6 +48,7 @@ impl KnownHost {
             contact,
             is_ready,
             answered: None,
+            met_at: None,
             voter: VoterKind::Seldom,
         })
     }
@@ -76,6 +78,26 @@ impl MachineContext {
         let last = self.backing.last_answer_of(value);
         let silence = newest.zip(last).map(|(newest, last)| newest.since(last));
         last >= since && silence.is_some_and(|it| missed < it && it < PRESUMED_DEAD_FOR)
+    }
+
+    /// Returns the hosts that reach the store and have long not been heard: for a host that has led since then, those that
+    /// do not answer it, and for a standby the leader.
+    pub(in crate::election::machine) fn silent_hosts(
+        &self,
+        now: Timestamp,
+        leads_since: Option<Timestamp>,
+    ) -> Vec<String> {
+        let silent_for = SILENT_FOR * self.pacing.voter_time_factor;
+        let Some(since) = leads_since else {
+            return Vec::from_iter(self.unheard_leader(now, silent_for).map(str::to_owned));
+        };
+        let asks = self.params.options.machine.is_some() && self.contact.is_some();
+        let is_silent = |known: &&KnownHost| {
+            let last = known.answered.max(known.met_at).unwrap_or(since);
+            asks && known.is_ready && now >= last.max(since) + silent_for
+        };
+        let silent = self.backing.known.iter().filter(is_silent);
+        silent.map(|known| known.host.value.clone()).collect()
     }
 
     /// Updates how the other hosts are reached, after their entries have been read. A host without an entry is
@@ -110,13 +132,18 @@ impl MachineContext {
             };
             match same.or_else(changed).and_then(|at| entered.get_mut(at)) {
                 Some(new) if !keeps_rule && new.host != old.host => *new = old,
-                Some(new) => (new.answered, new.voter) = (old.answered, old.voter),
+                Some(new) => {
+                    (new.answered, new.met_at, new.voter) = (old.answered, old.met_at, old.voter)
+                }
                 None if listed || answers => entered.push(KnownHost {
                     is_ready: false,
                     ..old
                 }),
                 None => {}
             }
+        }
+        for host in &mut entered {
+            host.met_at.get_or_insert(now);
         }
         // Twins stand side by side, in an order that does not depend on which of them has written last.
         entered.sort_by(|one, other| one.rank().cmp(&other.rank()));

@@ -1,4 +1,4 @@
-//! What a standby makes of the answers to its requests.
+//! Pure: handles the store's answers to a standby.
 
 use core::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::election::lock::{LockRead, LockState};
 use crate::election::machine::MachineContext;
 use crate::election::machine::leading::{Leading, ending_of};
 use crate::election::machine::member::Next;
-use crate::election::machine::tenure::Tenure;
+use crate::election::machine::tenure::{Carried, Tenure};
 use crate::election::machine::times::WATCH_PACE;
 use crate::election::session::SessionId;
 use crate::election::status::StoreOperation;
@@ -32,6 +32,15 @@ impl Standby {
         own: Option<&SessionId>,
         result: Result<Answer, Failure>,
     ) -> Option<Next> {
+        if let Some(at) = self.earlier.iter().position(|sent| sent.op == op) {
+            let sent = self.earlier.remove(at);
+            if result.is_err() {
+                core.note(StoreOperation::Reading, &result);
+                core.peers.not_proven();
+                return None;
+            }
+            self.under_way = Some((sent, Request::Proof));
+        }
         if self
             .under_way
             .as_ref()
@@ -45,7 +54,9 @@ impl Standby {
                 core.note(StoreOperation::Reading, &result);
                 self.proven(core, now, sent, own, result)
             }
-            Request::Mark { .. } | Request::Free { .. } => {
+            Request::Mark { .. }
+            | Request::Free { .. }
+            | Request::TakeOver { session: None, .. } => {
                 core.note(StoreOperation::Locking, &result);
                 self.view = View::Unknown;
                 self.pause_after(core, now, &result);
@@ -59,6 +70,20 @@ impl Standby {
                 core.note(StoreOperation::Locking, &result);
                 self.acquired(core, now, sent, index, voters, result)
             }
+            Request::TakeOver { holder, index, .. } => {
+                core.note(StoreOperation::Locking, &result);
+                let silent_since = core.vouching.last_at.unwrap_or(sent.issued_at);
+                core.deposed = result.is_ok().then(|| (holder, now.since(silent_since)));
+                self.acquired(core, now, sent, index, VotersChange::Deleted, result)
+            }
+            Request::Reclaim { index, .. } => {
+                core.note(StoreOperation::Locking, &result);
+                if result.as_ref().is_err_and(Failure::is_final) {
+                    // This host can never lead on this lock, and others need it.
+                    return Some(Next::SessionGone);
+                }
+                self.acquired(core, now, sent, index, VotersChange::Deleted, result)
+            }
         }
     }
 
@@ -70,11 +95,14 @@ impl Standby {
         own: Option<&SessionId>,
         result: Result<Answer, Failure>,
     ) -> Option<Next> {
+        // What a watch has shown meanwhile was dropped, so the key is read again unless this answer tells.
+        self.view = View::Unknown;
         let Ok(Answer::Lock(read)) = result else {
             core.peers.not_proven();
             self.not_before = now + self.backoff.next(&mut core.rng);
             return None;
         };
+        self.earlier.clear();
         if read.index < core::mem::take(&mut self.hint) {
             self.not_before = now;
             return None;
@@ -88,7 +116,7 @@ impl Standby {
             }
         }
         let holds = own.is_some() && state.holder() == own;
-        let ours = holds || core.is_left_to_us(&state);
+        let ours = holds || core.is_left_to_us(now, &state);
         if has_gone_back || !ours {
             core.drop_carried(now, ending_of(&state));
         }
@@ -103,11 +131,10 @@ impl Standby {
                 return Some(Next::SessionGone);
             }
             if now < core.forgotten_until() {
-                self.view = View::Unknown;
-                self.not_before = core.forgotten_until();
+                self.wait_for_forgotten_leader(core);
                 return None;
             }
-            return self.lead(core, now, sent, state.index(), is_guarded(&state));
+            return self.holds(core, now, sent, &state);
         }
         if let LockState::Held { .. } = state {
             core.peers.proven(sent.issued_at);
@@ -115,6 +142,7 @@ impl Standby {
         }
         self.proven_at = Some(sent.issued_at);
         self.prove(core, now, state);
+        self.prove_holder(core, now, sent);
         Some(Next::Seen(index))
     }
 
@@ -131,13 +159,14 @@ impl Standby {
             self.may_hold = true;
             core.record_acquire(now, index);
             if now < core.forgotten_until() {
-                self.view = View::Unknown;
-                self.not_before = core.forgotten_until();
+                self.wait_for_forgotten_leader(core);
                 return None;
             }
-            // The lease may have run out while this host was taking its lock again. Its list is still in force.
-            let is_guarded = matches!(voters, VotersChange::Kept { .. });
-            return self.lead(core, now, sent, None, is_guarded);
+            // The lease may have run out while this host was taking its lock again. Its list is still in force then.
+            if !matches!(voters, VotersChange::Kept { .. }) {
+                core.forget_lists();
+            }
+            return self.lead(core, now, sent, None);
         };
         self.delayed = failure.kind == FailureKind::LockDelayed;
         match failure.kind {
@@ -166,7 +195,34 @@ impl Standby {
         None
     }
 
-    /// Leads on the strength of an acquire or a proof, unless its answer took so long that the
+    fn wait_for_forgotten_leader(&mut self, core: &MachineContext) {
+        self.view = View::Unknown;
+        self.not_before = core.forgotten_until();
+        (self.held, self.lapse) = (None, None);
+    }
+
+    /// Handles a proof that our session holds the lock.
+    fn holds(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        sent: Pending,
+        state: &LockState,
+    ) -> Option<Next> {
+        let (index, list) = (state.index()?, state.list());
+        (self.may_hold, self.held) = (true, None);
+        core.observe_lock(now, index, list);
+        if core.read_gives_lease(list) {
+            return self.lead(core, now, sent, Some(index));
+        }
+        if let Some(carried) = core.carried.take() {
+            return Some(Next::Lead(Leading::new(carried.tenure)));
+        }
+        self.view = View::Ours(index);
+        None
+    }
+
+    /// Leads on the strength of a write or a proof, unless its answer took so long that the
     /// address cannot be held on it.
     fn lead(
         &mut self,
@@ -174,21 +230,19 @@ impl Standby {
         now: Timestamp,
         sent: Pending,
         taken_at: Option<u64>,
-        is_guarded: bool,
     ) -> Option<Next> {
-        if core.carried.is_none() {
-            core.judge_lapse(now, is_guarded);
-            core.forget_list(is_guarded);
+        core.forget_lock_index();
+        if let Some(Carried { mut tenure, .. }) = core.carried.take() {
+            tenure.prove(core.tenure_terms(), sent.issued_at, now);
+            return Some(Next::Lead(Leading::new(tenure)));
         }
+        core.forget_mode();
         let lease = Lease::from_confirm(core.tenure_terms(), sent.issued_at, now);
-        if let Some(carried) = core.carried.take() {
-            core.forget_lock_index();
-            return Some(Next::Lead(Leading::new(carried.tenure.renewed(lease))));
-        }
         if lease.kernel_lifetime(now).is_some() {
             return Some(Next::Lead(Leading::new(Tenure::new(lease, taken_at))));
         }
         self.late = self.late.saturating_add(1);
+        (self.held, self.lapse) = (None, None);
         core.record_slow_answer(now.since(sent.issued_at));
         self.view = View::Unknown;
         self.not_before = now + self.backoff.next(&mut core.rng);
@@ -207,19 +261,5 @@ impl Standby {
             }
             Ok(_) | Err(_) => now,
         };
-    }
-}
-
-/// Returns whether a list of voters may guard a lock that is ours. Somebody may have written over its
-/// mark.
-const fn is_guarded(state: &LockState) -> bool {
-    match state {
-        LockState::Held {
-            is_marked, list, ..
-        } => list.is_some() || !*is_marked,
-        LockState::Missing
-        | LockState::Released { .. }
-        | LockState::Abandoned { .. }
-        | LockState::NotALock { .. } => false,
     }
 }

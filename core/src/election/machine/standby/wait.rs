@@ -32,7 +32,7 @@ impl Standby {
                     self.waited_out(core, *list).max(unused_at),
                 ))
             }
-            View::Known(_) | View::Unknown => None,
+            View::Known(_) | View::Unknown | View::Ours(_) => None,
         }
     }
 
@@ -44,7 +44,7 @@ impl Standby {
                 wait.map(|(wait, (_, since))| since + wait)
             }
             View::Known(LockState::Released { .. }) => None,
-            View::Known(_) | View::Unknown => return None,
+            View::Known(_) | View::Unknown | View::Ours(_) => return None,
         };
         by_list.max(core.forgotten_unlisted_until())
     }

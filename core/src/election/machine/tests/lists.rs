@@ -1,11 +1,11 @@
 //! Tests that a leader counts with every list of voters that can still be carried out.
 
-use super::quick::{announced, fenced, terms};
+use super::direct::{announced, fenced, terms};
 use super::vouching::{
     backed, backed_by, end_session, guarded, leading_beside_voters, left, silence, vouches, written,
 };
 use super::*;
-use crate::election::lease::QUICK_LOCK_DELAY;
+use crate::election::lease::DIRECT_LOCK_DELAY;
 use crate::election::rules::Rule;
 use crate::election::voters::{ListNumber, VoterKind};
 
@@ -25,32 +25,26 @@ fn until_written(bench: &mut Bench, read: &LockRead, hosts: &[u8]) -> ListNumber
 
 #[test]
 fn an_overtaken_proof_makes_a_leader_forget_no_list() {
-    let goes_on_without_web3 = |broken| {
-        let (mut bench, first) = backed();
+    let lock_delay = |broken| {
+        let mut bench = leading_beside_voters(terms());
         bench.break_rule(broken);
-        let old = guarded(9, "ours", first);
-        let without = guarded(10, "ours", until_written(&mut bench, &old, &[2]));
-        silence(&mut bench, ms(400), &[2]);
-        let op = bench.remove("Read").unwrap();
-        bench.answer("SetVoters", Ok(Answer::Done));
-        silence(&mut bench, ms(400), &[2]);
-        bench.answer_read(without.clone());
-        // web3 is back, and the list that names it is on its way when the old answer comes.
-        until_written(&mut bench, &without, &[2, 3]);
-        while !bench.asks("Read") && bench.leads() {
+        while !bench.asks("Read") {
             silence(&mut bench, ms(100), &[2, 3]);
         }
-        bench.step(Event::Completed {
-            op,
-            result: Ok(Answer::Lock(old)),
-        });
-        bench.answer_read(without);
-        silence(&mut bench, D * 2, &[2]);
-        bench.leads()
+        let op = bench.remove("Read").unwrap();
+        let first = until_written(&mut bench, &held(8, "ours"), &[2, 3]);
+        bench.answer("SetVoters", Ok(Answer::Done));
+        bench.answer_read(guarded(9, "ours", first));
+        fenced(&mut bench);
+        assert_eq!(announced(&bench), Some(DIRECT_LOCK_DELAY));
+        // The direct list is on its way when an answer comes that shows no list at all.
+        let result = Ok(Answer::Lock(held(8, "ours")));
+        bench.step(Event::Completed { op, result });
+        bench.lease().terms().lock_delay()
     };
     assert_eq!(
-        [None, Some(Rule::OvertakenProofIsIgnored)].map(goes_on_without_web3),
-        [false, true]
+        [None, Some(Rule::OvertakenProofIsIgnored)].map(lock_delay),
+        [DIRECT_LOCK_DELAY, D]
     );
 }
 
@@ -68,7 +62,7 @@ fn a_short_list_is_written_only_over_another_list() {
     };
     assert_eq!(
         [None, Some(Rule::ShortListFollowsList)].map(second_try),
-        [D, QUICK_LOCK_DELAY]
+        [D, DIRECT_LOCK_DELAY]
     );
 }
 
@@ -77,17 +71,18 @@ fn a_lock_that_is_taken_again_after_the_lease_has_run_out_keeps_its_short_lease(
     let (mut bench, _) = backed_by(terms(), VoterKind::Prompt);
     silence(&mut bench, ms(200), &[2, 3]);
     fenced(&mut bench);
-    assert_eq!(announced(&bench), Some(QUICK_LOCK_DELAY));
+    assert_eq!(announced(&bench), Some(DIRECT_LOCK_DELAY));
     let (short, _) = written(&bench).unwrap();
     end_session(&mut bench, short);
     bench.lose("Read");
     bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("new"))));
-    bench.pass(bench.lease().left(bench.now) - ms(10));
+    // The lease counts from before the acquire, and runs out first.
+    bench.pass(ms(100));
     bench.answer_read(left(10, "web1", Some(short)));
-    bench.pass(ms(20));
+    bench.pass(bench.lease().left(bench.now));
     assert!(!bench.leads());
     bench.answer("Acquire", Ok(Answer::Done));
-    assert_eq!(bench.lease().terms().lock_delay(), QUICK_LOCK_DELAY);
+    assert_eq!(bench.lease().terms().lock_delay(), DIRECT_LOCK_DELAY);
     assert_eq!(
         bench.machine.vip_order().unwrap().target,
         VipTarget::HeldUntil(bench.lease())

@@ -74,7 +74,7 @@ fn answer(call: &Call, index: u64, choice: u8) -> Result<Answer, Failure> {
         | Call::Change(Change::MarkAbandoned { .. })
         | Call::Change(Change::SetVoters { .. })
         | Call::Change(Change::Free { .. })
-        | Call::Change(Change::Acquire { .. })
+        | Call::Change(Change::Acquire { .. } | Change::TakeOver { .. })
         | Call::Change(Change::Restore(_) | Change::Vacate(_))
         | Call::Change(Change::Release { .. })
         | Call::Change(Change::HandOver { .. })
@@ -143,7 +143,7 @@ impl Watcher {
             by.clone_from(own);
         }
         let proves = match (call, &result) {
-            (Call::Change(Change::Acquire { .. }), Ok(_)) => true,
+            (Call::Change(Change::Acquire { .. } | Change::SetVoters { .. }), Ok(_)) => true,
             (Call::Read, Ok(Answer::Lock(read))) => {
                 read.state != LockState::Missing && read.state.holder() == own.as_ref()
             }
@@ -269,7 +269,7 @@ impl Watcher {
                 | Call::WatchThroughLeader { .. }
                 | Call::Change(Change::MarkAbandoned { .. })
                 | Call::Change(Change::SetVoters { .. })
-                | Call::Change(Change::Free { .. })
+                | Call::Change(Change::Free { .. } | Change::TakeOver { .. })
                 | Call::RegisterLivenessCheck { .. }
                 | Call::PassLivenessCheck
                 | Call::DeregisterLivenessCheck

@@ -272,11 +272,13 @@ fn a_list_that_another_process_wrote_is_replaced_before_it_counts() {
     bench.pass(ms(350));
     bench.step(vouches(2, bench.now));
     bench.answer_read(guarded(8, "ours", NUMBER));
-    bench.pass(ms(100));
-    assert!(written(&bench).is_some());
-    // That list may be in force or not, and the other one may name anybody.
-    silence(&mut bench, D, &[2, 3]);
+    // That list may be direct, and may name anybody.
     assert!(!bench.leads());
+    bench.answer_read(guarded(8, "ours", NUMBER));
+    silence(&mut bench, ms(200), &[2, 3]);
+    assert!(!bench.leads());
+    bench.answer("SetVoters", Ok(Answer::Done));
+    assert!(bench.leads());
 }
 
 #[test]
@@ -378,6 +380,7 @@ pub(super) fn listing(
     };
     let voters = Voters {
         number,
+        is_direct: false,
         unlisted_wait: UNLISTED_WAIT,
         lock_delay,
         hosts: hosts.iter().map(host).collect(),

@@ -91,8 +91,8 @@ pub(super) fn measure(
             // A leader chooses its short lock-delay only some time after it has got the lock.
             std::thread::sleep(CALM);
             if cluster.elects() && groups <= MOST_QUICK_GROUPS {
-                let quick = cluster.quick_leaders()?;
-                screen.note(&format!("{quick} leaders have a lock-delay of 0.5 s"));
+                let quick = cluster.direct_lists()?;
+                screen.note(&format!("{quick} leaders have a direct list"));
             }
         }
         let seen = exodus::run(&mut cluster, &leader, ending);

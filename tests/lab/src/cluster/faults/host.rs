@@ -8,6 +8,7 @@ use nix::sys::signal::Signal;
 use super::STOP_LIMIT;
 use crate::clock::Clock;
 use crate::cluster::{Cluster, Error, Host, Program, Trouble, tasks};
+use crate::netns::Bridge;
 use crate::observer::measure::Span;
 use crate::process::Log;
 
@@ -174,6 +175,19 @@ impl Cluster {
             ));
         }
         host.place().step_clock(seconds)
+    }
+
+    /// Stuns a host for `time`, as a snapshot does to a virtual machine: its daemon stands still, and no packet gets through.
+    pub fn stun(&mut self, host: &str, time: Duration) -> Result<(), Error> {
+        let start = Instant::now();
+        self.freeze_daemon(host)?;
+        self.partition(host)?;
+        // To plug the cables back takes as long again.
+        std::thread::sleep(time.saturating_sub(start.elapsed() * 2));
+        for cable in self.host_mut(host)?.cables() {
+            cable.plug_into(Bridge::Network)?;
+        }
+        self.thaw_daemon(host)
     }
 
     /// Simulates a power failure: the host loses its carrier and every process. Until it is

@@ -1,0 +1,146 @@
+//! Pure: whether a leader's list of voters is direct.
+//!
+//! Under a direct list, a voter takes the lock from a leader that it has not vouched for during the list's
+//! lock-delay. The lease is as short for as long as such a list may be in force. So it gets shorter, and the kernel
+//! knows that, before the list is sent.
+//!
+//! There are two changes of mode. A leader that misses a voter writes a list that is not direct. When no voter has
+//! been missed for [`STEADY`], it writes a direct one again.
+
+use core::time::Duration;
+
+use super::SentList;
+use crate::election::lease::{Lease, LeaseTerms};
+use crate::election::machine::MachineContext;
+use crate::election::rules::Rule;
+use crate::election::session::SessionId;
+use crate::election::status::LongLeaseReason;
+use crate::election::time::Timestamp;
+use crate::election::voters::{ListNumber, VoterKind};
+
+/// After how many intervals without an answer a voter is missed.
+pub(super) const MISSED_BEATS: u32 = 4;
+
+/// For how long no voter must have been missed. With the write that follows, that takes less than a second.
+const STEADY: Duration = Duration::from_millis(900);
+
+impl MachineContext {
+    /// Returns the terms of the lease of this host while it leads.
+    pub(in crate::election::machine) fn tenure_terms(&self) -> LeaseTerms {
+        let usual = self.params.terms;
+        let is_direct = self.backing.wants_direct || self.may_have_direct_list();
+        match is_direct && usual.keeps(Rule::LeaseFollowsList) {
+            true => usual.direct(),
+            false => usual,
+        }
+    }
+
+    /// Returns whether a direct list of this process may be in force.
+    pub(in crate::election::machine) fn may_have_direct_list(&self) -> bool {
+        self.backing.lists.iter().any(|list| list.is_direct)
+    }
+
+    /// Returns whether a read that shows our lock beside this list may start or prolong a lease. Beside a direct list
+    /// it may not, because a voter may have sent its takeover already. A list of another process may be a direct one,
+    /// or be about to be replaced by one.
+    pub(in crate::election::machine) fn read_gives_lease(&self, list: Option<ListNumber>) -> bool {
+        let is_plain = |sent: &SentList| sent.number == list && !sent.is_direct;
+        list.is_none()
+            || self.backing.lists.iter().any(is_plain)
+            || !self.params.terms.keeps(Rule::DirectLeaseNeedsWrite)
+    }
+
+    pub(in crate::election::machine) fn is_foreign_list(&self, list: Option<ListNumber>) -> bool {
+        list.is_some() && !self.backing.wrote(list) && !self.read_gives_lease(list)
+    }
+
+    /// Decides whether the list is to be direct.
+    pub(in crate::election::machine) fn choose_terms(
+        &mut self,
+        now: Timestamp,
+        own: &SessionId,
+        lease: &Lease,
+    ) {
+        self.look_for_missed_voter(now);
+        let usual = self.params.terms;
+        let is_first = self.backing.in_force.is_none()
+            && self.backing.lock_index.is_some()
+            && !usual.keeps(Rule::ShortListFollowsList);
+        let voters = self.wanted_voters(now, own);
+        let has_voters = voters.is_ok() && (self.backed().is_some() || is_first);
+        let is_seldom = voters.is_ok_and(|all| all.iter().any(|it| it.voter == VoterKind::Seldom));
+        let report = self.vip.as_ref().and_then(|vip| vip.report.as_ref());
+        let obstacle = if report.is_some_and(|report| report.is_bypassed) {
+            Some(LongLeaseReason::Bypassed)
+        } else if is_seldom {
+            Some(LongLeaseReason::SeldomVoter)
+        } else {
+            self.backing.missed_at.map(|_| LongLeaseReason::MissedVoter)
+        };
+        // A lease that is shortened must last until the next answers have come.
+        let shortened = Lease::new(usual.direct(), lease.confirmed_at());
+        let may_begin = shortened.left(now) > usual.direct().span() / 2;
+        let may_be_direct = usual.may_be_direct() && self.adoption_note.is_none();
+        let backing = &mut self.backing;
+        let was_wanted = backing.wants_direct;
+        backing.obstacle = obstacle;
+        backing.wants_direct =
+            may_be_direct && has_voters && obstacle.is_none() && (was_wanted || may_begin);
+        if was_wanted && !backing.wants_direct {
+            backing.change_at = now;
+        }
+    }
+
+    /// A leader writes its list, direct or not, whenever another host falls silent. That host then sees that it is alive.
+    fn look_for_missed_voter(&mut self, now: Timestamp) {
+        let (is_missed, patience) = (self.misses_voter(now), self.voter_patience());
+        let backing = &mut self.backing;
+        match is_missed {
+            true => backing.missed_at = Some(now),
+            false => backing.missed_at = backing.missed_at.filter(|at| now < *at + STEADY),
+        }
+        let answers = backing.known.iter().filter_map(|known| known.answered);
+        let silent_since = answers.filter(|at| now >= *at + patience).max();
+        if silent_since > backing.silent_since && self.pacing.allows_short_lease {
+            backing.silent_since = silent_since;
+            if backing.in_force.is_some() {
+                (backing.must_write, backing.change_at) = (true, now);
+            }
+        }
+    }
+
+    pub(in crate::election::machine) fn misses_voter(&self, now: Timestamp) -> bool {
+        self.voter_due_at().is_some_and(|at| now >= at)
+    }
+
+    /// Returns when the leader has to look whether it misses a voter.
+    pub(in crate::election::machine) fn voter_deadline(&self) -> Option<Timestamp> {
+        self.voter_due_at()
+            .filter(|_| self.backing.missed_at.is_none())
+    }
+
+    /// The groups of a large process take note of few answers, and so miss none.
+    fn voter_due_at(&self) -> Option<Timestamp> {
+        let backed = self.backed().filter(|_| self.pacing.allows_short_lease)?;
+        Some(backed + self.voter_patience())
+    }
+
+    /// Returns for how long a voter may be silent. Half of a direct lease is left for the write.
+    pub(in crate::election::machine) fn voter_patience(&self) -> Duration {
+        let interval = self.params.options.peer_interval.unwrap_or_default();
+        let terms = &self.params.terms;
+        match terms.may_be_direct() {
+            true => (interval * MISSED_BEATS).min(terms.direct().span() / 2),
+            false => interval * MISSED_BEATS,
+        }
+    }
+
+    /// Returns why no direct list is in force, or soon will not be.
+    pub(in crate::election::machine) fn long_lease_reason(&self) -> Option<LongLeaseReason> {
+        let backing = &self.backing;
+        let in_force = |list: &SentList| list.is_direct && list.number == backing.in_force;
+        let is_direct = backing.lists.iter().any(in_force);
+        let reason = backing.obstacle;
+        reason.or((!is_direct).then_some(LongLeaseReason::NotYet))
+    }
+}

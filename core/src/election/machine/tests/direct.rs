@@ -1,0 +1,259 @@
+//! Tests of a leader whose list of voters is direct.
+
+use super::vouching::{
+    backed_by, guarded, leading_beside_voters, silence, voter, vouches, written,
+};
+use super::*;
+use crate::election::lease::DIRECT_LOCK_DELAY;
+use crate::election::peer::Message;
+use crate::election::status::LongLeaseReason;
+use crate::election::voters::{ListNumber, VoterKind};
+
+pub(super) fn terms() -> LeaseTerms {
+    LeaseTerms::managed(D, T)
+        .with_fence()
+        .with_direct_lock_delay(DIRECT_LOCK_DELAY)
+}
+
+/// The lock-delay that a list of voters says which is on its way to the store.
+pub(super) fn announced(bench: &Bench) -> Option<Duration> {
+    bench.under_way.iter().find_map(|(_, call)| {
+        if let Call::Change(Change::SetVoters { voters, .. }) = call {
+            voters.as_ref().map(|voters| voters.lock_delay)
+        } else {
+            None
+        }
+    })
+}
+
+/// Tells the machine that the kernel mutes the address when the lease ends.
+pub(super) fn fenced(bench: &mut Bench) {
+    let version = bench.machine.vip_order().unwrap().version;
+    bench.step(Event::Vip(VipReport {
+        version,
+        held: true,
+        is_fenced: true,
+        is_bypassed: false,
+        blocker: None,
+    }));
+}
+
+#[test]
+fn a_short_lock_delay_is_announced_only_when_the_kernel_keeps_to_it() {
+    let (mut bench, _) = backed_by(terms(), VoterKind::Prompt);
+    silence(&mut bench, ms(1_200), &[2, 3]);
+    assert_eq!(bench.lease().terms().lock_delay(), DIRECT_LOCK_DELAY);
+    assert_eq!(announced(&bench), None);
+    fenced(&mut bench);
+    silence(&mut bench, ms(100), &[2, 3]);
+    assert_eq!(announced(&bench), Some(DIRECT_LOCK_DELAY));
+}
+
+/// The kernel also mutes an address whose lock-delay is too short for its own expiry.
+#[test]
+fn a_kernel_that_keeps_to_a_longer_lease_is_not_enough() {
+    let terms = LeaseTerms::managed(ms(2_400), T).with_fence();
+    let mut bench = leading_beside_voters(terms.with_direct_lock_delay(DIRECT_LOCK_DELAY));
+    fenced(&mut bench);
+    bench.pass(ms(350));
+    for host in [2, 3] {
+        bench.step(vouches(host, bench.now));
+    }
+    bench.answer_read(held(8, "ours"));
+    let (number, _) = written(&bench).unwrap();
+    bench.answer("SetVoters", Ok(Answer::Done));
+    bench.answer_read(guarded(9, "ours", number));
+    silence(&mut bench, ms(200), &[2, 3]);
+    assert_eq!(bench.lease().terms().lock_delay(), DIRECT_LOCK_DELAY);
+    assert_eq!(announced(&bench), None);
+}
+
+#[test]
+fn without_a_fence_the_lock_delay_stays_as_it_is() {
+    let (mut bench, _) = backed_by(LeaseTerms::managed(D, T), VoterKind::Prompt);
+    silence(&mut bench, ms(1_200), &[2, 3]);
+    assert_eq!(bench.lease().terms().lock_delay(), D);
+}
+
+#[test]
+fn the_status_says_that_a_voter_answers_seldom() {
+    let (mut bench, number) = backed_by(terms(), VoterKind::Seldom);
+    assert_eq!(seen(&bench), (D, Some(LongLeaseReason::SeldomVoter)));
+    calm(&mut bench, number, ms(500), &[2, 3]);
+    assert_eq!(
+        bench.machine.status().caution,
+        Some(LongLeaseReason::NotYet)
+    );
+}
+
+/// Lets time pass in which these hosts vouch, and the store answers at once.
+fn calm(bench: &mut Bench, number: ListNumber, time: Duration, hosts: &[u8]) {
+    calm_at(bench, guarded(9, "ours", number), time, hosts);
+}
+
+fn calm_at(bench: &mut Bench, read: LockRead, time: Duration, hosts: &[u8]) {
+    let end = bench.now + time;
+    while bench.now < end {
+        silence(bench, ms(100), hosts);
+        while bench.asks("Read") {
+            bench.answer_read(read.clone());
+        }
+    }
+}
+
+fn seen(bench: &Bench) -> (Duration, Option<LongLeaseReason>) {
+    let lock_delay = bench.lease().terms().lock_delay();
+    (lock_delay, bench.machine.status().caution)
+}
+
+/// Lets the store carry out the list that is on its way, and show it at this index. Returns its number.
+fn confirm_list(bench: &mut Bench, index: u64) -> ListNumber {
+    let (number, _) = written(bench).expect("a list");
+    bench.answer("SetVoters", Ok(Answer::Done));
+    while !bench.asks("Read") {
+        silence(bench, ms(100), &[2, 3]);
+    }
+    bench.answer_read(guarded(index, "ours", number));
+    number
+}
+
+/// A leader whose list with the short lock-delay is on its way, and the number of the list before it.
+fn announcing() -> (Bench, ListNumber) {
+    let (mut bench, number) = backed_by(terms(), VoterKind::Prompt);
+    silence(&mut bench, ms(1_200), &[2, 3]);
+    fenced(&mut bench);
+    silence(&mut bench, ms(100), &[2, 3]);
+    assert_eq!(announced(&bench), Some(DIRECT_LOCK_DELAY));
+    (bench, number)
+}
+
+/// A leader whose list with the short lock-delay is in force, and the number of that list.
+fn direct_leader() -> (Bench, ListNumber) {
+    let (mut bench, _) = announcing();
+    let number = confirm_list(&mut bench, 10);
+    (bench, number)
+}
+
+#[test]
+fn a_read_beside_a_direct_list_gives_no_lease() {
+    let (mut bench, number) = direct_leader();
+    let end = bench.lease().end();
+    while bench.now < end.before(ms(20)) {
+        bench.pass(ms(10));
+        while bench.asks("Read") {
+            bench.answer_read(guarded(10, "ours", number));
+        }
+    }
+    assert_eq!(bench.lease().end(), end);
+}
+
+#[test]
+fn one_write_gives_a_leader_that_misses_a_voter_its_long_lease() {
+    let (mut bench, _) = direct_leader();
+    silence(&mut bench, ms(400), &[2]);
+    assert_eq!(announced(&bench), Some(D));
+    assert_eq!(
+        seen(&bench),
+        (DIRECT_LOCK_DELAY, Some(LongLeaseReason::MissedVoter))
+    );
+    let (long, _) = written(&bench).unwrap();
+    bench.lose("Read");
+    bench.answer("SetVoters", Ok(Answer::Done));
+    assert!(bench.lease().left(bench.now) > D - ms(300));
+    // The list is direct again after a second with all answers.
+    for (time, lock_delay) in [(ms(700), D), (ms(500), DIRECT_LOCK_DELAY)] {
+        calm_at(&mut bench, guarded(11, "ours", long), time, &[2, 3]);
+        assert_eq!(bench.lease().terms().lock_delay(), lock_delay);
+    }
+}
+
+#[test]
+fn a_leader_writes_for_each_host_that_falls_silent() {
+    let (mut bench, _) = direct_leader();
+    silence(&mut bench, ms(400), &[2]);
+    let (long, _) = written(&bench).unwrap();
+    bench.answer("SetVoters", Ok(Answer::Done));
+    calm_at(&mut bench, guarded(11, "ours", long), ms(500), &[2]);
+    assert!(!bench.asks("SetVoters"));
+    calm_at(&mut bench, guarded(11, "ours", long), ms(500), &[]);
+    assert_eq!(announced(&bench), Some(D));
+}
+
+#[test]
+fn the_status_names_a_candidate_that_does_not_answer() {
+    let (mut bench, number) = backed_by(LeaseTerms::managed(D, T), VoterKind::Prompt);
+    bench.step(Event::Moved(voter(1).contact));
+    for expected in [&[][..], &["web3"]] {
+        calm(&mut bench, number, ms(1_200), &[2]);
+        assert_eq!(bench.machine.status().silent_hosts, expected);
+    }
+}
+
+#[test]
+fn a_lease_that_has_run_out_comes_back_only_by_a_write() {
+    let (mut bench, number) = direct_leader();
+    bench.pass(bench.lease().left(bench.now));
+    for request in ["Read", "SetVoters"] {
+        bench.lose(request);
+    }
+    bench.sent.clear();
+    bench.pass(ms(100));
+    let asks_nothing =
+        |said: &Datagram| matches!(said.message, Message::Heartbeat { question: 0, .. });
+    assert!(!bench.sent.is_empty() && bench.sent.iter().all(asks_nothing));
+    bench.answer_read(guarded(10, "ours", number));
+    assert!(!bench.leads());
+    bench.answer("SetVoters", Ok(Answer::Done));
+    assert_eq!(bench.lease().terms().lock_delay(), D);
+}
+
+/// The store might carry that list out at any time, until the lock has changed.
+#[test]
+fn a_list_that_was_lost_and_is_no_longer_wanted_is_made_void() {
+    let (mut bench, number) = announcing();
+    bench.answer("SetVoters", Err(failure(FailureKind::Unavailable)));
+    calm(&mut bench, number, ms(500), &[2]);
+    assert_eq!(announced(&bench), Some(D));
+    assert_eq!(bench.lease().terms().lock_delay(), DIRECT_LOCK_DELAY);
+    bench.answer("SetVoters", Ok(Answer::Done));
+    assert_eq!(bench.lease().terms().lock_delay(), D);
+}
+
+#[test]
+fn a_leader_proves_its_first_list_at_once() {
+    let mut bench = leading_beside_voters(LeaseTerms::managed(D, T));
+    bench.pass(ms(350));
+    for host in [2, 3] {
+        bench.step(vouches(host, bench.now));
+    }
+    bench.answer_read(held(8, "ours"));
+    assert_eq!(announced(&bench), Some(D));
+    assert!(!bench.asks("Read"));
+    bench.answer("SetVoters", Ok(Answer::Done));
+    assert!(bench.asks("Read"));
+}
+
+/// The list may be in force, although its answer is lost.
+#[test]
+fn the_lease_stays_short_for_as_long_as_a_list_may_say_so() {
+    let (mut bench, number) = announcing();
+    bench.answer("SetVoters", Err(failure(FailureKind::Unavailable)));
+    // Nobody can vouch any more.
+    let old = super::takeover::candidate("old", 0);
+    bench.answer_group(50, vec![super::takeover::ours(), old], None);
+    silence(&mut bench, ms(50), &[2, 3]);
+    assert_eq!(bench.lease().terms().lock_delay(), DIRECT_LOCK_DELAY);
+    bench.answer_read(guarded(10, "ours", number));
+    bench.pass(ms(10));
+    assert_eq!(bench.lease().terms().lock_delay(), D);
+}
+
+#[test]
+fn a_muted_address_outlasts_its_lease_and_is_gone_while_it_is_mute() {
+    use crate::election::lease::{KERNEL_LATENESS, muted_lifetime};
+    for left in (0..2_500).map(ms) {
+        let lifetime = Duration::from_secs(muted_lifetime(left));
+        assert!(lifetime > left + ms(100));
+        assert!(lifetime + KERNEL_LATENESS <= left + ms(2_500));
+    }
+}

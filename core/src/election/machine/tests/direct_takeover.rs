@@ -1,0 +1,114 @@
+//! Tests of a voter that takes the lock from a leader that still holds it.
+
+use super::vouching::{NUMBER, all, guarded, heartbeat, listing, vouching};
+use super::*;
+use crate::election::peer::Neighbours;
+
+const DELAY: Duration = Duration::from_millis(850);
+
+/// A voter that has just vouched for the leader.
+fn voter(is_direct: bool) -> Bench {
+    let mut bench = Bench::with(vouching(), all());
+    let mut read = listing(7, NUMBER, &[("web2", 2), ("web1", 1)], DELAY);
+    read.candidates[1].session = SessionId::new("theirs");
+    read.voters.as_mut().unwrap().voters.is_direct = is_direct;
+    bench.answer("WatchGroup", Ok(Answer::Group(read)));
+    bench.answer("Watch {", Ok(Answer::Lock(guarded(7, "theirs", NUMBER))));
+    bench.pass(ms(100));
+    bench.step(heartbeat(bench.now.sequence()));
+    bench
+}
+
+/// Returns after how many milliseconds the takeover is sent, while the store shows the lock at this index.
+fn takes_over_after(bench: &mut Bench, index: u64) -> Option<u64> {
+    (1..300).map(|step| step * 10).find(|_| {
+        bench.pass(ms(10));
+        while bench.asks("Read") {
+            bench.answer_read(guarded(index, "theirs", NUMBER));
+        }
+        bench.asks("TakeOver")
+    })
+}
+
+#[test]
+fn it_takes_over_one_lock_delay_after_its_last_vouch_and_ends_no_session() {
+    let mut bench = voter(true);
+    assert_eq!(takes_over_after(&mut bench, 7), Some(860));
+    assert!(!bench.asks("Depose"));
+    bench.answer("TakeOver", Ok(Answer::Done));
+    assert!(bench.leads());
+}
+
+/// Other groups of that session may be about to be taken over, and would have to wait anew.
+#[test]
+fn it_ends_no_session_when_it_sees_the_list_go_before_it_sees_the_new_holder() {
+    let mut bench = voter(true);
+    for step in 0..80 {
+        bench.pass(ms(10));
+        bench.step(Event::Neighbours(Neighbours::Others(bench.now)));
+        while bench.asks("Read") {
+            bench.answer_read(guarded(7, "theirs", NUMBER));
+        }
+        if step == 70 {
+            bench.answer_group(20, all(), None);
+        }
+    }
+    bench.pass(ms(100));
+    assert!(!bench.asks("Depose"));
+}
+
+#[test]
+fn it_ends_no_session_when_a_watch_shows_its_takeover_before_the_answer_does() {
+    let mut bench = voter(true);
+    while !bench.asks("TakeOver") {
+        bench.pass(ms(10));
+        bench.step(Event::Neighbours(Neighbours::Others(bench.now)));
+        while bench.asks("Read") {
+            bench.answer_read(guarded(7, "theirs", NUMBER));
+        }
+    }
+    bench.answer("Watch {", Ok(Answer::Lock(held(8, "ours"))));
+    assert!(!bench.asks("Depose"));
+}
+
+#[test]
+fn a_standby_names_a_leader_that_it_does_not_hear() {
+    let mut bench = voter(false);
+    assert_eq!(bench.machine.status().silent_hosts, [""; 0]);
+    bench.pass(ms(2_500));
+    assert_eq!(bench.machine.status().silent_hosts, ["web2"]);
+}
+
+#[test]
+fn it_does_not_if_the_list_is_not_direct() {
+    assert_eq!(takes_over_after(&mut voter(false), 7), None);
+}
+
+#[test]
+fn a_write_of_the_leader_begins_the_wait_anew() {
+    let mut bench = voter(true);
+    bench.pass(ms(500));
+    assert_eq!(takes_over_after(&mut bench, 8), Some(870));
+}
+
+/// The whole network was silent, and the first requests still hang.
+#[test]
+fn after_a_silence_of_everybody_a_leader_that_is_heard_has_a_lock_delay_to_write() {
+    for (is_heard, expected) in [(false, 200), (true, 850)] {
+        let mut bench = voter(true);
+        bench.pass(ms(2_000));
+        bench.lose("Read");
+        while !bench.asks("Read") {
+            bench.pass(ms(10));
+        }
+        bench.answer_read(guarded(7, "theirs", NUMBER));
+        if is_heard {
+            let Event::Heard { at, from, mut said } = heartbeat(0) else {
+                unreachable!()
+            };
+            said.sequence = bench.now.sequence();
+            bench.step(Event::Heard { at, from, said });
+        }
+        assert_eq!(takes_over_after(&mut bench, 7), Some(expected));
+    }
+}

@@ -1,0 +1,148 @@
+//! Tests of the one number: what is shorter than the lock-delay moves nothing, and a dead host is replaced after it.
+
+use std::error::Error;
+use std::net::UdpSocket;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use libtest_mimic::{Failed, Trial};
+use vip_lab::cluster::{Cluster, Host, Program, SETTLE_LIMIT, Setup};
+use vip_lab::time::until;
+
+use crate::DAEMON;
+use crate::alone::LIMIT;
+
+type Test = fn(&mut Cluster, &str) -> Result<(), Box<dyn Error>>;
+
+/// The longest lock-delay of a direct list, which leaves a busy machine most room.
+const LONG: Duration = Duration::from_secs(2);
+
+/// The lock-delay where the list is not direct.
+const WITHOUT_VOTERS: Duration = Duration::from_secs(3);
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let with = |arguments: &[&str]| {
+        let program = Program::manager(DAEMON).args(arguments.iter().copied());
+        Setup::new().servers(1).daemon(program)
+    };
+    let tests: [(&str, Setup, Test); 4] = [
+        (
+            "a_pause_moves_nothing_and_a_death_costs_one_lock_delay",
+            with(&["--lock-delay=2s"]),
+            pause_and_death,
+        ),
+        (
+            "a_leader_whose_heartbeats_are_lost_for_one_host_after_the_other_stays",
+            with(&[]),
+            firewall,
+        ),
+        (
+            "a_restart_with_the_default_lock_delay_costs_clients_less_than_a_failover",
+            with(&[]).supervised(Duration::ZERO),
+            restart,
+        ),
+        (
+            "a_port_that_was_in_use_at_the_start_is_taken_when_it_is_free",
+            with(&[]).hosts(2),
+            port_in_use,
+        ),
+    ];
+    let trial = |(name, setup, test): (&str, Setup, Test)| {
+        Trial::test(name, move || setup.run(test).map_err(Failed::from))
+    };
+    tests.map(trial).into()
+}
+
+/// Waits until the list of voters is direct.
+fn until_direct(cluster: &Cluster) -> Result<(), Box<dyn Error>> {
+    Ok(until("a direct list", LIMIT, || {
+        match cluster.direct_lists() {
+            Ok(1) => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })?)
+}
+
+/// Returns a leader whose host does not run Consul's only server.
+fn apart_from_server(cluster: &mut Cluster, leader: &str) -> Result<String, Box<dyn Error>> {
+    let server = cluster.raft_leader()?;
+    if leader != server {
+        return Ok(leader.to_owned());
+    }
+    let start = Instant::now();
+    cluster.switch_over("")?;
+    cluster.wait_for_successor(start, leader, LIMIT)?;
+    Ok(cluster.settle(SETTLE_LIMIT)?)
+}
+
+fn pause_and_death(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
+    let leader = apart_from_server(cluster, leader)?;
+    let clients = cluster.connect_clients(3, &leader)?;
+    let (start, contacts) = (Instant::now(), clients.contacts());
+    // Longer than the shortest lifetime of an address.
+    for pause in [LONG / 2, LONG * 7 / 10] {
+        until_direct(cluster)?;
+        cluster.stun(&leader, pause)?;
+        sleep(LONG);
+    }
+    assert!(!cluster.has_lost_an_address(start..Instant::now())?);
+    assert_eq!(clients.contacts(), contacts, "a connection has ended");
+
+    until_direct(cluster)?;
+    let died = Instant::now();
+    cluster.crash(&leader)?;
+    let took = cluster.wait_for_successor(died, &leader, LIMIT)?.at - died;
+    assert!(took > LONG * 3 / 4 && took < LONG * 3 / 2, "{took:?}");
+    assert_eq!(cluster.breach(start..Instant::now())?, Duration::ZERO);
+    Ok(())
+}
+
+fn firewall(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
+    until_direct(cluster)?;
+    let others = cluster.others(leader).map(|host| host.name().to_owned());
+    let start = Instant::now();
+    for other in others.collect::<Vec<_>>() {
+        cluster.cut_heartbeats(leader, &other)?;
+        sleep(Duration::from_secs(1));
+    }
+    sleep(WITHOUT_VOTERS);
+    let has_deposed = |host: &Host| host.log().tail(200).contains("the leader is silent");
+    assert!(!cluster.others(leader).any(has_deposed));
+    assert!(!cluster.has_lost_an_address(start..Instant::now())?);
+    cluster.heal_heartbeats()?;
+    until_direct(cluster)
+}
+
+/// This is what an upgrade of the package does. The lease outlasts the restart unless the machine is busy.
+fn restart(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
+    until_direct(cluster)?;
+    let log = cluster.host(leader)?.log().clone();
+    let (mark, start) = (log.len(), Instant::now());
+    cluster.kill_supervised_daemon(leader)?;
+    log.wait_for("*** LOCK ACQUIRED ***", mark, LIMIT)?;
+    sleep(WITHOUT_VOTERS);
+    assert_eq!(cluster.settle(SETTLE_LIMIT)?, leader);
+    let outage = cluster.outage(start..Instant::now());
+    assert!(outage < Duration::from_millis(500), "{outage:?}");
+    until_direct(cluster)
+}
+
+fn port_in_use(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
+    let standby = cluster.others(leader).next().ok_or("no standby")?;
+    let (name, log) = (standby.name().to_owned(), standby.log().clone());
+    cluster.stop_daemon(&name)?;
+    let namespace = cluster.host(&name)?.namespace();
+    let other = namespace.enter(|| UdpSocket::bind("0.0.0.0:8547"))??;
+    let mark = log.len();
+    cluster.start_daemon(&name)?;
+    log.wait_for("hosts cannot hear one another here", mark, LIMIT)?;
+    until("the leader to rely on nobody", LIMIT, || {
+        match cluster.direct_lists() {
+            Ok(0) => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })?;
+    drop(other);
+    log.wait_for("the port is free now", mark, LIMIT)?;
+    until_direct(cluster)
+}
