@@ -11,9 +11,10 @@
 #netmask: 24
 #interface: eth0
 
-# The key in Consul that the hosts compete for. Do not create it.
+# The key in the store that the hosts compete for. Do not create it.
 #trigger-key: service/vip/leader
 
+# For etcd: `dcs-type: etcd`, and the address of each member, such as https://192.168.227.11:2379.
 dcs-type: consul
 dcs-endpoints:
   - http://127.0.0.1:8500
@@ -23,4 +24,6 @@ vip-elector:
   manage-vip: true
   # A check in Consul that must pass for a host to lead: vip-guard.hcl, among the examples.
   #check-id: vip-http
+  # On either store: a URL that must answer for a host to lead.
+  #health-url: http://127.0.0.1/
   log-level: info

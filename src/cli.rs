@@ -31,7 +31,7 @@ pub const EXIT_NO_PERMISSION: u8 = 77;
 #[command(
     name = "vip-elector",
     version,
-    about = "Decides through Consul which host holds a virtual IP, and moves it there",
+    about = "Decides through Consul or etcd which host holds a virtual IP, and moves it there",
     args_override_self = true
 )]
 pub struct Cli {
@@ -87,6 +87,10 @@ pub struct Flags {
     #[arg(long, value_name = "DIR")]
     pub config_dir: Option<PathBuf>,
 
+    /// The store that holds the lock: consul or etcd [default: the file's, else consul]
+    #[arg(long, value_name = "STORE", help_heading = "Instead of a file")]
+    pub dcs_type: Option<String>,
+
     /// The address to hold, such as 192.0.2.10/24
     #[arg(long, value_name = "ADDRESS", help_heading = "Instead of a file")]
     pub ip: Option<String>,
@@ -95,7 +99,7 @@ pub struct Flags {
     #[arg(long, value_name = "NAME", help_heading = "Instead of a file")]
     pub interface: Option<String>,
 
-    /// The key in Consul that the leader holds; also for the commands
+    /// The key in the store that the leader holds; also for the commands
     #[arg(long, value_name = "KEY", help_heading = "Instead of a file")]
     pub trigger_key: Option<String>,
 
@@ -112,7 +116,7 @@ pub struct Flags {
     #[arg(long, value_name = "MODE", help_heading = "Election")]
     pub check_mode: Option<String>,
 
-    /// TTL of the Consul session, 10s to 24h [default: 10s]
+    /// TTL of the session, 10s to 24h [default: 10s]
     #[arg(long, value_name = "DURATION", help_heading = "Election")]
     pub ttl: Option<String>,
 
@@ -162,7 +166,7 @@ pub struct Flags {
     #[arg(long, value_name = "MODE", help_heading = "Address")]
     pub reset_clients: Option<String>,
 
-    /// Hosts vouch for a leader while Consul is silent, so that it keeps the address: auto or off
+    /// Hosts vouch for a leader while the store is silent, so that it keeps the address: auto or off
     /// [default: auto]
     #[arg(long, value_name = "MODE", help_heading = "Address")]
     pub vouch: Option<String>,
@@ -265,7 +269,7 @@ pub struct Flags {
     #[arg(long, value_name = "COMMAND", help_heading = "Hooks")]
     pub on_standby: Option<String>,
 
-    /// Command to run when it cannot lead: unhealthy, no Consul, address blocked
+    /// Command to run when it cannot lead: unhealthy, no store, address blocked
     #[arg(long, value_name = "COMMAND", help_heading = "Hooks")]
     pub on_fault: Option<String>,
 
@@ -273,11 +277,11 @@ pub struct Flags {
     #[arg(long, value_name = "DURATION", help_heading = "Hooks")]
     pub hook_timeout: Option<String>,
 
-    /// TTL of the Consul check that passes while the daemon runs; 0s: no check [default: 3s]
+    /// How soon the store misses a killed or frozen daemon; 0s: only after --ttl [default: 3s]
     #[arg(long, value_name = "DURATION", help_heading = "Failure detection")]
     pub liveness_ttl: Option<String>,
 
-    /// Heartbeats between the hosts, which find a dead leader sooner than Consul: on or off [default:
+    /// Heartbeats between the hosts, which find a dead leader sooner than the store: on or off [default:
     /// on]
     #[arg(long, value_name = "MODE", help_heading = "Failure detection")]
     pub peer_watch: Option<String>,
@@ -362,11 +366,41 @@ pub struct Flags {
     #[arg(long, value_name = "FILE", help_heading = "Consul")]
     pub client_key: Option<String>,
 
-    /// Name that Consul's certificate must have [default: the host in --addr]
-    #[arg(long, value_name = "NAME", help_heading = "Consul")]
+    /// Addresses of etcd, with commas; without a scheme, TLS [default: the file's, else
+    /// http://127.0.0.1:2379]
+    #[arg(long, value_name = "URL", help_heading = "etcd")]
+    pub etcd_endpoints: Option<String>,
+
+    /// User in etcd, or user:password
+    #[arg(long, value_name = "NAME", value_parser = secret, help_heading = "etcd")]
+    pub etcd_user: Option<SecretString>,
+
+    /// Its password; all users of this host can read a command line, so --etcd-password-file is better
+    #[arg(long, value_name = "PASSWORD", value_parser = secret, help_heading = "etcd")]
+    pub etcd_password: Option<SecretString>,
+
+    /// File with the password
+    #[arg(long, value_name = "FILE", help_heading = "etcd")]
+    pub etcd_password_file: Option<String>,
+
+    /// File with the CA that issued etcd's certificate, PEM [default: the file's, else the CAs of the
+    /// system]
+    #[arg(long, value_name = "FILE", help_heading = "etcd")]
+    pub etcd_ca_file: Option<String>,
+
+    /// Client certificate for etcd, PEM; needs --etcd-key-file
+    #[arg(long, value_name = "FILE", help_heading = "etcd")]
+    pub etcd_cert_file: Option<String>,
+
+    /// Its private key, PEM
+    #[arg(long, value_name = "FILE", help_heading = "etcd")]
+    pub etcd_key_file: Option<String>,
+
+    /// Name that the store's certificate must have [default: the host in its address]
+    #[arg(long, value_name = "NAME", help_heading = "Consul and etcd")]
     pub tls_server_name: Option<String>,
 
-    /// Whether to verify Consul's certificate; false is only for tests [default: true]
+    /// Whether to verify the store's certificate; false is only for tests [default: true]
     #[arg(
         long,
         value_name = "BOOL",
@@ -374,7 +408,7 @@ pub struct Flags {
         require_equals = true,
         default_missing_value = "true",
         hide_possible_values = true,
-        help_heading = "Consul"
+        help_heading = "Consul and etcd"
     )]
     pub ssl_verify: Option<String>,
 

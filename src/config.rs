@@ -29,6 +29,7 @@ mod resolver;
 mod scale;
 mod session;
 mod short_lease;
+mod store;
 mod text;
 mod texts;
 mod usable;
@@ -41,7 +42,7 @@ use std::{fmt, io};
 
 use nix::ifaddrs::getifaddrs;
 use tracing::Level;
-use vip_store::access::Access;
+use vip_store::access::{Access, StoreKind};
 
 pub use self::address_options::AddressOptions;
 use self::describe::Lines;
@@ -66,6 +67,7 @@ use crate::cli::Cli;
 pub use crate::compat::limits::{most_quick_hosts, quick_limit};
 #[doc(hidden)]
 pub use crate::compat::renamed::config::*;
+use crate::wording::{self, Wording};
 
 /// A valid configuration.
 #[derive(Clone, Debug)]
@@ -76,7 +78,9 @@ pub struct Config {
     /// The directory whose files describe further groups (`--config-dir`). Files may be added and
     /// removed while the daemon runs.
     pub directory: Option<PathBuf>,
-    /// How to reach Consul.
+    /// The store that holds the locks of all groups.
+    pub store: StoreKind,
+    /// How to reach it. On etcd, `http_auth` is its `user:password`.
     pub access: Access,
     /// How a failing check is handled. Only used with [`Session::check_id`].
     pub check_mode: CheckMode,
@@ -115,7 +119,8 @@ pub struct Config {
 pub struct Group {
     /// The file that describes this group.
     pub file: PathBuf,
-    /// The key in Consul that serves as the lock, without a leading slash.
+    /// The key in the store that serves as the lock. On Consul it has no leading slash; on etcd it is as
+    /// it was written.
     pub trigger_key: String,
     /// The value that this host writes into the key when it leads.
     pub trigger_value: String,
@@ -127,9 +132,9 @@ pub struct Group {
     /// How long vip-manager may need to take the address off after the key has changed; `None` with
     /// [`Config::manage_vip`].
     pub removal_time: Option<Duration>,
-    /// The options with which the Consul session is created.
+    /// The options with which the session is created.
     pub session: Session,
-    /// The TTL of the check that tells Consul that this daemon is alive; at least 1 s. `None` for
+    /// The TTL of the check that tells the store that this daemon is alive; at least 1 s. `None` for
     /// no such check.
     pub liveness_ttl: Option<Duration>,
     /// The priority of this host among the candidates, from -1000 to 1000. Higher is better.
@@ -159,7 +164,7 @@ pub struct Vip {
     pub announcing: Announcing,
 }
 
-/// The options with which a Consul session is created.
+/// The options with which a session is created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Session {
     /// The TTL of the session, from 10 s to 24 h.
@@ -248,10 +253,20 @@ pub struct Sources<'a> {
 
 /// Reads and checks the whole configuration. All problems are reported together.
 pub fn load(cli: &Cli, sources: &Sources<'_>) -> Result<Config, Problems> {
-    load_up_to(MOST_GROUPS, cli, sources)
+    load_up_to(MOST_GROUPS, true, cli, sources)
 }
 
-fn load_up_to(most: usize, cli: &Cli, sources: &Sources<'_>) -> Result<Config, Problems> {
+/// Does the same without the token or the password, for who only wants to know which rights they need.
+pub(crate) fn load_without_secrets(cli: &Cli, sources: &Sources<'_>) -> Result<Config, Problems> {
+    load_up_to(MOST_GROUPS, false, cli, sources)
+}
+
+fn load_up_to(
+    most: usize,
+    reads_secrets: bool,
+    cli: &Cli,
+    sources: &Sources<'_>,
+) -> Result<Config, Problems> {
     let mut findings = Findings::default();
     let mut lines = Lines::default();
     let mut texts = Texts::default();
@@ -261,11 +276,14 @@ fn load_up_to(most: usize, cli: &Cli, sources: &Sources<'_>) -> Result<Config, P
         let fault = Fault::TooManyGroups { groups, most };
         findings.problem_at(options::CONFIG_DIR.name, &Origin::Default, fault);
     }
-    let layers = ConfigLayers {
+    let mut layers = ConfigLayers {
         flags: &cli.flags,
         sources,
         files: &files,
+        store: StoreKind::default(),
+        reads_secrets,
     };
+    layers.store = store::resolve(&layers, &mut findings, &mut lines);
 
     let process = Process::resolve(&layers, &mut findings, &mut lines);
     let address_options =
@@ -317,6 +335,7 @@ fn load_up_to(most: usize, cli: &Cli, sources: &Sources<'_>) -> Result<Config, P
                 && matches!(lines.origin(options::TOKEN.name), Some(Origin::Key { .. })),
             groups,
             directory: files::directory(&cli.flags).map(Path::to_path_buf),
+            store: layers.store,
             access,
             check_mode,
             manage_vip,
@@ -365,12 +384,20 @@ impl Config {
         self.borrows_token
     }
 
+    /// Returns how messages speak of the store.
+    pub(crate) const fn wording(&self) -> &'static Wording {
+        match self.store {
+            StoreKind::Consul => &wording::CONSUL,
+            StoreKind::Etcd => &wording::ETCD,
+        }
+    }
+
     /// Returns whether there are several groups, or may be later.
     pub fn has_many_groups(&self) -> bool {
         self.groups.len() > 1 || self.directory.is_some()
     }
 
-    /// Returns whether this host vouches for leaders that Consul does not answer, and relies on that
+    /// Returns whether this host vouches for leaders that the store does not answer, and relies on that
     /// itself. It also needs a machine id.
     pub const fn vouches(&self) -> bool {
         self.manage_vip && self.address_options.vouches && self.peers.is_some()

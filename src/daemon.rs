@@ -67,6 +67,7 @@ use crate::systemd::{Notification, Systemd};
 use crate::vip::kernel::marks_addresses;
 use crate::vip::probe::Prober;
 use crate::vip::shared_kernel::SharedKernel;
+use crate::wording;
 
 /// How long the process waits, before it exits, to close connections to addresses that another host
 /// has taken over.
@@ -76,7 +77,7 @@ const CLIENTS_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug, Error)]
 pub enum Error {
     /// The connection to the store could not be prepared from the configuration.
-    #[error("preparing the connection to consul")]
+    #[error("preparing the connection to {}", wording::store().name)]
     Client(#[from] AccessError),
     /// No netlink socket or no packet socket could be opened.
     #[error("opening the connection to the kernel's addresses")]
@@ -139,6 +140,7 @@ pub enum Error {
 ///
 /// When the daemon cannot start, or ends without being asked to.
 pub fn run(config: Config, reread: Reread, logging: Logging) -> Result<(), Error> {
+    wording::choose(config.wording());
     let runtime = threads::runtime().map_err(Error::Threads)?;
     if std::process::id() == 1 {
         orphans::collect().map_err(Error::Threads)?;
@@ -288,8 +290,8 @@ async fn supervise(
     beside.spawn(reloading.run(hangup, reload_requests));
     if !is_judged {
         info!(
-            "nothing says whether this host can do its work, so it may lead although that is down; name a consul check \
-             with --check-id, or a probe with --health-url or --health-command"
+            "nothing says whether this host can do its work, so it may lead although that is down; name {}",
+            wording::store().judges
         );
     }
     systemd.tell(&Notification::Ready);
@@ -323,7 +325,8 @@ async fn supervise(
             }
             () = stalled(stop.as_ref()) => {
                 error!(
-                    "stopping takes too long, and is cut short; see above whether consul or the kernel did not answer"
+                    "stopping takes too long, and is cut short; see above whether {} or the kernel did not answer",
+                    wording::store().name
                 );
                 return Err(Error::LeftAtOnce);
             }
@@ -422,8 +425,9 @@ fn machine(config: &Config) -> Option<MachineId> {
     let machine = own::machine();
     if machine.is_none() {
         info!(
-            "/etc/machine-id has no id, so the hosts of a group do not vouch for one another: while consul is silent, \
-             nobody keeps the address; create it with `systemd-machine-id-setup`, then restart"
+            "/etc/machine-id has no id, so the hosts of a group do not vouch for one another: while {} is silent, \
+             nobody keeps the address; create it with `systemd-machine-id-setup`, then restart",
+            wording::store().name
         );
     }
     machine

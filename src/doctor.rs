@@ -11,6 +11,7 @@ mod arrange;
 pub mod consul;
 mod deregistration;
 pub(crate) mod election;
+mod etcd;
 mod finding;
 mod gather;
 pub mod health;
@@ -26,6 +27,7 @@ use std::time::Duration;
 use thiserror::Error;
 use vip_store::access::Endpoint;
 use vip_store::admin::Ownership;
+use vip_store::any::Any;
 
 use self::consul::Wanted;
 use self::report::{Findings, Report};
@@ -46,8 +48,8 @@ pub const AS_ROOT: &str = "look as root: sudo vip-elector doctor, with the same 
 /// Why the doctor could not start its checks.
 #[derive(Debug, Error)]
 pub enum Error {
-    /// The Consul client could not be created from the configuration.
-    #[error("preparing the connection to consul")]
+    /// The store's client could not be created from the configuration.
+    #[error("preparing the connection to {}", crate::wording::store().name)]
     Client(#[from] AccessError),
     /// No thread could be started to look up host names.
     #[error(
@@ -106,25 +108,11 @@ pub(crate) fn run_with(
     let mut groups = facts.groups.iter();
     let daemon = groups.find_map(|(group, _)| group.daemon.as_ref());
     judge_loading(config, daemon, &mut shared);
-    if client.goes_without_token() {
-        consul::warn_of_unused_token(&mut shared);
+    match &facts.store {
+        Any::Consul(consul) => judge_consul(config, consul, &wanted, &mut shared),
+        Any::Etcd(etcd) => etcd::judge(etcd, wanted.longest_answer, &mut shared),
     }
-    consul::judge(&facts.consul, &wanted, &mut shared);
-    if config
-        .groups
-        .iter()
-        .any(|group| group.liveness_ttl.is_some())
-    {
-        deregistration::judge(&facts.consul, &mut shared);
-    }
-    if let Some(agent) = &facts.agent {
-        let groups = config.groups.iter();
-        let vips: Vec<_> = groups
-            .flat_map(|group| &group.vips)
-            .map(|vip| vip.address)
-            .collect();
-        agent::judge(agent, &vips, &mut shared);
-    }
+    judge_endpoints(config, &mut shared);
     health::judge(&health, &mut shared);
     host::judge(&facts.host, &mut shared);
     let mut findings = shared.done();
@@ -150,10 +138,56 @@ pub(crate) fn run_with(
     })
 }
 
+fn judge_consul(
+    config: &Config,
+    facts: &gather::OfConsul,
+    wanted: &Wanted,
+    findings: &mut Findings,
+) {
+    if facts.goes_without_token {
+        consul::warn_of_unused_token(findings);
+    }
+    consul::judge(&facts.consul, wanted, findings);
+    if config
+        .groups
+        .iter()
+        .any(|group| group.liveness_ttl.is_some())
+    {
+        deregistration::judge(&facts.consul, findings);
+    }
+    if let Some(agent) = &facts.agent {
+        let groups = config.groups.iter();
+        let vips: Vec<_> = groups
+            .flat_map(|group| &group.vips)
+            .map(|vip| vip.address)
+            .collect();
+        agent::judge(agent, &vips, findings);
+    }
+}
+
+/// Warns of an endpoint of the store that is a virtual IP: while nobody has that, nobody could be elected through it.
+fn judge_endpoints(config: &Config, findings: &mut Findings) {
+    let groups = config.groups.iter();
+    let managed = groups
+        .clone()
+        .flat_map(|it| &it.vips)
+        .map(|vip| &vip.address);
+    let elected: BTreeSet<_> = managed.chain(groups.flat_map(|it| &it.unmanaged)).collect();
+    let endpoints = config.access.endpoints.iter().filter_map(Endpoint::ip);
+    for address in endpoints.filter(|address| elected.contains(address)) {
+        let store = config.store.name();
+        findings.warning(
+            store,
+            format!("{store} is asked at {address}, the very address that is elected: when its host is lost, so is this way to elect another"),
+            "name the hosts' own addresses in dcs-endpoints",
+        );
+    }
+}
+
 /// Checks that a thread can be started to look up host names, if any endpoint or URL needs it.
 /// Tokio panics where it cannot start one.
 fn see_that_names_can_be_looked_up(config: &Config) -> Result<(), Error> {
-    let consul = config
+    let store = config
         .access
         .endpoints
         .iter()
@@ -165,7 +199,7 @@ fn see_that_names_can_be_looked_up(config: &Config) -> Result<(), Error> {
         ProbeTarget::Url(url) => Some(url),
         ProbeTarget::Command(_) => None,
     });
-    if consul
+    if store
         .chain(probed)
         .flatten()
         .any(|url| url.domain().is_some())

@@ -33,6 +33,7 @@ use self::actions::{ActionRunner, next_answer, next_known};
 pub use crate::compat::renamed::driver::*;
 use crate::peers::{Heard, News, Peers};
 use crate::status::snapshot::{EventSummary, Snapshot};
+use crate::wording;
 
 /// How many calls in a row are answered without a wait. One may follow from another, but not for ever.
 const KNOWN_AT_ONCE: usize = 4;
@@ -335,7 +336,10 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             return;
         }
         self.published_at = now;
-        let status = self.machine.status();
+        let mut status = self.machine.status();
+        if let Some(trouble) = &mut status.trouble {
+            trouble.message = wording::of_core(&trouble.message);
+        }
         let leader = status.holder.as_ref().filter(|_| !status.cut_off);
         let (rank, standbys) = self.machine.rank_among_standbys(leader);
         self.runner.peers.set_rank(rank, standbys);

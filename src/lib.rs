@@ -1,4 +1,4 @@
-//! Decides through Consul which Linux host holds a virtual IP, and moves the address there.
+//! Decides through Consul or etcd which Linux host holds a virtual IP, and moves the address there.
 //!
 //! This crate is the daemon and its commands. [`vip_core`] decides, [`vip_store`] talks to the store, and
 //! [`vip_netlink`] to the kernel. `ARCHITECTURE.md` is the map.
@@ -22,6 +22,7 @@ pub mod runtime;
 pub mod status;
 pub mod systemd;
 pub mod vip;
+mod wording;
 
 #[doc(hidden)]
 pub use self::compat::moved::*;

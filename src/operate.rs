@@ -82,16 +82,13 @@ pub use crate::compat::renamed::operate::*;
 use crate::config::{Config, Group, Problems};
 use crate::daemon::store::{self, AccessError};
 use crate::runtime::RuntimeDirectory;
+use crate::wording;
 
 /// How long to wait between two reads if nothing else determines when to read again.
 const PACE: Duration = Duration::from_millis(200);
 
 /// How many groups are named for each thing that is said of many.
 pub(crate) const NAMED: usize = 5;
-
-/// What follows for a command if Consul is silent.
-const NOTHING_MOVES: &str = "no address can be moved to another host before consul answers: do not stop any \
-     vip-elector meanwhile";
 
 /// What to do about a group whose file has a mistake, if no daemon of this host runs it.
 const NAME_ITS_KEY: &str = "if its file is one of those with mistakes, name its trigger key with --trigger-key instead of the \
@@ -143,8 +140,8 @@ pub struct CommandContext<'a> {
 /// Why a command has failed.
 #[derive(Debug, Error)]
 pub enum Error {
-    /// The Consul client could not be created from the configuration.
-    #[error("preparing the connection to consul")]
+    /// The client of the store could not be created from the configuration.
+    #[error("preparing the connection to {}", wording::store().name)]
     Client(#[from] AccessError),
     /// The runtime could not be started, or the output could not be written.
     #[error("{what}")]
@@ -155,10 +152,10 @@ pub enum Error {
         #[source]
         source: io::Error,
     },
-    /// Consul has refused a request.
+    /// The store has refused a request.
     #[error("{0}")]
     Consul(String),
-    /// Consul does not answer.
+    /// The store does not answer.
     #[error("{0}")]
     Silent(String),
     /// The command cannot work, or has had no effect.
@@ -259,12 +256,20 @@ pub(crate) fn run_with(
     let done = done.map_err(|error| match (order, &error) {
         (_, Error::NoSuchGroup(_)) if missing > 0 => error.and(NAME_ITS_KEY),
         (OperatorCommand::Status(_), _) => error,
-        (_, Error::Silent(_)) => error.and(NOTHING_MOVES),
+        (_, Error::Silent(_)) => error.and(&nothing_moves()),
         (_, _) => error,
     });
     // Does not wait for name lookups that are still running.
     runtime.shutdown_background();
     done
+}
+
+/// Returns what follows for a command if the store is silent.
+fn nothing_moves() -> String {
+    format!(
+        "no address can be moved to another host before {} answers: do not stop any vip-elector meanwhile",
+        wording::store().name
+    )
 }
 
 impl OperatorCommand {

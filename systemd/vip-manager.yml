@@ -8,6 +8,7 @@ interface: bond0
 # vip-elector writes the leader's name into this key; vip-manager compares it with its own.
 trigger-key: network/sakura-internal/vip/lock
 
+# For etcd: `dcs-type: etcd`, the address of each member, and the drop-in etcd.conf.
 dcs-type: consul
 dcs-endpoints:
   - http://127.0.0.1:8500

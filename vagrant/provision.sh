@@ -1,7 +1,8 @@
 #!/bin/bash
-# Makes a Debian machine one of the three: a Consul server, a health endpoint, vip-elector from its package.
+# Makes a Debian machine one of the three: a Consul server or an etcd member, a health endpoint, vip-elector from its
+# package.
 #
-#   provision.sh VIP OWN-ADDRESS ADDRESS...
+#   provision.sh consul|etcd VIP OWN-ADDRESS ADDRESS...
 #
 # Expects in /tmp/vip-elector: the package (vip-elector.deb), and, unless it is to be fetched, Consul
 # (consul). May be run again, also with a newer package.
@@ -10,11 +11,27 @@ set -euo pipefail
 CONSUL_VERSION=1.21.2
 FILES=/tmp/vip-elector
 EXAMPLES=/usr/share/doc/vip-elector/examples
+ETCD_DROP_IN=/etc/systemd/system/etcd.service.d/member.conf
 
-vip=$1
-own=$2
-shift 2
+store=$1
+vip=$2
+own=$3
+shift 3
 servers=("$@")
+
+# Hosts that elect through two stores would both hold the address.
+case $store in
+  consul) other=etcd other_file=$ETCD_DROP_IN ;;
+  etcd) other=consul other_file=/etc/consul.d/server.hcl ;;
+  *)
+    echo "the store is $store, and must be consul or etcd" >&2
+    exit 1
+    ;;
+esac
+if [[ -e $other_file ]]; then
+  echo "this machine runs on $other: set STORE=$other, or begin anew with vagrant destroy" >&2
+  exit 1
+fi
 
 interface=$(ip -o -4 address show to "$own/32" | awk '{ print $2; exit }')
 if [[ -z $interface ]]; then
@@ -23,8 +40,7 @@ if [[ -z $interface ]]; then
 fi
 
 install_packages() {
-  local packages=(python3)
-  [[ -x $FILES/consul ]] || packages+=(curl unzip)
+  local packages=(python3 "$@")
   if ! dpkg-query --show "${packages[@]}" > /dev/null 2>&1; then
     apt-get -q update
     DEBIAN_FRONTEND=noninteractive apt-get -qy install --no-install-recommends "${packages[@]}"
@@ -33,9 +49,11 @@ install_packages() {
 
 install_consul() {
   if [[ -x $FILES/consul ]]; then
+    install_packages
     install -m 755 "$FILES/consul" /usr/local/bin/consul
     return
   fi
+  install_packages curl unzip
   local zip base
   zip=consul_${CONSUL_VERSION}_linux_$(dpkg --print-architecture).zip
   base=https://releases.hashicorp.com/consul/$CONSUL_VERSION
@@ -84,6 +102,31 @@ WantedBy=multi-user.target
 UNIT
 }
 
+# This comes before the package, which starts etcd at once: without it, as a cluster of its own.
+configure_etcd() {
+  local server members=()
+  for server in "${servers[@]}"; do
+    members+=("$server=http://$server:2380")
+  done
+  install -d "${ETCD_DROP_IN%/*}"
+  cat > "$ETCD_DROP_IN" << UNIT
+[Unit]
+After=network-online.target
+
+[Service]
+# etcd is ready only with a majority, and the next machine is not made until this one is done.
+Type=simple
+Restart=always
+RestartSec=1s
+Environment=ETCD_NAME=$own
+Environment=ETCD_LISTEN_CLIENT_URLS=http://$own:2379,http://127.0.0.1:2379
+Environment=ETCD_ADVERTISE_CLIENT_URLS=http://$own:2379
+Environment=ETCD_LISTEN_PEER_URLS=http://$own:2380
+Environment=ETCD_INITIAL_ADVERTISE_PEER_URLS=http://$own:2380
+Environment=ETCD_INITIAL_CLUSTER=$(IFS=,; echo "${members[*]}")
+UNIT
+}
+
 # To see a check fail: rm /srv/health/healthz
 configure_health() {
   install -d /srv/health
@@ -103,23 +146,51 @@ UNIT
 }
 
 # What an operator does after the package is installed: fill in the file, and let it hold the address.
-configure_elector() {
+configure_elector_for_consul() {
   # The settings stand there as comments.
   sed -i -e 's/^\( *\)#\([a-z-]*:\)/\1\2/' \
     -e "s/^ip:.*/ip: $vip/" -e "s/^interface:.*/interface: $interface/" /etc/vip-elector/vip.yml
-  vip-elector check-config --vip-manager-config=/etc/vip-elector/vip.yml > /dev/null
+}
+
+# The daemon gets all members, its own first. etcd runs no checks, so the daemon asks the health endpoint itself.
+configure_elector_for_etcd() {
+  local server endpoints=("$own")
+  for server in "${servers[@]}"; do
+    [[ $server == "$own" ]] || endpoints+=("$server")
+  done
+  cat > /etc/vip-elector/vip.yml << YAML
+ip: $vip
+netmask: 24
+interface: $interface
+trigger-key: service/vip/leader
+
+dcs-type: etcd
+dcs-endpoints:
+$(printf '  - http://%s:2379\n' "${endpoints[@]}")
+
+vip-elector:
+  manage-vip: true
+  health-url: http://127.0.0.1:9000/healthz
+YAML
 }
 
 # Nothing is stopped that runs: another run with a newer package is an upgrade, and moves no address.
 start() {
   systemctl daemon-reload
-  systemctl enable --quiet --now consul vip-health vip-elector@vip
+  systemctl enable --quiet --now "$store" vip-health vip-elector@vip
 }
 
-install_packages
-install_consul
-dpkg --install --force-confold "$FILES/vip-elector.deb"
-configure_consul
+if [[ $store == consul ]]; then
+  install_consul
+  dpkg --install --force-confold "$FILES/vip-elector.deb"
+  configure_consul
+  configure_elector_for_consul
+else
+  configure_etcd
+  install_packages etcd-server etcd-client
+  dpkg --install --force-confold "$FILES/vip-elector.deb"
+  configure_elector_for_etcd
+fi
+vip-elector check-config --vip-manager-config=/etc/vip-elector/vip.yml > /dev/null
 configure_health
-configure_elector
 start

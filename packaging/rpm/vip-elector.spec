@@ -12,18 +12,18 @@
 Name: vip-elector
 Version: @version@
 Release: 1
-Summary: Decides through Consul which host holds a virtual IP
+Summary: Decides through Consul or etcd which host holds a virtual IP
 License: MIT
 URL: @homepage@
 Packager: @maintainer@
 
 %description
-A daemon, one on each host. The daemons compete for a lock in Consul that
+A daemon, one on each host. The daemons compete for a lock in the store that
 hangs on health, and the winner has the address: vip-manager moves it, or
 vip-elector itself does.
 
 At most one host carries the address, also when the daemon is killed or
-frozen, when a host is cut off, or when Consul does not answer.
+frozen, when a host is cut off, or when the store does not answer.
 
 %install
 mkdir -p %{buildroot}

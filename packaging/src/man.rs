@@ -191,6 +191,7 @@ mod tests {
                 let known = [
                     "CONSUL_",
                     "CREDENTIALS_",
+                    "ETCDCTL_",
                     "JOURNAL_",
                     "NOTIFY_",
                     "NO_COLOR",

@@ -18,11 +18,11 @@ pub enum Command {
     Resume,
     /// Spread many groups evenly over their hosts, by handovers
     Rebalance,
-    /// Check this host and Consul, and say what to do; exits with 1 if there is a problem
+    /// Check this host and the store, and say what to do; exits with 1 on a problem
     Doctor,
     /// Check the configuration, and print each value with its source
     CheckConfig,
-    /// Print the ACL policy that the token needs in Consul
+    /// Print the rights that the daemon needs: Consul's ACL policy, or etcd's role
     AclPolicy,
     /// Have the daemon read its files again; exits with 1, and says why, if it refuses them
     Reload,

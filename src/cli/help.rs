@@ -23,13 +23,16 @@ Examples:
   All in one, without vip-manager:
     vip-elector --vip-manager-config=/etc/vip-manager.yml --check-id=vip-http --manage-vip
 
-  Check this host and Consul:
+  On etcd, without a file:
+    vip-elector --dcs-type=etcd --ip=192.0.2.10/24 --interface=eth0 --trigger-key=/vip/web
+
+  Check this host and the store:
     vip-elector doctor --vip-manager-config=/etc/vip-manager.yml --check-id=vip-http --manage-vip
 
   Check the configuration, and show where each value comes from:
     vip-elector check-config --vip-manager-config=/etc/vip-manager.yml
 
-  Show who leads, on a host with a daemon, and from any other host that reaches Consul:
+  Show who leads, on a host with a daemon, and from any other host that reaches the store:
     sudo vip-elector status
     vip-elector status --trigger-key=service/web/leader
 
@@ -38,11 +41,11 @@ Examples:
       consul acl policy create -name vip-elector -rules -
 
 Durations: 10s, 1m30s, 1.5s, 250ms. One dash (-check-id=vip-http) works as well as two.
-Environment: CONSUL_HTTP_ADDR, CONSUL_HTTP_TOKEN, CONSUL_CACERT and Consul's other variables, and
-VIP_* as in vip-manager. Flags override the environment, which overrides the file; but
-CONSUL_HTTP_ADDR is only used if the file has no endpoint. There is no flag for a password, because
-every user of this host could read it: use CONSUL_HTTP_AUTH or --http-auth-file.
-SIGHUP: reads files, token and certificates again, without losing the lock.";
+Environment: on Consul, CONSUL_HTTP_ADDR, CONSUL_HTTP_TOKEN, CONSUL_CACERT and its other variables;
+on etcd, ETCDCTL_ENDPOINTS, ETCDCTL_USER, ETCDCTL_PASSWORD, ETCDCTL_CACERT, ETCDCTL_CERT and
+ETCDCTL_KEY; and VIP_* as in vip-manager. Flags override the environment, which overrides the file;
+but CONSUL_HTTP_ADDR and ETCDCTL_ENDPOINTS are only used if the file has no endpoint.
+SIGHUP: reads files, secrets and certificates again, without losing the lock.";
 
 /// `--help`: every flag, below its heading.
 pub(super) fn full(command: Command) -> Command {

@@ -36,10 +36,9 @@ pub(super) fn description(cli: &Cli, host_name: &str) -> anyhow::Result<String> 
 
 /// Returns the policy for the daemon's token.
 pub(super) fn acl_policy(cli: &Cli, host_name: &str) -> Result<String, Problems> {
-    // The token is created from this policy, so its file may not exist yet. With the flag, no such file is read.
-    let mut cli = cli.clone();
-    cli.flags.token = Some("none".into());
-    Ok(acl::policy(&typed::load(&cli, host_name)?))
+    // The token or the user is created from this policy, so the file with its secret may not exist yet.
+    let config = typed::load_by(config::load_without_secrets, cli, host_name)?;
+    Ok(acl::policy(&config))
 }
 
 /// Adds which flags the service of this host has, if no file is named.

@@ -1,7 +1,8 @@
 //! Pure: lets `--trigger-key` name the group of a command, without a file.
 //!
 //! The key goes through the same checks as one in a file, and mistakes are reported in the same words. So it is given to
-//! the configuration as a file, which has the name of the flag.
+//! the configuration as a file, which has the name of the flag. That file names Consul; `--dcs-type` and its
+//! variable win over it.
 
 use std::path::Path;
 

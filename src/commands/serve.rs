@@ -34,8 +34,8 @@ pub(super) fn run(cli: &Cli, host_name: String) -> anyhow::Result<ExitCode> {
             "the last arguments are ignored, from a word on that is neither a flag nor a command; take them out"
         );
     }
-    let again = cli.clone();
-    let reread = move || Ok(reload(&again, &host_name)?.without_description());
+    let (again, store) = (cli.clone(), config.store.name());
+    let reread = move || Ok(reload(&again, &host_name, store)?.without_description());
     let ended = daemon::run(config, Arc::new(reread), logging.clone());
     let code = match ended {
         Ok(()) => ExitCode::SUCCESS,
@@ -52,9 +52,17 @@ pub(super) fn run(cli: &Cli, host_name: String) -> anyhow::Result<ExitCode> {
 }
 
 /// Loads the configuration again with the host name from the start of the process, because
-/// vip-manager also keeps that name.
-fn reload(cli: &Cli, host_name: &str) -> anyhow::Result<Config> {
-    let config = load(cli, host_name)?;
+/// vip-manager also keeps that name. `store` is the one that the process uses.
+fn reload(cli: &Cli, host_name: &str, store: &str) -> anyhow::Result<Config> {
+    let mut config = load(cli, host_name);
+    if !config.as_ref().is_ok_and(|it| !it.groups.is_empty()) {
+        // When the last file of a directory is gone, none names the store any more, and it stays.
+        let mut same_store = cli.clone();
+        same_store.flags.dcs_type = Some(store.to_owned());
+        let empty = load(&same_store, host_name).ok();
+        config = empty.filter(|it| it.groups.is_empty()).map_or(config, Ok);
+    }
+    let config = config?;
     let now = typed::host_name()?;
     let values = |config: &Config| {
         let groups = config.groups.iter();

@@ -9,6 +9,7 @@ use crate::config::{self, Config, Problems};
 use crate::daemon::store::{self, AccessError, AdminClient};
 use crate::operate::{self, Settings};
 use crate::process::privileges;
+use crate::wording;
 
 /// What a command wants the configuration for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +59,8 @@ pub(super) fn find(
         let in_force = operate::configuration_in_force(settings, &typed, &cli, &sources, mistakes);
         loaded = in_force.map_or(loaded, |config| Ok((config, None)));
     }
+    let known = loaded.as_ref().map(|(config, _)| config.wording());
+    wording::choose(known.unwrap_or(&wording::NEUTRAL));
     Ok(loaded.map(|(config, mistakes)| Target {
         store: store::client(&config),
         config,

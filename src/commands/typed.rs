@@ -13,10 +13,19 @@ use crate::config::{self, Config, Problems, Sources};
 
 /// Loads the whole configuration, without asking a running daemon.
 pub(super) fn load(cli: &Cli, host_name: &str) -> Result<Config, Problems> {
+    load_by(config::load, cli, host_name)
+}
+
+/// Does the same with another function of [`config`].
+pub(super) fn load_by(
+    load: fn(&Cli, &Sources<'_>) -> Result<Config, Problems>,
+    cli: &Cli,
+    host_name: &str,
+) -> Result<Config, Problems> {
     let read = |path: &Path| std::fs::read(path);
     let networks = config::networks();
     let sources = sources(host_name, &config::process_environment, &read, &networks);
-    config::load(cli, &sources)
+    load(cli, &sources)
 }
 
 /// Returns the command line of this process.

@@ -57,6 +57,7 @@ impl Facts {
     fn converted(&self) -> election::Facts {
         let facts = self.clone();
         election::Facts {
+            has_nodes: true,
             lock: facts.lock.map(|found| {
                 let (entry, node) = found.unzip();
                 let key = vip_store::consul::trigger_key(&self.key, entry.as_ref());

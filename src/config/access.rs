@@ -1,37 +1,45 @@
-//! Pure: how to reach Consul: endpoints, token and TLS, looked up where Consul's own tools and
-//! vip-manager look.
+//! Pure: how to reach the store. For Consul, endpoints, token and TLS are looked up where its own tools
+//! and vip-manager look; `etcd.rs` does the same for etcd.
 //!
-//! The variables are documented at
+//! Consul's variables are documented at
 //! <https://developer.hashicorp.com/consul/commands#environment-variables>.
 
 mod endpoint;
+mod etcd;
 mod tls;
 
 use std::path::{Path, PathBuf};
 
 use secrecy::{ExposeSecret, SecretString};
-use vip_store::access::{Access, Endpoint};
+use vip_store::access::{Access, Endpoint, StoreKind};
 use vip_store::secret::{self, TokenFileError};
 
 use super::credentials;
 use super::describe::{Lines, MASK};
 use super::file::Entry;
-use super::layers::ConfigLayers;
+use super::layers::{ConfigLayers, secret_flag};
 use super::options::{
     ADDR, CA_FILE, CA_PATH, CLIENT_CERT, HTTP_AUTH_FILE, NAMESPACE, PARTITION, SSL_VERIFY,
     TLS_SERVER_NAME, TOKEN, TOKEN_FILE,
 };
-use super::origin::{Origin, Sourced, Written};
+use super::origin::{Sourced, Written};
 use super::report::{Fault, Findings, WarningKind};
 use super::resolver::boolean;
 
-/// Resolves everything that is needed to talk to Consul. Returns `None` only if a problem was
+/// Resolves everything that is needed to talk to the store. Returns `None` only if a problem was
 /// reported.
 pub(super) fn resolve(
     layers: &ConfigLayers<'_>,
     findings: &mut Findings,
     lines: &mut Lines,
 ) -> Option<Access> {
+    match layers.store {
+        StoreKind::Consul => consul(layers, findings, lines),
+        StoreKind::Etcd => etcd::resolve(layers, findings, lines),
+    }
+}
+
+fn consul(layers: &ConfigLayers<'_>, findings: &mut Findings, lines: &mut Lines) -> Option<Access> {
     let endpoints = endpoint::resolve(layers, findings);
     for endpoint in &endpoints {
         lines.add(ADDR.name, Some(endpoint), endpoint::show);
@@ -41,9 +49,9 @@ pub(super) fn resolve(
     let http_auth = http_auth(layers, findings);
     lines.add("http-auth", http_auth.as_ref(), |_| MASK.to_owned());
     let tls = tls::resolve(layers, findings, lines);
-    let namespace = layers.consul(&NAMESPACE, "CONSUL_NAMESPACE", findings);
+    let namespace = layers.with_variable(&NAMESPACE, "CONSUL_NAMESPACE", findings);
     lines.add(NAMESPACE.name, namespace.as_ref(), Clone::clone);
-    let partition = layers.consul(&PARTITION, "CONSUL_PARTITION", findings);
+    let partition = layers.with_variable(&PARTITION, "CONSUL_PARTITION", findings);
     lines.add(PARTITION.name, partition.as_ref(), Clone::clone);
 
     let endpoints: Vec<_> = endpoints
@@ -55,18 +63,14 @@ pub(super) fn resolve(
             findings.warning(SSL_VERIFY.name, unverified, WarningKind::Unverified);
         }
     } else {
-        // An operator who sets one of these expects that the connection uses TLS.
-        for setting in [
+        let settings = [
             CA_FILE.name,
             CA_PATH.name,
             CLIENT_CERT.name,
             TLS_SERVER_NAME.name,
-        ] {
-            if let Some(origin) = lines.origin(setting) {
-                let without = "https:// in front of Consul's address";
-                findings.warning_at(setting, origin, WarningKind::Idle { without });
-            }
-        }
+        ];
+        let without = "https:// in front of Consul's address";
+        warn_without_tls(&settings, without, findings, lines);
     }
     let usable = !endpoints.is_empty();
     usable.then(|| Access {
@@ -78,6 +82,20 @@ pub(super) fn resolve(
         namespace: namespace.map(|namespace| namespace.value),
         partition: partition.map(|partition| partition.value),
     })
+}
+
+/// An operator who sets one of these expects that the connection uses TLS.
+fn warn_without_tls(
+    settings: &[&str],
+    without: &'static str,
+    findings: &mut Findings,
+    lines: &Lines,
+) {
+    for setting in settings {
+        if let Some(origin) = lines.origin(setting) {
+            findings.warning_at(setting, origin, WarningKind::Idle { without });
+        }
+    }
 }
 
 fn speaks_tls(endpoint: &Endpoint) -> bool {
@@ -104,6 +122,9 @@ fn token(
     layers: &ConfigLayers<'_>,
     findings: &mut Findings,
 ) -> (Option<Sourced<SecretString>>, Option<PathBuf>) {
+    if !layers.reads_secrets {
+        return (None, None);
+    }
     match written_token(layers, findings) {
         Some(Source::Value(token)) => {
             let fits = secret::check(&token.value);
@@ -117,16 +138,14 @@ fn token(
     }
 }
 
-/// Where the token was found.
+/// Where a token or a password was found.
 enum Source {
     Value(Written),
     File(Written),
 }
 
 fn written_token(layers: &ConfigLayers<'_>, findings: &mut Findings) -> Option<Source> {
-    let typed = layers.flags.token.as_ref().map(SecretString::expose_secret);
-    if let Some(token) = typed.filter(|token| !token.is_empty()) {
-        let token = Written::new((*token).to_owned(), Origin::Flag(TOKEN.flag));
+    if let Some(token) = secret_flag(TOKEN.flag, layers.flags.token.as_ref()) {
         findings.warning_at(TOKEN.name, &token.origin, WarningKind::InProcessList);
         return Some(Source::Value(token));
     }

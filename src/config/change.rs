@@ -27,6 +27,7 @@ impl Config {
         let Self {
             groups: _,
             directory: _,
+            store,
             access,
             borrows_token: _,
             check_mode,
@@ -45,6 +46,8 @@ impl Config {
             lines: _,
         } = self;
         let mut changes = Changes::default();
+        let (from, to) = (Some(store.name()), Some(next.store.name()));
+        changes.compare(options::DCS_TYPE.name, options::LOCATION, &from, &to);
         changes.value(
             &options::NAMESPACE,
             &access.namespace,

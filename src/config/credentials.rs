@@ -17,6 +17,15 @@ pub(super) const CERTIFICATE: &str = "consul-cert.pem";
 /// The client certificate's key.
 pub(super) const KEY: &str = "consul-key.pem";
 
+/// The password of etcd's user.
+pub(super) const PASSWORD: &str = "etcd-password";
+/// The CA to trust for etcd.
+pub(super) const ETCD_CA: &str = "etcd-ca.pem";
+/// The client certificate for etcd.
+pub(super) const ETCD_CERTIFICATE: &str = "etcd-cert.pem";
+/// Its key.
+pub(super) const ETCD_KEY: &str = "etcd-key.pem";
+
 impl ConfigLayers<'_> {
     /// Returns the path of a credential, if it was passed.
     pub(super) fn credential(&self, name: &'static str) -> Option<Written> {

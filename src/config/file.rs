@@ -12,7 +12,7 @@ use vip_base::encoding::decode;
 
 pub(super) use self::addresses::AddressEntry;
 use self::yaml::{Content, Node};
-use super::options::{ADDR, ADDRESSES, OWN_OPTIONS, VIP_MANAGER_CONFIG};
+use super::options::{ADDR, ADDRESSES, ETCD_ENDPOINTS, OWN_OPTIONS, VIP_MANAGER_CONFIG};
 use super::origin::{Origin, Written};
 use super::report::{Fault, Findings, WarningKind};
 use crate::cli::similar::similar;
@@ -36,7 +36,7 @@ pub(super) const SETTINGS: [(&str, &[&str]); 10] = [
     ("interval", &[]),
 ];
 
-/// The settings of vip-manager that vip-elector ignores, with their older names.
+/// The settings of vip-manager that are not checked, with their older names. Those for etcd only count on etcd.
 const NOT_OURS: [(&str, &[&str]); 8] = [
     ("retry-after", &["retry_after"]),
     ("retry-num", &["retry_num"]),
@@ -56,6 +56,7 @@ pub(super) struct File {
     pub(super) path: PathBuf,
     settings: BTreeMap<&'static str, Entry>,
     own: BTreeMap<&'static str, Entry>,
+    of_etcd: BTreeMap<&'static str, Entry>,
     addresses: Vec<AddressEntry>,
     conversions: Vec<Conversion>,
 }
@@ -97,6 +98,7 @@ impl File {
             path: path.to_owned(),
             settings: BTreeMap::new(),
             own: BTreeMap::new(),
+            of_etcd: BTreeMap::new(),
             addresses: Vec::new(),
             conversions: Vec::new(),
         }
@@ -109,6 +111,11 @@ impl File {
     /// Returns one of vip-manager's settings by its current name.
     pub(super) fn setting(&self, name: &str) -> Option<&Entry> {
         self.settings.get(name)
+    }
+
+    /// Returns one of vip-manager's settings for etcd, if it is not empty.
+    pub(super) fn of_etcd(&self, name: &str) -> Option<&Entry> {
+        self.of_etcd.get(name)
     }
 
     /// Returns one of our own options.
@@ -174,6 +181,13 @@ impl File {
                     },
                 );
             }
+            if let Content::One(text) = node.content
+                && present.starts_with("etcd-")
+                && !text.is_empty()
+            {
+                let entry = Entry::from_value(Written::new(text, written));
+                self.of_etcd.insert(present, entry);
+            }
         } else if lower.replace('_', "-") == OWN {
             findings.problem_at(&node.key, &written, Fault::NotOwn);
         } else if OWN_OPTIONS.contains(&&*lower) {
@@ -236,7 +250,7 @@ impl File {
         origin: Origin,
         findings: &mut Findings,
     ) -> Option<Entry> {
-        let may_be_list = name == "dcs-endpoints" || name == ADDR.name;
+        let may_be_list = ["dcs-endpoints", ADDR.name, ETCD_ENDPOINTS.name].contains(&name);
         let items = match &node.content {
             Content::Nothing => return None,
             Content::One(text) => vec![Written::new(text.clone(), origin.clone())],

@@ -4,6 +4,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use vip_store::access::StoreKind;
+
 use super::address::{self, WrittenAddress};
 use super::describe::Lines;
 use super::file::{Conversion, File, is_placeholder};
@@ -136,7 +138,6 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     fn draft(&mut self) -> Draft {
-        self.check_dcs_type();
         self.check_manager_type();
         if !self.manage_vip {
             self.check_conversions();
@@ -213,24 +214,8 @@ impl Reader<'_> {
             .problem_at(setting, &self.file.origin(), Fault::Missing { example });
     }
 
-    fn check_dcs_type(&mut self) {
-        match self.written("dcs-type") {
-            Some(written) if written.value == "consul" => {}
-            Some(written) if written.value.eq_ignore_ascii_case("consul") => {
-                let fault = Fault::NotOneOf { known: "consul" };
-                self.findings.problem("dcs-type", &written, fault);
-            }
-            Some(written) => self.findings.problem("dcs-type", &written, Fault::DcsType),
-            None => {
-                let file = self.file.origin();
-                self.findings
-                    .problem_at("dcs-type", &file, Fault::NoDcsType);
-            }
-        }
-    }
-
     /// Reports values that vip-manager reads differently than they are written. vip-manager would
-    /// compare the trigger key's value with the converted one, and send converted values to Consul.
+    /// compare the trigger key's value with the converted one, and send converted values to the store.
     fn check_conversions(&mut self) {
         for conversion in self.file.conversions() {
             let Conversion {
@@ -283,7 +268,7 @@ impl Reader<'_> {
         self.findings.accept(
             "trigger-key",
             &written,
-            trigger_key(&written.value, example),
+            trigger_key(&written.value, self.layers.store, example),
         )
     }
 
@@ -329,8 +314,9 @@ impl Reader<'_> {
 }
 
 /// Checks a trigger key. Consul takes any character, but since 1.21.5 no `..` and no space at either end.
+/// etcd takes any bytes, and to it `/a` and `a` are two keys.
 /// Characters that cannot be seen would make two keys look the same, and break lines of output.
-fn trigger_key(text: &str, example: &'static str) -> Result<String, Fault> {
+fn trigger_key(text: &str, store: StoreKind, example: &'static str) -> Result<String, Fault> {
     // Consul's Go client removes the slash when it reads a key, and Consul rejects it on writing.
     let key = text.trim_start_matches('/');
     let taken = |c: char| {
@@ -344,6 +330,11 @@ fn trigger_key(text: &str, example: &'static str) -> Result<String, Fault> {
         Err(Fault::KeyCharacter { found: ' ' })
     } else if let Some(found) = key.chars().find(|c| !taken(*c)) {
         Err(Fault::KeyCharacter { found })
+    } else if store == StoreKind::Etcd {
+        match text.split('/').next() {
+            Some("vip-elector") => Err(Fault::ReservedKey),
+            Some(_) | None => Ok(text.to_owned()),
+        }
     } else if key.contains("..") {
         Err(Fault::KeyDots)
     } else if key.split('/').any(|part| part.is_empty() || part == ".") {

@@ -2,8 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use secrecy::{ExposeSecret, SecretString};
+use vip_store::access::StoreKind;
+
 use super::file::{Entry, File, SETTINGS};
-use super::options::OwnOption;
+use super::options::{DCS_TYPE, OwnOption};
 use super::origin::{Origin, Written};
 use super::report::{Fault, Findings, WarningKind};
 use super::{Sources, files};
@@ -14,6 +17,10 @@ pub(super) struct ConfigLayers<'a> {
     pub(super) flags: &'a Flags,
     pub(super) sources: &'a Sources<'a>,
     pub(super) files: &'a [File],
+    /// The store, which decides which options and variables count.
+    pub(super) store: StoreKind,
+    /// Whether the token or the password is needed. If not, its file need not exist.
+    pub(super) reads_secrets: bool,
 }
 
 /// The settings that describe a single group. An environment variable cannot hold them for several
@@ -26,6 +33,11 @@ pub(super) const OF_ONE_GROUP: [&str; 5] =
 pub(super) fn filled_flag(name: &'static str, typed: Option<&String>) -> Option<Written> {
     let filled = typed.filter(|text| !text.is_empty());
     filled.map(|text| Written::new(text.clone(), Origin::Flag(name)))
+}
+
+/// The same for a flag that may hold a secret.
+pub(super) fn secret_flag(name: &'static str, typed: Option<&SecretString>) -> Option<Written> {
+    filled_flag(name, typed.map(|it| it.expose_secret().to_owned()).as_ref())
 }
 
 impl<'a> ConfigLayers<'a> {
@@ -72,7 +84,7 @@ impl<'a> ConfigLayers<'a> {
         let (flag, text) = match setting {
             "ip" => ("--ip", address),
             "netmask" => ("--ip", prefix),
-            "dcs-type" => ("--ip", address.map(|_| "consul")),
+            "dcs-type" => return filled_flag(DCS_TYPE.flag, self.flags.dcs_type.as_ref()),
             "interface" => ("--interface", self.flags.interface.as_deref()),
             "trigger-key" => ("--trigger-key", self.flags.trigger_key.as_deref()),
             _ => return None,
@@ -130,9 +142,9 @@ impl<'a> ConfigLayers<'a> {
         by_variable.or_else(|| older.filter(|_| counts.is_none()))
     }
 
-    /// Looks up a setting that Consul's own tools read from a variable: first the flag, then that
+    /// Looks up a setting that the store's own tools read from a variable: first the flag, then that
     /// variable, then the `vip-elector:` mappings of the files.
-    pub(super) fn consul(
+    pub(super) fn with_variable(
         &self,
         option: &OwnOption,
         variable: &str,

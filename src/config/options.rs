@@ -15,7 +15,7 @@ use self::row::{list_words, option_table, typed_by};
 use super::{CheckMode, KernelLease, LogFormat, MetricsDetail};
 
 // Why a reload cannot change an option.
-const CONSUL_LOCATION: &str = "the sessions and the keys are there";
+pub(super) const LOCATION: &str = "the sessions and the keys are there";
 const SESSION: &str = "the session was made with it";
 const ADDRESS: &str = "the address is held by it";
 const OTHERS: &str = "the other hosts were told of it";
@@ -39,6 +39,13 @@ option_table! {
     };
     CLIENT_CERT = "client-cert" in client_cert, Applies;
     CLIENT_KEY = "client-key" in client_key, Applies;
+    ETCD_CA_FILE = "etcd-ca-file" in etcd_ca_file, Applies;
+    ETCD_CERT_FILE = "etcd-cert-file" in etcd_cert_file, Applies;
+    ETCD_ENDPOINTS = "etcd-endpoints" in etcd_endpoints, Applies;
+    ETCD_KEY_FILE = "etcd-key-file" in etcd_key_file, Applies;
+    ETCD_PASSWORD_FILE = "etcd-password-file" in etcd_password_file, Applies;
+    // Its flag may hold a password, and is kept as a secret.
+    ETCD_USER = "etcd-user", Applies;
     GIVE_UP_WHEN_UNREACHABLE = "give-up-when-unreachable" in give_up_when_unreachable, NeedsRestart(ELECTION);
     HEALTH_COMMAND = "health-command" in health_command, Applies;
     HEALTH_FALL = "health-fall" in health_fall, Applies;
@@ -76,11 +83,11 @@ option_table! {
         "groups" => MetricsDetail::Groups,
         "summary" => MetricsDetail::Summary
     };
-    NAMESPACE = "namespace" in namespace, NeedsRestart(CONSUL_LOCATION);
+    NAMESPACE = "namespace" in namespace, NeedsRestart(LOCATION);
     ON_FAULT = "on-fault" in on_fault, Applies;
     ON_LEADER = "on-leader" in on_leader, Applies;
     ON_STANDBY = "on-standby" in on_standby, Applies;
-    PARTITION = "partition" in partition, NeedsRestart(CONSUL_LOCATION);
+    PARTITION = "partition" in partition, NeedsRestart(LOCATION);
     PEER_INTERVAL = "peer-interval" in peer_interval, NeedsRestart(OTHERS);
     PEER_LISTEN = "peer-listen" in peer_listen, NeedsRestart(OTHERS);
     PEER_WATCH = "peer-watch" in peer_watch, NeedsRestart(OTHERS), bool { "on" => true, "off" => false };
@@ -102,6 +109,8 @@ option_table! {
 
 // The flags that have no key in the `vip-elector:` mapping.
 pub(super) const CONFIG_DIR: FlagOnly = FlagOnly::new("--config-dir");
+pub(super) const DCS_TYPE: FlagOnly = FlagOnly::new("--dcs-type");
+pub(super) const ETCD_PASSWORD: FlagOnly = FlagOnly::new("--etcd-password");
 pub(super) const HOSTNAME: FlagOnly = FlagOnly::new("--hostname");
 pub(super) const TOKEN: FlagOnly = FlagOnly::new("--token");
 pub(crate) const VIP_MANAGER_CONFIG: FlagOnly = FlagOnly::new("--vip-manager-config");

@@ -4,6 +4,7 @@
 use std::net::SocketAddr;
 
 use tracing::Level;
+use vip_store::access::StoreKind;
 
 use super::describe::Lines;
 use super::layers::ConfigLayers;
@@ -17,6 +18,7 @@ use super::{CheckMode, KernelLease, Log, LogFormat, MetricsDetail};
 
 /// The options as they were read. A field is `None` only if a problem was reported.
 pub(super) struct Process {
+    pub(super) store: StoreKind,
     pub(super) manage_vip: Option<Sourced<bool>>,
     pub(super) check_mode: Option<Sourced<CheckMode>>,
     pub(super) kernel_lease: Option<Sourced<KernelLease>>,
@@ -35,7 +37,11 @@ impl Process {
     ) -> Self {
         let mut resolver = Resolver { layers, findings };
         let manage_vip = resolver.option(&MANAGE_VIP, layers.flags.ip.is_some(), boolean);
-        let check_mode = resolver.choice(&CHECK_MODE, CheckMode::Session);
+        let check_mode = match layers.store {
+            StoreKind::Consul => resolver.choice(&CHECK_MODE, CheckMode::Session),
+            // The option has been refused already.
+            StoreKind::Etcd => Some(Sourced::default(CheckMode::Session)),
+        };
         let kernel_lease = resolver.choice(&KERNEL_LEASE, KernelLease::Auto);
         let spread = resolver.option(&SPREAD, false, boolean);
         let listen = resolver.option(&LISTEN, None, listen_address);
@@ -69,6 +75,7 @@ impl Process {
             level: level.value,
         });
         Self {
+            store: layers.store,
             manage_vip,
             check_mode,
             kernel_lease,

@@ -1,4 +1,4 @@
-//! Pure: checks values against each other: the times of each group against the limits of Consul and
+//! Pure: checks values against each other: the times of each group against the limits of the store and
 //! of the lease, and the groups against one another.
 
 use std::collections::btree_map::Entry;
@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use url::Host;
 use vip_core::election::lease::{self, MAX_LOCK_DELAY};
+use vip_store::access::StoreKind;
 
 use super::duration::Go;
 use super::group::Draft;
@@ -22,7 +23,8 @@ use super::scale::{LongTimes, MANY_GROUPS, MANY_IPV6_ADDRESSES};
 use super::session::{LEAST_WITHOUT_VOTERS, SessionOptions};
 use super::{KernelLease, Probe, ProbeTarget};
 
-// Consul's limits: <https://developer.hashicorp.com/consul/api-docs/session>.
+// Consul's limits: <https://developer.hashicorp.com/consul/api-docs/session>. They hold on etcd, too, so that a
+// group behaves alike on both.
 const MIN_TTL: Duration = Duration::from_secs(10);
 const MAX_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -59,20 +61,29 @@ pub(super) fn check(
     if let Some(probe) = probe.filter(|_| process.manages()) {
         check_probe(probe, &earlier, findings);
     }
+    if process.store == StoreKind::Etcd {
+        check_lock_keys(groups, &earlier, findings);
+    }
     check_folders(groups, findings);
     let ipv6 = earlier.addresses.keys().filter(|address| address.is_ipv6());
     let ipv6 = if process.manages() { ipv6.count() } else { 0 };
-    check_counts(groups.len(), ipv6, findings)
+    check_counts(process.store, groups.len(), ipv6, findings)
 }
 
 /// Warns of so many groups or IPv6 addresses that a dead leader is replaced much later, and returns their times.
-fn check_counts(groups: usize, addresses: usize, findings: &mut Findings) -> Option<LongTimes> {
+fn check_counts(
+    store: StoreKind,
+    groups: usize,
+    addresses: usize,
+    findings: &mut Findings,
+) -> Option<LongTimes> {
     let times = LongTimes::of_counts(groups, addresses)?;
     let lock_delay = Go(times.lock_delay);
     if groups > MANY_GROUPS {
         let caution = WarningKind::ManyGroups {
             groups,
             most: MANY_GROUPS,
+            store: store.name(),
             lock_delay,
         };
         findings.warning_at("trigger-key", &Origin::Default, caution);
@@ -102,7 +113,13 @@ fn check_terms(process: &Process, terms: &SessionOptions, findings: &mut Finding
     if let Some(ttl) = &terms.ttl
         && !(MIN_TTL..=MAX_TTL).contains(&ttl.value.duration)
     {
-        findings.problem(TTL.name, &shown(ttl), Fault::Ttl);
+        let fault = match process.store {
+            StoreKind::Consul => Fault::Ttl,
+            StoreKind::Etcd => Fault::OutOfRange {
+                range: "10s to 24h",
+            },
+        };
+        findings.problem(TTL.name, &shown(ttl), fault);
     }
     if let Some(lock_delay) = &terms.lock_delay {
         check_lock_delay(lock_delay, process, findings);
@@ -117,7 +134,13 @@ fn check_lock_delay(lock_delay: &Sourced<Time>, process: &Process, findings: &mu
         Some(KernelLease::Auto) | None => MIN_LOCK_DELAY_MANAGED,
     };
     if value > MAX_LOCK_DELAY {
-        findings.problem(LOCK_DELAY.name, &shown(lock_delay), Fault::LockDelay);
+        let fault = match process.store {
+            StoreKind::Consul => Fault::LockDelay,
+            StoreKind::Etcd => Fault::OutOfRange {
+                range: "60s or less",
+            },
+        };
+        findings.problem(LOCK_DELAY.name, &shown(lock_delay), fault);
     } else if manage_vip && value < least {
         findings.problem(
             LOCK_DELAY.name,
@@ -198,6 +221,18 @@ fn check_key<'a>(group: &'a Draft, earlier: &mut Earlier<'a>, findings: &mut Fin
     if !std::ptr::eq(first, &group.file) {
         let other = first.clone();
         findings.problem("trigger-key", key, Fault::SameKey { other });
+    }
+}
+
+/// On etcd, a lock has two more keys below its trigger key. Neither can be the trigger key of another group.
+fn check_lock_keys(groups: &[Draft], all: &Earlier<'_>, findings: &mut Findings) {
+    for key in groups.iter().filter_map(|group| group.key.as_ref()) {
+        if let Some((above, "lock" | "holder")) = key.value.rsplit_once('/')
+            && let Some(other) = all.keys.get(above)
+        {
+            let other = (*other).clone();
+            findings.problem("trigger-key", key, Fault::KeyOfALock { other });
+        }
     }
 }
 

@@ -26,7 +26,7 @@ pub fn load_usable(
         list: &list,
         ..*sources
     };
-    match load_up_to(usize::MAX, cli, &usable) {
+    match load_up_to(usize::MAX, true, cli, &usable) {
         Ok(config) if !config.groups.is_empty() => Ok((config, Some(problems))),
         Ok(_) | Err(_) => Err(problems),
     }

@@ -29,6 +29,7 @@ use crate::peers::wire::group_id;
 use crate::runtime::session::SessionWriter;
 use crate::status::snapshot::Snapshot;
 use crate::vip::probe::Prober;
+use crate::wording;
 
 /// Returns a random number. No other process, and no other group of this process, has the same one.
 pub(super) fn random() -> u64 {
@@ -117,7 +118,8 @@ impl GroupRuntime {
             Outcome::SessionLeft => {
                 warn!(
                     group = name,
-                    "consul did not take the session back; it ends with its ttl"
+                    "{} did not take the session back; it ends with its ttl",
+                    wording::store().name
                 );
                 Ok(())
             }

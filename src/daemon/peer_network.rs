@@ -32,6 +32,7 @@ use crate::peers::{Heard, News, Peers};
 use crate::vip::answer_monitor::{AnswerMonitor, Finding, WatchedGroup};
 use crate::vip::reach::Reach;
 use crate::vip::shared_kernel::SharedKernel;
+use crate::wording;
 
 /// How often to check whether this host's addresses have changed. A group that misses its leader
 /// checks at once.
@@ -89,7 +90,8 @@ impl PeerNetwork {
             warn!(
                 error = %Chain(&error),
                 "hosts cannot hear one another here, going on without: a host that is lost is \
-                 replaced when consul has noticed; free the port, which is tried again every second, or set --peer-listen"
+                 replaced when {} has noticed; free the port, which is tried again every second, or set --peer-listen",
+                wording::store().name
             );
         }
         let socket = socket.map(

@@ -1,13 +1,16 @@
 //! Chooses the store. The rest of the daemon uses it only through [`Connection`].
 
 use vip_base::runtime_thread::RuntimeThread;
+use vip_store::access::StoreKind;
+use vip_store::any::{Any, AnyAdmin, AnyConnection};
 use vip_store::connection::Connection;
-use vip_store::consul::{BuildError, Client, ConsulConnection, Transport};
+use vip_store::consul::{self, BuildError, ConsulConnection};
+use vip_store::etcd::{self, EtcdConnection};
 
 use crate::config::Config;
 
 /// The connection to the store that the configuration names.
-pub(super) type StoreConnection = ConsulConnection;
+pub(super) type StoreConnection = AnyConnection;
 
 /// One group's access to that store.
 pub(super) type GroupStore = <StoreConnection as Connection>::Group;
@@ -16,7 +19,10 @@ pub(super) type GroupStore = <StoreConnection as Connection>::Group;
 pub(super) type StoreAccess = <StoreConnection as Connection>::Access;
 
 /// The same store for a command, which uses it through [`Admin`](vip_store::admin::Admin).
-pub(crate) type AdminClient = Client;
+pub(crate) type AdminClient = AnyAdmin;
+
+/// The client that released versions had in their public types.
+pub(crate) type ReleasedClient = consul::Client;
 
 /// Why the endpoints or credentials of a configuration cannot be used.
 pub(crate) type AccessError = BuildError;
@@ -26,17 +32,32 @@ pub(super) fn connect(
     config: &Config,
     thread: Option<RuntimeThread>,
 ) -> Result<StoreConnection, AccessError> {
-    Ok(ConsulConnection::new(Client::of(access(config)?, thread)))
+    Ok(match client_on(config, thread)? {
+        Any::Consul(client) => Any::Consul(ConsulConnection::new(client)),
+        Any::Etcd(client) => Any::Etcd(EtcdConnection::new(client)),
+    })
 }
 
 /// Returns a client for a command, which takes part in no election.
 pub(crate) fn client(config: &Config) -> Result<AdminClient, AccessError> {
-    Ok(Client::of(access(config)?, None))
+    client_on(config, None)
+}
+
+fn client_on(config: &Config, thread: Option<RuntimeThread>) -> Result<AdminClient, AccessError> {
+    Ok(match access(config)? {
+        Any::Consul(transport) => Any::Consul(consul::Client::of(transport, thread)),
+        Any::Etcd(transport) => Any::Etcd(etcd::Client::new(transport, thread)),
+    })
 }
 
 /// Prepares what requests to the store need, without connecting. May block.
 pub(super) fn access(config: &Config) -> Result<StoreAccess, AccessError> {
-    let keys = config.groups.iter().map(|group| group.trigger_key.clone());
-    let keys = config.borrows_token().then(|| keys.collect());
-    Transport::of(&config.access, keys)
+    Ok(match config.store {
+        StoreKind::Consul => {
+            let keys = config.groups.iter().map(|group| group.trigger_key.clone());
+            let keys = config.borrows_token().then(|| keys.collect());
+            Any::Consul(consul::Transport::of(&config.access, keys)?)
+        }
+        StoreKind::Etcd => Any::Etcd(etcd::Transport::prepare(&config.access)?),
+    })
 }

@@ -4,6 +4,9 @@
 //! Consul's documentation says which request needs which rule. These rules were found by removing
 //! each of them in turn.
 
+pub(super) mod etcd;
+
+use vip_store::access::StoreKind;
 use vip_store::consul::LIVENESS_SERVICE;
 use vip_store::consul::rule::Rule;
 use vip_store::entries::HOST_DRAINS;
@@ -12,8 +15,11 @@ use crate::config::{CheckMode, Config};
 
 /// Returns the policy for all hosts of a configuration, in the format that
 /// `consul acl policy create -rules -` reads. It contains only the rules that are needed, each
-/// below a comment with its purpose.
+/// below a comment with its purpose. For etcd, it is the commands that make a role.
 pub fn policy(config: &Config) -> String {
+    if config.store == StoreKind::Etcd {
+        return etcd::role(config);
+    }
     let mut text = String::from(HEADER);
     for Need { rule, about } in needs(config) {
         text.push('\n');

@@ -82,7 +82,7 @@ const SLOW_CHECK: Duration = Duration::from_secs(15);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The remedy where only the daemon has a token.
-pub(super) const GIVE_TOKEN: &str = "give it the daemon's: --token-file, or CONSUL_HTTP_TOKEN";
+pub(super) const GIVE_TOKEN: &str = crate::wording::CONSUL.give_credentials;
 
 /// Adds the findings that follow from the facts.
 pub fn judge(facts: &Facts, wanted: &Wanted, findings: &mut Findings) {

@@ -5,12 +5,12 @@ use vip_core::election::lock::LockState;
 use vip_core::election::status::NoVotersReason;
 use vip_store::admin::{READ_SESSIONS, RegularKey, TriggerKey};
 
-use super::consul::GIVE_TOKEN;
 use super::report::Findings;
 use crate::operate::{bring_back, lost_leader, seconds, way_out};
 use crate::status::mistakes::{IF_MISMATCHED, IF_OCCUPIED};
 use crate::status::takeover::OPEN_THE_PORT;
 use crate::status::{GroupReport, Role, twin_words};
+use crate::wording;
 
 /// What the store contains about the group.
 #[derive(Clone, Debug)]
@@ -23,6 +23,8 @@ pub(crate) struct Facts {
     pub host_name: String,
     /// The store's name for this host; `None` where it is not known.
     pub node: Option<String>,
+    /// Whether the store has such names at all. If not, only the daemons notice that two hosts have the same trigger value.
+    pub has_nodes: bool,
     /// Whether the doctor has no token while a daemon, which may have one, is running on this host.
     pub lacks_daemons_token: bool,
     /// What the trigger key holds, with the node of the session that holds it.
@@ -44,11 +46,11 @@ pub struct Candidate {
     pub value: String,
     /// The node of its session, where the token may read that.
     pub node: Option<String>,
-    /// Whether it can vouch for a leader that Consul does not answer.
+    /// Whether it can vouch for a leader that the store does not answer.
     pub vouches: bool,
 }
 
-/// Whether this host relies on others while Consul is silent, and vouches for them.
+/// Whether this host relies on others while the store is silent, and vouches for them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Vouching {
     /// It does.
@@ -143,22 +145,25 @@ pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
         Err(failure) => findings.unknown(
             "candidates",
             &failure.message,
-            "see what is said of the token above",
+            format!("see what is said of the {} above", wording::store().account),
         ),
     }
 }
 
 fn judge_lock(facts: &Facts, findings: &mut Findings) {
-    let key = &facts.key;
+    let (key, store) = (&facts.key, wording::store());
     let (found, node) = match &facts.lock {
         Err(failure) if facts.lacks_daemons_token && failure.kind == FailureKind::Denied => {
-            return findings.unknown("lock", &failure.message, GIVE_TOKEN);
+            return findings.unknown("lock", &failure.message, store.give_credentials);
         }
         Err(failure) => {
             return findings.problem(
                 "lock",
                 &failure.message,
-                "see what is said of consul and of the token above",
+                format!(
+                    "see what is said of {} and of the {} above",
+                    store.name, store.account
+                ),
             );
         }
         Ok((
@@ -190,7 +195,8 @@ fn judge_lock(facts: &Facts, findings: &mut Findings) {
                         .to_owned()
                 }
                 None => format!(
-                    "{delete}, unless another program has it, and never make it with consul kv put"
+                    "{delete}, unless another program has it, and never make it with {}",
+                    store.put.0
                 ),
             },
         );
@@ -272,7 +278,7 @@ fn judge_candidates(facts: &Facts, candidates: &[Candidate], findings: &mut Find
         [] => findings.ok("candidates", "no host stands ready yet"),
         values => findings.ok("candidates", format!("ready: {}", values.join(", "))),
     }
-    if alone && is_unclear(facts, candidates) {
+    if alone && facts.has_nodes && is_unclear(facts, candidates) {
         findings.unknown(
             "name",
             format!(
@@ -287,14 +293,15 @@ fn judge_candidates(facts: &Facts, candidates: &[Candidate], findings: &mut Find
 }
 
 fn judge_vouching(facts: &Facts, candidates: &[Candidate], findings: &mut Findings) {
-    const COST: &str = "the leader gives the address up when consul falls silent";
+    let store = wording::store().name;
+    let cost = &format!("the leader gives the address up when {store} falls silent");
     match facts.vouching {
         Vouching::NotNeeded => return,
-        Vouching::Off => return findings.ok("vouching", format!("off: {COST}")),
+        Vouching::Off => return findings.ok("vouching", format!("off: {cost}")),
         Vouching::NoMachineId => {
             return findings.warning(
                 "vouching",
-                format!("/etc/machine-id has no id: {COST}"),
+                format!("/etc/machine-id has no id: {cost}"),
                 "systemd-machine-id-setup, then restart the daemon",
             );
         }
@@ -306,7 +313,7 @@ fn judge_vouching(facts: &Facts, candidates: &[Candidate], findings: &mut Findin
         // A host that only lacks its port keeps no other one from vouching.
         let cost = match facts.lock_state().and_then(LockState::list) {
             Some(_) => "the leader has one voter less",
-            None => COST,
+            None => cost,
         };
         findings.warning(
             "vouching",
@@ -317,7 +324,7 @@ fn judge_vouching(facts: &Facts, candidates: &[Candidate], findings: &mut Findin
     } else if let Some(leader) = facts.unheard_leader() {
         findings.warning(
             "vouching",
-            format!("no other host vouches for {leader}: {COST}, and is replaced later if it dies"),
+            format!("no other host vouches for {leader}: {cost}, and is replaced later if it dies"),
             format!("{OPEN_THE_PORT}; vip-elector status on the leader's host says more"),
         );
     } else if let Some(daemon) = facts
@@ -329,7 +336,7 @@ fn judge_vouching(facts: &Facts, candidates: &[Candidate], findings: &mut Findin
         let what = format!("this host hears no heartbeats or answers from {hosts}");
         findings.warning("vouching", what, OPEN_THE_PORT);
     } else if others.next().is_some() {
-        let what = "the hosts can vouch for the leader when consul falls silent";
+        let what = format!("the hosts can vouch for the leader when {store} falls silent");
         findings.ok("vouching", what);
     }
 }

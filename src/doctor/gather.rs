@@ -5,6 +5,7 @@ mod address;
 mod agent;
 mod consul;
 mod election;
+mod etcd;
 pub(super) mod health;
 mod host;
 
@@ -13,6 +14,7 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
+use vip_store::any::Any;
 
 use crate::config::Config;
 use crate::daemon::store::AdminClient;
@@ -37,14 +39,20 @@ type Address = Result<doctor::address::Facts, String>;
 
 /// All facts that the doctor collects.
 pub(super) struct Facts {
-    pub(super) consul: doctor::consul::Facts,
-    /// `None` where no Consul agent is found on this host.
-    pub(super) agent: Option<doctor::agent::Facts>,
+    pub(super) store: Any<OfConsul, doctor::etcd::Facts>,
     pub(super) host: doctor::host::Facts,
     /// The facts about each group, with those about its virtual IPs if this host manages them.
     pub(super) groups: Vec<(doctor::election::Facts, Vec<Address>)>,
     /// Whose the trigger key of each group is.
     pub(super) owners: Vec<doctor::owner::Facts>,
+}
+
+/// The facts that only Consul has.
+pub(super) struct OfConsul {
+    pub(super) consul: doctor::consul::Facts,
+    /// `None` where no Consul agent is found on this host.
+    pub(super) agent: Option<doctor::agent::Facts>,
+    pub(super) goes_without_token: bool,
 }
 
 /// Collects all facts.
@@ -53,8 +61,28 @@ pub(super) async fn look(config: &Config, store: &AdminClient, host_name: &str) 
     let netlink = &address::open();
     let own = address::addresses(netlink).await;
     let runs = |(_, daemon): &(String, DaemonProcess)| matches!(daemon, Ok(Some(_)) | Err(_));
-    let lacks_token = config.access.token.is_none() && host.daemons.iter().any(runs);
-    let consul = consul::shared(config, store, own.as_deref(), lacks_token).await;
+    let has_credentials = match store {
+        Any::Consul(_) => config.access.token.is_some(),
+        Any::Etcd(_) => config.access.http_auth.is_some() || config.access.tls.identity.is_some(),
+    };
+    let lacks_token = !has_credentials && host.daemons.iter().any(runs);
+    let (of_store, patience) = match store {
+        Any::Consul(client) => {
+            let consul = consul::shared(config, client, own.as_deref(), lacks_token).await;
+            let patience = consul::patience(&consul.endpoints);
+            let facts = OfConsul {
+                consul,
+                agent: agent::look(),
+                goes_without_token: client.goes_without_token(),
+            };
+            (Any::Consul(facts), patience)
+        }
+        Any::Etcd(client) => {
+            let facts = etcd::look(config, client).await;
+            let patience = etcd::patience(&facts.endpoints);
+            (Any::Etcd(facts), patience)
+        }
+    };
     let vouching = match (config.vouches(), own::machine()) {
         (true, Some(_)) => Vouching::On,
         (true, None) => Vouching::NoMachineId,
@@ -63,7 +91,8 @@ pub(super) async fn look(config: &Config, store: &AdminClient, host_name: &str) 
     };
     let reader = &election::Reader {
         store,
-        patience: consul::patience(&consul.endpoints),
+        patience,
+        has_nodes: matches!(store, Any::Consul(_)),
         host_name,
         lacks_daemons_token: lacks_token,
         vouching,
@@ -114,8 +143,7 @@ pub(super) async fn look(config: &Config, store: &AdminClient, host_name: &str) 
     let owners = stream::iter(owners).buffered(READS_AT_ONCE).collect().await;
     Facts {
         owners,
-        consul,
-        agent: agent::look(),
+        store: of_store,
         host,
         groups,
     }

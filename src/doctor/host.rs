@@ -241,7 +241,10 @@ fn judge_heartbeats(facts: &Facts, findings: &mut Findings) {
     let Some((listen, is_bound)) = facts.heartbeats else {
         return findings.ok(
             "heartbeats",
-            "--peer-watch=off: a lost host is replaced when consul has noticed",
+            format!(
+                "--peer-watch=off: a lost host is replaced when {} has noticed",
+                crate::wording::store().name
+            ),
         );
     };
     let daemons = || facts.daemons.iter().map(|(_, daemon)| daemon);

@@ -4,6 +4,7 @@ use vip_core::election::call::Failure;
 use vip_store::admin::Ownership;
 
 use super::report::Findings;
+use crate::wording;
 
 /// Whose a trigger key is, or why the store has not said that.
 pub(super) type Facts = Result<Ownership, Failure>;
@@ -16,14 +17,14 @@ pub(super) fn judge(key: &str, facts: &Facts, findings: &mut Findings) {
         Ok(Ownership::Hidden { rights }) => findings.unknown(
             "lock",
             format!(
-                "could not look whether {key} is Patroni's: the token may not read `initialize` and `config` beside it"
+                "could not look whether {key} is Patroni's: the {} may not read `initialize` and `config` beside it", wording::store().account
             ),
             format!("make sure that it is not, or add {}", rights.join(" and ")),
         ),
         Err(Failure { message, .. }) => findings.unknown(
             "lock",
             format!("could not look whether {key} is another program's: {message}"),
-            "see what is said of consul above",
+            format!("see what is said of {} above", wording::store().name),
         ),
     }
 }

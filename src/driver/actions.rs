@@ -206,17 +206,16 @@ fn ask<S: Store>(
         let took = asked_at.elapsed();
         let took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         trace!(what, took_us, "answered");
-        let result = answer.unwrap_or_else(|_| Err(unanswered::<S>(&what, timeout)));
+        let result = answer.unwrap_or_else(|_| Err(unanswered(store.name(), &what, timeout)));
         (took, result)
     }
 }
 
-fn unanswered<S: Store>(what: &str, timeout: Duration) -> Failure {
+fn unanswered(store: &str, what: &str, timeout: Duration) -> Failure {
     Failure {
         kind: FailureKind::Unavailable,
         message: format!(
-            "{what}: no answer from {} within {} ms",
-            S::NAME,
+            "{what}: no answer from {store} within {} ms",
             timeout.as_millis()
         ),
     }

@@ -12,6 +12,7 @@ use vip_core::election::time::Timestamp;
 
 use crate::logging::{REPEATED, TRANSITION, code};
 use crate::status::mistakes::{IF_MISMATCHED, IF_OCCUPIED, list};
+use crate::wording;
 
 /// How late a process must wake up to count as paused: most of what a short lease has to spare.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -258,9 +259,14 @@ fn log_backing(group: &str, before: Option<&VoterSupport>, after: Option<&VoterS
                 (false, true) => warn!(
                     group,
                     hosts,
-                    "consul does not confirm the lock: this host goes on leading, because the others vouch for it"
+                    "{} does not confirm the lock: this host goes on leading, because the others vouch for it",
+                    wording::store().name
                 ),
-                (true, false) => info!(group, "consul has confirmed the lock again"),
+                (true, false) => info!(
+                    group,
+                    "{} has confirmed the lock again",
+                    wording::store().name
+                ),
                 (false, false) | (true, true) if before != after => {
                     tracing::debug!(group, hosts, "others vouch for this host");
                 }
@@ -274,30 +280,38 @@ fn log_backing(group: &str, before: Option<&VoterSupport>, after: Option<&VoterS
                 tracing::debug!(group, %why, "nobody vouches for this host");
             }
             (_, NoVotersReason::Off) => {}
-            (_, _) => info!(group, %why, "if consul falls silent, this host gives the address up"),
+            (_, _) => {
+                let (why, store) = (wording::of_core(why), wording::store().name);
+                info!(group, %why, "if {store} falls silent, this host gives the address up");
+            }
         },
         Some(VoterSupport::Nobody(_)) | None => {}
     }
 }
 
-fn without(feature: Feature) -> &'static str {
+fn without(feature: Feature) -> String {
+    let store = wording::store();
     match feature {
-        Feature::Candidates => {
+        Feature::Candidates => format!(
             "cannot be a candidate, going on without: a leader that stops releases the lock instead of \
-             handing it over; grant key_prefix write on the trigger key"
-        }
-        Feature::Liveness => {
+             handing it over; {}",
+            store.grant_keys
+        ),
+        Feature::Liveness => format!(
             "cannot register the liveness check, going on without: a daemon that is killed or frozen is \
-             replaced when its session's ttl is over; grant service write on vip-elector"
-        }
-        Feature::PeerWatch => {
+             replaced when its session's ttl is over; {}",
+            store.grant_liveness
+        ),
+        Feature::PeerWatch => format!(
             "cannot end the session of a silent leader, going on without: a host that is lost is replaced \
-             when consul has noticed; grant session_prefix write"
-        }
-        Feature::Voters => {
-            "cannot write which hosts vouch for this one, going on without: if consul falls silent, the address is given \
-             up; grant key_prefix write on the trigger key"
-        }
+             when {} has noticed; {}",
+            store.name, store.grant_sessions
+        ),
+        Feature::Voters => format!(
+            "cannot write which hosts vouch for this one, going on without: if {} falls silent, the address is given \
+             up; {}",
+            store.name, store.grant_keys
+        ),
     }
 }
 
@@ -338,7 +352,8 @@ fn log_phase(group: &str, now: Timestamp, before: &Status, after: &Status) {
         }
         (Phase::Standby, Phase::Resigning) if after.ending == Some(Ending::SessionGone) => {
             let session = before.session.as_ref().map(tracing::field::display);
-            info!(name: code::STANDBY_SESSION_LOST, group, session, "consul ended the session, creating another");
+            let store = wording::store().name;
+            info!(name: code::STANDBY_SESSION_LOST, group, session, "{store} ended the session, creating another");
         }
         (_, _) => {}
     }
@@ -348,7 +363,7 @@ fn log_phase(group: &str, now: Timestamp, before: &Status, after: &Status) {
 fn log_lock_lost(group: &str, lease_ms: u64, before: &Status, ending: Option<&Ending>) {
     const LOST: &str = "*** LOCK LOST ***";
     let session = before.session.as_ref().map(tracing::field::display);
-    let reason = ending.map(tracing::field::display);
+    let reason = ending.map(wording::of_core).map(tracing::field::display);
     if ending == Some(&Ending::Stopping) {
         info!(name: code::LEADER_STOPPING, target: TRANSITION, group, session, reason, lease_ms, "{LOST}");
     } else if ending.is_some_and(Ending::is_intended) {
@@ -367,14 +382,15 @@ fn log_lock_lost(group: &str, lease_ms: u64, before: &Status, ending: Option<&En
 }
 
 fn log_trouble(group: &str, before: &Status, after: &Status) {
-    const RETRYING: &str = "consul does not answer as it should, trying again";
+    const RETRYING: &str = "does not answer as it should, trying again";
+    let store = wording::store().name;
     let Some(trouble) = &after.trouble else {
         if before
             .trouble
             .as_ref()
             .is_some_and(|before| is_outage(before.kind) && !is_left_out(before))
         {
-            info!(target: REPEATED, group, "consul answers again");
+            info!(target: REPEATED, group, "{store} answers again");
         }
         return;
     };
@@ -407,26 +423,26 @@ fn log_trouble(group: &str, before: &Status, after: &Status) {
             // Before there is a session, the liveness check is registered. Afterwards it is passed, which
             // keeps the session alive as a renewal does.
             StoreOperation::Living if after.phase == Phase::Joining => {
-                warn!(name: code::REQUEST_FAILED, group, error, "{RETRYING}");
+                warn!(name: code::REQUEST_FAILED, group, error, "{store} {RETRYING}");
             }
             StoreOperation::Renewing | StoreOperation::Living => {
-                warn!(name: code::RENEW_FAILED, group, error, "{RETRYING}");
+                warn!(name: code::RENEW_FAILED, group, error, "{store} {RETRYING}");
             }
             StoreOperation::Leaving => {
-                warn!(name: code::DESTROY_FAILED, group, error, "{RETRYING}")
+                warn!(name: code::DESTROY_FAILED, group, error, "{store} {RETRYING}")
             }
             StoreOperation::Reading
             | StoreOperation::Watching
             | StoreOperation::Locking
             | StoreOperation::Standing
             | StoreOperation::Deposing => {
-                warn!(name: code::REQUEST_FAILED, group, error, "{RETRYING}");
+                warn!(name: code::REQUEST_FAILED, group, error, "{store} {RETRYING}");
             }
         },
     }
 }
 
-/// Returns whether Consul works, and only has too many candidates.
+/// Returns whether the store works, and only has too many candidates.
 fn is_left_out(trouble: &StoreProblem) -> bool {
     trouble.doing == StoreOperation::Standing && trouble.kind == FailureKind::Refused
 }

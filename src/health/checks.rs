@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, warn};
 use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::health::Health;
+use vip_store::any::AnyConnection;
 use vip_store::consul::agent::Check;
 use vip_store::consul::own_agent::OwnAgent;
 use vip_store::consul::{Client, ConsulConnection};
@@ -80,6 +81,39 @@ impl StoreChecks for ConsulConnection {
 
     fn agent(&self) -> impl Agent {
         OwnAgent::new(self.client().clone())
+    }
+}
+
+/// etcd runs no checks.
+impl StoreChecks for AnyConnection {
+    async fn follow_catalog(&self, group: &str, wanted: &Wanted, report: &Report) {
+        match self {
+            Self::Consul(consul) => consul.follow_catalog(group, wanted, report).await,
+            Self::Etcd(_) => {
+                report.hidden(wanted);
+                std::future::pending().await
+            }
+        }
+    }
+
+    fn agent(&self) -> impl Agent {
+        match self {
+            Self::Consul(consul) => Some(consul.agent()),
+            Self::Etcd(_) => None,
+        }
+    }
+}
+
+impl<A: Agent> Agent for Option<A> {
+    fn ask(&mut self) {
+        self.iter_mut().for_each(A::ask);
+    }
+
+    async fn answer(&mut self) -> Answer {
+        match self {
+            Some(agent) => agent.answer().await,
+            None => std::future::pending().await,
+        }
     }
 }
 

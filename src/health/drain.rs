@@ -14,6 +14,7 @@ use vip_core::election::health::Health;
 use vip_store::connection::Connection;
 
 use super::probe::report_change;
+use crate::wording;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const WATCH_WAIT: Duration = Duration::from_secs(20);
@@ -55,8 +56,9 @@ pub(super) async fn follow(
                 info!(
                     group,
                     error = failure.message,
-                    "consul does not say whether this host is drained for all of its groups, so that is not noticed; \
-                     a drain of one group is"
+                    "{} does not say whether this host is drained for all of its groups, so that is not noticed; \
+                     a drain of one group is",
+                    wording::store().name
                 );
             }
             report_change(report, Health::Good);

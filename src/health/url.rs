@@ -88,6 +88,7 @@ fn client(url: &Url) -> Result<reqwest::Client, reqwest::Error> {
         // The target of a redirect is not what was to be probed.
         .redirect(redirect::Policy::none())
         .no_proxy()
+        .http1_only()
         .pool_idle_timeout(None)
         .pool_max_idle_per_host(1)
         .tcp_nodelay(true);

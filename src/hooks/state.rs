@@ -5,6 +5,7 @@ use vip_core::election::status::{Outcome, Phase, Status, StoreOperation};
 
 use crate::config::HookKind;
 use crate::status::snapshot::Snapshot;
+use crate::wording;
 
 /// This host's state in a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -116,7 +117,7 @@ impl Follower {
             return new.then(|| (HookKind::Leader, reason, Some(own.to_owned())));
         }
         if led.is_some() {
-            let reason = status.ending.as_ref().map(ToString::to_string);
+            let reason = status.ending.as_ref().map(wording::of_core);
             let reason = reason.unwrap_or_else(|| "this host leads no longer".to_owned());
             return Some((HookKind::Standby, reason, leader));
         }
@@ -143,6 +144,7 @@ fn fault(status: &Status) -> Option<String> {
         return Some("the trigger key is not a lock any more".to_owned());
     }
     if let Some(blocker) = &status.blocker {
+        let blocker = wording::of_core(blocker);
         return Some(format!("the address cannot be held here: {blocker}"));
     }
     if let Health::Bad(reason) = &status.health {

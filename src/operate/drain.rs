@@ -14,6 +14,7 @@ use super::text::one_line;
 use super::view::{GroupView, HostRole};
 use super::{Error, Operator, refuse};
 use crate::config::Group;
+use crate::wording;
 
 /// How long it may take until a running host has followed the request, and until the next host
 /// leads.
@@ -81,9 +82,10 @@ impl<S: Admin> Operator<'_, S> {
         match (heeded, passed) {
             (Ok(Err(error)), _) => Err(error.and(&stands(name, host))),
             (Err(_), _) => Err(Error::Refused(format!(
-                "{host} has not followed within {} s: is its vip-elector of this version, and may its token read \
+                "{host} has not followed within {} s: is its vip-elector of this version, and may its {} read \
                  below {name}? {}",
                 LIMIT.as_secs(),
+                wording::store().account,
                 stands(name, host)
             ))),
             (Ok(Ok(())), Some(passed)) => {
@@ -108,8 +110,9 @@ impl<S: Admin> Operator<'_, S> {
         if let Some(note) = view.host_drains.get(host) {
             return Err(Error::Refused(format!(
                 "{host} is drained in all its groups, by {}; to end that, name the folder of these groups with \
-                 --config-dir, or: consul kv delete {}",
+                 --config-dir, or: {} {}",
                 one_line(&note.by),
+                wording::store().delete,
                 entries::host_drain_key(host)
             )));
         }
@@ -203,6 +206,7 @@ impl<S: Admin> Operator<'_, S> {
 
 fn stands(group: &str, host: &str) -> String {
     format!(
-        "it stays drained in Consul ({group}/drain/{host}); to end that: vip-elector resume {host}"
+        "it stays drained in {} ({group}/drain/{host}); to end that: vip-elector resume {host}",
+        wording::store().title
     )
 }

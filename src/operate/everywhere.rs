@@ -18,6 +18,7 @@ use super::reasons::{Quoted, Reasons};
 use super::text::one_line;
 use super::view::{GroupView, HostView};
 use super::{Error, NAMED, Operator, refuse, text};
+use crate::wording;
 
 /// How long no daemon has to follow the key that drains a host in all groups, before each group gets a key
 /// of its own, which every version knows.
@@ -126,11 +127,12 @@ impl<S: Admin> Operator<'_, S> {
             // Nobody has taken over, and the result says so.
             [] => Ok(()),
             groups => Err(Error::Refused(format!(
-                "{host} has not followed within {} s in {} ({}): its log says why, or consul does not answer there; to move \
+                "{host} has not followed within {} s in {} ({}): its log says why, or {} does not answer there; to move \
                  the addresses now, stop vip-elector on it",
                 LIMIT.as_secs(),
                 text::groups(groups.len()),
-                listed(groups, NAMED)
+                listed(groups, NAMED),
+                wording::store().name
             ))),
         }
     }
@@ -312,5 +314,6 @@ fn takes_part(host: &str, state: &GroupState) -> bool {
 }
 
 fn stands(host: &str) -> String {
-    format!("it stays drained in consul; to end that: vip-elector resume {host}")
+    let store = wording::store().name;
+    format!("it stays drained in {store}; to end that: vip-elector resume {host}")
 }

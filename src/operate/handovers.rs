@@ -15,6 +15,7 @@ use super::refuse::NoSwitchover;
 use super::text::one_line;
 use super::view::GroupView;
 use super::{Error, Operator};
+use crate::wording;
 
 /// How many leaders are asked at once. Each has given its address up until the next one leads, and a process
 /// hands so many groups over in a fifth of a second.
@@ -74,9 +75,10 @@ pub(super) enum NoHandover {
     #[error("its leader does not follow: its log says why")]
     Ignored,
     #[error(
-        "its leader has not handed over within {} s, and is not asked any more: its log says why, or consul does not answer on \
+        "its leader has not handed over within {} s, and is not asked any more: its log says why, or {} does not answer on \
          its host",
-        LIMIT.as_secs()
+        LIMIT.as_secs(),
+        wording::store().name
     )]
     Late,
     #[error(

@@ -16,7 +16,7 @@ use super::local;
 use super::survey::{show_host_drains, survey};
 use super::view::GroupView;
 use crate::config::Group;
-use crate::daemon::store::AdminClient;
+use crate::daemon::store::ReleasedClient;
 use crate::runtime::RuntimeDirectory;
 use crate::status::GroupReport;
 
@@ -31,7 +31,7 @@ pub(super) type HostDrains = Arc<BTreeMap<String, Note>>;
 
 /// Reads the state of groups.
 #[derive(Clone)]
-pub struct Inspector<S = AdminClient> {
+pub struct Inspector<S = ReleasedClient> {
     /// The store.
     pub client: S,
     /// The directories where the daemons of this host may have their sockets.

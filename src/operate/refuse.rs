@@ -7,6 +7,7 @@ use vip_store::text::shell_word;
 
 use super::reasons::without_numbers;
 use super::view::{GroupView, HostRole, HostView, Lock};
+use crate::wording;
 
 /// Why a leader could not follow the request for a switchover.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -168,9 +169,9 @@ pub(super) fn drain(view: &GroupView, host: &str) -> Result<(), String> {
         Some(_) => Ok(()),
         None if view.host_drains.contains_key(host) => Ok(()),
         None => Err(format!(
-            "{}; to drain a host that is to come: consul kv put {}",
+            "{}; to drain a host that is to come: {}",
             unknown(view, host),
-            shell_word(&drain_key(&view.group, host))
+            wording::store().put(&shell_word(&drain_key(&view.group, host)))
         )),
     }
 }
@@ -185,8 +186,8 @@ pub(super) fn drain_everywhere(views: &[GroupView], host: &str) -> Result<(), St
     }
     resume_everywhere(views, host).map_err(|why| {
         format!(
-            "{why}; to drain a host that is down or is to come: consul kv put {}",
-            host_drain_key(host)
+            "{why}; to drain a host that is down or is to come: {}",
+            wording::store().put(&host_drain_key(host))
         )
     })
 }

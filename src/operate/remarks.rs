@@ -10,6 +10,7 @@ use super::text::{one_line, seconds, sentence, since_when};
 use super::view::{GroupView, HostRole, Lock};
 use crate::status::mistakes::{IF_OCCUPIED, list};
 use crate::status::{GroupReport, twin_words};
+use crate::wording;
 
 /// Returns what is wrong in a group. `written` is the trigger value that the key contains.
 pub(super) fn faults(
@@ -99,10 +100,8 @@ fn other_addresses(below: &GroupRead) -> Option<String> {
 
 /// Returns what to do about a leader whose session has ended, while others vouch for it.
 pub(crate) fn bring_back(leader: &str) -> String {
-    format!(
-        "bring the consul agent on the host of {leader} back, else a healthy host takes over: within 20 s if that agent \
-         is gone and --check-id is set, otherwise after 2.5 minutes; to move the address now, stop vip-elector there"
-    )
+    let (before, after) = wording::store().bring_back;
+    format!("{before} {leader} {after}; to move the address now, stop vip-elector there")
 }
 
 /// Returns the last leader, if the lock names it, and nobody has said that its address is off.

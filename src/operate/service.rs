@@ -93,7 +93,9 @@ fn check(about: &str) -> Option<String> {
     let folder = folder.map(|path| format!(" --config-dir={}", path.display()));
     let manages = flags.manage_vip.iter();
     let manages = manages.map(|value| format!(" --manage-vip={value}"));
-    let flags: String = files.chain(folder).chain(manages).collect();
+    let store = flags.dcs_type.iter();
+    let store = store.map(|value| format!(" --dcs-type={value}"));
+    let flags: String = files.chain(folder).chain(manages).chain(store).collect();
     (!flags.is_empty()).then(|| format!("vip-elector check-config{flags}"))
 }
 

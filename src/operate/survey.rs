@@ -7,13 +7,14 @@ use vip_core::election::candidate::{Candidate, GroupRead, differ};
 use vip_core::election::lock::{LockState, VACANT};
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::{ListNumber, Voters};
-use vip_store::admin::{CheckState, Note, READ_SESSIONS};
+use vip_store::admin::{CheckState, Note};
 
 use super::data::{GroupData, HostData, parts};
 use super::remarks::{faults, why_not_here};
 use super::text::{moment, named, one_line, sentence, since_when, with};
 use super::view::{GroupView, HostRole, HostView, Lock};
 use crate::status::{GroupReport, Role as Own, mistakes};
+use crate::wording;
 
 /// Combines the data about a group into one view. `own` is this host's trigger value.
 pub fn survey(group: &str, own: &str, check_id: Option<&str>, seen: GroupData) -> GroupView {
@@ -386,8 +387,12 @@ fn unseen(seen: &GroupData) -> Vec<String> {
     let held = seen.lock.holder().is_some();
     // Consul before 1.11 leaves out what a token may not read, and does not say so.
     let hidden = held && seen.sessions.as_ref().is_ok_and(|all| all.is_empty());
-    let hidden = hidden.then(|| {
-        format!("somebody holds the lock by a session that is not shown: the token needs {READ_SESSIONS}")
+    let store = wording::store();
+    let hidden = store.read_sessions.filter(|_| hidden).map(|right| {
+        format!(
+            "somebody holds the lock by a session that is not shown: the {} needs {right}",
+            store.account
+        )
     });
     [sessions, services, hidden].into_iter().flatten().collect()
 }

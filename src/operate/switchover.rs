@@ -12,6 +12,7 @@ use super::inspect::PATIENCE;
 use super::view::GroupView;
 use super::{Error, Operator, refuse};
 use crate::config::Group;
+use crate::wording;
 
 /// How long a leader may take to hand over. It learns of the request at once, and removes its
 /// address within moments.
@@ -101,10 +102,11 @@ impl<S: Admin> Operator<'_, S> {
             passed = tokio::time::timeout(LIMIT, passing) => match passed {
                 Ok(passed) => passed,
                 Err(_) => Err(Error::Refused(format!(
-                    "the leader of {} has not handed over within {} s: its log says why, or Consul does not answer on \
+                    "the leader of {} has not handed over within {} s: its log says why, or {} does not answer on \
                      its host",
                     group.name(),
-                    LIMIT.as_secs()
+                    LIMIT.as_secs(),
+                    wording::store().title
                 ))),
             },
             refused = gone => Err(refused),

@@ -8,9 +8,10 @@ use super::survey::vouching;
 use super::text::{named, one_line, seconds, sentence};
 use super::view::{GroupView, HostRole, HostView, Lock, Survey};
 use crate::cli::style::Colour;
-use crate::status::problems::KEEP_RUNNING;
+use crate::status::problems::keep_running;
 use crate::status::takeover::OPEN_THE_PORT;
 use crate::status::{GroupReport, RefusedReload, Role as Own, Transition};
+use crate::wording;
 
 /// How many of a daemon's latest transitions are shown.
 const TRANSITIONS: usize = 5;
@@ -71,13 +72,13 @@ pub(super) fn show_daemon(daemon: &GroupReport, layout: Layout) -> String {
     if let Some(why) = &daemon.why {
         text += &format!("\n  it does not lead: {}\n", sentence(why));
         if daemon.leader.is_some() {
-            text += &format!("  {}\n", sentence(KEEP_RUNNING));
+            text += &format!("  {}\n", sentence(&keep_running()));
         }
     }
     text + &standing(daemon) + &past(daemon, layout)
 }
 
-/// Returns who keeps another host leading if Consul is silent.
+/// Returns who keeps another host leading if the store is silent.
 fn standing_elsewhere(view: &GroupView) -> String {
     match (&view.leader, view.voters.as_slice()) {
         (None, _) | (_, []) => String::new(),
@@ -97,7 +98,8 @@ fn standing_elsewhere(view: &GroupView) -> String {
                 )
             });
             format!(
-                "\n  if consul falls silent, {leader} goes on: {} for it\n{}",
+                "\n  if {} falls silent, {leader} goes on: {} for it\n{}",
+                wording::store().name,
                 vouching(voters),
                 after.unwrap_or_default()
             )
@@ -105,9 +107,9 @@ fn standing_elsewhere(view: &GroupView) -> String {
     }
 }
 
-/// Returns what follows if Consul is silent while this host leads, or if this host dies.
+/// Returns what follows if the store is silent while this host leads, or if this host dies.
 fn standing(daemon: &GroupReport) -> String {
-    standing_without_consul(daemon) + &takeover(daemon) + &silent_hosts(daemon)
+    standing_without_store(daemon) + &takeover(daemon) + &silent_hosts(daemon)
 }
 
 fn silent_hosts(daemon: &GroupReport) -> String {
@@ -132,7 +134,7 @@ fn lock_delay(millis: u64) -> String {
 fn takeover(daemon: &GroupReport) -> String {
     let why = daemon.not_quick.as_deref().map(sentence);
     match (daemon.lock_delay_ms, why) {
-        // While Consul is silent, no host can take over.
+        // While the store is silent, no host can take over.
         _ if daemon.on_voters_since.is_some() => String::new(),
         (None, None) => String::new(),
         (None, Some(why)) => {
@@ -146,11 +148,12 @@ fn takeover(daemon: &GroupReport) -> String {
                 None => "later".to_owned(),
             };
             let election = match daemon.beside_raft_leader {
-                true => {
-                    "  if consul's raft leader dies with it, which runs here, too, consul first elects another one, \
-                     which takes seconds; `vip-elector switchover` moves the address to another host\n"
-                }
-                false => "",
+                true => format!(
+                    "  if {0}'s raft leader dies with it, which runs here, too, {0} first elects another one, \
+                     which takes seconds; `vip-elector switchover` moves the address to another host\n",
+                    wording::store().name
+                ),
+                false => String::new(),
             };
             format!(
                 "  if this host dies, another one takes over {} {when}\n{election}",
@@ -160,23 +163,24 @@ fn takeover(daemon: &GroupReport) -> String {
     }
 }
 
-/// Returns who keeps this host leading if Consul is silent.
-fn standing_without_consul(daemon: &GroupReport) -> String {
+/// Returns who keeps this host leading if the store is silent.
+fn standing_without_store(daemon: &GroupReport) -> String {
+    let store = wording::store().name;
     match (&daemon.voters, &daemon.on_voters_since, &daemon.no_voters) {
         (Some(hosts), Some(since), _) => format!(
-            "\n  consul does not confirm the lock, and this host leads on the word of {} since {}\n  {}\n",
+            "\n  {store} does not confirm the lock, and this host leads on the word of {} since {}\n  {}\n",
             named(hosts),
             one_line(since),
-            sentence(KEEP_RUNNING)
+            sentence(&keep_running())
         ),
         (Some(hosts), None, _) => {
             format!(
-                "\n  if consul falls silent, it goes on: {} for it\n",
+                "\n  if {store} falls silent, it goes on: {} for it\n",
                 vouching(hosts)
             )
         }
         (None, _, Some(why)) => format!(
-            "\n  if consul falls silent, it gives the address up: {}\n",
+            "\n  if {store} falls silent, it gives the address up: {}\n",
             sentence(why)
         ),
         (None, _, None) => String::new(),
@@ -207,8 +211,7 @@ fn show_group(view: &GroupView, layout: Layout) -> String {
     if let Some(daemon) = &view.daemon {
         text += &match daemon.role == Own::Leader && view.candidates().next().is_none() {
             true => {
-                standing_without_consul(daemon)
-                    + "  if this host dies, no other one can take over\n"
+                standing_without_store(daemon) + "  if this host dies, no other one can take over\n"
             }
             false => standing(daemon),
         };

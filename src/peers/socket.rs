@@ -31,6 +31,7 @@ mod inbox;
 mod inboxes;
 mod listeners;
 mod proxy;
+mod repeats;
 mod vouching;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -60,6 +61,7 @@ use self::counts::count;
 pub use self::inbox::Inbox;
 use self::inboxes::{InboxState, SharedInboxes};
 pub use self::listeners::Listeners;
+use self::repeats::Repeat;
 use self::vouching::Vouching;
 use crate::peers::Heard;
 use crate::peers::wire::inquiry::Inquiry;
@@ -149,39 +151,6 @@ struct Reading {
 
 /// The receiver with its secret, and the session that the datagrams are about.
 type Route = (SocketAddr, Secret, SessionId);
-
-/// For how many intervals a group's patience counts in the heartbeats that it shares with others.
-const PATIENCE_KEPT: u32 = 3;
-
-/// A heartbeat that is sent repeatedly.
-#[derive(Debug)]
-struct Repeat {
-    contact: Contact,
-    said: Datagram,
-    interval: Duration,
-    sent_at: Timestamp,
-    until: Timestamp,
-    /// Until when the patience in it gets no longer, because the group that has said it may still mean it.
-    patience_until: Timestamp,
-}
-
-impl Repeat {
-    /// Takes the newest heartbeat of one of the groups, but keeps the shortest patience that any has said lately.
-    /// A voter that stops goes on vouching until no lease is short any more, and learns that from the patience.
-    fn update(&mut self, now: Timestamp, mut said: Datagram) {
-        let message = (self.said.message, &mut said.message);
-        if let (Message::Heartbeat { patience: last, .. }, Message::Heartbeat { patience, .. }) =
-            message
-            && last < *patience
-            && now < self.patience_until
-        {
-            *patience = last;
-        } else {
-            self.patience_until = now + self.interval * PATIENCE_KEPT;
-        }
-        self.said = said;
-    }
-}
 
 /// A question that one of the groups has asked.
 #[derive(Debug)]
@@ -443,27 +412,6 @@ impl PeerSocket {
         }
         let lost = slot.put(&heard);
         count(&self.counts.overrun, lost);
-    }
-
-    /// Repeats the heartbeats that are due, and returns how long to wait before the next call.
-    fn repeat(&self, now: Timestamp) -> Duration {
-        let mut repeats = self.repeats();
-        repeats.retain(|_, repeat| now < repeat.until);
-        let mut next = now + PAUSE;
-        for repeat in repeats.values_mut() {
-            if repeat.sent_at + repeat.interval <= now {
-                repeat.sent_at = now;
-                repeat.said.sequence = now.sequence();
-                if let Message::Heartbeat { question, .. } = &mut repeat.said.message
-                    && *question != 0
-                {
-                    *question = now.sequence();
-                }
-                self.say(&repeat.contact, &repeat.said);
-            }
-            next = next.min(repeat.sent_at + repeat.interval);
-        }
-        next.since(now).max(Duration::from_millis(1))
     }
 
     /// Signs and sends a datagram. If the kernel has no room, no route or no socket of that family,

@@ -15,13 +15,15 @@ use tokio::task::spawn_blocking;
 
 use crate::process::orphans::OwnCommand;
 
-/// Variables that a command does not inherit: those for our connections to Consul and systemd, and
+/// Variables that a command does not inherit: those for our connections to the store and systemd, and
 /// variables of vip-manager that hold secrets.
-const REMOVED_VARIABLES: [&str; 9] = [
+const REMOVED_VARIABLES: [&str; 11] = [
     "CONSUL_HTTP_TOKEN",
     "CONSUL_HTTP_TOKEN_FILE",
     "CONSUL_HTTP_AUTH",
     "CREDENTIALS_DIRECTORY",
+    "ETCDCTL_PASSWORD",
+    "ETCDCTL_USER",
     "NOTIFY_SOCKET",
     "VIP_CONSUL_TOKEN",
     "VIP_ETCD_PASSWORD",

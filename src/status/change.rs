@@ -6,6 +6,7 @@ use vip_base::calendar::rfc3339;
 use vip_core::election::status::{Ending, Outcome, Phase, Status};
 
 use crate::status::{Role, Transition};
+use crate::wording;
 
 /// A change of the role.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,7 +107,7 @@ impl Cause {
 /// Returns why the election went from one status to the other.
 pub(super) fn why(before: &Status, after: &Status) -> (Cause, String) {
     let ended = || match &after.ending {
-        Some(ending) => (Cause::of(ending), ending.to_string()),
+        Some(ending) => (Cause::of(ending), wording::of_core(ending)),
         None => (Cause::Stopping, Ending::Stopping.to_string()),
     };
     match (&before.phase, &after.phase) {

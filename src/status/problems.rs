@@ -12,6 +12,7 @@ use crate::status::mistakes::{self, IF_MISMATCHED};
 use crate::status::snapshot::Snapshot;
 use crate::status::twin_words;
 use crate::status::words::ReasonsByHost;
+use crate::wording;
 
 /// Something that is wrong.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
@@ -32,9 +33,14 @@ pub enum Level {
     Warning,
 }
 
-/// What an operator should know while a leader has no proof from Consul.
-pub(crate) const KEEP_RUNNING: &str = "If the leader's daemon, or that of a host that vouches for it, is stopped or \
-     restarted before Consul answers again, nobody has the address";
+/// What an operator should know while a leader has no proof from the store.
+pub(crate) fn keep_running() -> String {
+    format!(
+        "If the leader's daemon, or that of a host that vouches for it, is stopped or restarted before {} answers again, \
+         nobody has the address",
+        wording::store().title
+    )
+}
 
 /// What counts beside the groups.
 #[derive(Clone, Copy)]
@@ -96,7 +102,10 @@ pub(super) fn why_out(group: &Snapshot, host: &str, now: Now<'_>) -> Option<Stri
             None => "its log says why",
         },
         Some(_) => "its daemon does not answer",
-        None => "its daemon was stopped, or is not known to Consul",
+        None => &format!(
+            "its daemon was stopped, or is not known to {}",
+            wording::store().title
+        ),
     };
     Some(why.to_owned())
 }
@@ -111,7 +120,7 @@ pub(super) fn problems(group: &Snapshot, now: Now<'_>, said: &BTreeSet<&str>) ->
 fn unsorted(group: &Snapshot, now: Now<'_>, said: &BTreeSet<&str>) -> Vec<Problem> {
     let mut problems = Vec::new();
     let mut add = |level, what| problems.push(Problem { level, what });
-    let own = &group.about.value;
+    let (own, store) = (&group.about.value, wording::store().title);
     let hosts = all_hosts(group, now);
     if let Some(twin) = group.status.twin {
         let (what, remedy) = twin_words(own, twin);
@@ -126,11 +135,12 @@ fn unsorted(group: &Snapshot, now: Now<'_>, said: &BTreeSet<&str>) -> Vec<Proble
     let Some(leader) = group.leader() else {
         let why = group.why().unwrap_or_default();
         if group.may_be_old() {
-            let what = "Consul does not answer, and no leader is known. No host can take the address before";
+            let what =
+                "does not answer, and no leader is known. No host can take the address before";
             add(
                 Level::Down,
                 format!(
-                    "{what} most of Consul's servers run and have elected a leader ({own}: {why})"
+                    "{store} {what} most of {store}'s servers run and have elected a leader ({own}: {why})"
                 ),
             );
             return problems;
@@ -164,13 +174,16 @@ fn unsorted(group: &Snapshot, now: Now<'_>, said: &BTreeSet<&str>) -> Vec<Proble
         let voters = group.voters().unwrap_or_default();
         let voters = voters.iter().filter(|host| *host != own);
         let voters = voters.map(String::as_str).collect::<Vec<_>>().join(", ");
-        let what =
-            format!("Consul does not answer: {own} leads on the word of {voters}. {KEEP_RUNNING}");
+        let what = format!(
+            "{store} does not answer: {own} leads on the word of {voters}. {}",
+            keep_running()
+        );
         add(Level::Warning, what);
     } else if let Some(trouble) = &group.status.trouble {
         let what = match group.may_be_old() {
             true => format!(
-                "{own} gets no answer from Consul, so this may be out of date. {KEEP_RUNNING}"
+                "{own} gets no answer from {store}, so this may be out of date. {}",
+                keep_running()
             ),
             false => format!("{own}: {}", trouble.message),
         };

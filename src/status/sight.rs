@@ -47,7 +47,9 @@ impl ObservedHosts {
         self.free = match state {
             LockState::Held { .. } => None,
             LockState::Released { .. } => Some("it gave the lock up"),
-            LockState::Missing | LockState::Abandoned { .. } => Some("its session in Consul ended"),
+            LockState::Missing | LockState::Abandoned { .. } => {
+                Some("its session in the store ended")
+            }
             LockState::NotALock { .. } => Some("the trigger key is not a lock any more"),
         };
     }

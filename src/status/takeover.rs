@@ -78,8 +78,10 @@ pub fn outlook(config: &Config) -> Option<String> {
     let obstacles: Option<Vec<_>> = config.groups.iter().map(obstacle).collect();
     Some(match obstacles.as_deref() {
         Some([why, ..]) => {
- let wait = config.groups.iter().map(|it| it.session.lock_delay).max().unwrap_or_default();
- format!("the other hosts first notice a leader's death, and then wait for {wait:?}: {why}") },
+            let waits = config.groups.iter().map(|it| it.session.lock_delay);
+            let wait = waits.max().unwrap_or_default();
+            format!("the other hosts first notice a leader's death, and then wait for {wait:?}: {why}")
+        }
         _ => "a dead leader is replaced after the lock-delay (by default 0.85 s) while other hosts vouch for it".to_owned(),
     })
 }

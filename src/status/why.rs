@@ -14,6 +14,7 @@ use vip_core::election::target::Blocker;
 #[doc(hidden)]
 pub use crate::compat::renamed::status_why::*;
 use crate::status::change::stopped;
+use crate::wording;
 
 /// Why a host does not lead; its `Display` text is a sentence.
 #[derive(Clone, Copy, Debug)]
@@ -84,7 +85,7 @@ impl<'a> NotLeading<'a> {
     }
 
     /// Returns the reason as the other hosts need to know it. `None` where the reason does not lie
-    /// with this host, can already be seen in Consul, or passes by itself.
+    /// with this host, can already be seen in the store, or passes by itself.
     pub(super) fn for_other_hosts(&self) -> Option<String> {
         match self {
             Self::Unhealthy(reason) => Some((*reason).to_owned()),
@@ -122,7 +123,7 @@ impl fmt::Display for NotLeading<'_> {
             Self::Adopting => f.write_str("it looks for the session of the process before"),
             Self::Clearing => f.write_str("it takes off the address that the process before left"),
             Self::Joining => f.write_str("it is getting a session"),
-            Self::Resigning(Some(ending)) => write!(f, "it gives up: {ending}"),
+            Self::Resigning(Some(ending)) => write!(f, "it gives up: {}", wording::of_core(ending)),
             Self::Resigning(None) => f.write_str("it gives its session up"),
             Self::Stopped(outcome) => f.write_str(&stopped(outcome)),
             Self::NotALock(NotALock { mark, delete, .. }) => write!(
@@ -134,11 +135,14 @@ impl fmt::Display for NotLeading<'_> {
                 f.write_str("this host is drained, until `vip-elector resume` ends that")
             }
             Self::Unhealthy(reason) => write!(f, "this host is not healthy: {reason}"),
-            Self::Blocked(blocker) => write!(f, "the address cannot be held here: {blocker}"),
+            Self::Blocked(blocker) => {
+                write!(f, "the address cannot be held here: {}", wording::of_core(blocker))
+            }
             Self::WasBlocked(blocker) => write!(
                 f,
                 "this host has led several times and could not hold the address, so it lets others go first for a \
-                 while; the last reason: {blocker}"
+                 while; the last reason: {}",
+                wording::of_core(blocker)
             ),
             Self::Occupied(occupant) => write!(f, "nobody has led by this trigger key, and {occupant}"),
             Self::Follows(leader) => write!(f, "{leader} leads"),
@@ -158,7 +162,8 @@ impl fmt::Display for NotLeading<'_> {
             Self::Free(None) => f.write_str("nobody leads, and this host asks for the lock"),
             Self::Free(Some(ending)) => write!(
                 f,
-                "nobody leads, and this host asks for the lock; it led last until: {ending}"
+                "nobody leads, and this host asks for the lock; it led last until: {}",
+                wording::of_core(ending)
             ),
         }
     }

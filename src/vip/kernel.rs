@@ -389,13 +389,18 @@ impl LinkKernel {
         }
         // After the wait for the fence: the lifetime must not outlast the time for which that keeps the address mute.
         let now = clock::now();
+        let has_fence = self.no_fence.borrow().is_none();
+        let seconds = |end: Timestamp| {
+            seconds_beside_fence(end.since(now), has_fence)
+                .ok_or("the lease has ended while the fence was renewed")
+        };
         let lease = |lifetime| match lifetime {
             KernelLifetime::Seconds(seconds) => limited(seconds),
-            KernelLifetime::MutedAt(end) => limited(muted_lifetime(end.since(now))),
+            KernelLifetime::MutedAt(end) => limited(seconds(end)?),
             KernelLifetime::Unlimited => Ok(Lifetime::unlimited()),
         };
-        let lasts = |end: Timestamp| Duration::from_secs(muted_lifetime(end.since(now)));
-        let keeps = muted_at.map(|end| (link.index, now + lasts(end)));
+        let lasts = muted_at.map(seconds).transpose()?;
+        let keeps = lasts.map(|lasts| (link.index, now + Duration::from_secs(lasts)));
         let netlink = &self.shared.netlink;
         match step {
             Step::Add { prefix, lifetime } => {
@@ -482,6 +487,13 @@ impl Drop for LinkKernel {
     }
 }
 
+/// Returns the lifetime of an address that is to be mute when `left` has passed, or `None` if the lease is over. While the
+/// fence is missing, nothing mutes the address, so it gets the shortest lifetime that there is.
+fn seconds_beside_fence(left: Duration, has_fence: bool) -> Option<u64> {
+    let seconds = if has_fence { muted_lifetime(left) } else { 1 };
+    (!left.is_zero()).then_some(seconds)
+}
+
 /// Returns whether the kernel stores `IFA_PROTO` with an address (Linux 5.18). If it does, records
 /// in files are ignored.
 pub fn marks_addresses() -> bool {
@@ -505,4 +517,21 @@ pub(crate) fn is_at_least(version: (u32, u32)) -> bool {
 
 fn describe(error: Error) -> String {
     Chain(&error).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_outlasts_its_lease_only_behind_a_fence() {
+        let left = Duration::from_millis(1900);
+        assert_eq!(seconds_beside_fence(left, true), Some(3));
+        assert_eq!(seconds_beside_fence(left, false), Some(1));
+    }
+
+    #[test]
+    fn no_address_is_added_after_its_lease() {
+        assert_eq!(seconds_beside_fence(Duration::ZERO, true), None);
+    }
 }

@@ -1,4 +1,4 @@
-//! Pure: how to reach Consul, as configured.
+//! Pure: how to reach the store, as configured.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -6,7 +6,27 @@ use std::path::PathBuf;
 use secrecy::SecretString;
 use url::{Host, Url};
 
-/// The address at which a Consul agent listens.
+/// The kind of store.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum StoreKind {
+    /// Consul.
+    #[default]
+    Consul,
+    /// etcd, by its API v3.
+    Etcd,
+}
+
+impl StoreKind {
+    /// Returns the name of the store in messages and in `dcs-type`.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Consul => "consul",
+            Self::Etcd => "etcd",
+        }
+    }
+}
+
+/// The address at which a Consul agent or a member of etcd listens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Endpoint {
     /// `http://` or `https://`, with an optional path in front of `/v1`.
@@ -29,7 +49,7 @@ impl Endpoint {
     }
 }
 
-/// Everything needed to talk to Consul.
+/// Everything needed to talk to the store.
 #[derive(Clone, Debug)]
 pub struct Access {
     /// The endpoints, in the order in which they are tried; at least one.
@@ -38,7 +58,7 @@ pub struct Access {
     pub token: Option<SecretString>,
     /// The file that the token was read from, if any. Its content may change at any time.
     pub token_file: Option<PathBuf>,
-    /// `user[:password]` for HTTP basic authentication.
+    /// `user[:password]` for HTTP basic authentication at Consul, or a user of etcd.
     pub http_auth: Option<SecretString>,
     /// The TLS settings for `https://` endpoints.
     pub tls: Tls,
@@ -68,7 +88,7 @@ impl Access {
     }
 }
 
-/// The TLS settings for connections to Consul.
+/// The TLS settings for connections to the store.
 #[derive(Clone, Debug)]
 pub struct Tls {
     /// Whether the server's certificate is verified.

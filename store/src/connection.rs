@@ -127,6 +127,30 @@ pub struct BindingSettings {
     pub witness: bool,
 }
 
+impl BindingSettings {
+    /// Returns whether the sessions of both groups are created with the same settings.
+    pub(crate) fn can_share_session(&self, theirs: &Self) -> bool {
+        // Names every field, so that the code for a new field does not compile without a decision.
+        let BindingSettings {
+            key: _,
+            value: _,
+            ttl,
+            lock_delay,
+            session_lock_delay,
+            check_id,
+            priority: _,
+            contact: _,
+            liveness_ttl,
+            machine,
+            witness: _,
+        } = self;
+        (ttl, lock_delay) == (&theirs.ttl, &theirs.lock_delay)
+            && *session_lock_delay == theirs.session_lock_delay
+            && (check_id, liveness_ttl) == (&theirs.check_id, &theirs.liveness_ttl)
+            && *machine == theirs.machine
+    }
+}
+
 /// What a group tells the other hosts beside its [`BindingSettings`].
 pub struct Published {
     /// The checksum of the virtual IPs that this host would hold, if it manages any.

@@ -14,7 +14,6 @@ mod blocking;
 mod client;
 mod connect;
 mod connection;
-mod deadline;
 mod endpoint;
 mod error;
 mod exchange;

@@ -2,8 +2,8 @@
 //!
 //! The driver of a group only uses the trait [`Store`]. All groups of a process share their access
 //! to the store: [`vip_core::sharing`] combines their calls into fewer requests, and [`hub`] sends these
-//! requests through a [`Backend`]. There is one backend for each kind of store; the one for Consul
-//! is in [`crate::consul`]. What a daemon needs beside the calls of its elections is in
+//! requests through a [`Backend`]. There is one backend for each kind of store; they are
+//! in [`crate::consul`] and `etcd`. What a daemon needs beside the calls of its elections is in
 //! [`connection::Connection`].
 //!
 //! The commands of operators use the trait [`admin::Admin`].
@@ -14,16 +14,25 @@
 
 pub mod access;
 pub mod admin;
+#[doc(hidden)]
+pub mod any;
+mod build_error;
 pub mod connection;
 pub mod consul;
+mod deadline;
 pub mod entries;
+#[doc(hidden)]
+pub mod etcd;
 mod folder;
 pub mod hub;
 pub mod names;
+mod owner;
 pub mod reason;
 pub mod secret;
 pub mod session_name;
 pub mod text;
+mod tls;
+mod writer;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -38,6 +47,11 @@ pub type Outcome = Result<Answer, Failure>;
 pub trait Store: Send + Sync + 'static {
     /// The name of the store in messages.
     const NAME: &'static str;
+
+    /// Returns that name, also where the store is chosen at run time.
+    fn name(&self) -> &'static str {
+        Self::NAME
+    }
 
     /// Carries out one call within `timeout`. The driver drops the future after that time, too.
     fn call(&self, call: Call, timeout: Duration) -> impl Future<Output = Outcome> + Send;

@@ -12,6 +12,7 @@ mod borrowed_token;
 mod candidates;
 mod checks;
 mod conformance;
+#[path = "../store/daemon.rs"]
 mod daemon;
 mod doctor;
 mod election;
@@ -45,6 +46,8 @@ use vip_store::consul::kv::{Consistency, Entry, KeyRead};
 use vip_store::consul::{BindingSettings, Client, ConsulGroup};
 
 use crate::agent::GENEROUS;
+
+const DCS_TYPE: &str = "consul";
 
 /// The trigger key that most tests use.
 pub(crate) const KEY: &str = "service/pg cluster/leader";

@@ -252,7 +252,14 @@ fn every_library_has_one_home() {
     );
     only(
         "reqwest",
-        &["src/consul", "store/src/names.rs", "src/health/url.rs"],
+        &[
+            "store/src/build_error.rs",
+            "store/src/consul",
+            "store/src/etcd",
+            "store/src/names.rs",
+            "store/src/tls.rs",
+            "src/health/url.rs",
+        ],
     );
     only("anyhow", &["src/commands"]);
     only("httparse", &["src/status/http.rs"]);

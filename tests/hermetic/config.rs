@@ -9,6 +9,7 @@ mod credentials;
 mod drop_in;
 mod duration;
 mod endpoints;
+mod etcd;
 mod groups;
 mod judge;
 mod pem;

@@ -135,13 +135,20 @@ fn every_option_has_its_line() {
 }
 
 #[test]
-fn every_variable_of_consul_is_named() {
+fn every_variable_of_a_store_is_named() {
     let text = page("docs/configuration.md");
     let mut names = BTreeSet::new();
-    for file in ["access.rs", "access/endpoint.rs", "access/tls.rs"] {
+    for file in [
+        "access.rs",
+        "access/endpoint.rs",
+        "access/etcd.rs",
+        "access/tls.rs",
+    ] {
         let path = root().join("src/config").join(file);
         let source = fs::read_to_string(path).unwrap();
-        let words = source.split('"').filter(|word| word.starts_with("CONSUL_"));
+        let words = source
+            .split('"')
+            .filter(|word| word.starts_with("CONSUL_") || word.starts_with("ETCDCTL_"));
         names.extend(words.map(str::to_owned));
     }
     assert!(names.len() > 8, "{names:?}");

@@ -96,7 +96,7 @@ fn every_dependency_is_one_that_deny_toml_allows() {
 
 /// Returns whether a license expression (SPDX, or the older form with a slash) can be satisfied.
 fn is_allowed(expression: &str, allowed: &BTreeSet<String>) -> bool {
-    let expression = expression.replace('/', " OR ");
+    let expression = expression.replace(" / ", "/").replace('/', " OR ");
     if let Some(rest) = expression.strip_prefix('(')
         && let Some((inner, and)) = rest.split_once(") AND ")
     {

@@ -69,7 +69,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     tests.map(trial).into()
 }
 
-fn restarted(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
+pub(crate) fn restarted(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     const ROUNDS: u32 = 2;
     let (events, start) = (cluster.addresses().events()?.len(), Instant::now());
     for _ in 0..ROUNDS {
@@ -194,8 +194,8 @@ fn frozen(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
 }
 
 /// Returns the trigger key, and fails if nobody holds it.
-fn lock(cluster: &Cluster, leader: &str) -> Result<Key, Box<dyn Error>> {
-    let key = cluster.host(leader)?.agent().key(cluster.key())?;
+pub(crate) fn lock(cluster: &Cluster, leader: &str) -> Result<Key, Box<dyn Error>> {
+    let key = cluster.host(leader)?.store_client().key(cluster.key())?;
     let key = key.ok_or("the trigger key is gone")?;
     if key.session.is_none() {
         return Err("nobody holds the lock".into());

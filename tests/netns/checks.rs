@@ -160,7 +160,7 @@ fn agent_back(cluster: &mut Cluster) -> Outcome {
     cluster.make_consul_leave(LEADER)?;
     // The first run is at a random time within the interval.
     cluster.configure_consul(LEADER, every("1000h"))?;
-    cluster.start_consul(LEADER)?;
+    cluster.start_store(LEADER)?;
     let agent = cluster.host(LEADER)?.agent();
     until("the agent to be back", LIMIT, || {
         agent.key(cluster.key()).map_err(|error| error.to_string())

@@ -51,7 +51,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 fn run(arguments: &[&str], test: Test) -> Result<(), Failed> {
     let program = Program::manager(DAEMON).args(arguments.iter().copied());
     let program = program.proxied();
-    let setup = Setup::new().consul_apart().daemon(program);
+    let setup = Setup::new().store_apart().daemon(program);
     setup.run(test).map_err(Failed::from)
 }
 

@@ -84,7 +84,7 @@ fn bad_input(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let file = host.directory().join("bad.yml");
     std::fs::write(
         &file,
-        "dcs-type: etcd\ndcs-endpoints: []\nip: 10.77.0.300\nnetmask: 255.255.255.0\ninterface: eth7\n",
+        "dcs-type: patroni\ndcs-endpoints: []\nip: 10.77.0.300\nnetmask: 255.255.255.0\ninterface: eth7\n",
     )?;
     let mut command = host.command(DAEMON);
     command.arg(format!("--vip-manager-config={}", file.display()));
@@ -395,7 +395,7 @@ fn silent_consul(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
 fn second_signal(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let mut daemon = lead(host, &["--lock-delay=20s", "--ttl=20s"])?;
     // Consul answers nothing now, so giving up the session takes its time.
-    let consul = host.consul();
+    let consul = host.store();
     consul.signal(Signal::SIGSTOP)?;
     daemon.process.signal(Signal::SIGTERM)?;
     daemon.log.wait_for("address removed", 0, LIMIT)?;

@@ -54,13 +54,13 @@ fn raft_leader(cluster: &mut Cluster, signal: Signal) -> Result<(), Box<dyn Erro
     let watch = Watch::start(cluster)?;
     cluster.destroy_session()?;
     std::thread::sleep(Duration::from_secs(LONG / 3));
-    cluster.host(&raft)?.consul().signal(signal)?;
+    cluster.host(&raft)?.store().signal(signal)?;
     watch.expect_nobody_before(cluster, Duration::from_secs(LONG))?;
     if signal == Signal::SIGSTOP {
-        cluster.host(&raft)?.consul().signal(Signal::SIGCONT)?;
+        cluster.host(&raft)?.store().signal(Signal::SIGCONT)?;
     } else {
-        cluster.kill_consul(&raft)?;
-        cluster.start_consul(&raft)?;
+        cluster.kill_store(&raft)?;
+        cluster.start_store(&raft)?;
     }
     watch.settle(cluster)
 }

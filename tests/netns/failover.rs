@@ -23,7 +23,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         Setup::new()
             .hosts(2)
             .servers(1)
-            .consul_apart()
+            .store_apart()
             .daemon(Program::manager(DAEMON).proxied())
     };
     let tests: [(&str, Setup, Test); 9] = [

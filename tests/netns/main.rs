@@ -1,8 +1,8 @@
-//! Tests of the daemon on virtual hosts with a real Consul: one virtual IP, and one fault after
-//! another.
+//! Tests of the daemon on virtual hosts with a real Consul or etcd: one virtual IP, and one fault
+//! after another.
 //!
 //! The assertions rely on observers that know nothing about the daemon: the kernel's own address
-//! events, a client, and Consul's HTTP API.
+//! events, a client, and the store's HTTP API.
 
 mod addresses;
 mod adoption;
@@ -18,6 +18,7 @@ mod cut_off;
 mod daemon;
 mod doctor;
 mod endings;
+mod etcd;
 mod failover;
 mod groups;
 mod hooks;
@@ -55,6 +56,7 @@ fn main() -> ExitCode {
         .into_iter()
         .chain(many::trials())
         .chain(adoption::trials())
+        .chain(etcd::trials())
         .chain(takeover::trials())
         .chain(pauses::trials())
         .chain(cut_off::trials())
@@ -88,7 +90,9 @@ fn main() -> ExitCode {
         .collect();
     let parts = [
         Part::Consul,
+        Part::Etcd,
         Part::VipManager,
+        Part::VipManager2,
         Part::Promtool,
         Part::Postgres,
     ];

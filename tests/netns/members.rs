@@ -124,7 +124,7 @@ fn replicas_vouch(cluster: &mut Cluster) -> Tried {
     until_listed(cluster, &[LEADER, VOTER])?;
     // The leader relies on a list only after a proof has shown it.
     sleep(Cluster::LISTED);
-    let (start, consul) = (Instant::now(), cluster.host(SERVER)?.consul());
+    let (start, consul) = (Instant::now(), cluster.host(SERVER)?.store());
     consul.signal(Signal::SIGSTOP)?;
     sleep(WHILE);
     consul.signal(Signal::SIGCONT)?;

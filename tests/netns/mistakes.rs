@@ -19,7 +19,7 @@ const IN_USE: &str = "its address is in use";
 pub(crate) fn trials() -> Vec<Trial> {
     let three = |arguments: &[&str]| {
         let daemon = Program::manager(DAEMON).args(arguments.iter().copied());
-        Setup::new().servers(1).consul_apart().daemon(daemon)
+        Setup::new().servers(1).store_apart().daemon(daemon)
     };
     let slow = || three(&["--lock-delay=3s"]);
     let tests: [(&str, Setup, Test); 6] = [

@@ -197,8 +197,8 @@ fn drained(
     let log = cluster.host(leader)?.log();
     log.wait_for("this host is drained", from, LIMIT)?;
 
-    cluster.stop_consul(leader)?;
-    cluster.start_consul(leader)?;
+    cluster.stop_store(leader)?;
+    cluster.start_store(leader)?;
     // The host may have a new session now, and must not be a candidate with it.
     until("the drained host to stand by", LIMIT, || {
         let seen = status(cluster, leader, leader)?;
@@ -259,7 +259,7 @@ fn explained(
         let voters = seen["daemon"]["voters"].as_array().map_or(0, Vec::len);
         (voters > 0).then_some(()).ok_or_else(|| seen.to_string())
     })?;
-    cluster.stop_consul(leader)?;
+    cluster.stop_store(leader)?;
     until("the session to end", LIMIT, || {
         let seen = group(cluster, second)?;
         let ended = seen["lock"] == "abandoned" && seen["leader"] == leader;
@@ -280,7 +280,7 @@ fn explained(
     let expected = format!("the session of {leader} has ended, and it leads on");
     assert!(said.contains(&expected), "{said}");
     assert!(!said.contains("choose another virtual IP"), "{said}");
-    Ok(cluster.start_consul(leader)?)
+    Ok(cluster.start_store(leader)?)
 }
 
 fn switched_over(

@@ -54,7 +54,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 }
 
 /// Waits until the list of voters is direct.
-fn until_direct(cluster: &Cluster) -> Result<(), Box<dyn Error>> {
+pub(crate) fn until_direct(cluster: &Cluster) -> Result<(), Box<dyn Error>> {
     Ok(until("a direct list", LIMIT, || {
         match cluster.direct_lists() {
             Ok(1) => Ok(()),

@@ -12,7 +12,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     let daemon = Program::manager(DAEMON).proxied();
     let setup = Setup::new()
         .servers(1)
-        .consul_apart()
+        .store_apart()
         .groups(2)
         .daemon(daemon);
     let name = "two_hosts_that_stop_together_hand_their_locks_to_the_third";

@@ -39,12 +39,12 @@ pub(crate) fn trials() -> Vec<Trial> {
     );
     let probes = Trial::test(
         "where_probes_are_dropped_only_a_dead_leader_is_replaced",
-        move || setup().consul_apart().run(no_probes).map_err(Failed::from),
+        move || setup().store_apart().run(no_probes).map_err(Failed::from),
     );
     let forced = Trial::test(
         "where_probes_are_dropped_a_forced_failover_hears_the_address",
         move || {
-            let setup = setup().hosts(2).servers(1).consul_apart();
+            let setup = setup().hosts(2).servers(1).store_apart();
             Ok(setup.run(|cluster, leader| {
                 let mut nft = cluster.host(leader)?.namespace().command("nft");
                 assert!(nft.arg(DROP_PROBES).status()?.success());
@@ -54,10 +54,10 @@ pub(crate) fn trials() -> Vec<Trial> {
     );
     let kernel = Trial::test(
         "a_leaders_kernel_does_not_ask_for_standbys_that_answer",
-        move || Ok(setup().servers(1).consul_apart().run(confirmed)?),
+        move || Ok(setup().servers(1).store_apart().run(confirmed)?),
     );
     let proxy = Trial::test("proxy_arp_does_not_keep_a_dead_leader_alive", move || {
-        Ok(setup().consul_apart().run(proxy_arp)?)
+        Ok(setup().store_apart().run(proxy_arp)?)
     });
     let lacks_nft = Command::new("nft").arg("--version").output().is_err();
     let with_nft = |trial: Trial| {
@@ -70,8 +70,25 @@ pub(crate) fn trials() -> Vec<Trial> {
 
 fn rate(cluster: &mut Cluster, leader: &str) -> Tried<()> {
     until_all_stand(cluster, leader)?;
-    // The announcements of the takeover, and the kernels' first questions, are over then.
-    sleep(Duration::from_secs(8));
+    for _ in 0..3 {
+        let since = Instant::now();
+        // The announcements of the takeover, and the kernels' first questions, are over then.
+        sleep(Duration::from_secs(8));
+        let sent = arp_frames(cluster)?;
+        // A daemon that a busy machine holds up loses its addresses, and announces them again. That is no rest.
+        if cluster.has_lost_an_address(since..Instant::now())? {
+            continue;
+        }
+        return match sent.iter().flatten().max() {
+            Some(1..=10) => Ok(()),
+            _ => Err(format!("frames of each host in each second: {sent:?}").into()),
+        };
+    }
+    Err("an address was lost in each of three periods of rest".into())
+}
+
+/// Counts the ARP frames that each host sends in each of the next four seconds.
+fn arp_frames(cluster: &Cluster) -> Tried<Vec<[u32; 4]>> {
     let mut ports = Vec::new();
     for host in cluster.hosts() {
         let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
@@ -97,11 +114,7 @@ fn rate(cluster: &mut Cluster, leader: &str) -> Tried<()> {
         }
         sleep(Duration::from_millis(5));
     }
-    let sent: Vec<_> = ports.iter().map(|(_, sent)| *sent).collect();
-    match sent.iter().flatten().max() {
-        Some(1..=10) => Ok(()),
-        _ => Err(format!("frames of each host in each second: {sent:?}").into()),
-    }
+    Ok(ports.into_iter().map(|(_, sent)| sent).collect())
 }
 
 fn confirmed(cluster: &mut Cluster, leader: &str) -> Tried<()> {

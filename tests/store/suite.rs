@@ -23,6 +23,12 @@ use vip_store::connection::{BindingSettings, Connection, Published};
 pub(crate) trait Server: Sized + 'static {
     type Connection: Connection;
 
+    /// What the names of its tests begin with.
+    const NAME: &'static str = "store";
+
+    /// Whether the lock is kept in other keys than the trigger key, and so outlasts that.
+    const HAS_LOCK_APART: bool = false;
+
     /// Starts an empty one, and waits until it answers.
     fn start() -> Self;
 
@@ -46,7 +52,7 @@ pub(crate) trait Server: Sized + 'static {
 pub(crate) fn trials<S: Server>() -> Vec<Trial> {
     macro_rules! named {
         ($($module:ident::$test:ident),+ $(,)?) => {
-            vec![$(trial(stringify!($test), || $module::$test(S::start()))),+]
+            vec![$(trial(S::NAME, stringify!($test), || $module::$test(S::start()))),+]
         };
     }
     named![
@@ -68,8 +74,8 @@ pub(crate) fn trials<S: Server>() -> Vec<Trial> {
     ]
 }
 
-fn trial<F: Future<Output = ()> + 'static>(name: &str, test: fn() -> F) -> Trial {
-    Trial::test(format!("store::{name}"), move || {
+fn trial<F: Future<Output = ()> + 'static>(server: &str, name: &str, test: fn() -> F) -> Trial {
+    Trial::test(format!("{server}::{name}"), move || {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         runtime.enable_all().build()?.block_on(test());
         Ok(())
@@ -77,14 +83,17 @@ fn trial<F: Future<Output = ()> + 'static>(name: &str, test: fn() -> F) -> Trial
 }
 
 /// The daemon of one host.
-struct Host<C> {
+pub(crate) struct Host<C> {
     connection: C,
     value: &'static str,
 }
 
 impl<C: Connection> Host<C> {
     fn new(server: &impl Server<Connection = C>, value: &'static str) -> Self {
-        let connection = server.connect();
+        Self::on(server.connect(), value)
+    }
+
+    pub(crate) const fn on(connection: C, value: &'static str) -> Self {
         Self { connection, value }
     }
 
@@ -105,7 +114,7 @@ impl<C: Connection> Host<C> {
         }
     }
 
-    fn group(&self, key: &str) -> C::Group {
+    pub(crate) fn group(&self, key: &str) -> C::Group {
         self.group_with(self.settings(key))
     }
 

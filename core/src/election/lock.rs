@@ -12,11 +12,15 @@ use crate::election::voters::ListNumber;
 pub struct LockRead {
     /// The index that the next watch continues from. Never 0.
     pub index: u64,
-    /// The index at which the key was created; 0 if there is none.
+    /// The index at which the key was created; 0 if there is none. [`COUNTS_AGAIN`] in a store like etcd.
     pub created: u64,
     /// The state of the lock.
     pub state: LockState,
 }
+
+/// What a store says in place of the index of a key's creation if, after it was restored from a snapshot, it uses the
+/// indexes again that came after that snapshot.
+pub const COUNTS_AGAIN: u64 = 0;
 
 /// A proof of the lock's state that was made before the machine of the group ran.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! Pure: the addresses at which Consul is reached.
+//! Pure: the addresses at which the store is reached.
 
 use std::net::Ipv6Addr;
 use std::num::NonZeroU16;
@@ -9,13 +9,17 @@ use vip_store::access::Endpoint;
 
 use super::super::file::Entry;
 use super::super::layers::ConfigLayers;
-use super::super::options::ADDR;
+use super::super::options::{ADDR, ETCD_ENDPOINTS};
 use super::super::origin::{Origin, Sourced, Written};
 use super::super::report::{Fault, Findings, WarningKind};
 use super::switch;
 
 /// The default of Consul's own tools.
 const LOCAL_AGENT: &str = "http://127.0.0.1:8500";
+
+/// The default of etcdctl and of vip-manager.
+const LOCAL_ETCD: &str = "http://127.0.0.1:2379";
+const ETCD_PORT: u16 = 2379;
 
 /// The other program that reads the same setting, and so defines the format of its addresses.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -25,7 +29,7 @@ enum Reader {
     ConsulsClient,
 }
 
-/// Returns all usable endpoints in the order in which they were written. The result is empty only
+/// Returns all usable endpoints of Consul in the order in which they were written. The result is empty only
 /// if a problem was reported.
 pub(super) fn resolve(
     layers: &ConfigLayers<'_>,
@@ -43,6 +47,75 @@ pub(super) fn resolve(
         .iter()
         .filter_map(|text| accept(text, reader, force_tls, findings))
         .collect()
+}
+
+/// Does the same for etcd.
+pub(super) fn of_etcd(
+    layers: &ConfigLayers<'_>,
+    findings: &mut Findings,
+) -> Vec<Sourced<Endpoint>> {
+    let name = ETCD_ENDPOINTS.name;
+    let entry = written_for_etcd(layers, findings);
+    let texts: Vec<_> = entry.items.iter().flat_map(split).collect();
+    if texts.is_empty() {
+        let what = "names no endpoint";
+        findings.problem_at(name, &entry.origin, Fault::EtcdEndpoint { what });
+    }
+    let accept = |text: &Written| {
+        // The text may hold a secret, so it is not quoted.
+        let fault = if text.value.contains('@') {
+            Fault::EtcdCredentials
+        } else if text.value.contains(['?', '#']) {
+            Fault::UrlTail
+        } else {
+            let meaning = etcd_endpoint(&text.value).map_err(|what| Fault::EtcdEndpoint { what });
+            return findings.accept(name, text, meaning);
+        };
+        findings.problem_at(name, &text.origin, fault);
+        None
+    };
+    texts.iter().filter_map(accept).collect()
+}
+
+fn written_for_etcd(layers: &ConfigLayers<'_>, findings: &mut Findings) -> Entry {
+    let name = ETCD_ENDPOINTS.name;
+    let typed = layers.filled_flag(&ETCD_ENDPOINTS);
+    if let Some(written) = typed.or_else(|| layers.vip_environment("dcs-endpoints", findings)) {
+        return Entry::from_value(written);
+    }
+    let in_files = layers
+        .common_entry(name, |file| file.own(name), findings)
+        .or_else(|| layers.common_entry(name, |file| file.setting("dcs-endpoints"), findings));
+    in_files.cloned().unwrap_or_else(|| {
+        let variable = layers.environment("ETCDCTL_ENDPOINTS");
+        Entry::from_value(variable.unwrap_or_else(|| Written::default(LOCAL_ETCD.to_owned())))
+    })
+}
+
+/// Parses an address of etcd's. The error is what is wrong with it.
+fn etcd_endpoint(text: &str) -> Result<Endpoint, &'static str> {
+    const NO_ADDRESS: &str = "is no host with an optional port";
+    let (scheme, rest) = text.split_once("://").unwrap_or(("https", text));
+    let scheme = scheme.to_ascii_lowercase();
+    if scheme != "http" && scheme != "https" {
+        return Err("has another scheme than http:// and https://");
+    }
+    let authority = rest.trim_end_matches('/');
+    if authority.contains('/') {
+        return Err("has a path, which etcd does not take");
+    }
+    let mut url = http(&scheme, authority).map_err(|fault| {
+        match matches!(fault, Fault::Ipv6WithoutBrackets) {
+            true => "has an IPv6 address without brackets",
+            false => NO_ADDRESS,
+        }
+    })?;
+    // `Url` does not tell a missing port from the scheme's own.
+    let behind = authority.rsplit_once(':').map(|(_, behind)| behind);
+    if behind.is_none_or(|port| port.parse::<u16>().is_err()) {
+        url.set_port(Some(ETCD_PORT)).map_err(|()| NO_ADDRESS)?;
+    }
+    Ok(Endpoint::Http(url))
 }
 
 /// Formats an endpoint for the operator.

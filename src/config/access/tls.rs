@@ -1,4 +1,4 @@
-//! Pure: TLS for connections to Consul: the trusted CAs and the client certificate, read and
+//! Pure: TLS for connections to the store: the trusted CAs and the client certificate, read and
 //! checked when the configuration is loaded.
 
 mod pem;
@@ -8,17 +8,76 @@ use std::path::Path;
 
 use rustls::pki_types::DnsName;
 use url::Host;
-use vip_store::access::{Identity, Tls};
+use vip_store::access::{Identity, StoreKind, Tls};
 
 use super::super::credentials;
 use super::super::describe::Lines;
 use super::super::layers::ConfigLayers;
 use super::super::options::{
-    CA_FILE, CA_PATH, CLIENT_CERT, CLIENT_KEY, SSL_VERIFY, TLS_SERVER_NAME,
+    CA_FILE, CA_PATH, CLIENT_CERT, CLIENT_KEY, ETCD_CA_FILE, ETCD_CERT_FILE, ETCD_KEY_FILE,
+    OwnOption, SSL_VERIFY, TLS_SERVER_NAME,
 };
 use super::super::origin::{Sourced, Written};
 use super::super::report::{Fault, Findings};
 use super::super::resolver::boolean;
+
+/// Where one file of a client certificate may be named.
+struct Place {
+    option: OwnOption,
+    variable: &'static str,
+    credential: &'static str,
+    /// The flag and the variable, as a message names them.
+    both: &'static str,
+}
+
+/// Returns the places of the client certificate and of its key.
+const fn places(store: StoreKind) -> [Place; 2] {
+    match store {
+        StoreKind::Consul => [
+            Place {
+                option: CLIENT_CERT,
+                variable: "CONSUL_CLIENT_CERT",
+                credential: credentials::CERTIFICATE,
+                both: "--client-cert (CONSUL_CLIENT_CERT)",
+            },
+            Place {
+                option: CLIENT_KEY,
+                variable: "CONSUL_CLIENT_KEY",
+                credential: credentials::KEY,
+                both: "--client-key (CONSUL_CLIENT_KEY)",
+            },
+        ],
+        StoreKind::Etcd => [
+            Place {
+                option: ETCD_CERT_FILE,
+                variable: "ETCDCTL_CERT",
+                credential: credentials::ETCD_CERTIFICATE,
+                both: "--etcd-cert-file (ETCDCTL_CERT)",
+            },
+            Place {
+                option: ETCD_KEY_FILE,
+                variable: "ETCDCTL_KEY",
+                credential: credentials::ETCD_KEY,
+                both: "--etcd-key-file (ETCDCTL_KEY)",
+            },
+        ],
+    }
+}
+
+/// Looks up an option that both stores have, and for which only Consul has a variable.
+fn of_both(
+    layers: &ConfigLayers<'_>,
+    option: &OwnOption,
+    consuls: &str,
+    findings: &mut Findings,
+) -> Option<Written> {
+    match layers.store {
+        StoreKind::Consul => layers.with_variable(option, consuls, findings),
+        StoreKind::Etcd => layers
+            .filled_flag(option)
+            .or_else(|| layers.in_files(option, findings)),
+    }
+}
 
 /// The TLS settings, as far as they could be read.
 pub(super) struct Resolved {
@@ -54,7 +113,7 @@ fn unverified(
     // An empty flag is a mistake here, and does not count as a missing one.
     let typed = layers.flag(&SSL_VERIFY);
     let written =
-        typed.or_else(|| layers.consul(&SSL_VERIFY, "CONSUL_HTTP_SSL_VERIFY", findings))?;
+        typed.or_else(|| of_both(layers, &SSL_VERIFY, "CONSUL_HTTP_SSL_VERIFY", findings))?;
     let verify = findings.accept(SSL_VERIFY.name, &written, boolean(&written.value));
     lines.add(SSL_VERIFY.name, verify.as_ref(), bool::to_string);
     verify.filter(|verify| !verify.value).map(|_| written)
@@ -67,11 +126,18 @@ enum Trusted {
 }
 
 fn roots(layers: &ConfigLayers<'_>, findings: &mut Findings, lines: &mut Lines) -> Vec<Vec<u8>> {
-    match trusted(layers, findings) {
+    let (name, trusted) = match layers.store {
+        StoreKind::Consul => (CA_FILE.name, trusted(layers, findings)),
+        StoreKind::Etcd => (
+            ETCD_CA_FILE.name,
+            etcd_ca(layers, findings).map(Trusted::File),
+        ),
+    };
+    match trusted {
         Some(Trusted::File(file)) => {
-            lines.add(CA_FILE.name, Some(&file), Clone::clone);
+            lines.add(name, Some(&file), Clone::clone);
             let pem = read(layers, &file).and_then(pem::certificates);
-            let pem = findings.accept(CA_FILE.name, &file, pem);
+            let pem = findings.accept(name, &file, pem);
             pem.map(|pem| pem.value).into_iter().collect()
         }
         Some(Trusted::Directory(directory)) => {
@@ -92,6 +158,21 @@ fn trusted(layers: &ConfigLayers<'_>, findings: &mut Findings) -> Option<Trusted
         .or_else(|| layers.in_files(&CA_FILE, findings).map(Trusted::File))
         .or_else(|| layers.in_files(&CA_PATH, findings).map(Trusted::Directory))
         .or_else(|| layers.credential(credentials::CA).map(Trusted::File))
+}
+
+/// Returns the file with etcd's CA. vip-manager's counts, too: it gives no rights.
+fn etcd_ca(layers: &ConfigLayers<'_>, findings: &mut Findings) -> Option<Written> {
+    let name = ETCD_CA_FILE.name;
+    layers
+        .filled_flag(&ETCD_CA_FILE)
+        .or_else(|| layers.environment("ETCDCTL_CACERT"))
+        .or_else(|| layers.vip_environment(name, findings))
+        .or_else(|| layers.in_files(&ETCD_CA_FILE, findings))
+        .or_else(|| layers.credential(credentials::ETCD_CA))
+        .or_else(|| {
+            let entry = layers.common_entry(name, |file| file.of_etcd(name), findings);
+            entry?.single_value()
+        })
 }
 
 /// Reads the certificates of all files in a directory.
@@ -140,37 +221,47 @@ fn identity(
     findings: &mut Findings,
     lines: &mut Lines,
 ) -> Option<Identity> {
-    let certificate = layers.consul(&CLIENT_CERT, "CONSUL_CLIENT_CERT", findings);
-    let key = layers.consul(&CLIENT_KEY, "CONSUL_CLIENT_KEY", findings);
+    let [of_certificate, of_key] = places(layers.store);
+    let certificate =
+        layers.with_variable(&of_certificate.option, of_certificate.variable, findings);
+    let key = layers.with_variable(&of_key.option, of_key.variable, findings);
     // The credentials only apply if neither file is set: a certificate from one source does not fit
     // a key from another.
     let (certificate, key) = match (certificate, key) {
         (None, None) => (
-            layers.credential(credentials::CERTIFICATE),
-            layers.credential(credentials::KEY),
+            layers.credential(of_certificate.credential),
+            layers.credential(of_key.credential),
         ),
         written => written,
     };
-    lines.add(CLIENT_CERT.name, certificate.as_ref(), Clone::clone);
-    lines.add(CLIENT_KEY.name, key.as_ref(), Clone::clone);
+    lines.add(
+        of_certificate.option.name,
+        certificate.as_ref(),
+        Clone::clone,
+    );
+    lines.add(of_key.option.name, key.as_ref(), Clone::clone);
     match (&certificate, &key) {
         (Some(certificate), None) => {
-            let missing = "--client-key (CONSUL_CLIENT_KEY)";
-            findings.problem(CLIENT_CERT.name, certificate, Fault::Partner { missing });
+            let missing = of_key.both;
+            findings.problem(
+                of_certificate.option.name,
+                certificate,
+                Fault::Partner { missing },
+            );
         }
         (None, Some(key)) => {
-            let missing = "--client-cert (CONSUL_CLIENT_CERT)";
-            findings.problem(CLIENT_KEY.name, key, Fault::Partner { missing });
+            let missing = of_certificate.both;
+            findings.problem(of_key.option.name, key, Fault::Partner { missing });
         }
         (Some(_), Some(_)) | (None, None) => {}
     }
     let chain = certificate.as_ref().and_then(|file| {
         let pem = read(layers, file).and_then(pem::certificates);
-        findings.accept(CLIENT_CERT.name, file, pem)
+        findings.accept(of_certificate.option.name, file, pem)
     });
     let secret = key.as_ref().and_then(|file| {
         let pem = read(layers, file).and_then(pem::private_key);
-        findings.accept(CLIENT_KEY.name, file, pem)
+        findings.accept(of_key.option.name, file, pem)
     });
     let (chain, secret) = chain.zip(secret)?;
     let identity = Identity {
@@ -179,18 +270,21 @@ fn identity(
     };
     let (certificate, key) = certificate.zip(key)?;
     let pair = pem::belong_together(&identity, &key.value);
-    findings.accept(CLIENT_CERT.name, &certificate, pair)?;
+    findings.accept(of_certificate.option.name, &certificate, pair)?;
     Some(identity)
 }
 
 /// Returns the name to verify. A port is removed from it, as in Consul's client.
 fn server_name(layers: &ConfigLayers<'_>, findings: &mut Findings) -> Option<Sourced<String>> {
-    let written = layers.consul(&TLS_SERVER_NAME, "CONSUL_TLS_SERVER_NAME", findings)?;
+    let written = of_both(layers, &TLS_SERVER_NAME, "CONSUL_TLS_SERVER_NAME", findings)?;
     let name = without_port(&written.value);
     // If the name were an IP address, the client would connect to that instead of the endpoint.
     let is_name =
         DnsName::try_from(name).is_ok() && matches!(Host::parse(name), Ok(Host::Domain(_)));
-    let name = is_name.then(|| name.to_owned()).ok_or(Fault::ServerName);
+    let name = is_name.then(|| name.to_owned()).ok_or(match layers.store {
+        StoreKind::Consul => Fault::ServerName,
+        StoreKind::Etcd => Fault::EtcdServerName,
+    });
     findings.accept(TLS_SERVER_NAME.name, &written, name)
 }
 

@@ -64,7 +64,7 @@ impl Reload {
 }
 
 impl FlagOnly {
-    pub(super) const fn new(flag: &'static str) -> Self {
+    pub(in crate::config) const fn new(flag: &'static str) -> Self {
         let (_, name) = flag.split_at("--".len());
         Self { name, flag }
     }

@@ -81,12 +81,13 @@ pub enum WarningKind {
     )]
     ManyFolders { folders: usize },
     #[error(
-        "is set for {groups} groups; with more than {most}, hosts do not vouch for a leader while consul is silent, and a \
+        "is set for {groups} groups; with more than {most}, hosts do not vouch for a leader while {store} is silent, and a \
          lock-delay that is not set is {lock_delay}"
     )]
     ManyGroups {
         groups: usize,
         most: usize,
+        store: &'static str,
         lock_delay: Go,
     },
     #[error(
@@ -123,4 +124,20 @@ pub enum WarningKind {
          sooner for it; write less than {half}"
     )]
     LivenessTooLong { half: Go },
+    #[error("is missing, which means etcd, as it does to vip-manager; write `dcs-type: etcd`")]
+    EtcdAssumed,
+    #[error(
+        "leaves etcd's certificate unverified, so anybody in between can pose as etcd; name its CA with \
+         --etcd-ca-file instead"
+    )]
+    EtcdUnverified,
+    #[error(
+        "is on the command line, where every user of this host can read it; write it into a file, and \
+         name that with --etcd-password-file"
+    )]
+    PasswordInProcessList,
+    #[error(
+        "is vip-manager's, which only reads, and is not used; if etcd asks for it, give vip-elector {instead}"
+    )]
+    VipManagers { instead: &'static str },
 }

@@ -109,13 +109,12 @@ pub enum Fault {
     #[error("is missing; write for example `{example}`")]
     Missing { example: &'static str },
     #[error(
-        "is not supported: hosts are elected through Consul alone, and a vip-manager that follows another store would not \
-         hear of it"
+        "is not supported: hosts are elected through Consul or etcd, and a vip-manager that follows something else would \
+         not hear of it; write consul or etcd"
     )]
     DcsType,
     #[error(
-        "is missing, which means etcd to vip-manager, and only Consul is supported; where vip-manager follows Consul, or \
-         there is none, write `dcs-type: consul`"
+        "is missing, which means etcd to vip-manager; write `dcs-type: consul` or `dcs-type: etcd`"
     )]
     NoDcsType,
     #[error("names no key; write for example `{example}`")]
@@ -128,6 +127,10 @@ pub enum Fault {
     KeyDots,
     #[error("is not how Consul writes this key; write {right}")]
     KeySlashes { right: String },
+    #[error("lies in `vip-elector/`, where vip-elector keeps keys of its own; choose another one")]
+    ReservedKey,
+    #[error("is a part of the lock of {other}; give each group a key that is not below another")]
+    KeyOfALock { other: Origin },
     #[error("is the key of {other} too; give each group a key of its own")]
     SameKey { other: Origin },
     #[error("is the address of {other} too; give each group an address of its own")]
@@ -182,6 +185,8 @@ pub enum Fault {
     Ttl,
     #[error("is more than Consul takes; write 60s or less")]
     LockDelay,
+    #[error("is out of range; write {range}")]
+    OutOfRange { range: &'static str },
     #[error(
         "is no number of milliseconds; write for example `interval: 1000`, as vip-manager needs it"
     )]
@@ -307,6 +312,22 @@ pub enum Fault {
         "is no host name; write the one that Consul's certificate carries, like server.dc1.consul"
     )]
     ServerName,
+
+    // etcd.
+    #[error("does not exist on etcd; {instead}")]
+    NotOnEtcd { instead: &'static str },
+    #[error(
+        "is for etcd, and the store is Consul; write `dcs-type: etcd` or --dcs-type=etcd, or use {instead}"
+    )]
+    NotOnConsul { instead: &'static str },
+    #[error("{what}; write for example https://etcd1.example.net:2379 or http://[::1]:2379")]
+    EtcdEndpoint { what: &'static str },
+    #[error("holds a user or a password; give them with --etcd-user and --etcd-password-file")]
+    EtcdCredentials,
+    #[error("is no name of a user; write one line of text, as `etcdctl user list` shows it")]
+    EtcdUser,
+    #[error("is no host name; write one that etcd's certificate carries, like etcd.example.net")]
+    EtcdServerName,
 }
 
 impl Fault {

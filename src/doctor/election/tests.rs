@@ -28,6 +28,7 @@ fn facts(lock: Option<(u64, &str, Option<&str>)>, candidates: &[(&str, Option<&s
         vouches: true,
     });
     Facts {
+        has_nodes: true,
         key: "k".to_owned(),
         value: "web1".to_owned(),
         host_name: "web1.example.com".to_owned(),

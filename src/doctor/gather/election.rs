@@ -19,6 +19,8 @@ pub(super) struct Reader<'a, S> {
     pub(super) store: &'a S,
     /// The timeout of each request.
     pub(super) patience: Duration,
+    /// Whether the store has names for hosts.
+    pub(super) has_nodes: bool,
     pub(super) host_name: &'a str,
     pub(super) lacks_daemons_token: bool,
     pub(super) vouching: Vouching,
@@ -49,6 +51,7 @@ impl<S: Admin> Reader<'_, S> {
             value: group.trigger_value.clone(),
             host_name: self.host_name.to_owned(),
             node,
+            has_nodes: self.has_nodes,
             lacks_daemons_token: self.lacks_daemons_token,
             lock,
             members: members.collect(),

@@ -15,6 +15,7 @@ use super::{Line, Named};
 use crate::config::options::VIP_MANAGER_CONFIG;
 use crate::config::{Origin, Problem, duration};
 use crate::logging::code;
+use crate::wording;
 
 /// One of our log events.
 pub(super) struct LogEvent {
@@ -34,7 +35,7 @@ pub(super) fn to_go_lines(mut said: LogEvent) -> Vec<Line> {
     let mut lines = match said.code {
         code::GROUP_STARTED => {
             let configuration = [
-                ("dcs_type", "consul".into()),
+                ("dcs_type", wording::store().name.into()),
                 ("trigger_key", said.take("group")),
                 ("check_id", said.take("check_id")),
                 ("session_ttl", nanoseconds(said.take("ttl"))),
@@ -91,7 +92,8 @@ pub(super) fn to_go_lines(mut said: LogEvent) -> Vec<Line> {
             vec![Line::new(Level::ERROR, words, [said.error()])]
         }
         code::REQUEST_FAILED => {
-            let fields = [("error_type", "consul_retryable".into()), said.error()];
+            let kind = format!("{}_retryable", wording::store().name);
+            let fields = [("error_type", kind.into()), said.error()];
             vec![Line::new(WARN, "Lock acquisition failed", fields)]
         }
         code::STOPPING => {

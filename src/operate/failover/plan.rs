@@ -10,6 +10,7 @@ use vip_core::election::voters::{Host, Voters};
 use crate::operate::remarks::lost_leader;
 use crate::operate::text::{one_line, sentence};
 use crate::status::GroupReport;
+use crate::wording;
 
 /// A long wait for a lost leader, or for a machine that has the address of a key without one.
 #[derive(Debug, PartialEq, Eq)]
@@ -57,7 +58,8 @@ pub(super) enum Refusal {
     #[error("{0} still leads, without a session; to move the address, stop vip-elector there")]
     GoesOn(String),
     #[error(
-        "the vip-elector that led on {0} still answers at {1}; stop it, or let it reach consul again"
+        "the vip-elector that led on {0} still answers at {1}; stop it, or let it reach {store} again",
+        store = wording::store().name
     )]
     ProcessAnswers(String, SocketAddr),
     #[error("{0} still answers, {1}; take the address off there, or switch that machine off")]

@@ -113,7 +113,7 @@ pub(super) fn consul(page: &mut Page, rows: &[Row<'_>]) {
     let name = "vip_elector_consul_errors";
     page.counter(
         name,
-        "Requests to Consul that failed, by what follows from it.",
+        "Requests to the store that failed, by what follows from it.",
     );
     for row in rows {
         for (kind, count) in row.counted.counters.errors.named() {
@@ -134,14 +134,14 @@ pub(super) fn consul(page: &mut Page, rows: &[Row<'_>]) {
         page,
         rows,
         "vip_elector_confirm_duration_seconds",
-        "How long Consul took to prove a leader's lock.",
+        "How long the store took to prove a leader's lock.",
         |row| &row.counted.counters.confirms,
     );
     histogram(
         page,
         rows,
         "vip_elector_renew_duration_seconds",
-        "How long Consul took to renew the session.",
+        "How long the store took to renew the session.",
         |row| &row.counted.counters.renewals,
     );
 }

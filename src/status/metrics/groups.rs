@@ -39,7 +39,7 @@ fn election(page: &mut Page, groups: &[Snapshot], rows: &[Row<'_>], now: Timesta
     let name = "vip_elector_lease_left_seconds";
     page.gauge(
         name,
-        "How much longer a leader may lead without another word from Consul.",
+        "How much longer a leader may lead without another word from the store.",
     );
     for group in groups {
         let left = group
@@ -56,7 +56,7 @@ fn election(page: &mut Page, groups: &[Snapshot], rows: &[Row<'_>], now: Timesta
     let name = "vip_elector_term";
     page.gauge(
         name,
-        "The raft index at which this leader took the lock; 0 on a standby.",
+        "The store's index at which this leader took the lock; 0 on a standby.",
     );
     for group in groups {
         page.sample(name, [of(group)], group.term.unwrap_or_default());
@@ -95,7 +95,7 @@ fn election(page: &mut Page, groups: &[Snapshot], rows: &[Row<'_>], now: Timesta
         page,
         groups,
         "vip_elector_session",
-        "Whether this host has a session in Consul.",
+        "Whether this host has a session in the store.",
         |group| group.status.session.is_some(),
     );
 }
@@ -134,7 +134,7 @@ fn address(page: &mut Page, groups: &[Snapshot]) {
     let name = "vip_elector_voters";
     page.gauge(
         name,
-        "How many hosts vouch for this leader, so that it keeps the address while Consul is silent.",
+        "How many hosts vouch for this leader, so that it keeps the address while the store is silent.",
     );
     for group in &managed {
         let voters = group.voters().map(<[String]>::len).unwrap_or_default();
@@ -143,7 +143,7 @@ fn address(page: &mut Page, groups: &[Snapshot]) {
     let name = "vip_elector_on_voters";
     page.gauge(
         name,
-        "Whether this leader stands on their word now: Consul is silent.",
+        "Whether this leader stands on their word now: the store is silent.",
     );
     for group in &managed {
         page.sample(name, [of(group)], u8::from(group.stands_on_voters()));

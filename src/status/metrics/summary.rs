@@ -48,7 +48,7 @@ const QUESTIONS: [Question; 9] = [
     ),
     (
         "vip_elector_groups_on_voters",
-        "In how many groups this host leads on the word of others, because Consul is silent.",
+        "In how many groups this host leads on the word of others, because the store is silent.",
         |group, _| group.stands_on_voters(),
     ),
     (
@@ -94,7 +94,7 @@ fn election(page: &mut Page, groups: &[Snapshot], now: Timestamp) {
     let name = "vip_elector_shortest_lease_left_seconds";
     page.gauge(
         name,
-        "How much longer this host may lead each of its groups without another word from Consul.",
+        "How much longer this host may lead each of its groups without another word from the store.",
     );
     let leases = groups.iter().filter_map(Snapshot::lease);
     // A host that leads no group has no lease, and no sample that an alert could take for a short one.

@@ -15,6 +15,7 @@ use super::{About, Snapshot};
 use crate::status::change::Change;
 use crate::status::why::NotLeading;
 use crate::status::{AddressConflict, GroupReport, UnansweredAddress, mistakes};
+use crate::wording;
 
 /// For how long a conflict is reported after it was last heard. Two holders answer each other at least
 /// each minute, and one that stays quiet is asked about as often.
@@ -54,7 +55,7 @@ impl Snapshot {
             voters: self.voters().map(<[String]>::to_vec),
             silent_hosts: self.status.silent_hosts.clone(),
             no_voters: match &self.status.backing {
-                Some(VoterSupport::Nobody(why)) => Some(why.to_string()),
+                Some(VoterSupport::Nobody(why)) => Some(wording::of_core(why)),
                 Some(VoterSupport::Voters { .. }) | None => None,
             },
             on_voters_since: self

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use vip_core::election::session::SessionId;
 
 use crate::entries::is_trigger_value;
-use crate::reason::NotLeadingReason;
+use crate::reason::{HostReason, ListedHosts, NotLeadingReason};
 
 /// The name under which daemons register their liveness checks.
 pub const LIVENESS_SERVICE: &str = "vip-elector";
@@ -108,5 +108,46 @@ impl Instance {
     /// Returns the trigger value of the host that it belongs to, whatever the group.
     pub fn host(&self) -> Option<&str> {
         self.id.rsplit_once('/').map(|(_, value)| value)
+    }
+}
+
+impl ListedHosts {
+    pub(crate) fn of(instances: Vec<Instance>) -> Self {
+        Self {
+            records: instances.len(),
+            words: instances.into_iter().filter_map(word).collect(),
+        }
+    }
+}
+
+fn word(instance: Instance) -> Option<HostReason> {
+    let (group, host) = place(&instance.id)?;
+    Some(HostReason {
+        host: host.to_owned(),
+        group: group.to_owned(),
+        is_alive: instance.alive,
+        why: instance.not_leading.map(|said| said.why),
+    })
+}
+
+/// Returns the group and the host that the id of a service names.
+fn place(id: &str) -> Option<(&str, &str)> {
+    let rest = id.strip_prefix(LIVENESS_SERVICE)?.strip_prefix('/')?;
+    let (group, host) = rest.rsplit_once('/')?;
+    let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
+    let numbered = group.rsplit_once('#').filter(|(_, end)| is_number(end));
+    Some((numbered.map_or(group, |(group, _)| group), host))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_names_its_group_and_its_host() {
+        assert_eq!(place("vip-elector/a/b/web1"), Some(("a/b", "web1")));
+        assert_eq!(place("vip-elector/a/b#2/web1"), Some(("a/b", "web1")));
+        assert_eq!(place("vip-elector/a#b/web1"), Some(("a#b", "web1")));
+        assert_eq!(place("postgres"), None);
     }
 }

@@ -9,8 +9,8 @@ use vip_core::election::call::Failure;
 
 pub use crate::admin::{Check, CheckState};
 use crate::consul::client::Client;
-use crate::consul::deadline::Deadline;
 use crate::consul::request::{Operation, Request};
+use crate::deadline::Deadline;
 use crate::text as name;
 
 /// How much longer than other answers the list of an agent's checks may be, in bytes. Each check has up

@@ -18,9 +18,9 @@ use self::liveness::{Liveness, ReasonSource};
 use crate::connection::BindingSettings;
 use crate::consul::blocking::WATCH_WAIT;
 use crate::consul::client::Client;
-use crate::consul::deadline::Deadline;
 use crate::consul::error;
 use crate::consul::kv::{Consistency, PrefixRead};
+use crate::deadline::Deadline;
 use crate::entries;
 use crate::reason::NotLeadingReason;
 
@@ -240,25 +240,7 @@ impl crate::Group for ConsulGroup {
     }
 
     fn can_share_session(&self, other: &Self) -> bool {
-        // Names every field, so that the code for a new field does not compile without a decision.
-        let BindingSettings {
-            key: _,
-            value: _,
-            ttl,
-            lock_delay,
-            session_lock_delay,
-            check_id,
-            priority: _,
-            contact: _,
-            liveness_ttl,
-            machine,
-            witness: _,
-        } = &self.settings;
-        let theirs = &other.settings;
-        (ttl, lock_delay) == (&theirs.ttl, &theirs.lock_delay)
-            && *session_lock_delay == theirs.session_lock_delay
-            && (check_id, liveness_ttl) == (&theirs.check_id, &theirs.liveness_ttl)
-            && *machine == theirs.machine
+        self.settings.can_share_session(&other.settings)
     }
 
     /// Gives the service of the liveness check another name if an earlier class with the same

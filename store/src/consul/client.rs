@@ -19,7 +19,6 @@ use vip_core::election::call::{Failure, FailureKind};
 
 use self::borrowed_token::{MayElect, Trials};
 use crate::access::Access;
-use crate::consul::deadline::Deadline;
 use crate::consul::endpoint::{BuildError, Endpoint};
 use crate::consul::error;
 use crate::consul::exchange::{AttemptError, Reply, send_to_endpoint};
@@ -27,6 +26,7 @@ use crate::consul::reload::ReloadRequests;
 use crate::consul::request::Request;
 use crate::consul::tenancy::Tenancy;
 use crate::consul::transport::Transport;
+use crate::deadline::Deadline;
 
 /// A client for Consul. Clones share connections, secrets and the choice of endpoint.
 ///

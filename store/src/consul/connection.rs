@@ -5,26 +5,20 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
 use vip_core::election::call::Failure;
 use vip_core::election::note::PreviousSession;
 
-use crate::Store;
-use crate::connection::{
-    BindingSettings, Connection, GuardedStore, HostDrains, ProvenLock, Published,
-};
+use crate::connection::{BindingSettings, Connection, HostDrains, ProvenLock, Published};
 use crate::consul::backend::ConsulBackend;
 use crate::consul::binding::ConsulGroup;
 use crate::consul::client::Client;
 use crate::consul::kv::Consistency;
 use crate::consul::owner::{Guarded, SharedLooks};
-use crate::consul::service::Instance;
 use crate::consul::transport::Transport;
 use crate::consul::{LIVENESS_SERVICE, head_start, token};
 use crate::entries::HOST_DRAINS;
 use crate::hub::{GroupClient, Hub};
-use crate::reason::{HostReason, ListedHosts};
+use crate::reason::ListedHosts;
 
 /// A client, and the requests that the groups of a process share through it.
 #[derive(Clone)]
@@ -95,10 +89,7 @@ impl Connection for ConsulConnection {
 
     async fn list_hosts(&self, timeout: Duration) -> Result<ListedHosts, Failure> {
         let instances = self.client.instances(LIVENESS_SERVICE, timeout).await?;
-        Ok(ListedHosts {
-            records: instances.len(),
-            words: instances.into_iter().filter_map(word).collect(),
-        })
+        Ok(ListedHosts::of(instances))
     }
 
     async fn request_switchover(
@@ -131,43 +122,5 @@ impl Connection for ConsulConnection {
 
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.client.spawn(work);
-    }
-}
-
-impl<S: Store> GuardedStore for Guarded<S> {
-    fn until_foreign(&self) -> BoxFuture<'static, String> {
-        Self::until_foreign(self).boxed()
-    }
-}
-
-fn word(instance: Instance) -> Option<HostReason> {
-    let (group, host) = place(&instance.id)?;
-    Some(HostReason {
-        host: host.to_owned(),
-        group: group.to_owned(),
-        is_alive: instance.alive,
-        why: instance.not_leading.map(|said| said.why),
-    })
-}
-
-/// Returns the group and the host that the id of a service names.
-fn place(id: &str) -> Option<(&str, &str)> {
-    let rest = id.strip_prefix(LIVENESS_SERVICE)?.strip_prefix('/')?;
-    let (group, host) = rest.rsplit_once('/')?;
-    let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-    let numbered = group.rsplit_once('#').filter(|(_, end)| is_number(end));
-    Some((numbered.map_or(group, |(group, _)| group), host))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_service_names_its_group_and_its_host() {
-        assert_eq!(place("vip-elector/a/b/web1"), Some(("a/b", "web1")));
-        assert_eq!(place("vip-elector/a/b#2/web1"), Some(("a/b", "web1")));
-        assert_eq!(place("vip-elector/a#b/web1"), Some(("a#b", "web1")));
-        assert_eq!(place("postgres"), None);
     }
 }

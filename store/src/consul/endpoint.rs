@@ -1,65 +1,24 @@
 //! Driver: one endpoint of Consul, with its own connections.
 
 use std::fmt;
-use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use reqwest::{Certificate, Identity, redirect};
-use secrecy::ExposeSecret;
-use secrecy::zeroize::Zeroizing;
+use reqwest::redirect;
 use tower::util::MapFutureLayer;
-use url::{Host, Url};
+use url::Url;
 
 use crate::access::{Endpoint as Address, Tls};
+pub use crate::build_error::BuildError;
 use crate::consul::connect;
 use crate::consul::error::PresentedIdentity;
 use crate::consul::request::Request;
 use crate::names::NamedHost;
+use crate::tls::{over_tcp, with_tls};
 
 /// How long a pooled connection is idle before the kernel checks whether the other side is alive.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const KEEPALIVE_RETRIES: u32 = 3;
-
-/// Why a configuration cannot be turned into a client.
-#[derive(Debug, thiserror::Error)]
-pub enum BuildError {
-    /// There is no endpoint.
-    #[error("no consul endpoint is configured")]
-    NoEndpoint,
-    /// The token cannot be sent as a header.
-    #[error("the consul token contains characters that no HTTP header can carry")]
-    Token(#[source] reqwest::header::InvalidHeaderValue),
-    /// The URL has no host to connect to.
-    #[error("consul endpoint {0} names no host")]
-    NoHost(String),
-    /// A CA certificate is not usable.
-    #[error("cannot read the CA certificates (CONSUL_CACERT, CONSUL_CAPATH) as PEM")]
-    Roots(#[source] reqwest::Error),
-    /// CA certificates are configured, but the files contain none. To trust no CA at all is never
-    /// intended.
-    #[error(
-        "the CA certificates (CONSUL_CACERT, CONSUL_CAPATH) contain no PEM block \"CERTIFICATE\""
-    )]
-    NoRoots,
-    /// The client certificate or its key is not usable.
-    #[error(
-        "cannot read the client certificate and its key (CONSUL_CLIENT_CERT, CONSUL_CLIENT_KEY) as PEM"
-    )]
-    Identity(#[source] reqwest::Error),
-    /// The name to verify cannot replace the host in the URL.
-    #[error("'{0}' is no host name that TLS can verify (CONSUL_TLS_SERVER_NAME)")]
-    ServerName(String),
-    /// The HTTP client could not be created, most often because there is no usable certificate.
-    #[error("cannot prepare connections to {endpoint}")]
-    Http {
-        /// The endpoint.
-        endpoint: String,
-        /// The cause.
-        #[source]
-        source: reqwest::Error,
-    },
-}
 
 /// The address of one Consul agent, and the connections to it.
 pub(super) struct Endpoint {
@@ -156,6 +115,7 @@ fn common(host: Option<&NamedHost>) -> reqwest::ClientBuilder {
         // A token must not follow a redirect, and Consul's API does not redirect.
         .redirect(redirect::Policy::none())
         .no_proxy()
+        .http1_only()
         // Connections stay open until one side closes them, so that the hot path does not have to
         // open one.
         .pool_idle_timeout(None)
@@ -168,70 +128,6 @@ fn common(host: Option<&NamedHost>) -> reqwest::ClientBuilder {
         Some(host) => builder.dns_resolver(host.clone()),
         None => builder,
     }
-}
-
-/// Puts the name to verify into the URL, in place of the host. The connection still goes to the
-/// original host.
-fn over_tcp(
-    url: &Url,
-    ip: Option<IpAddr>,
-    builder: reqwest::ClientBuilder,
-    tls: &Tls,
-) -> Result<(Url, reqwest::ClientBuilder), BuildError> {
-    let Some(name) = tls
-        .server_name
-        .as_deref()
-        .filter(|_| url.scheme() == "https")
-    else {
-        return Ok((url.clone(), builder));
-    };
-    let refused = || BuildError::ServerName(name.to_owned());
-    // If the name were an IP address, the client would connect to that address and ignore the
-    // resolver.
-    match Host::parse(name).map_err(|_| refused())? {
-        Host::Domain(_) => {}
-        Host::Ipv4(_) | Host::Ipv6(_) => return Err(refused()),
-    }
-    let mut base = url.clone();
-    base.set_host(Some(name)).map_err(|_| refused())?;
-    let builder = match ip {
-        // Port 0 means the port of the URL.
-        Some(ip) => builder.resolve(name, SocketAddr::new(ip, 0)),
-        None => builder,
-    };
-    Ok((base, builder))
-}
-
-fn with_tls(
-    mut builder: reqwest::ClientBuilder,
-    tls: &Tls,
-) -> Result<reqwest::ClientBuilder, BuildError> {
-    if !tls.roots.is_empty() {
-        let mut roots = Vec::new();
-        for pem in &tls.roots {
-            roots.extend(Certificate::from_pem_bundle(pem).map_err(BuildError::Roots)?);
-        }
-        if roots.is_empty() {
-            return Err(BuildError::NoRoots);
-        }
-        builder = builder.tls_certs_only(roots);
-    }
-    if let Some(identity) = &tls.identity {
-        let key = identity.key.expose_secret().as_bytes();
-        // The vector has its full size from the beginning: if it had to grow, the old copy of the
-        // key would stay in memory without being zeroed.
-        let room = identity.certificate.len() + 1 + key.len();
-        let mut pem = Zeroizing::new(Vec::with_capacity(room));
-        pem.extend_from_slice(&identity.certificate);
-        pem.push(b'\n');
-        pem.extend_from_slice(key);
-        builder = builder.identity(Identity::from_pem(&pem).map_err(BuildError::Identity)?);
-    }
-    Ok(if tls.verify {
-        builder
-    } else {
-        builder.tls_danger_accept_invalid_certs(true)
-    })
 }
 
 /// Returns the URL as messages show it, without the password, which is a secret.

@@ -10,11 +10,11 @@ use tokio::time::Instant;
 use vip_core::election::call::{Failure, FailureKind};
 
 use crate::consul::connect::{self, NotOpened};
-use crate::consul::deadline::Deadline;
 use crate::consul::endpoint::Endpoint;
 use crate::consul::error;
 use crate::consul::request::{Method, Request};
 use crate::consul::transport::Transport;
+use crate::deadline::Deadline;
 use crate::text::shorten;
 
 /// The maximum size of an answer, in bytes. The largest one contains the value of a key: at most

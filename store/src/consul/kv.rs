@@ -13,9 +13,9 @@ use vip_core::election::session::SessionId;
 
 use crate::consul::blocking::WATCH_WAIT;
 use crate::consul::client::Client;
-use crate::consul::deadline::Deadline;
 use crate::consul::exchange::Reply;
 use crate::consul::request::{Operation, Request};
+use crate::deadline::Deadline;
 use crate::entries;
 use crate::folder::ListedKey;
 use crate::text as name;

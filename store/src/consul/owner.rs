@@ -1,86 +1,28 @@
 //! Driver: finds out whether a trigger key belongs to another program.
 
-mod guard;
 mod looks;
 
 use std::time::Duration;
 
 use vip_core::election::call::{Failure, FailureKind};
-use vip_core::election::lock::{LockState, NotALock};
+use vip_core::election::lock::LockState;
 use vip_core::election::session::SessionId;
 use vip_core::sharing::OPERATIONS;
 
-pub use self::guard::Guarded;
 pub use self::looks::SharedLooks;
 use crate::consul::client::Client;
-use crate::consul::deadline::Deadline;
 use crate::consul::kv::Consistency;
 use crate::consul::lock::{delete_command, is_lock};
 use crate::consul::txn::KeyLookup;
+use crate::deadline::Deadline;
 use crate::entries;
+use crate::owner::unmarked_holder;
+pub use crate::owner::{Guarded, Owner, OwnerLooks, patroni_siblings};
 use crate::text::shorten;
 
 /// How the names of the sessions of this program and of the Go tool begin. The second is the default of
 /// Consul's Go client, whose locks have the same flag as ours.
 const OUR_SESSIONS: [&str; 2] = ["vip-elector", "Consul API Lock"];
-
-/// The program that a key seems to belong to.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Owner {
-    /// The key is `leader`, with `initialize` and `config` beside it.
-    Patroni,
-    /// A session that is none of ours holds the key without the lock flag. Contains its name, or its id.
-    Session(String),
-}
-
-impl Owner {
-    /// Returns whose the key seems to be, and what to use instead.
-    pub fn words(&self, key: &str) -> (String, &'static str) {
-        match self {
-            Self::Patroni => (
-                format!(
-                    "'{key}' seems to be Patroni's leader key, because `initialize` and `config` are beside it"
-                ),
-                "let vip-manager follow that key without vip-elector, or give vip-elector a trigger-key of its own and \
-                 --health-url=http://127.0.0.1:8008/primary",
-            ),
-            Self::Session(name) => (
-                format!(
-                    "'{key}' seems to belong to another program that elects by it, as Patroni does: session '{name}' holds \
-                     it without the lock flag"
-                ),
-                "let vip-manager follow that key without vip-elector, or give vip-elector a trigger-key of its own",
-            ),
-        }
-    }
-
-    /// Describes the key for the election and the commands, which leave alone what is not a lock.
-    fn not_a_lock(&self, key: &str) -> NotALock {
-        let (whose, instead) = self.words(key);
-        NotALock {
-            mark: match self {
-                Self::Patroni => "Patroni's".to_owned(),
-                Self::Session(_) => "another program's".to_owned(),
-            },
-            delete: delete_command(key),
-            message: format!("leaving the trigger key alone: {whose}; {instead}"),
-        }
-    }
-
-    fn lock_state(&self, key: &str, seen: &LockState) -> LockState {
-        LockState::NotALock {
-            index: seen.index().unwrap_or_default(),
-            found: self.not_a_lock(key).into(),
-        }
-    }
-}
-
-/// Returns the keys that Patroni would have beside this one, if it has the name of Patroni's leader key. They
-/// stay while Patroni is stopped and the leader key is missing.
-pub fn patroni_siblings(key: &str) -> Option<[String; 2]> {
-    let folder = key.strip_suffix("/leader")?;
-    Some(["initialize", "config"].map(|name| format!("{folder}/{name}")))
-}
 
 impl Client {
     /// Returns the other program that each key belongs to, if any.
@@ -112,7 +54,7 @@ impl Client {
         let owners = self.owners(&seen, timeout).await?;
         for ((key, state), owner) in locks.into_iter().zip(owners) {
             if let Some(owner) = owner {
-                *state = owner.lock_state(key, state);
+                *state = owner.lock_state(key, state, delete_command(key));
             }
         }
         Ok(())
@@ -192,18 +134,6 @@ impl Client {
         };
         Ok(holds.then(|| Owner::Session(shorten(name.as_bytes()))))
     }
-}
-
-/// Returns the session that holds a key without the lock flag.
-fn unmarked_holder(state: &LockState) -> Option<&SessionId> {
-    let is_unmarked = matches!(
-        state,
-        LockState::Held {
-            is_marked: false,
-            ..
-        }
-    );
-    state.holder().filter(|_| is_unmarked)
 }
 
 /// Returns whether the token may not see what was asked for. A token that Consul does not know shows nothing

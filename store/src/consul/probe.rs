@@ -15,11 +15,11 @@ use serde_json::{Value, json};
 use vip_core::election::call::{Failure, FailureKind};
 
 use crate::consul::client::Client;
-use crate::consul::deadline::Deadline;
 use crate::consul::error;
 use crate::consul::request::{Operation, Request};
 use crate::consul::session::{BoundCheck, KeysAtEnd, NewSession};
 use crate::consul::txn::Op;
+use crate::deadline::Deadline;
 use crate::text as name;
 use crate::text::shorten;
 

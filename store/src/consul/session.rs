@@ -9,10 +9,10 @@ use vip_core::election::session::SessionId;
 
 pub use crate::admin::Session;
 use crate::consul::client::Client;
-use crate::consul::deadline::Deadline;
 use crate::consul::error;
 use crate::consul::request::{Operation, Request};
 use crate::consul::tenancy::Tenancy;
+use crate::deadline::Deadline;
 use crate::text as name;
 
 /// The check that shows whether Consul's gossip still reaches the node.

@@ -15,11 +15,11 @@ use vip_core::election::session::SessionId;
 pub use self::changes::{Transaction, Writer};
 pub use self::reads::{GroupKeys, KeyLookup};
 use crate::consul::client::Client;
-use crate::consul::deadline::Deadline;
 use crate::consul::error;
 use crate::consul::kv::{Entry, WireEntry};
 use crate::consul::request::{Operation, Request};
 use crate::consul::tenancy::Tenancy;
+use crate::deadline::Deadline;
 
 /// One operation of a transaction (<https://developer.hashicorp.com/consul/api-docs/txn>).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -19,7 +19,7 @@ fn every_bad_input_has_its_message() {
 
 #[test]
 fn all_problems_are_reported_together() {
-    let text = "dcs-type: etcd\nip: 300.1.1.1\nnetmask: 255.255.255.0\ninterface: eth7\n\
+    let text = "dcs-type: patroni\nip: 300.1.1.1\nnetmask: 255.255.255.0\ninterface: eth7\n\
                 vip-elector:\n  ttl: 5s\n  lock-dealy: 1s\n";
     let host = Host::with_file(text)
         .argument("--manage-vip")
@@ -141,8 +141,8 @@ fn groups() -> Vec<(&'static str, Host)> {
     let key = |key: &str| Host::with_file(format!("dcs-type: consul\ntrigger-key: {key}\n"));
     vec![
         (
-            "dcs_type_etcd",
-            Host::with_file("dcs-type: etcd\ntrigger-key: a\n"),
+            "dcs_type_patroni",
+            Host::with_file("dcs-type: patroni\ntrigger-key: a\n"),
         ),
         ("dcs_type_missing", Host::with_file("trigger-key: a\n")),
         ("trigger_key_missing", Host::with_file("dcs-type: consul\n")),

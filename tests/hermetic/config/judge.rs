@@ -3,6 +3,7 @@
 use proptest::prelude::*;
 use proptest::test_runner::{Config as Runs, TestRng, TestRunner};
 use vip_elector::config::{Config, Hooks, ProbeTarget};
+use vip_store::access::StoreKind;
 use vip_store::consul::Transport;
 
 use super::Host;
@@ -208,7 +209,10 @@ fn file(options: &[(&str, &str)]) -> String {
 
 /// Checks everything that the daemon does with a configuration and that can fail.
 fn usable(config: &Config) -> Result<(), String> {
-    Transport::prepare(&config.access).map_err(|error| error.to_string())?;
+    let is_consul = config.store == StoreKind::Consul;
+    if is_consul {
+        Transport::prepare(&config.access).map_err(|error| error.to_string())?;
+    }
     let Hooks {
         on_leader,
         on_standby,
@@ -230,9 +234,10 @@ fn usable(config: &Config) -> Result<(), String> {
     for group in &config.groups {
         // Go's server redirects to the cleaned path.
         let parts = group.trigger_key.split('/');
-        if parts
-            .into_iter()
-            .any(|part| matches!(part, "" | "." | ".."))
+        if is_consul
+            && parts
+                .into_iter()
+                .any(|part| matches!(part, "" | "." | ".."))
         {
             return Err(format!("consul redirects {}", group.trigger_key));
         }

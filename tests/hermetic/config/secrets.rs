@@ -1,5 +1,6 @@
 //! Tests that a secret is never shown, wherever it was written.
 
+use super::etcd::etcd;
 use super::{FILE, Host, MINIMAL, PEM_CERTIFICATE, PEM_KEY};
 
 const MARK: &str = "s3cr3t-mark";
@@ -9,7 +10,16 @@ fn hosts() -> Vec<Host> {
         "-----BEGIN PRIVATE KEY-----",
         &format!("# {MARK}\n-----BEGIN PRIVATE KEY-----"),
     );
+    let user = || etcd("vip-elector: {etcd-user: vip}\n");
     vec![
+        user().argument(format!("--etcd-password={MARK}")),
+        user().argument(format!("--etcd-user=vip:{MARK}")),
+        user().variable("ETCDCTL_PASSWORD", MARK),
+        user().variable("ETCDCTL_USER", &format!("vip:{MARK}")),
+        user().argument("--etcd-password-file=/p").file("/p", MARK),
+        etcd(&format!("vip-elector: {{etcd-user: \"vip:{MARK}\"}}\n")),
+        etcd(&format!("etcd-password: {MARK}\n")),
+        etcd("").variable("VIP_ETCD_PASSWORD", MARK),
         Host::minimal("").argument(format!("--token={MARK}")),
         Host::minimal("")
             .argument("--token-file=/t")
@@ -36,6 +46,18 @@ fn hosts() -> Vec<Host> {
             .variable("CONSUL_CLIENT_CERT", "/cert")
             .variable("CONSUL_CLIENT_KEY", "/key"),
         // These are refused.
+        etcd("").argument(format!("--etcd-password={MARK}")),
+        etcd("").argument(format!("--etcd-user=:{MARK}")),
+        etcd("").argument(format!("--token={MARK}")),
+        etcd("").argument(format!("--addr=http://user:{MARK}@consul")),
+        etcd("").argument(format!("--etcd-endpoints=user:{MARK}@etcd")),
+        etcd("").argument(format!("--etcd-endpoints=etcd/?password={MARK}")),
+        user().variable("ETCDCTL_PASSWORD", &format!("{MARK}\n")),
+        user()
+            .argument("--etcd-password-file=/p")
+            .file("/p", format!("{MARK}\n{MARK}\n")),
+        Host::minimal("").argument(format!("--etcd-user=vip:{MARK}")),
+        Host::minimal(&format!("vip-elector: {{etcd-password: {MARK}}}\n")),
         Host::minimal("").variable("CONSUL_HTTP_TOKEN", &format!("{MARK}\n")),
         Host::minimal("")
             .argument("--token-file=/t")
@@ -94,9 +116,11 @@ fn nothing_shows_it() {
 
 #[test]
 fn the_command_line_does_not_show_it_either() {
-    let arguments = ["vip-elector", "--token", MARK].map(Into::into);
-    let cli = vip_elector::cli::parse(arguments).expect("a token is a token");
-    assert!(!format!("{cli:?}").contains(MARK));
+    for flag in ["--token", "--etcd-user", "--etcd-password"] {
+        let arguments = ["vip-elector", flag, MARK].map(Into::into);
+        let cli = vip_elector::cli::parse(arguments).expect("any text is a secret");
+        assert!(!format!("{cli:?}").contains(MARK));
+    }
     for arguments in [
         vec!["vip-elector".to_owned(), format!("--tokne={MARK}")],
         vec![

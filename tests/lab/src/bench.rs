@@ -27,6 +27,7 @@ use fault::Fault;
 use record::{Report, StackReport};
 use series::Plan;
 use stack::{Programs, Stack};
+use vip_lab::cluster::Store;
 use vip_lab::{chain, parts, sandbox};
 
 use crate::compile::{self, Profile};
@@ -45,6 +46,9 @@ pub(super) struct Arguments {
     /// What to measure [default: ours,ours-tuned; with --peers everything]
     #[arg(long, value_name = "NAMES", value_enum, value_delimiter = ',')]
     stacks: Vec<Stack>,
+    /// The store to run on; to measure both in one run, name the stacks ours and ours-etcd instead
+    #[arg(long, value_enum, default_value_t, conflicts_with = "groups")]
+    store: Store,
     /// Which faults to inject [default: all]
     #[arg(long, value_name = "NAMES", value_enum, value_delimiter = ',')]
     faults: Vec<Fault>,
@@ -52,7 +56,7 @@ pub(super) struct Arguments {
     #[arg(long)]
     peers: bool,
     /// Also measure what each one uses while nothing happens: memory, processor time and requests
-    /// to Consul; vip-elector uses TLS for this
+    /// to Consul; vip-elector uses TLS for this, but not on etcd
     #[arg(long)]
     weight: bool,
     /// How many seconds to measure that, or what each number of --groups uses
@@ -109,7 +113,7 @@ pub(super) struct Arguments {
 
 /// The text below the list of options.
 pub(super) const HELP: &str = "\
-Three virtual hosts, each with a Consul server, and a client that asks the virtual IP every \
+Three virtual hosts, each with a Consul server or an etcd member, and a client that asks the virtual IP every \
 millisecond who it is. All faults of a stack are done in one cluster, to the host that has the address.
 
 Takeover: from the fault to the first answer of another host. Outage: the longest time without an \
@@ -119,8 +123,10 @@ wake-up take in the same cluster, by the quicker of two ways to watch a key.
 
 To try it (2 minutes):
   cargo lab bench --runs 2 --faults stop,crash --stacks ours
+Both stores and keepalived, when a host dies together with the raft leader (20 minutes):
+  cargo lab bench --stacks ours,ours-etcd,keepalived --faults crash-raft-leader --slow-runs 20
 Beside another version (5 minutes):
-  cargo lab bench --with /usr/bin/vip-elector --stacks ours --faults stop,crash,silent-consul --slow-runs 3
+  cargo lab bench --with /usr/bin/vip-elector --stacks ours --faults stop,crash,silent-store --slow-runs 3
 How fast a thousand connections follow a planned move (5 minutes):
   cargo lab bench --clients 1000 --faults stop,switchover --stacks ours
 Memory, processor time and requests:
@@ -132,7 +138,7 @@ Sizes of your own:
 Everything (hours), on a machine that does nothing else:
   cargo lab bench --peers --weight --pauses
 
-keepalived takes part if it is installed (apt-get install keepalived); vip-manager 1.0.1 is fetched \
+keepalived takes part if it is installed (apt-get install keepalived); vip-manager is fetched \
 into the lab's cache where it is not there yet.";
 
 /// Runs the benchmark. Returns whether everything of vip-elector was measured, and two of its hosts
@@ -140,9 +146,13 @@ into the lab's cache where it is not there yet.";
 pub(super) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     let screen = Screen::new();
     // What needs the real machine comes before the sandbox.
-    let consul = parts::consul()?;
+    let mut stores = vec![arguments.store.program()?];
+    if arguments.groups.is_none() && stacks(arguments).contains(&Stack::OursEtcd) {
+        stores.push(Store::Etcd.program()?);
+        stores.dedup();
+    }
     let programs = programs(arguments)?;
-    let machine = machine::look(&consul, &programs);
+    let machine = machine::look(&stores, &programs);
     let out = out(arguments)?;
     sandbox::enter()?;
     if let Some(groups) = &arguments.groups {
@@ -169,8 +179,9 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     };
     let mut good = true;
     for stack in stacks(arguments) {
-        screen.title(&stack.name());
-        let mut seen = StackReport::new(stack.name());
+        let title = stack.title(arguments.store);
+        screen.title(&title);
+        let mut seen = StackReport::new(title);
         if let Err(error) = measure(arguments, stack, &programs, &plan, screen, &mut seen) {
             screen.bad(&format!("{error:#}"));
             seen.missing.push(first_line(&error));
@@ -230,6 +241,10 @@ fn stacks(arguments: &Arguments) -> Vec<Stack> {
         ([], false) => Stack::OURS.to_vec(),
         (named, _) => named.to_vec(),
     };
+    if arguments.store == Store::Etcd && stacks.contains(&Stack::Ours) {
+        // These two are the same then.
+        stacks.retain(|stack| *stack != Stack::OursEtcd);
+    }
     if !arguments.stacks.contains(&Stack::Other) {
         stacks.retain(|stack| *stack != Stack::Other);
         stacks.extend(arguments.with.is_some().then_some(Stack::Other));
@@ -266,6 +281,7 @@ fn programs(arguments: &Arguments) -> anyhow::Result<Programs> {
             .with_context(|| format!("cannot find the other version, {}", path.display()))
     });
     Ok(Programs {
+        store: arguments.store,
         daemon,
         other: other.transpose()?,
         help: String::from_utf8_lossy(&help.stdout).into_owned(),
@@ -276,7 +292,11 @@ fn programs(arguments: &Arguments) -> anyhow::Result<Programs> {
         },
         curl: curl(),
         vip_manager: if wanted(Stack::VipManager) {
-            parts::vip_manager().map_err(|error| chain(&error))
+            let found = match arguments.store {
+                Store::Consul => parts::vip_manager(),
+                Store::Etcd => parts::vip_manager2(),
+            };
+            found.map_err(|error| chain(&error))
         } else {
             unwanted()
         },

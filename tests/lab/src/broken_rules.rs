@@ -5,16 +5,16 @@ use std::io::{self, Write};
 use std::ops::Range;
 
 use vip_core::election::rules::Rule;
-use vip_sim::many;
 use vip_sim::sweep::sweep;
-use vip_sim::world::{CountedViolations, RunOptions};
+use vip_sim::world::{CountedViolations, RunOptions, why_never_noticed};
+use vip_sim::{StoreKind, many};
 
 /// The seeds that are searched for each rule.
 const SEEDS: Range<u64> = 0..20_000;
 
 /// Prints the table, for one group in a process or for several. Returns whether every broken rule was
 /// noticed.
-pub(crate) fn print(several: bool) -> io::Result<bool> {
+pub(crate) fn print(store: StoreKind, several: bool) -> io::Result<bool> {
     let mut out = io::stdout().lock();
     let mut all = true;
     match several {
@@ -35,10 +35,12 @@ pub(crate) fn print(several: bool) -> io::Result<bool> {
         &Rule::ALL[..]
     };
     for rule in rules {
-        let line = if several {
-            of_several(*rule)
+        let line = if let Some(why) = why_never_noticed(store, *rule) {
+            Some(format!("{:>9} {why}", "-"))
+        } else if several {
+            of_several(store, *rule)
         } else {
-            of_one(*rule)
+            of_one(store, *rule)
         };
         all &= line.is_some();
         writeln!(
@@ -52,8 +54,11 @@ pub(crate) fn print(several: bool) -> io::Result<bool> {
     Ok(all)
 }
 
-fn of_several(rule: Rule) -> Option<String> {
-    let options = many::RunOptions { broken: Some(rule) };
+fn of_several(store: StoreKind, rule: Rule) -> Option<String> {
+    let options = many::RunOptions {
+        store,
+        broken: Some(rule),
+    };
     let failed = sweep(SEEDS, options, 1).failures.into_iter().next()?;
     Some(format!(
         "{:>9} {}",
@@ -62,9 +67,10 @@ fn of_several(rule: Rule) -> Option<String> {
     ))
 }
 
-fn of_one(rule: Rule) -> Option<String> {
+fn of_one(store: StoreKind, rule: Rule) -> Option<String> {
     let first = |counted_violations| {
         let options = RunOptions {
+            store,
             broken: Some(rule),
             counted_violations,
             ..RunOptions::default()

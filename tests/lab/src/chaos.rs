@@ -7,6 +7,7 @@ mod kind;
 mod record;
 mod round;
 mod script;
+mod stores;
 mod tally;
 
 pub use deck::{Deck, Fault, Target};

@@ -1,10 +1,11 @@
-//! Applier: several hosts on a switch, each with a Consul server, a health endpoint and the daemon;
-//! a client; and the observers.
+//! Applier: several hosts on a switch, each with a server of the store, a health endpoint and the
+//! daemon; a client; and the observers.
 
 mod agent;
 mod cable;
 mod census;
 mod clients;
+mod etcd;
 mod faults;
 mod group;
 mod health;
@@ -13,10 +14,12 @@ mod layout;
 mod order;
 pub mod pki;
 mod place;
+mod program;
 mod promise;
 mod proxy;
 mod pulse;
 mod setup;
+mod store;
 pub(crate) mod tasks;
 mod trial;
 mod unit;
@@ -34,9 +37,11 @@ pub use group::Group;
 pub use health::LOCAL_URL;
 pub use host::Host;
 pub use order::COMMAND_LOG;
+pub use program::Program;
 pub use proxy::{Proxy, Trouble};
 pub(crate) use setup::AGENT_PORT;
-pub use setup::{CHECK_ID, Program, Setup, VIP};
+pub use setup::{CHECK_ID, Setup, VIP};
+pub use store::{Store, StoreClient};
 pub(crate) use trial::AGAIN;
 pub use unit::Unit;
 
@@ -76,12 +81,12 @@ pub enum Error {
         #[source]
         cause: io::Error,
     },
-    /// Consul did not form a cluster.
-    #[error("consul forms no cluster: {cause}\n{logs}")]
+    /// The store did not form a cluster.
+    #[error("the store forms no cluster: {cause}\n{logs}")]
     NoCluster {
         /// The condition that was not met.
         cause: Timeout,
-        /// The last lines of every agent's log.
+        /// The last lines of its log on every host.
         logs: String,
     },
     /// An operation on a file, a process or a signal failed.
@@ -94,20 +99,20 @@ pub enum Error {
         #[source]
         cause: io::Error,
     },
-    /// A Consul agent could not be reached.
-    #[error("cannot ask {host}'s consul for {path}")]
-    Consul {
-        /// The agent's host.
+    /// A Consul agent or an etcd member could not be reached.
+    #[error("cannot ask {host}'s store for {path}")]
+    Store {
+        /// The host that was asked.
         host: String,
         /// The request.
         path: String,
         #[source]
         cause: Box<ureq::Error>,
     },
-    /// Consul refused a request, or gave an unexpected answer.
-    #[error("{host}'s consul answered {path} with {answer}")]
+    /// The store refused a request, or gave an unexpected answer.
+    #[error("{host}'s store answered {path} with {answer}")]
     Answer {
-        /// The agent's host.
+        /// The host that was asked.
         host: String,
         /// The request.
         path: String,
@@ -135,7 +140,7 @@ pub enum Error {
 pub struct Cluster {
     // Fields are dropped in this order: programs, observers, network.
     orders: Vec<OperatorCommand>,
-    pulses: Vec<pulse::ConsulMonitor>,
+    pulses: Vec<pulse::StoreMonitor>,
     hosts: Vec<Host>,
     addresses: Addresses,
     probes: Vec<GroupClient>,
@@ -146,6 +151,7 @@ pub struct Cluster {
     selected_probe: usize,
     elects: bool,
     locks: bool,
+    store: Store,
     servers: usize,
     client: Namespace,
     _switches: layout::Switches,
@@ -211,6 +217,11 @@ impl Cluster {
         self.elects
     }
 
+    /// Returns the store that the cluster runs on.
+    pub fn store(&self) -> Store {
+        self.store
+    }
+
     /// Returns the client's namespace.
     pub fn client(&self) -> &Namespace {
         &self.client
@@ -236,15 +247,15 @@ impl Cluster {
             .map(move |asked| (address(asked), &asked.probe))
     }
 
-    /// Waits until Consul is whole: every server is a healthy voter under one leader, every host is
-    /// alive, and no check is critical. A fault that is injected earlier would be a second fault at
-    /// the same time.
-    pub fn wait_for_consul(&self, limit: Duration) -> Result<(), Timeout> {
+    /// Waits until the store is whole: every server is a healthy voter under one leader, and in
+    /// Consul every host is alive, and no check is critical. A fault that is injected earlier would
+    /// be a second fault at the same time.
+    pub fn wait_for_store(&self, limit: Duration) -> Result<(), Timeout> {
         let names: Vec<&str> = self.hosts.iter().map(Host::name).collect();
-        until("consul to be whole", limit, || {
+        until(&format!("{} to be whole", self.store.name()), limit, || {
             self.hosts
                 .iter()
-                .try_for_each(|host| host.agent().is_whole(&names, self.servers))
+                .try_for_each(|host| host.store_client().is_whole(&names, self.servers))
         })
     }
 

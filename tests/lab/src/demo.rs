@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use view::View;
-use vip_lab::cluster::{Cluster, Fault, LOCAL_URL, Program, SETTLE_LIMIT, Setup};
+use vip_lab::cluster::{Cluster, Fault, LOCAL_URL, Program, SETTLE_LIMIT, Setup, Store};
 use vip_lab::drill::{self, Outcome, Step};
 use vip_lab::sandbox::Sandbox;
 
@@ -29,21 +29,36 @@ pub(super) enum After {
 }
 
 /// Runs the demonstration with `daemon`. Returns whether the outcome of every fault was good.
-pub(super) fn run(sandbox: Sandbox, daemon: &Path, after: After) -> anyhow::Result<bool> {
+pub(super) fn run(
+    sandbox: Sandbox,
+    daemon: &Path,
+    store: Store,
+    after: After,
+) -> anyhow::Result<bool> {
     let screen = Screen::new();
-    screen.note("three hosts on a switch, with a Consul server and the daemon on each");
-    screen.note("waiting for Consul to elect its leader (up to 60 s)");
+    let server = store.server();
+    screen.note(&format!(
+        "three hosts on a switch, with {server} and the daemon on each"
+    ));
+    screen.note(&format!(
+        "waiting for {store} to elect its leader (up to 60 s)"
+    ));
     let daemon = Program::manager(daemon).args([
         format!("--health-url={LOCAL_URL}"),
         "--health-interval=100ms".to_owned(),
     ]);
-    let setup = Setup::new().daemon(daemon);
+    let setup = Setup::new().store(store).daemon(daemon);
     let mut cluster = setup.start().context("the cluster did not start")?;
     let view = View::start(&cluster, screen)?;
     let outcomes = drills(&mut cluster, screen, &view)?;
     // The view would print into the table.
     drop(view);
     screen.table(&table::render(&outcomes));
+    for fault in Fault::ALL {
+        if let Some(reason) = fault.left_out_on(store) {
+            screen.plain(&format!("{fault}: not done: {reason}"));
+        }
+    }
     let good = outcomes.iter().all(Outcome::is_good);
     screen.verdict(
         good,
@@ -68,9 +83,11 @@ fn drills(cluster: &mut Cluster, screen: Screen, view: &View) -> anyhow::Result<
     let mut outcomes = Vec::new();
     // When the lock was last lost without a handover.
     let mut last_loss = None;
-    for (number, fault) in Fault::ALL.into_iter().enumerate() {
+    let mut faults = Fault::ALL.to_vec();
+    faults.retain(|fault| fault.left_out_on(cluster.store()).is_none());
+    for (number, fault) in faults.iter().copied().enumerate() {
         view.catch_up();
-        screen.title(&format!("{} of {}: {fault}", number + 1, Fault::ALL.len()));
+        screen.title(&format!("{} of {}: {fault}", number + 1, faults.len()));
         if fault.is_silent() {
             keep_apart(screen, last_loss);
         }

@@ -1,4 +1,4 @@
-//! Virtual hosts, a real Consul, faults, and observers that do not trust the program under test.
+//! Virtual hosts, a real Consul or etcd, faults, and observers that do not trust the program under test.
 //!
 //! Everything happens inside a [`sandbox`] of namespaces: the machine sees nothing of it, its
 //! network is not needed, and nothing outlives the process. The lab does not use the product's

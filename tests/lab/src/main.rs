@@ -21,10 +21,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use vip_lab::sandbox::Sandbox;
-use vip_lab::{parts, sandbox};
+use vip_lab::cluster::Store;
+use vip_lab::sandbox::{self, Sandbox};
 
-/// Runs virtual hosts with a real Consul and the real daemon. Works as root and, if the kernel
+/// Runs virtual hosts with a real Consul or etcd and the real daemon. Works as root and, if the kernel
 /// allows user namespaces, without root; leaves nothing behind.
 #[derive(Parser)]
 #[command(name = "cargo lab", bin_name = "cargo lab")]
@@ -41,6 +41,9 @@ enum Command {
         /// Keep the cluster running afterwards, until Ctrl-C
         #[arg(long)]
         keep: bool,
+        /// The store to run on
+        #[arg(long, value_enum, default_value_t)]
+        store: Store,
         /// Run this program instead of building the daemon
         #[arg(long, value_name = "PATH")]
         daemon: Option<PathBuf>,
@@ -60,7 +63,7 @@ enum Command {
     /// each other and be upgraded; fail if two hosts ever answered for the address at the same time,
     /// if no host had it at the end, or if an upgrade moved it (about three minutes)
     Mixed(mixed::Arguments),
-    /// Let Consul fall silent, restart and forget the leader, and print for how long clients got no
+    /// Let the store fall silent, restart and forget the leader, and print for how long clients got no
     /// answer; fail if the address ever left a leader that is well (about four minutes)
     Silence(silence::Arguments),
     /// Run elections as fast as possible, and fail if anything grows with their number: memory,
@@ -76,7 +79,11 @@ enum Command {
 
 fn main() -> ExitCode {
     let done = match Arguments::parse().command {
-        Command::Demo { keep, daemon } => demo(keep, daemon),
+        Command::Demo {
+            keep,
+            store,
+            daemon,
+        } => demo(keep, store, daemon),
         Command::Bench(arguments) => bench::run(&arguments),
         Command::Simulate(arguments) => simulate::run(&arguments),
         Command::Chaos(arguments) => chaos(&arguments),
@@ -97,11 +104,12 @@ fn main() -> ExitCode {
     }
 }
 
-fn demo(keep: bool, daemon: Option<PathBuf>) -> anyhow::Result<bool> {
-    let (sandbox, daemon) = prepare(daemon)?;
+fn demo(keep: bool, store: Store, daemon: Option<PathBuf>) -> anyhow::Result<bool> {
+    let (sandbox, daemon) = prepare(daemon, store)?;
     demo::run(
         sandbox,
         &daemon,
+        store,
         if keep {
             demo::After::Keep
         } else {
@@ -112,43 +120,43 @@ fn demo(keep: bool, daemon: Option<PathBuf>) -> anyhow::Result<bool> {
 
 fn chaos(arguments: &rounds::Arguments) -> anyhow::Result<bool> {
     let results = arguments.open_results()?;
-    let (_, daemon) = prepare(arguments.daemon())?;
+    let (_, daemon) = prepare(arguments.daemon(), arguments.store)?;
     rounds::run(&daemon, arguments, results)
 }
 
 fn mixed(arguments: &mixed::Arguments) -> anyhow::Result<bool> {
     let other = arguments.other()?;
-    let (_, daemon) = prepare(arguments.daemon())?;
+    let (_, daemon) = prepare(arguments.daemon(), Store::Consul)?;
     mixed::run(daemon, other)
 }
 
 fn silence(arguments: &silence::Arguments) -> anyhow::Result<bool> {
-    let (_, daemon) = prepare(arguments.daemon())?;
+    let (_, daemon) = prepare(arguments.daemon(), arguments.store)?;
     silence::run(arguments, &daemon)
 }
 
 fn soak(arguments: &soak::Arguments) -> anyhow::Result<bool> {
-    let (_, daemon) = prepare(arguments.daemon.clone())?;
+    let (_, daemon) = prepare(arguments.daemon.clone(), Store::Consul)?;
     soak::run(arguments, daemon)
 }
 
 fn fleet(arguments: &fleet::Arguments) -> anyhow::Result<bool> {
-    let (_, daemon) = prepare(Some(arguments.daemon()?))?;
+    let (_, daemon) = prepare(Some(arguments.daemon()?), Store::Consul)?;
     fleet::run(arguments, daemon)
 }
 
 fn pictures(arguments: &pictures::Arguments) -> anyhow::Result<()> {
     let daemon = daemon(arguments.daemon())?;
     arguments.draw_demo(&daemon)?;
-    let (_, daemon) = prepare(Some(daemon))?;
+    let (_, daemon) = prepare(Some(daemon), Store::Consul)?;
     arguments.draw_status(&daemon)
 }
 
 /// Builds or finds the programs, and then enters the sandbox. In this order, because the programs
 /// need the real machine: its compiler and its network.
-fn prepare(daemon: Option<PathBuf>) -> anyhow::Result<(Sandbox, PathBuf)> {
+fn prepare(daemon: Option<PathBuf>, store: Store) -> anyhow::Result<(Sandbox, PathBuf)> {
     let daemon = self::daemon(daemon)?;
-    parts::consul()?;
+    store.program()?;
     Ok((sandbox::enter()?, daemon))
 }
 

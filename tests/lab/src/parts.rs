@@ -15,11 +15,26 @@ use std::process::Command;
 
 use sha2::{Digest, Sha256};
 
+/// The environment variable that chooses the version of [`Part::Etcd`]. It is not `ETCD_VERSION`,
+/// which etcd would take for its own flag `--version`.
+const ETCD_CHOICE: &str = "VIP_LAB_ETCD";
+
 /// A program that the lab needs.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Part {
     /// Consul: HashiCorp's release, or Debian's package.
     Consul,
+    /// The etcd that tests run: the version in `VIP_LAB_ETCD` (`3.4` or `3.5`), or else the
+    /// machine's own, or else [`Self::Etcd35`].
+    Etcd,
+    /// etcd 3.4.23: Debian 12's package.
+    Etcd34,
+    /// etcd 3.5.16: Debian 13's package.
+    Etcd35,
+    /// etcdctl, which works with both: Debian 13's package.
+    Etcdctl,
+    /// vip-manager 3.0.0, which speaks etcd's v3 API: Debian 13's package `vip-manager2`.
+    VipManager2,
     /// vip-manager with its Consul support, which only older builds have: Debian's package.
     VipManager,
     /// keepalived, for comparison: only if the machine has it.
@@ -47,6 +62,9 @@ pub enum Error {
         /// The variable's value.
         path: String,
     },
+    /// The environment variable names no version of etcd that the lab fetches.
+    #[error("{ETCD_CHOICE} is {0:?}, and must be 3.4 or 3.5; correct or unset it")]
+    NoSuchEtcd(String),
     /// The cache cannot be used.
     #[error("cannot use the cache for fetched programs, {path}")]
     Cache {
@@ -85,6 +103,21 @@ pub fn consul() -> Result<PathBuf, Error> {
     Part::Consul.path()
 }
 
+/// Finds or fetches etcd: see [`Part::Etcd`].
+pub fn etcd() -> Result<PathBuf, Error> {
+    Part::Etcd.path()
+}
+
+/// Finds or fetches etcdctl.
+pub fn etcdctl() -> Result<PathBuf, Error> {
+    Part::Etcdctl.path()
+}
+
+/// Finds or fetches a vip-manager that speaks etcd's v3 API.
+pub fn vip_manager2() -> Result<PathBuf, Error> {
+    Part::VipManager2.path()
+}
+
 /// Finds or fetches a vip-manager that supports Consul.
 pub fn vip_manager() -> Result<PathBuf, Error> {
     Part::VipManager.path()
@@ -119,7 +152,7 @@ impl Part {
     /// Returns whether only a few tests of a suite need this part. If it is missing, the other
     /// tests still run.
     pub(crate) const fn is_of_few(self) -> bool {
-        matches!(self, Self::Promtool | Self::Postgres)
+        matches!(self, Self::Promtool | Self::Postgres | Self::VipManager2)
     }
 
     /// Returns the path of the program, and fetches it if necessary.
@@ -134,6 +167,15 @@ impl Part {
                     variable: self.variable(),
                     path,
                 })
+            };
+        }
+        if self == Self::Etcd
+            && let Ok(version) = std::env::var(ETCD_CHOICE)
+        {
+            return match version.as_str() {
+                "3.4" => Self::Etcd34.path(),
+                "3.5" => Self::Etcd35.path(),
+                _ => Err(Error::NoSuchEtcd(version)),
             };
         }
         if let Some(path) = self.on_path() {
@@ -182,7 +224,9 @@ impl Part {
     fn program(self) -> &'static str {
         match self {
             Self::Consul => "consul",
-            Self::VipManager => "vip-manager",
+            Self::Etcd | Self::Etcd34 | Self::Etcd35 => "etcd",
+            Self::Etcdctl => "etcdctl",
+            Self::VipManager | Self::VipManager2 => "vip-manager",
             Self::Keepalived => "keepalived",
             Self::Promtool => "promtool",
             Self::Postgres => "postgres",
@@ -195,7 +239,15 @@ impl Part {
     /// Returns how to install a program that the lab does not fetch.
     fn how_to_install(self) -> Option<&'static str> {
         match self {
-            Self::Consul | Self::VipManager | Self::Promtool | Self::Postgres => None,
+            Self::Consul
+            | Self::Etcd
+            | Self::Etcd34
+            | Self::Etcd35
+            | Self::Etcdctl
+            | Self::VipManager
+            | Self::VipManager2
+            | Self::Promtool
+            | Self::Postgres => None,
             Self::Keepalived => Some("apt-get install keepalived"),
             Self::Haproxy => Some("apt-get install haproxy"),
             Self::Chromium => Some("apt-get install chromium"),
@@ -206,7 +258,12 @@ impl Part {
     fn variable(self) -> &'static str {
         match self {
             Self::Consul => "CONSUL_BIN",
+            Self::Etcd => "ETCD_BIN",
+            Self::Etcd34 => "ETCD34_BIN",
+            Self::Etcd35 => "ETCD35_BIN",
+            Self::Etcdctl => "ETCDCTL_BIN",
             Self::VipManager => "VIP_MANAGER_BIN",
+            Self::VipManager2 => "VIP_MANAGER2_BIN",
             Self::Keepalived => "KEEPALIVED_BIN",
             Self::Promtool => "PROMTOOL_BIN",
             Self::Postgres => "POSTGRES_BIN",
@@ -219,11 +276,13 @@ impl Part {
     /// Returns the program's path if it is on `PATH`.
     ///
     /// A vip-manager on `PATH` does not count, because most builds have no Consul support. Nor does
-    /// a PostgreSQL, whose other programs may be in another directory. Programs for root may be in
-    /// a directory that only root's `PATH` has.
+    /// a PostgreSQL, whose other programs may be in another directory, or an etcd where a certain
+    /// version is wanted. Programs for root may be in a directory that only root's `PATH` has.
     fn on_path(self) -> Option<PathBuf> {
         match self {
             Self::Consul
+            | Self::Etcd
+            | Self::Etcdctl
             | Self::Keepalived
             | Self::Promtool
             | Self::Haproxy
@@ -232,7 +291,9 @@ impl Part {
                 .chain([PathBuf::from("/usr/sbin")])
                 .map(|directory| directory.join(self.program()))
                 .find(|path| is_executable(path)),
-            Self::VipManager | Self::Postgres => None,
+            Self::Etcd34 | Self::Etcd35 | Self::VipManager | Self::VipManager2 | Self::Postgres => {
+                None
+            }
         }
     }
 
@@ -245,6 +306,10 @@ impl Part {
                 ]
             }
             Self::VipManager => vec![Source::Debian(debian::VIP_MANAGER)],
+            Self::Etcd34 => vec![Source::Debian(debian::ETCD_3_4)],
+            Self::Etcd | Self::Etcd35 => vec![Source::Debian(debian::ETCD_3_5)],
+            Self::Etcdctl => vec![Source::Debian(debian::ETCDCTL)],
+            Self::VipManager2 => vec![Source::Debian(debian::VIP_MANAGER_2)],
             Self::Promtool => vec![Source::Debian(debian::PROMTOOL)],
             Self::Postgres => vec![Source::Debian(debian::POSTGRES)],
             Self::Keepalived | Self::Haproxy | Self::Chromium | Self::Nspawn => Vec::new(),

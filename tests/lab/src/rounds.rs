@@ -7,11 +7,11 @@ mod table;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use sha2::{Digest, Sha256};
 use vip_lab::chaos::{self, Deck, Kind, Outcome, Record, Series, tally};
 use vip_lab::clock::Clock;
-use vip_lab::cluster::{Cluster, LOCAL_URL, Program, SETTLE_LIMIT, Setup};
+use vip_lab::cluster::{Cluster, LOCAL_URL, Program, SETTLE_LIMIT, Setup, Store};
 use vip_lab::drill::CLIENTS;
 use vip_lab::process::Disk;
 use vip_lab::random::Random;
@@ -48,11 +48,14 @@ pub(super) struct Arguments {
     /// one of the ten whose addresses clients use
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=4000))]
     groups: u16,
-    /// Use the same network for Consul and clients, instead of one for each
+    /// The store to run on; the table lists the kinds of faults that it does not have
+    #[arg(long, value_enum, default_value_t)]
+    pub(super) store: Store,
+    /// Use the same network for the store and clients, instead of one for each
     #[arg(long)]
     one_network: bool,
     /// Append each round to this file, continue where it ends, and print the table of all its
-    /// rounds with this build of the daemon. With --minutes=0 nothing else is done
+    /// rounds with this build of the daemon on this store. With --minutes=0 nothing else is done
     #[arg(long, value_name = "FILE")]
     results: Option<PathBuf>,
     /// Run this program instead of building the daemon
@@ -74,6 +77,11 @@ impl Arguments {
 
     /// Returns the parameters of the series, and the number of the first round.
     fn begin(&self, daemon: &Path, results: &Results) -> anyhow::Result<(Series, usize)> {
+        for kind in &self.only {
+            if let Some(reason) = kind.left_out_on(self.store) {
+                bail!("{kind:?} cannot be injected on {}: {reason}", self.store);
+            }
+        }
         let clock = SystemTime::now().duration_since(UNIX_EPOCH);
         let mut series = Series {
             build: build(daemon)?,
@@ -82,6 +90,7 @@ impl Arguments {
                 .unwrap_or(clock.map_or(0, |since| since.as_secs())),
             groups: self.groups,
             networks: if self.one_network { 1 } else { 2 },
+            store: self.store,
             only: self.only.clone(),
         };
         let so_far = results.so_far(&series, self.seed.is_some());
@@ -119,8 +128,17 @@ pub(super) fn run(
     let (series, first) = arguments.begin(daemon, &results)?;
     let time = Duration::from_secs(60 * arguments.minutes);
     let well = time.is_zero() || run_series(daemon, screen, &series, first, time, &mut results)?;
-    let records = results.of(&series.build);
-    screen.table(&table::render(&tally(&records)));
+    let (records, elsewhere): (Vec<Record>, Vec<Record>) = results
+        .of(&series.build)
+        .into_iter()
+        .partition(|record| record.series.store == series.store);
+    let mut rows = tally(&records);
+    for row in &mut rows {
+        if let Some(reason) = row.kind.left_out_on(series.store) {
+            row.impossible = Some(reason.to_owned());
+        }
+    }
+    screen.table(&table::render(&rows));
     screen.plain("");
     for line in table::NOTES {
         screen.plain(line);
@@ -131,14 +149,21 @@ pub(super) fn run(
     screen.verdict(
         good,
         &format!(
-            "build {}: {} rounds, {failed} failed; overlap {}, unavailable {}; daemons that died by themselves: {}",
+            "build {} on {}: {} rounds, {failed} failed; overlap {}, unavailable {}; daemons that died by themselves: {}",
             series.build,
+series.store,
             records.len(),
             sum(Record::overlap),
             sum(Record::unavailable),
             records.iter().map(|record| record.deaths).sum::<usize>()
         ),
     );
+    if !elsewhere.is_empty() {
+        let rounds = elsewhere.len();
+        screen.plain(&format!(
+            "not in the table: {rounds} rounds on another store"
+        ));
+    }
     for (build, rounds, failed) in results.others(&series.build) {
         screen.plain(&format!(
             "not in the table: build {build}, {rounds} rounds, {failed} failed"
@@ -160,12 +185,14 @@ fn run_series(
         seed,
         groups,
         networks,
+        store,
         only,
         ..
     } = series;
     screen.note(&format!(
-        "seed {seed}, from round {first}: three hosts with a Consul server and the daemon on each, which carries \
+        "seed {seed}, from round {first}: three hosts with {} and the daemon on each, which carries \
          {groups} {}",
+        store.server(),
         if *groups == 1 { "group" } else { "groups" }
     ));
     let mut cluster = setup(daemon, series, screen)?
@@ -198,7 +225,8 @@ fn run_series(
         ));
         let only = only.iter().map(|kind| format!(" --only={kind:?}"));
         screen.plain(&format!(
-            "again: cargo lab chaos --seed={seed} --round={round} --groups={groups}{}{}",
+            "again: cargo lab chaos --store={} --seed={seed} --round={round} --groups={groups}{}{}",
+            store.name(),
             if *networks == 1 { " --one-network" } else { "" },
             only.collect::<String>()
         ));
@@ -228,9 +256,12 @@ fn setup(daemon: &Path, series: &Series, screen: Screen) -> anyhow::Result<Setup
         Ok(_) => program = program.logging_to_disk(),
         Err(error) => screen.bad(&format!("no disk can stand still: {error}")),
     }
-    let mut setup = Setup::new().daemon(program).supervised(RESTART);
+    let mut setup = Setup::new()
+        .store(series.store)
+        .daemon(program)
+        .supervised(RESTART);
     if series.networks == 2 {
-        setup = setup.consul_apart();
+        setup = setup.store_apart();
     }
     Ok(if series.groups == 1 {
         setup
@@ -251,7 +282,7 @@ fn rounds(
     let mut leader = cluster.settle(SETTLE_LIMIT)?;
     screen.good(&format!("{leader} leads"));
     let (mut deck, mut groups) = (
-        Deck::new(series.seed).only(&series.only),
+        Deck::new(series.seed).only(&series.only).on(series.store),
         Random::new(!series.seed),
     );
     for round in 1.. {
@@ -317,10 +348,10 @@ fn report(screen: Screen, outcome: &Outcome) {
         let limit = milliseconds(outcome.limit);
         screen.bad(&format!("the outage may be {limit} at most"));
     }
-    if !outcome.consul_silent.is_zero() {
+    if !outcome.store_silent.is_zero() {
         screen.note(&format!(
-            "nobody answered for {} because Consul did not, for longer than a leader can bear",
-            milliseconds(outcome.consul_silent)
+            "nobody answered for {} because the store did not, for longer than a leader can bear",
+            milliseconds(outcome.store_silent)
         ));
     }
     let figures = format!(

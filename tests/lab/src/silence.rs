@@ -1,18 +1,21 @@
-//! Driver: `cargo lab silence`: how long clients get no answer while Consul is silent, restarts or
-//! forgets the leader.
+//! Driver: `cargo lab silence`: how long clients get no answer while the store is silent, restarts
+//! or forgets the leader.
 
 use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use clap::ValueEnum;
 use nix::sys::signal::Signal;
-use vip_lab::cluster::{Cluster, Program, SETTLE_LIMIT, Setup};
+use vip_lab::cluster::{Cluster, Program, SETTLE_LIMIT, Setup, Store};
 
 use crate::logs;
 use crate::screen::Screen;
 use crate::table::{align, milliseconds};
+
+/// Why one scene is left out on etcd.
+const NO_AGENTS: &str = "agent-leaves: not done: etcd has no agents";
 
 /// The arguments of `cargo lab silence`.
 #[derive(clap::Args, Debug)]
@@ -20,10 +23,13 @@ pub(super) struct Arguments {
     /// What happens [default: everything]
     #[arg(long, value_name = "NAMES", value_enum, value_delimiter = ',')]
     scenes: Vec<Scene>,
+    /// The store to run on
+    #[arg(long, value_enum, default_value_t)]
+    pub(super) store: Store,
     /// How often each of them happens
     #[arg(long, value_name = "N", default_value_t = 3)]
     runs: u32,
-    /// For how long all Consul servers are silent
+    /// For how long all servers are silent
     #[arg(long, value_name = "N", default_value_t = 15)]
     seconds: u64,
     /// For how many seconds nothing happens first, to see which gaps the machine itself causes
@@ -46,17 +52,17 @@ impl Arguments {
 /// Something that must not cost the address, except the last one.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 enum Scene {
-    /// All Consul servers are suspended.
+    /// All of the store's servers are suspended.
     Silent,
-    /// All Consul servers are restarted in turn.
+    /// All of the store's servers are restarted in turn.
     InTurn,
-    /// The agent on the leader's host is restarted.
+    /// The Consul agent or etcd member on the leader's host is restarted.
     AgentRestarts,
-    /// The agent on the leader's host leaves the cluster, and comes back.
+    /// The Consul agent on the leader's host leaves the cluster, and comes back. Not on etcd.
     AgentLeaves,
-    /// Somebody destroys the leader's session.
+    /// Somebody destroys the leader's session, or revokes its lease.
     SessionDestroyed,
-    /// A standby's host crashes, and Consul's raft leader with it.
+    /// A standby's host crashes, and the store's raft leader with it.
     StandbyLost,
     /// The leader's host crashes. Another one takes over.
     LeaderLost,
@@ -75,6 +81,11 @@ pub(super) fn run(arguments: &Arguments, daemon: &Path) -> anyhow::Result<bool> 
     let screen = Screen::new();
     let mut rows = vec![["", "runs", "median", "longest", "overlap"].map(str::to_owned)];
     let mut good = true;
+    let has_agents = arguments.store == Store::Consul;
+    ensure!(
+        has_agents || !arguments.scenes.contains(&Scene::AgentLeaves),
+        NO_AGENTS
+    );
     for mode in [Some("auto"), arguments.off.then_some("off")]
         .into_iter()
         .flatten()
@@ -82,7 +93,10 @@ pub(super) fn run(arguments: &Arguments, daemon: &Path) -> anyhow::Result<bool> 
         screen.title(&format!("--vouch={mode}"));
         let program = Program::manager(daemon)
             .args([format!("--vouch={mode}"), "--log-level=debug".to_owned()]);
-        let mut cluster = Setup::new().daemon(program).start()?;
+        let mut cluster = Setup::new()
+            .store(arguments.store)
+            .daemon(program)
+            .start()?;
         cluster.settle(SETTLE_LIMIT)?;
         // The hosts begin to vouch when all of them are ready.
         sleep(Duration::from_secs(3));
@@ -95,6 +109,9 @@ pub(super) fn run(arguments: &Arguments, daemon: &Path) -> anyhow::Result<bool> 
             some => some,
         };
         for scene in scenes {
+            if *scene == Scene::AgentLeaves && !has_agents {
+                continue;
+            }
             screen.fault(&scene.name());
             let (mut gaps, mut overlap) = (Vec::new(), Duration::ZERO);
             for _ in 0..arguments.runs {
@@ -120,6 +137,9 @@ pub(super) fn run(arguments: &Arguments, daemon: &Path) -> anyhow::Result<bool> 
         }
     }
     screen.table(&align(&rows, 1));
+    if !has_agents && arguments.scenes.is_empty() {
+        screen.plain(NO_AGENTS);
+    }
     Ok(good)
 }
 
@@ -137,7 +157,7 @@ fn row(mode: &str, what: &str, gaps: &[Duration], overlap: Duration) -> [String;
     ]
 }
 
-/// Lets it happen, and waits until Consul is whole again. Returns when it began.
+/// Lets it happen, and waits until the store is whole again. Returns when it began.
 fn play(
     cluster: &mut Cluster,
     scene: Scene,
@@ -150,28 +170,28 @@ fn play(
     let start = Instant::now();
     match scene {
         Scene::Silent => {
-            cluster.signal_every_consul(Signal::SIGSTOP)?;
+            cluster.signal_every_store(Signal::SIGSTOP)?;
             sleep(Duration::from_secs(seconds));
-            cluster.signal_every_consul(Signal::SIGCONT)?;
+            cluster.signal_every_store(Signal::SIGCONT)?;
         }
         Scene::InTurn => {
             let hosts = cluster.hosts().iter();
             let hosts: Vec<String> = hosts.map(|host| host.name().to_owned()).collect();
             for host in hosts {
-                cluster.stop_consul(&host)?;
-                cluster.start_consul(&host)?;
-                cluster.wait_for_consul(SETTLE_LIMIT)?;
+                cluster.stop_store(&host)?;
+                cluster.start_store(&host)?;
+                cluster.wait_for_store(SETTLE_LIMIT)?;
             }
         }
         Scene::AgentRestarts => {
-            cluster.stop_consul(leader)?;
+            cluster.stop_store(leader)?;
             sleep(Duration::from_secs(1));
-            cluster.start_consul(leader)?;
+            cluster.start_store(leader)?;
         }
         Scene::AgentLeaves => {
             cluster.make_consul_leave(leader)?;
             sleep(Duration::from_secs(1));
-            cluster.start_consul(leader)?;
+            cluster.start_store(leader)?;
         }
         Scene::SessionDestroyed => {
             cluster.destroy_session()?;
@@ -180,7 +200,7 @@ fn play(
         }
         Scene::StandbyLost | Scene::LeaderLost => {}
     }
-    cluster.wait_for_consul(SETTLE_LIMIT)?;
+    cluster.wait_for_store(SETTLE_LIMIT)?;
     Ok(start)
 }
 
@@ -211,6 +231,6 @@ fn lose_host(cluster: &mut Cluster, scene: Scene, leader: &str) -> anyhow::Resul
     cluster.crash(&victim)?;
     sleep(Duration::from_secs(12));
     cluster.reboot(&victim)?;
-    cluster.wait_for_consul(SETTLE_LIMIT)?;
+    cluster.wait_for_store(SETTLE_LIMIT)?;
     Ok(start)
 }

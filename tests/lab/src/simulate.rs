@@ -11,7 +11,7 @@ use vip_sim::shrink::shrink;
 use vip_sim::simulation::Simulation;
 use vip_sim::sweep::{Failed, Swept, sweep};
 use vip_sim::trace::Trace;
-use vip_sim::{many, world};
+use vip_sim::{StoreKind, many, world};
 
 use crate::broken_rules;
 
@@ -38,6 +38,9 @@ pub(crate) struct Arguments {
     /// Leave out these faults of the schedule, by number
     #[arg(long, value_name = "N,N", value_delimiter = ',', requires = "seed")]
     without: Vec<usize>,
+    /// The store to simulate: consul or etcd
+    #[arg(long, default_value = "consul", value_parser = store)]
+    store: StoreKind,
     /// Simulate several groups in one process on each host
     #[arg(long)]
     many: bool,
@@ -69,14 +72,16 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
             }
         );
     }
+    let store = arguments.store;
     if arguments.rules {
-        return Ok(broken_rules::print(arguments.many)?);
+        return Ok(broken_rules::print(store, arguments.many)?);
     }
     let broken = arguments.broken;
     if arguments.many {
-        return simulate(arguments, many::RunOptions { broken });
+        return simulate(arguments, many::RunOptions { store, broken });
     }
     let options = world::RunOptions {
+        store,
         broken,
         looks_ahead: arguments.looks_ahead,
         ..world::RunOptions::default()
@@ -97,7 +102,7 @@ fn one<S: Simulation>(arguments: &Arguments, simulation: S, seed: u64) -> anyhow
     } else {
         Trace::default()
     };
-    let schedule = S::schedule(seed, &arguments.without);
+    let schedule = simulation.schedule(seed, &arguments.without);
     let ended = simulation.run(&schedule, trace);
     let mut out = io::stdout().lock();
     write!(out, "{schedule}")?;
@@ -137,6 +142,12 @@ fn all(arguments: &Arguments, simulation: impl Simulation) -> anyhow::Result<boo
     }
     writeln!(out, "violations: {}", failures.len())?;
     Ok(failures.is_empty())
+}
+
+fn store(name: &str) -> Result<StoreKind, String> {
+    let mut stores = [StoreKind::Consul, StoreKind::Etcd].into_iter();
+    let store = stores.find(|store| store.name() == name);
+    store.ok_or_else(|| "consul or etcd".to_owned())
 }
 
 fn rule(name: &str) -> Result<Rule, String> {

@@ -48,6 +48,8 @@ pub(crate) enum Ready {
     First,
     /// Only the second source can be read.
     Second,
+    /// The timeout has expired.
+    Neither,
     /// The thread must stop.
     Stopped,
 }
@@ -83,17 +85,12 @@ impl Stop {
     /// Waits until `source` can be read, or until `limit` has passed. Without a `limit`, there is
     /// no timeout.
     pub fn wait(&self, source: &impl AsFd, limit: Option<Duration>) -> Wake {
-        // Rounded up: otherwise the thread would spin during the last fraction of a millisecond.
-        let limit = limit.map_or(PollTimeout::NONE, |limit| {
-            let milliseconds = limit.as_nanos().div_ceil(1_000_000);
-            PollTimeout::try_from(milliseconds).unwrap_or(PollTimeout::MAX)
-        });
         let mut awaited = [
             PollFd::new(self.0.as_fd(), PollFlags::empty()),
             PollFd::new(source.as_fd(), PollFlags::POLLIN),
         ];
         loop {
-            return match poll(&mut awaited, limit) {
+            return match poll(&mut awaited, timeout(limit)) {
                 Err(Errno::EINTR) => continue,
                 Err(_) => Wake::Stopped,
                 Ok(0) => Wake::TimedOut,
@@ -103,8 +100,12 @@ impl Stop {
         }
     }
 
-    /// Waits until one of `sources` can be read, without a timeout.
-    pub(crate) fn wait_for_either(&self, sources: [BorrowedFd<'_>; 2]) -> Ready {
+    /// Waits until one of `sources` can be read, or until `limit` has passed.
+    pub(crate) fn wait_for_either(
+        &self,
+        sources: [BorrowedFd<'_>; 2],
+        limit: Option<Duration>,
+    ) -> Ready {
         let [first, second] = sources.map(|source| PollFd::new(source, PollFlags::POLLIN));
         let mut awaited = [
             PollFd::new(self.0.as_fd(), PollFlags::empty()),
@@ -112,13 +113,22 @@ impl Stop {
             second,
         ];
         loop {
-            return match poll(&mut awaited, PollTimeout::NONE) {
+            return match poll(&mut awaited, timeout(limit)) {
                 Err(Errno::EINTR) => continue,
                 Err(_) => Ready::Stopped,
+                Ok(0) => Ready::Neither,
                 Ok(_) if awaited[0].any() == Some(true) => Ready::Stopped,
                 Ok(_) if awaited[1].any() == Some(true) => Ready::First,
                 Ok(_) => Ready::Second,
             };
         }
     }
+}
+
+fn timeout(limit: Option<Duration>) -> PollTimeout {
+    // Rounded up: otherwise the thread would spin during the last fraction of a millisecond.
+    limit.map_or(PollTimeout::NONE, |limit| {
+        let milliseconds = limit.as_nanos().div_ceil(1_000_000);
+        PollTimeout::try_from(milliseconds).unwrap_or(PollTimeout::MAX)
+    })
 }

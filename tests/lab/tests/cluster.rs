@@ -11,7 +11,7 @@ use libtest_mimic::{Failed, Trial};
 use nix::unistd::{AccessFlags, access};
 use vip_lab::clock::Clock;
 use vip_lab::cluster::Error::Impossible;
-use vip_lab::cluster::{Cluster, Group, Network, Program, SETTLE_LIMIT, Setup};
+use vip_lab::cluster::{Cluster, Group, Network, Program, SETTLE_LIMIT, Setup, Store};
 use vip_lab::observer::RollCall;
 use vip_lab::parts::Part;
 use vip_lab::time::until;
@@ -32,7 +32,7 @@ fn main() -> ExitCode {
             "a_partitioned_host_is_missed_until_it_is_reconnected",
             partition,
         ),
-        ("a_killed_agent_is_missed_until_it_is_started", kill_consul),
+        ("a_killed_agent_is_missed_until_it_is_started", kill_store),
         (
             "hosts_have_their_own_name_and_runtime_directory",
             own_things,
@@ -67,7 +67,39 @@ fn main() -> ExitCode {
         "a_host_cut_off_from_clients_still_has_its_carrier_and_consul",
         || two_networks().map_err(|error| chain(error.as_ref()).into()),
     ));
-    runner::main(&[Part::Consul], trials)
+    trials.push(Trial::test(
+        "etcd_is_asked_changed_and_missed_as_consul_is",
+        || on_etcd().map_err(|error| chain(error.as_ref()).into()),
+    ));
+    runner::main(&[Part::Consul, Part::Etcd], trials)
+}
+
+fn on_etcd() -> Result<(), Box<dyn Error>> {
+    let mut cluster = Setup::new().store(Store::Etcd).start()?;
+    let web2 = cluster.host("web2")?;
+    let file = std::fs::read_to_string(web2.directory().join(cluster.group().file()))?;
+    let own_first = [12, 13, 11].map(|last| format!("  - http://10.77.0.{last}:2379\n"));
+    assert!(file.contains(&own_first.concat()), "{file}");
+
+    let (store, key) = (web2.store_client(), cluster.key().to_owned());
+    cluster.overwrite_key()?;
+    cluster.switch_over("")?;
+    let written = store.key(&key)?.ok_or("no key")?;
+    assert_eq!(written.value.as_deref(), Some("vandal"));
+    assert_eq!(store.stale_key(&key)?, Some(Some(written)));
+    assert_eq!(store.keys_below(&key)?.len(), 2);
+    cluster.delete_lock()?;
+    assert_eq!(store.keys_below(&key)?.len(), 1);
+
+    let raft = cluster.raft_leader()?;
+    cluster.crash(&raft)?;
+    assert!(cluster.wait_for_store(Duration::ZERO).is_err());
+    cluster
+        .wait_for_raft_leader(&raft, LIMIT)
+        .ok_or("no new raft leader")?;
+    assert_ne!(cluster.raft_leader()?, raft);
+    cluster.reboot(&raft)?;
+    Ok(cluster.wait_for_store(LIMIT)?)
 }
 
 fn run(test: Test) -> Result<(), Failed> {
@@ -160,7 +192,7 @@ fn many_groups() -> Result<(), Box<dyn Error>> {
 /// The test adds the virtual IP to one host, which then loses its connection to the clients in
 /// every possible way.
 fn two_networks() -> Result<(), Box<dyn Error>> {
-    let mut cluster = Setup::new().consul_apart().start()?;
+    let mut cluster = Setup::new().store_apart().start()?;
     let give = |cluster: &Cluster| -> Result<(), Box<dyn Error>> {
         let vip = format!("{}/32", cluster.vip());
         let host = cluster.host("web1")?.namespace();
@@ -181,7 +213,7 @@ fn two_networks() -> Result<(), Box<dyn Error>> {
             Some(host) => Err(format!("{host} answers")),
         }
     })?;
-    cluster.wait_for_consul(Duration::ZERO)?;
+    cluster.wait_for_store(Duration::ZERO)?;
     cluster.reconnect("web1")?;
     cluster.wait_for_answers(Instant::now(), LIMIT)?;
 
@@ -220,20 +252,20 @@ fn two_networks() -> Result<(), Box<dyn Error>> {
     assert_eq!(cluster.host("web1")?.address(), new);
     let shown = shown(&cluster)?;
     assert!(shown.contains(&new.to_string()) && !shown.contains(&old.to_string()));
-    cluster.wait_for_consul(Duration::ZERO)?;
+    cluster.wait_for_store(Duration::ZERO)?;
 
-    cluster.cut_off("web1", Network::Consul)?;
+    cluster.cut_off("web1", Network::Store)?;
     expect_check(&cluster, "web1", "serfHealth", "critical")?;
     cluster.wait_for_answers(Instant::now(), LIMIT)?;
     cluster.reconnect("web1")?;
-    Ok(cluster.wait_for_consul(SETTLE_LIMIT)?)
+    Ok(cluster.wait_for_store(SETTLE_LIMIT)?)
 }
 
 /// The test adds the virtual IP to a host, and twice removes it for a while: once without a reason,
 /// and once while Consul is silent.
 fn available() -> Result<(), Box<dyn Error>> {
     let mut cluster = Setup::new().start()?;
-    cluster.watch_consul()?;
+    cluster.watch_store()?;
     let vip = format!("{}/32", cluster.vip());
     let set = |cluster: &Cluster, verb: &str| -> Result<(), Box<dyn Error>> {
         let host = cluster.host("web1")?.namespace();
@@ -253,7 +285,7 @@ fn available() -> Result<(), Box<dyn Error>> {
 
     let known = Duration::from_secs(1);
     let window = gap(&cluster, known)?;
-    assert_eq!(cluster.consul_silences(window.clone()), []);
+    assert_eq!(cluster.store_silences(window.clone()), []);
     let unavailable = cluster.unavailable(window.clone(), &[], &[]);
     let least = known - Duration::from_millis(100);
     assert!(
@@ -261,11 +293,11 @@ fn available() -> Result<(), Box<dyn Error>> {
         "{unavailable:?}"
     );
 
-    cluster.kill_every_consul()?;
+    cluster.kill_every_store()?;
     // Longer than a leader keeps its address without Consul.
     std::thread::sleep(Duration::from_secs(2));
     let window = gap(&cluster, known)?;
-    let silences = cluster.consul_silences(window.clone());
+    let silences = cluster.store_silences(window.clone());
     assert!(!silences.is_empty());
     assert_eq!(
         cluster.unavailable(window.clone(), &[], &silences),
@@ -354,7 +386,7 @@ fn check_failure(cluster: &mut Cluster) -> Result<(), Box<dyn Error>> {
     cluster.fail_check("web2")?;
     expect_check(cluster, "web2", "vip-http", "critical")?;
     cluster.heal_check("web2")?;
-    Ok(cluster.wait_for_consul(SETTLE_LIMIT)?)
+    Ok(cluster.wait_for_store(SETTLE_LIMIT)?)
 }
 
 fn crash(cluster: &mut Cluster) -> Result<(), Box<dyn Error>> {
@@ -372,7 +404,7 @@ fn crash(cluster: &mut Cluster) -> Result<(), Box<dyn Error>> {
     assert_eq!(processes_in(ours)?, 0);
     expect_check(cluster, "web2", "serfHealth", "critical")?;
     cluster.reboot("web2")?;
-    cluster.wait_for_consul(SETTLE_LIMIT)?;
+    cluster.wait_for_store(SETTLE_LIMIT)?;
     Ok(cluster.wait_for_removal("web2", LIMIT)?)
 }
 
@@ -389,18 +421,18 @@ fn partition(cluster: &mut Cluster) -> Result<(), Box<dyn Error>> {
         }
     })?;
     cluster.reconnect("web2")?;
-    Ok(cluster.wait_for_consul(SETTLE_LIMIT)?)
+    Ok(cluster.wait_for_store(SETTLE_LIMIT)?)
 }
 
-fn kill_consul(cluster: &mut Cluster) -> Result<(), Box<dyn Error>> {
-    cluster.kill_consul("web2")?;
+fn kill_store(cluster: &mut Cluster) -> Result<(), Box<dyn Error>> {
+    cluster.kill_store("web2")?;
     assert!(cluster.host("web2")?.agent().sessions().is_err());
     expect_check(cluster, "web2", "serfHealth", "critical")?;
-    cluster.start_consul("web2")?;
-    cluster.wait_for_consul(SETTLE_LIMIT)?;
-    cluster.stop_consul("web3")?;
-    cluster.start_consul("web3")?;
-    Ok(cluster.wait_for_consul(SETTLE_LIMIT)?)
+    cluster.start_store("web2")?;
+    cluster.wait_for_store(SETTLE_LIMIT)?;
+    cluster.stop_store("web3")?;
+    cluster.start_store("web3")?;
+    Ok(cluster.wait_for_store(SETTLE_LIMIT)?)
 }
 
 fn own_things(cluster: &mut Cluster) -> Result<(), Box<dyn Error>> {

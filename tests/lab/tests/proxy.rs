@@ -1,4 +1,4 @@
-//! Driver: tests that the proxy between a daemon and its agent causes the trouble that was set, and
+//! Driver: tests that the proxy between a daemon and the store causes the trouble that was set, and
 //! no other.
 
 use std::error::Error;
@@ -50,12 +50,35 @@ fn main() -> ExitCode {
             refused,
         ),
     ];
-    let trials = tests.map(|(name, test)| Trial::test(name, move || run(test)));
-    runner::main(&[], trials.into())
+    let of_streams: [(&str, Test); 9] = [
+        ("in_a_stream_without_trouble_answers_come_back", untroubled),
+        (
+            "in_a_stream_a_late_request_arrives_though_its_sender_is_gone",
+            late_request,
+        ),
+        (
+            "in_a_stream_a_late_answer_in_pieces_is_late_once",
+            late_pieces,
+        ),
+        ("in_a_stream_a_lost_request_does_not_arrive", |stage| {
+            gap(stage, Trouble::LostRequests, 0)
+        }),
+        (
+            "in_a_stream_a_lost_answer_is_to_a_request_that_arrived",
+            |stage| gap(stage, Trouble::LostAnswers, 1),
+        ),
+        ("in_a_stream_a_cut_answer_is_half_an_answer", cut_answer),
+        ("in_a_stream_silence_is_for_what_is_under_way_too", silence),
+        ("in_a_stream_a_reset_is_no_end", reset),
+        ("in_a_stream_a_late_answer_arrives", late_answer),
+    ];
+    let requests = tests.map(|(name, test)| Trial::test(name, move || run(test, false)));
+    let streams = of_streams.map(|(name, test)| Trial::test(name, move || run(test, true)));
+    runner::main(&[], requests.into_iter().chain(streams).collect())
 }
 
-fn run(test: Test) -> Result<(), Failed> {
-    let stage = Stage::new().map_err(Failed::from)?;
+fn run(test: Test, of_streams: bool) -> Result<(), Failed> {
+    let stage = Stage::new(of_streams).map_err(Failed::from)?;
     test(&stage).map_err(Failed::from)
 }
 
@@ -176,6 +199,21 @@ fn refused(stage: &Stage) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
+/// A stream that has lost bytes is silent while the trouble lasts, and is reset after it.
+fn gap(stage: &Stage, trouble: Trouble, arriving: u32) -> Result<(), Box<dyn Error>> {
+    stage.proxy.set(trouble);
+    let mut client = stage.connect()?;
+    client.write_all(REQUEST)?;
+    stage.until_arrived(arriving)?;
+    is_silent(&mut client)?;
+    assert_eq!(stage.arrived(), arriving);
+    stage.proxy.set(Trouble::None);
+    client.set_read_timeout(Some(LIMIT))?;
+    let error = client.read(&mut [0; 1]).err().map(|error| error.kind());
+    assert_eq!(error, Some(io::ErrorKind::ConnectionReset));
+    Ok(())
+}
+
 /// A host with an agent that always gives the same answer, and a proxy in front of it.
 struct Stage {
     host: Namespace,
@@ -184,11 +222,14 @@ struct Stage {
 }
 
 impl Stage {
-    fn new() -> Result<Self, Box<dyn Error>> {
+    fn new(of_streams: bool) -> Result<Self, Box<dyn Error>> {
         static NUMBER: LazyLock<AtomicU32> = LazyLock::new(AtomicU32::default);
         let host = Namespace::new(&format!("host{}", NUMBER.fetch_add(1, Ordering::Relaxed)))?;
         let listener = host.enter(|| TcpListener::bind((Ipv4Addr::LOCALHOST, 8500)))??;
-        let proxy = Proxy::start(&host, 8501, 8500)?;
+        let proxy = match of_streams {
+            true => Proxy::of_streams(&host, 8501, &[listener.local_addr()?])?,
+            false => Proxy::start(&host, 8501, 8500)?,
+        };
         let arrived = Arc::new(AtomicU32::new(0));
         let counter = Arc::clone(&arrived);
         // This thread ends with the test's process.

@@ -1,15 +1,21 @@
-//! Pure: the shipped transactions, as the model of Consul takes them and answers them.
+//! Pure: the shipped transactions, as the models of the stores take them and answer them.
 
 use std::time::{Duration, SystemTime};
 
-use vip_core::election::call::Change;
+use vip_core::election::call::{Change, FailureKind};
 use vip_core::election::candidate::Contact;
 use vip_core::election::voters::MachineId;
 use vip_store::Outcome;
+use vip_store::access::StoreKind;
 use vip_store::consul::txn::{self, Transaction, Writer};
+use vip_store::etcd::changes;
+use vip_store::etcd::lock::LockNames;
+use vip_store::etcd::txn::{Compare, Txn};
 
+use crate::etcd;
+use crate::replica::Command;
 use crate::request::failure;
-use crate::store::{Op, Reply, Write};
+use crate::store::{self, Op, Reply, Write};
 
 /// The settings of a simulated daemon that its transactions depend on.
 #[derive(Clone, Debug)]
@@ -31,32 +37,61 @@ pub struct Sender {
 }
 
 impl Sender {
-    /// Returns the operations that make a change to the group with this trigger key.
-    pub fn operations(&self, key: &str, change: &Change) -> Vec<Op> {
-        let transaction = self.transaction(key, change);
-        // These have the index 0 only if the rule is broken that they check the index.
-        let is_unchecked = matches!(
-            change,
-            Change::Acquire { index: 0, .. } | Change::TakeOver { index: 0, .. }
-        );
-        let operations = transaction.operations().into_iter();
-        operations
-            .filter(|operation| !is_unchecked || *operation != txn::Op::CheckIndex(key, 0))
-            .map(owned)
-            .collect()
+    /// Returns the command that makes a change to the group with this trigger key.
+    pub fn command(&self, store: StoreKind, key: &str, change: &Change) -> Command {
+        match store {
+            StoreKind::Consul => Command::Consul(store::Command::Txn(self.operations(key, change))),
+            StoreKind::Etcd => Command::Etcd(etcd::Command::Txn(self.txn(key, change))),
+        }
     }
 
-    /// Returns what the client makes of the reply to `operations`, among which are those of `change`.
-    pub fn outcome(&self, key: &str, change: &Change, operations: &[Op], reply: &Reply) -> Outcome {
+    /// Returns what the client makes of the reply to a command that has made `change`, and perhaps others.
+    pub fn outcome(&self, key: &str, change: &Change, command: &Command, reply: &Reply) -> Outcome {
+        let Command::Consul(store::Command::Txn(operations)) = command else {
+            return self.for_etcd(key, change).outcome(match reply {
+                Ok(_) => Ok(true),
+                Err(FailureKind::Changed) => Ok(false),
+                Err(kind) => Err(failure(*kind)),
+            });
+        };
         let keys = reply.clone().map_err(failure).map(|entries| {
             let names = operations.iter().filter_map(Op::shown_key);
             names.map(str::to_owned).zip(entries).collect()
         });
-        self.transaction(key, change).outcome(keys)
+        self.for_consul(key, change).outcome(keys)
     }
 
-    fn transaction<'a>(&'a self, key: &'a str, change: &'a Change) -> Transaction<'a> {
-        let writer = Writer {
+    fn operations(&self, key: &str, change: &Change) -> Vec<Op> {
+        let transaction = self.for_consul(key, change);
+        let operations = transaction.operations().into_iter();
+        operations
+            .filter(|it| !is_unchecked(change) || *it != txn::Op::CheckIndex(key, 0))
+            .map(owned)
+            .collect()
+    }
+
+    fn txn(&self, key: &str, change: &Change) -> Txn {
+        let mut txn = self.for_etcd(key, change).txn;
+        if is_unchecked(change) {
+            let LockNames { holder, lock, .. } = LockNames::of(key);
+            let revisions = [holder, lock].map(|name| Compare::ChangedAt(name, 0));
+            txn.compares.retain(|it| !revisions.contains(it));
+        }
+        txn
+    }
+
+    fn for_consul<'a>(&'a self, key: &'a str, change: &'a Change) -> Transaction<'a> {
+        Transaction::new(self.writer(key), change, self.now())
+            .expect("a simulated member never loses its contact")
+    }
+
+    fn for_etcd<'a>(&self, key: &str, change: &'a Change) -> changes::Transaction<'a> {
+        changes::Transaction::new(self.writer(key), change, self.now())
+            .expect("a simulated member never loses its contact, and its sessions are leases")
+    }
+
+    fn writer<'a>(&'a self, key: &'a str) -> Writer<'a> {
+        Writer {
             key,
             value: &self.value,
             priority: self.priority,
@@ -67,12 +102,22 @@ impl Sender {
             addresses: None,
             vips: &[],
             leads_since: None,
-        };
-        // No election reads the time in an entry. But it differs from that of a process with another
-        // secret, so Consul takes the entry for a change, and answers the watches.
-        let now = SystemTime::UNIX_EPOCH + Duration::from_secs(self.secret);
-        Transaction::new(writer, change, now).expect("a simulated member never loses its contact")
+        }
     }
+
+    /// No election reads the time in an entry. But it differs from that of a process with another
+    /// secret, so Consul takes the entry for a change, and answers the watches.
+    fn now(&self) -> SystemTime {
+        SystemTime::UNIX_EPOCH + Duration::from_secs(self.secret)
+    }
+}
+
+/// These have the index 0 only if the rule is broken that they check the index.
+const fn is_unchecked(change: &Change) -> bool {
+    matches!(
+        change,
+        Change::Acquire { index: 0, .. } | Change::TakeOver { index: 0, .. }
+    )
 }
 
 fn owned(operation: txn::Op<'_>) -> Op {
@@ -97,14 +142,15 @@ fn owned(operation: txn::Op<'_>) -> Op {
 
 #[cfg(test)]
 mod tests {
-    use vip_core::election::call::{Answer, FailureKind, VotersChange};
+    use vip_core::election::call::{Answer, VotersChange};
     use vip_core::election::session::SessionId;
     use vip_store::entries;
 
     use super::*;
     use crate::group;
+    use crate::replica::Replica;
     use crate::schedule::TTL;
-    use crate::store::{Command, Session, Store};
+    use crate::store::Session;
 
     const KEY: &str = "key";
 
@@ -121,8 +167,8 @@ mod tests {
     }
 
     /// Returns a server with one live session.
-    fn server() -> (Store, SessionId) {
-        let (mut store, id) = (Store::new(), SessionId::new("s"));
+    fn server(kind: StoreKind) -> (Replica, SessionId) {
+        let mut store = Replica::new(kind);
         let session = Session {
             name: "p".to_owned(),
             node: "node".to_owned(),
@@ -131,27 +177,29 @@ mod tests {
             checks: Vec::new(),
             keeps_keys: true,
         };
-        let create = Command::CreateSession {
-            id: id.clone(),
-            session,
-        };
-        for command in [Command::RegisterNode("node".to_owned()), create] {
-            store.apply(Duration::ZERO, &command).unwrap();
+        if let Replica::Consul(store) = &mut store {
+            let register = store::Command::RegisterNode("node".to_owned());
+            store.apply(Duration::ZERO, &register).unwrap();
         }
-        (store, id)
+        let create = Command::create(kind, session, 1);
+        store.apply(Duration::ZERO, &create).unwrap();
+        (store, create.created().unwrap())
     }
 
-    fn make(store: &mut Store, change: &Change) -> Result<Answer, FailureKind> {
-        let operations = sender("a").operations(KEY, change);
-        let reply = store.apply(Duration::ZERO, &Command::Txn(operations.clone()));
-        let outcome = sender("a").outcome(KEY, change, &operations, &reply);
+    fn make(store: &mut Replica, change: &Change) -> Result<Answer, FailureKind> {
+        let command = sender("a").command(store.kind(), KEY, change);
+        let reply = store.apply(Duration::ZERO, &command);
+        let outcome = sender("a").outcome(KEY, change, &command, &reply);
         outcome.map_err(|failure| failure.kind)
     }
 
     #[test]
     fn only_what_is_held_and_can_be_read_is_a_candidate() {
-        let (mut store, session) = server();
-        make(&mut store, &Change::RegisterCandidate(session.clone())).unwrap();
+        let (mut replica, session) = server(StoreKind::Consul);
+        make(&mut replica, &Change::RegisterCandidate(session.clone())).unwrap();
+        let Replica::Consul(store) = &mut replica else {
+            unreachable!()
+        };
         let written = store.read(&entries::candidate_key(KEY, "a")).entry;
         let write = |key, value: &[u8]| Write {
             key,
@@ -159,14 +207,14 @@ mod tests {
             flags: 0,
         };
         let entry = written.unwrap().value.unwrap();
-        let others = Command::Txn(vec![
+        let others = store::Command::Txn(vec![
             Op::Set(write(entries::candidate_key(KEY, "b"), &entry)),
             Op::Lock(write(entries::candidate_key(KEY, "c"), b"garbage"), session),
             Op::Set(write(entries::request_key(KEY), b"a")),
         ]);
         store.apply(Duration::ZERO, &others).unwrap();
 
-        let read = group::read(KEY, &store);
+        let read = replica.group(KEY);
         let [candidate] = read.candidates.as_slice() else {
             panic!("{:?}", read.candidates)
         };
@@ -174,28 +222,64 @@ mod tests {
         assert_eq!(candidate.lock_delay, Duration::from_millis(2500));
         assert_eq!(group::addressee(&candidate.contact.unwrap()), (1, 42));
         let wish = read.request.unwrap();
-        assert_eq!((wish.index, wish.to.as_deref()), (store.index(), Some("a")));
+        assert_eq!(
+            (wish.index, wish.to.as_deref()),
+            (replica.count(), Some("a"))
+        );
+    }
+
+    #[test]
+    fn a_lock_of_etcd_is_marked_beside_its_last_leaders_trigger_key_but_not_beside_another_one() {
+        for is_written_since in [false, true] {
+            let (mut store, session) = server(StoreKind::Etcd);
+            let voters = VotersChange::Missing;
+            let index = |store: &Replica| store.lock(KEY).state.index();
+            let mark = |index| Change::MarkAbandoned { index, voters };
+            make(&mut store, &mark(None)).unwrap();
+            let acquire = Change::Acquire {
+                session,
+                index: index(&store).unwrap(),
+                voters,
+            };
+            make(&mut store, &acquire).unwrap();
+            let delete = Command::Delete(LockNames::of(KEY).lock);
+            store.apply(Duration::ZERO, &delete).unwrap();
+            let seen = index(&store);
+            if let (true, Replica::Etcd(store)) = (is_written_since, &mut store) {
+                let (key, value, lease) = (KEY.to_owned(), b"b".to_vec(), 2);
+                let theirs = Txn {
+                    operations: vec![vip_store::etcd::txn::Op::Put { key, value, lease }],
+                    ..Txn::default()
+                };
+                store.grant(lease, TTL).unwrap();
+                store.transact(&theirs).unwrap();
+            }
+            assert_eq!(make(&mut store, &mark(seen)).is_err(), is_written_since);
+        }
     }
 
     /// Few schedules depend on this check, so the seeds that the tests run may all pass without it.
     #[test]
     fn an_acquire_fails_if_the_key_has_changed_since_it_was_seen() {
-        let (mut store, session) = server();
-        let voters = VotersChange::Missing;
-        let mark = Change::MarkAbandoned {
-            index: None,
-            voters,
-        };
-        make(&mut store, &mark).unwrap();
-        let seen = store.index_at(KEY);
-        make(&mut store, &Change::Free { index: seen }).unwrap();
-        let acquire = |index| Change::Acquire {
-            session: session.clone(),
-            index,
-            voters: VotersChange::Missing,
-        };
-        assert_eq!(make(&mut store, &acquire(seen)), Err(FailureKind::Changed));
-        let current = acquire(store.index_at(KEY));
-        assert_eq!(make(&mut store, &current), Ok(Answer::Done));
+        for kind in [StoreKind::Consul, StoreKind::Etcd] {
+            let (mut store, session) = server(kind);
+            let voters = VotersChange::Missing;
+            let mark = Change::MarkAbandoned {
+                index: None,
+                voters,
+            };
+            make(&mut store, &mark).unwrap();
+            let index = |store: &Replica| store.lock(KEY).state.index().unwrap();
+            let seen = index(&store);
+            make(&mut store, &Change::Free { index: seen }).unwrap();
+            let acquire = |index| Change::Acquire {
+                session: session.clone(),
+                index,
+                voters: VotersChange::Missing,
+            };
+            assert_eq!(make(&mut store, &acquire(seen)), Err(FailureKind::Changed));
+            let current = acquire(index(&store));
+            assert_eq!(make(&mut store, &current), Ok(Answer::Done));
+        }
     }
 }

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
+use vip_store::access::StoreKind;
+
 /// The host that a fault hits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
@@ -51,6 +53,26 @@ pub enum Symptom {
     Deregistered,
 }
 
+/// A key that a lock has in etcd, besides the trigger key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LockKey {
+    /// The one that names the last leader and its list of voters.
+    Holder,
+    /// The one that has the leader's lease.
+    Lock,
+}
+
+/// Keys of a group in etcd.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Keys {
+    /// This one.
+    One(LockKey),
+    /// All keys below the trigger key.
+    Below,
+    /// Those and the trigger key.
+    All,
+}
+
 /// How reliably the network delivers messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct NetworkConditions {
@@ -64,7 +86,8 @@ pub struct NetworkConditions {
     pub by: Duration,
 }
 
-/// One fault, which begins at an instant and ends after a while.
+/// One fault, which begins at an instant and ends after a while. On etcd, a server and an agent are the host's member, and
+/// a daemon that is cut from its agent reaches no member.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Fault {
     /// The daemon gets SIGKILL. When the fault ends, another one is started.
@@ -159,11 +182,19 @@ pub enum Fault {
     Replace { whom: Target },
     /// Consul answers reads, but transactions are lost or take seconds.
     SlowWrites,
+    /// Somebody deletes these keys of etcd.
+    DeleteKeys(Keys),
+    /// Somebody overwrites this key of etcd, without a lease.
+    OverwriteKey(LockKey),
+    /// etcd has no space left. Puts and grants fail; reads, deletes, keepalives and revokes work.
+    NoSpace,
+    /// Other programs change their keys in etcd so often that a snapshot from before does not catch up with that.
+    OthersWrite,
 }
 
 impl Fault {
     /// The names of all kinds, as returned by [`kind`](Self::kind).
-    pub const KINDS: [&str; 37] = [
+    const KINDS: [&str; 41] = [
         "kill",
         "freeze",
         "freeze daemon and server",
@@ -194,14 +225,33 @@ impl Fault {
         "candidate's entry deleted",
         "host drained",
         "port cut",
-        "consul restored",
-        "consul's data lost",
+        "store restored",
+        "store's data lost",
         "fence removed",
         "service down",
         "host renamed",
         "host replaced",
         "slow writes",
+        "keys of etcd deleted",
+        "key of etcd overwritten",
+        "no space",
+        "others write much",
     ];
+
+    /// Returns the names of the kinds that the schedules have on a store.
+    pub fn kinds(store: StoreKind) -> Vec<&'static str> {
+        let lacks: &[&str] = match store {
+            StoreKind::Consul => &[
+                "keys of etcd deleted",
+                "key of etcd overwritten",
+                "no space",
+                "others write much",
+            ],
+            StoreKind::Etcd => &["check flap", "service down"],
+        };
+        let all = Self::KINDS.into_iter();
+        all.filter(|kind| !lacks.contains(kind)).collect()
+    }
 
     /// Returns the name of the fault's kind.
     pub const fn kind(&self) -> &'static str {
@@ -243,6 +293,10 @@ impl Fault {
             Self::Rename { .. } => 34,
             Self::Replace { .. } => 35,
             Self::SlowWrites => 36,
+            Self::DeleteKeys(_) => 37,
+            Self::OverwriteKey(_) => 38,
+            Self::NoSpace => 39,
+            Self::OthersWrite => 40,
         }]
     }
 
@@ -285,6 +339,10 @@ impl Fault {
             | Self::Restore
             | Self::LoseData
             | Self::SlowWrites
+            | Self::DeleteKeys(_)
+            | Self::OverwriteKey(_)
+            | Self::NoSpace
+            | Self::OthersWrite
             | Self::Replay => None,
         }
     }

@@ -1,31 +1,11 @@
-//! Pure: who the hosts of a group are, and what they read of each other below the trigger key.
+//! Pure: who the hosts of a group are, and how they reach each other.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use vip_core::election::candidate::{Contact, GroupRead, Secret};
-use vip_core::election::voters::{MachineId, Voters};
-use vip_store::consul::kv::PrefixRead;
-use vip_store::entries;
-
-use crate::store::Store;
+use vip_core::election::candidate::{Contact, Secret};
+use vip_core::election::voters::MachineId;
 
 const PORT: u16 = 8547;
-
-/// Returns what the client reads from the keys below a trigger key.
-pub fn read(key: &str, store: &Store) -> GroupRead {
-    store.list(&entries::prefix(key)).group(key).0
-}
-
-/// Returns the list of voters that a server has.
-pub fn stored_voters(key: &str, store: &Store) -> Option<Voters> {
-    let name = entries::voters_key(key);
-    let list = store.read(&name);
-    let listed = PrefixRead {
-        index: list.index,
-        entries: vec![(name, list.entry?)],
-    };
-    Some(listed.group(key).0.voters?.voters)
-}
 
 /// What a host calls itself. A clone has the identity of another host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -19,7 +19,7 @@
 //! - If nothing else goes wrong, a drained host gives up the address, and does not get it while it
 //!   is drained.
 //!
-//! There are five known exceptions. They are no wider than they are written here, and each
+//! There are seven known exceptions. They are no wider than they are written here, and each
 //! occurrence is counted:
 //!
 //! - The lock-delay is below [`STRICT_LOCK_DELAY`], and the daemon is killed or frozen. Then only
@@ -33,13 +33,21 @@
 //!   that long. The reason is that somebody deleted the key and no session ended, or that Consul
 //!   forgot the lock-delay. (If a server begins two lock-delays for one key, both end when the
 //!   first of them does. A server that has lagged and becomes raft leader may begin two at the same
-//!   time although the sessions ended far apart.)
+//!   time although the sessions ended far apart.) etcd never refuses the lock, and only a candidate
+//!   entry tells of a lock-delay there. The host that leads too early may also pass the lock on. On etcd,
+//!   this excuses nothing of the time that the last leader has from its voters.
 //! - Consul was restored from a snapshot in which the lock is free or belongs to another host.
 //!   Because of that, a host got the lock, or passed it on, that had not seen the last leader, or whose request was
 //!   sent before the restore. The last leader may go on until its lease ends. If Consul has lost
 //!   everything, that is so only for a leader for whom others vouch: a missing key is waited out.
 //! - Somebody has removed the fence, and the daemon is killed or frozen before it has put it back.
 //!   The address then answers until its lifetime is over.
+//! - etcd was restored, and the lock has come to an index again that it had before. A host that had
+//!   seen that index then, and no other state since, has taken or freed the lock by it. The last leader
+//!   may go on until its lease ends.
+//! - Somebody has deleted the list of voters together with the lock, the leader has had no proof
+//!   since, and others vouch for it for longer than its lock-delay. No daemon of a host on that list has done so after
+//!   it had read the lock since.
 
 mod bounds;
 mod death;
@@ -180,8 +188,8 @@ pub struct Seen {
     pub running_since: Option<Duration>,
     /// When its daemon was last killed or frozen.
     pub gone: Duration,
-    /// The longest lock-delay that the host's last daemon knew of: its own, and those that Consul
-    /// has reported for other holders.
+    /// The longest lock-delay that the host's last daemon knew of: its own, and those that the store
+    /// has shown it of other hosts.
     pub known_lock_delay: Duration,
     /// Whether the kernel gets the address with a limited lifetime.
     pub kernel_lease: bool,
@@ -215,6 +223,14 @@ pub struct Invariants {
     vouches: Vec<Duration>,
     /// When somebody last deleted the trigger key.
     deleted: Option<Duration>,
+    /// When somebody last deleted the list of voters together with the lock.
+    list_deleted: Option<Duration>,
+    /// For each host: when the newest read was sent that another host had made before it vouched for this one.
+    read_by_voters: Vec<Duration>,
+    /// When a host last took or freed the lock by an index that etcd had used before.
+    index_reused: Option<Duration>,
+    /// The last leader whose lock another host has taken too early for lack of its lock-delay, and its proof then.
+    cut_short: Option<(usize, Duration)>,
     /// When a session that held the trigger key last ended.
     died: Option<Duration>,
     /// The last restore of Consul from a snapshot, if there was one.
@@ -232,10 +248,11 @@ struct Owner {
     taken_up: bool,
     /// When the last renewal was sent.
     renewed: Duration,
+    ttl: Duration,
     /// Whether Consul created it after the daemon had given up the request, or by carrying out a
     /// request twice.
     orphan: bool,
-    /// Whether it had ended and came back when Consul was restored from a snapshot.
+    /// Whether it had ended and came back when the store was restored from a snapshot.
     returned: bool,
 }
 
@@ -247,6 +264,10 @@ impl Invariants {
             proofs: vec![(Duration::ZERO, Duration::ZERO); hosts],
             vouches: vec![Duration::ZERO; hosts],
             deleted: None,
+            list_deleted: None,
+            read_by_voters: vec![Duration::ZERO; hosts],
+            index_reused: None,
+            cut_short: None,
             died: None,
             restored: None,
             deaths: vec![None; hosts],
@@ -273,9 +294,36 @@ impl Invariants {
         asked > proof + lock_delay && asked < proof + self.unlisted_wait
     }
 
+    /// Records that another host vouches for this one, and when it has sent its last read that was answered.
+    pub fn vouches_after(&mut self, host: usize, read: Duration) {
+        self.read_by_voters[host] = self.read_by_voters[host].max(read);
+    }
+
+    /// Returns whether the lease that a host has from its last proof is over.
+    pub fn is_past_its_proof(&self, now: Duration, host: usize) -> bool {
+        let (proof, lock_delay) = self.proofs[host];
+        now > proof + lock_delay
+    }
+
     /// Records that somebody deletes the trigger key.
     pub const fn deleted(&mut self, now: Duration) {
         self.deleted = Some(now);
+    }
+
+    /// Records that somebody deletes the list of voters together with the lock.
+    pub const fn list_deleted(&mut self, now: Duration) {
+        self.list_deleted = Some(now);
+    }
+
+    /// Records that a host takes or frees the lock by an index that etcd had used before.
+    pub const fn index_reused(&mut self, now: Duration) {
+        self.index_reused = Some(now);
+    }
+
+    /// Records that another host has the address beside this one, because it did not know this one's lock-delay. Whoever gets
+    /// the lock from that host goes by its word.
+    pub fn cut_short(&mut self, host: usize) {
+        self.cut_short = Some((host, self.last_proof(host)));
     }
 
     /// Records that the session that held the trigger key has ended.
@@ -304,12 +352,14 @@ impl Invariants {
     /// Returns why a session ended that Consul or an operator has destroyed: because of its TTL, if
     /// that was over.
     pub fn forgotten(&self, session: &SessionId, now: Duration) -> Cause {
-        match self.owners.get(session) {
-            Some(owner) if owner.renewed + TTL.mul_f64(0.99) <= now => {
-                Cause::silence(owner.renewed, TTL / 2)
-            }
-            Some(_) | None => Cause::Other,
-        }
+        let last = self.ran_out(session, now);
+        last.map_or(Cause::Other, |last| Cause::silence(last, TTL / 2))
+    }
+
+    /// Returns when the last renewal of a session was sent, if its TTL is over.
+    pub fn ran_out(&self, session: &SessionId, now: Duration) -> Option<Duration> {
+        let owner = self.owners.get(session)?;
+        (owner.renewed + owner.ttl.mul_f64(0.99) <= now).then_some(owner.renewed)
     }
 
     /// Returns the host that a session belongs to.
@@ -317,14 +367,15 @@ impl Invariants {
         self.owners.get(session).map(|owner| owner.host)
     }
 
-    /// Records that Consul has created a session. `orphan` says that no process waits for this
+    /// Records that the store has created a session. `orphan` says that no process waits for this
     /// session.
-    pub fn made(&mut self, session: &SessionId, request: &Request, orphan: bool) {
+    pub fn made(&mut self, session: &SessionId, request: &Request, ttl: Duration, orphan: bool) {
         let owner = Owner {
             host: request.host,
             process: request.process,
             taken_up: false,
             renewed: request.sent,
+            ttl,
             orphan,
             returned: false,
         };
@@ -432,6 +483,12 @@ impl Invariants {
                 .is_some_and(|death| death.at >= proof && death.is_of_the_daemon(seen.gone))
     }
 
+    /// Returns what orders two holders, the elder first. It goes by the proofs: a leader that has lost the lock may lose the
+    /// address for a moment, and so be the one that has added it last.
+    pub fn seniority(&self, host: usize, seen: &Seen) -> (Duration, Duration) {
+        (self.last_proof(host), seen.since)
+    }
+
     /// Returns the exception that applies if the younger of two holders could not know how long the
     /// lease of the elder lasts.
     fn was_not_told(
@@ -440,12 +497,20 @@ impl Invariants {
         one: (usize, &Seen),
         other: (usize, &Seen),
     ) -> Option<Excused> {
-        let (elder, younger) = if one.1.since <= other.1.since {
+        let (elder, younger) = if self.seniority(one.0, one.1) <= self.seniority(other.0, other.1) {
             (one, other)
         } else {
             (other, one)
         };
-        let (_, lock_delay) = self.proofs[elder.0];
+        let (proof, lock_delay) = self.proofs[elder.0];
+        let is_passed_over = |host: usize| {
+            self.index_reused
+                .is_some_and(|at| self.last_proof(host) <= at)
+        };
+        let has_lost_list = |host: usize| {
+            let last_read = self.last_proof(host).max(self.read_by_voters[host]);
+            self.list_deleted.is_some_and(|at| last_read <= at) && self.is_past_its_proof(now, host)
+        };
         let lately = |at: Option<Duration>| at.is_some_and(|at| now < at + lock_delay);
         let forgotten = |host: usize| {
             let proof = self.proofs[host];
@@ -455,8 +520,12 @@ impl Invariants {
         };
         if forgotten(elder.0) || forgotten(younger.0) {
             Some(Excused::Restored)
+        } else if is_passed_over(elder.0) {
+            Some(Excused::IndexReused)
+        } else if has_lost_list(elder.0) {
+            Some(Excused::ListDeleted)
         } else if younger.1.known_lock_delay >= lock_delay {
-            None
+            (self.cut_short == Some((elder.0, proof))).then_some(Excused::LockDelayUnknown)
         } else if lately(self.deleted) {
             Some(Excused::LockDelayUnknown)
         } else if lately(self.died) {
@@ -502,6 +571,10 @@ pub enum Excused {
     LockDelayForgotten,
     /// Two hosts have the address after Consul was restored from a snapshot, or has lost everything.
     Restored,
+    /// Two hosts have the address after a restored etcd has come to an index for the second time.
+    IndexReused,
+    /// Two hosts have the address after the list of voters was deleted together with the lock.
+    ListDeleted,
     /// Two hosts answer after somebody has removed the fence of one whose daemon was then killed or
     /// frozen.
     FenceRemoved,

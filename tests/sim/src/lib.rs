@@ -1,19 +1,20 @@
 //! A deterministic simulation of whole clusters. It runs the shipped state machines without any
 //! real machine, and a seed decides everything that happens to them.
 //!
-//! The module [`store`] is a model of one Consul server. The conformance suite in `tests/consul`
-//! checks that it answers as a real Consul does. The simulation adds the cluster of Consul servers,
-//! the network, hosts with skewed clocks and model kernels, and on each host the *shipped* machine,
-//! reconciler and transactions.
+//! The module [`store`] is a model of one Consul server, and [`etcd`] one of a member of etcd. The
+//! tests in `tests/consul` and `tests/etcd` check that they answer as the real ones do. A
+//! [`replica`] is either. The simulation adds the cluster of servers, the network, hosts with skewed
+//! clocks and model kernels, and on each host the *shipped* machine, reconciler and transactions.
 //!
 //! A seed determines which faults hit which host and when ([`schedule::Schedule::draw`]).
 //! [`world`] runs this schedule, and [`invariants`] checks what must always hold. [`many`]
-//! does the same with several groups in each process, which share their requests to Consul. Both
+//! does the same with several groups in each process, which share their requests to the store. Both
 //! are a [`simulation::Simulation`], which [`sweep`] runs for many seeds and [`shrink`] reduces.
 
 mod agenda;
 pub mod change;
 pub mod clock;
+pub mod etcd;
 pub mod fault;
 pub mod group;
 pub mod invariants;
@@ -23,6 +24,7 @@ pub mod network;
 pub mod process;
 pub mod raft;
 mod reads;
+pub mod replica;
 pub mod request;
 pub mod schedule;
 pub mod shrink;
@@ -32,3 +34,5 @@ pub mod sweep;
 pub mod tally;
 pub mod trace;
 pub mod world;
+
+pub use vip_store::access::StoreKind;

@@ -1,10 +1,10 @@
 //! Pure: several groups in one process of each host. The simulation runs the shipped machines, one
 //! for each group. Their calls go through the shipped
-//! [`Sharing`](vip_core::sharing::Sharing) of their process to the model of one Consul
+//! [`Sharing`](vip_core::sharing::Sharing) of their process to the model of one
 //! server.
 //!
-//! The simulation in [`world`](crate::world) covers what concerns a single group: Consul's servers,
-//! kernels, witnesses and liveness checks. Here, there is a single Consul server whose messages
+//! The simulation in [`world`](crate::world) covers what concerns a single group: the cluster of servers,
+//! kernels, witnesses and liveness checks. Here, there is a single server whose messages
 //! are late, lost and duplicated, and a host has an address for as long as its lease allows. This
 //! must always be true:
 //!
@@ -19,12 +19,12 @@
 //!   groups, plus one.
 //! - A process has no more than fifteen requests under way, plus sixteen that are overdue.
 
-mod consul;
 mod driver;
 mod event;
 mod invariants;
 mod peers;
 mod process;
+mod requests;
 mod schedule;
 mod strikes;
 
@@ -35,21 +35,24 @@ use fastrand::Rng;
 use vip_core::election::note::SessionRecord;
 use vip_core::election::rules::Rule;
 use vip_core::election::session::SessionId;
+use vip_store::access::StoreKind;
 use vip_store::entries;
+use vip_store::etcd::lock::LockNames;
 
-use self::consul::Watch;
 use self::event::{Event, ProcessEvent};
 use self::invariants::Observer;
 pub use self::invariants::Violation;
 use self::process::Process;
+use self::requests::Watch;
 pub use self::schedule::{Fault, Schedule, Timed};
 use crate::agenda::Agenda;
 use crate::clock::Clock;
 use crate::network::{LATEST, Network};
+use crate::replica::Replica;
 use crate::request;
 use crate::schedule::{TTL, UNLISTED_WAIT};
 use crate::simulation::{Ended, Simulation};
-use crate::store::{Store, Timers};
+use crate::store::Timers;
 use crate::tally::Tally;
 use crate::trace::Trace;
 
@@ -77,6 +80,8 @@ pub fn recovery_bound(schedule: &Schedule) -> Duration {
 /// What is simulated: the daemon as it is, or with one of its rules broken.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RunOptions {
+    /// The store.
+    pub store: StoreKind,
     /// The broken rule, if any: one of [`Rule::SHARED`].
     pub broken: Option<Rule>,
 }
@@ -85,8 +90,8 @@ impl Simulation for RunOptions {
     type Schedule = Schedule;
     type Violation = Violation;
 
-    fn schedule(seed: u64, without: &[usize]) -> Schedule {
-        Schedule::draw(seed).without(without)
+    fn schedule(self, seed: u64, without: &[usize]) -> Schedule {
+        Schedule::draw_on(self.store, seed).without(without)
     }
 
     fn faults(schedule: &Schedule) -> usize {
@@ -107,6 +112,10 @@ impl Simulation for RunOptions {
         self.broken
     }
 
+    fn store(self) -> StoreKind {
+        self.store
+    }
+
     fn flag(self) -> Option<&'static str> {
         Some("--many")
     }
@@ -120,7 +129,7 @@ struct World<'a> {
     draw: Rng,
     hosts: Vec<Host>,
     network: Network,
-    store: Store,
+    store: Replica,
     timers: Timers,
     ttl_at: Option<Duration>,
     watches: Vec<Rc<Watch>>,
@@ -177,7 +186,7 @@ impl<'a> World<'a> {
             } else {
                 Network::default()
             },
-            store: Store::new(),
+            store: Replica::new(schedule.store),
             timers: Timers::default(),
             ttl_at: None,
             watches: Vec::new(),
@@ -263,7 +272,7 @@ impl<'a> World<'a> {
         true
     }
 
-    /// Returns a violation if Consul has a session or a lock that no group uses.
+    /// Returns a violation if the store has a session or a lock that no group uses.
     fn left_over(&mut self) -> Option<Violation> {
         let mut used: Vec<(usize, usize, SessionId)> = Vec::new();
         for (host, it) in self.hosts.iter().enumerate() {
@@ -273,7 +282,7 @@ impl<'a> World<'a> {
             used.extend(sessions);
         }
         let mut sessions = 0;
-        for (id, _) in self.store.sessions() {
+        for id in &self.store.sessions() {
             sessions += 1;
             if !used.iter().any(|(_, _, used)| used == id) {
                 return Some(Violation::Idle(id.clone()));
@@ -281,7 +290,8 @@ impl<'a> World<'a> {
             for locked in self.store.held_by(id) {
                 let uses = |(host, group, used): &(usize, usize, SessionId)| {
                     let entry = entries::candidate_key(&key(*group), &request::value(*host));
-                    used == id && (locked == key(*group) || locked == entry)
+                    let names = LockNames::of(&key(*group));
+                    used == id && [names.trigger, names.lock, entry].contains(&locked)
                 };
                 if !used.iter().any(uses) {
                     return Some(Violation::LockedForNobody(locked));

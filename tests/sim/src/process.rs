@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
-use vip_core::election::call::{Answer, Failure, OpId};
+use vip_core::election::call::OpId;
 use vip_core::election::candidate::Secret;
 use vip_core::election::check::CheckJudge;
 use vip_core::election::health::Health;
+use vip_core::election::lock::LockState;
 use vip_core::election::machine::Machine;
 use vip_core::election::note::{PreviousSession, SessionRecord};
 use vip_core::election::peer::{Datagram, Neighbours};
@@ -17,6 +18,7 @@ use vip_core::election::target::{VipOrder, VipReport};
 use vip_core::election::time::Timestamp;
 use vip_core::election::voters::VoterKind;
 use vip_core::vip::reconcile::{Observed, Reconciler, Step};
+use vip_store::Outcome;
 
 use crate::request::Request;
 use crate::schedule::HostPlan;
@@ -44,8 +46,19 @@ pub struct Process {
     /// The last request for a holder's lock-delay, and the process's own session at that time. If
     /// the process has another session when the answer arrives, the answer is dropped.
     pub asking: Option<(OpId, Option<SessionId>)>,
-    /// Answers that have arrived and that the driver has not handled yet.
-    pub inbox: VecDeque<(OpId, Result<Answer, Failure>)>,
+    /// The same for the last watch of the group, on etcd.
+    pub reading_group: Option<(OpId, Option<SessionId>)>,
+    /// The longest lock-delay in a candidate entry that it has read, on etcd. Nothing else tells it
+    /// the lock-delay of a leader there.
+    pub longest_entry: Duration,
+    /// The state of the lock that its machine was last shown, and when the first request was sent that showed it.
+    pub shown: Option<(LockState, Duration)>,
+    /// The last states that it was shown before that one.
+    pub shown_before: VecDeque<LockState>,
+    /// When the newest read was sent whose answer its machine was shown.
+    pub last_read: Duration,
+    /// Answers that have arrived and that the driver has not handled yet, with the request if that was still awaited.
+    pub inbox: VecDeque<(OpId, Outcome, Option<Rc<Request>>)>,
     /// Requests without an answer.
     pub pending: BTreeMap<OpId, Rc<Request>>,
     /// The newest report of the VIP task, if the driver has not handled it yet.
@@ -167,6 +180,11 @@ impl Process {
             remembered: VecDeque::new(),
             adopts: None,
             asking: None,
+            shown: None,
+            shown_before: VecDeque::new(),
+            last_read: Duration::ZERO,
+            reading_group: None,
+            longest_entry: Duration::ZERO,
             inbox: VecDeque::new(),
             pending: BTreeMap::new(),
             report: None,
@@ -200,6 +218,40 @@ impl Process {
                 turn: 0,
             },
         }
+    }
+
+    /// Records the state of the lock that the machine is shown by the answer to a request. A watch may show an old one,
+    /// and so may a read that was overtaken.
+    pub fn show(&mut self, request: &Request, state: &LockState) {
+        let is_newest = !request.call.is_watch() && self.last_read <= request.sent;
+        if is_newest {
+            self.last_read = request.sent;
+        }
+        let is_news = self.shown.as_ref().is_none_or(|(known, since)| {
+            // The trigger key changes what a lock looks like at one index, but not what an abandoned one says.
+            let are_endings = [known, state].map(|it| matches!(it, LockState::Abandoned { .. }));
+            let differs =
+                state.index() != known.index() || are_endings == [true; 2] && known != state;
+            state.index() > known.index() || differs && is_newest && *since <= request.sent
+        });
+        if is_news && let Some((before, _)) = self.shown.replace((state.clone(), request.sent)) {
+            // With the newest one, these are the 16 that H12 speaks of.
+            self.shown_before.truncate(14);
+            self.shown_before.push_front(before);
+        }
+    }
+
+    /// Returns whether the machine can tell that this state of the lock is an old one.
+    pub fn has_seen_newer_than(&self, state: &LockState) -> bool {
+        self.shown.as_ref().is_some_and(|(shown, _)| {
+            shown.index() > state.index() || shown != state && self.shown_before.contains(state)
+        })
+    }
+
+    /// Returns the index of the lock that the machine was last shown, and since when it was shown no other state.
+    pub fn shown_index(&self) -> Option<(u64, Duration)> {
+        let (state, since) = self.shown.as_ref()?;
+        Some((state.index()?, *since))
     }
 
     /// Returns when the newest heartbeat that has arrived from this leader was sent.

@@ -1,4 +1,4 @@
-//! Pure: Consul's servers. They share one log, and each has applied its own part of it.
+//! Pure: the servers of the store. They share one log, and each has applied its own part of it.
 //!
 //! A deposed leader that does not yet know that it is deposed still gives the answers that a leader
 //! gives from its own memory: default reads and renewals. It gives no answer that needs a majority:
@@ -7,9 +7,12 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use vip_store::access::StoreKind;
+
 use crate::clock::Clock;
+use crate::replica::{Command, Replica};
 use crate::request::Request;
-use crate::store::{Command, Store, Timers};
+use crate::store::Timers;
 
 /// The number of servers, whatever the number of hosts. The first hosts have one each.
 pub const SERVERS: usize = 3;
@@ -34,13 +37,15 @@ pub struct Cluster {
     pub unreplicated: Vec<Proposal>,
     /// When the last commit is due. Later commands are not committed before it.
     pub last_commit: Duration,
+    /// How many active faults leave etcd without space.
+    pub no_space: u32,
 }
 
-/// One Consul server.
+/// One server.
 #[derive(Debug)]
 pub struct Server {
     /// The state after all commands that the server has applied.
-    pub store: Store,
+    pub store: Replica,
     /// How many commands of the log it has applied.
     pub applied: usize,
     /// The clock of its host, by which it measures lock-delays and TTLs.
@@ -81,11 +86,11 @@ pub struct Proposal {
 
 impl Cluster {
     /// Returns a cluster with a leader, and with one server for each of these clocks.
-    pub fn new(clocks: &[Clock]) -> Self {
+    pub fn new(kind: StoreKind, clocks: &[Clock]) -> Self {
         let servers = clocks
             .iter()
             .map(|clock| Server {
-                store: Store::in_use(),
+                store: Replica::in_use(kind),
                 applied: 0,
                 clock: *clock,
                 timers: Timers::default(),
@@ -104,16 +109,17 @@ impl Cluster {
             electing: false,
             unreplicated: Vec::new(),
             last_commit: Duration::ZERO,
+            no_space: 0,
         }
     }
 
     /// Returns the state after all committed commands.
-    pub fn newest(&self) -> &Store {
+    pub fn newest(&self) -> &Replica {
         let newest = self.servers.iter().max_by_key(|server| server.applied);
         &newest.unwrap_or(&self.servers[0]).store
     }
 
-    /// Lets all servers apply a command by which they have lost everything, and drops what was under
+    /// Lets all servers apply a command after which they all start again, and drops what was under
     /// way between them.
     pub fn begin_anew(&mut self, now: Duration) {
         self.first_term = self.term + 1;
@@ -152,7 +158,7 @@ impl Server {
     /// lock-delays also start again.
     pub fn restart(&mut self, now: Duration, log: &[Command]) {
         let upto = self.applied;
-        self.store = Store::in_use();
+        self.store = Replica::in_use(self.store.kind());
         self.applied = 0;
         self.catch_up(now, log, upto);
         self.timers = Timers::default();

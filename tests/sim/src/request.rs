@@ -1,4 +1,4 @@
-//! Pure: a request that a daemon sends to Consul, and how Consul understands it.
+//! Pure: a request that a daemon sends to the store, and how the store understands it.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -7,12 +7,14 @@ use std::time::Duration;
 use vip_core::election::call::{Answer, Call, Change, Failure, FailureKind, OpId, VotersChange};
 use vip_core::election::lock::{LockRead, LockState};
 use vip_core::election::session::SessionId;
+use vip_store::access::StoreKind;
 
 use crate::change::Sender;
 use crate::group;
 use crate::reads;
+use crate::replica::{Command, Replica};
 use crate::schedule::HostPlan;
-use crate::store::{Command, Reply, Session, Store};
+use crate::store::{Reply, Session};
 
 /// The trigger key.
 pub const KEY: &str = "service/pg/leader";
@@ -32,6 +34,10 @@ pub const SERF: &str = "serfHealth";
 pub struct Request {
     /// The host that sent it.
     pub host: usize,
+    /// The node that it is sent to: the host's agent, or a member of etcd.
+    pub via: usize,
+    /// The session that the process had then, if the request keeps a lease of etcd alive without naming it.
+    pub session: Option<SessionId>,
     /// The process of that host that sent it.
     pub process: u64,
     /// The number of its secret.
@@ -44,6 +50,8 @@ pub struct Request {
     pub call: Call,
     /// When it was sent, in true time.
     pub sent: Duration,
+    /// The index of the lock that its process was last shown, and since when it had been shown no other.
+    pub shown: Option<(u64, Duration)>,
     /// When the daemon stops waiting for the answer, in true time.
     pub times_out: Duration,
     /// For a request that ends the session of a silent leader: when the newest heartbeat that has
@@ -68,23 +76,23 @@ pub fn value(host: usize) -> String {
 
 /// Returns the command for a request, if it goes through the log. `id` makes the name of a session
 /// that it creates.
-pub fn command(request: &Request, ttl: Duration, id: u64) -> Option<Command> {
+pub fn command(store: StoreKind, request: &Request, ttl: Duration, id: u64) -> Option<Command> {
     let plan = &request.plan;
     if let Call::CreateSession { name, liveness } = &request.call {
-        return Some(Command::CreateSession {
-            id: SessionId::new(format!("s{id}")),
-            session: Session {
-                name: name.clone(),
-                node: node(request.host),
-                ttl,
-                lock_delay: plan.terms().session_lock_delay(),
-                checks: bound_to(*liveness),
-                keeps_keys: plan.vouches(),
-            },
-        });
+        // On etcd, the lease is the liveness check.
+        let is_check = *liveness && store == StoreKind::Etcd;
+        let session = Session {
+            name: name.clone(),
+            node: node(request.host),
+            ttl: plan.liveness_ttl.filter(|_| is_check).unwrap_or(ttl),
+            lock_delay: plan.terms().session_lock_delay(),
+            checks: bound_to(*liveness),
+            keeps_keys: plan.vouches(),
+        };
+        return Some(Command::create(store, session, id));
     }
     if let Call::DestroySession(session) | Call::Depose(session) = &request.call {
-        return Some(Command::DestroySession(session.clone()));
+        return Some(Command::EndSession(session.clone()));
     }
     let Call::Change(change) = &request.call else {
         return None;
@@ -94,7 +102,7 @@ pub fn command(request: &Request, ttl: Duration, id: u64) -> Option<Command> {
     } else {
         change.clone()
     };
-    Some(Command::Txn(sender(request).operations(KEY, change)))
+    Some(sender(request).command(store, KEY, change))
 }
 
 fn sender(request: &Request) -> Sender {
@@ -122,7 +130,7 @@ fn without_list(change: &Change) -> Change {
 
 /// Returns the answer to a read or a watch, as the host that has sent it understands it. An earlier
 /// version knows neither voters nor witnesses nor members.
-pub fn read(store: &Store, request: &Request) -> Answer {
+pub fn read(store: &Replica, request: &Request) -> Answer {
     let mut answer = reads::answer(store, KEY, &request.call);
     if let Answer::Lock(read) = answer {
         return Answer::Lock(seen_by(&request.plan, read));
@@ -171,17 +179,14 @@ fn bound_to(liveness: bool) -> Vec<String> {
 
 /// Returns what the client makes of the reply to the command of a request.
 pub fn answer(request: &Request, command: &Command, reply: Reply) -> Result<Answer, Failure> {
-    if let (Call::Change(change), Command::Txn(operations)) = (&request.call, command) {
-        return sender(request).outcome(KEY, change, operations, &reply);
+    if let Call::Change(change) = &request.call {
+        return sender(request).outcome(KEY, change, command, &reply);
     }
-    match (reply, command) {
-        (Err(kind), _) => Err(failure(kind)),
-        (Ok(_), Command::CreateSession { id, .. }) => Ok(Answer::Created(id.clone())),
-        (Ok(_), _) => Ok(Answer::Done),
-    }
+    reply.map_err(failure)?;
+    Ok(command.created().map_or(Answer::Done, Answer::Created))
 }
 
-/// Returns a failure without Consul's error message.
+/// Returns a failure without the store's error message.
 pub const fn failure(kind: FailureKind) -> Failure {
     Failure {
         kind,

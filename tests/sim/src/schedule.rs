@@ -2,6 +2,7 @@
 
 mod added;
 mod direct;
+mod etcd;
 mod mix;
 mod plan;
 mod shipped;
@@ -16,6 +17,7 @@ use vip_core::election::lease::{
 };
 use vip_core::election::status::Feature;
 use vip_core::election::voters;
+use vip_store::access::StoreKind;
 
 use crate::fault::{Fault, Record, Target};
 use crate::group::Identity;
@@ -35,6 +37,8 @@ const CALM: Duration = Duration::from_secs(6);
 pub struct Schedule {
     /// Decides what the schedule leaves open, such as delays, losses and late timers.
     pub seed: u64,
+    /// The store.
+    pub store: StoreKind,
     /// The hosts.
     pub hosts: Vec<HostPlan>,
     /// The faults, in the order in which they begin.
@@ -102,7 +106,7 @@ pub struct Timed {
 }
 
 impl Schedule {
-    /// Draws the schedule of a seed. The same seed always gives the same schedule.
+    /// Draws the schedule of a seed, on Consul. The same seed always gives the same schedule.
     pub fn draw(seed: u64) -> Self {
         if shipped::has(seed) {
             return shipped::draw(seed);
@@ -131,9 +135,18 @@ impl Schedule {
         }
         Self {
             seed,
+            store: StoreKind::Consul,
             hosts,
             faults,
             is_shipped: false,
+        }
+    }
+
+    /// Draws the schedule of a seed on either store.
+    pub fn draw_on(store: StoreKind, seed: u64) -> Self {
+        match store {
+            StoreKind::Consul => Self::draw(seed),
+            StoreKind::Etcd => etcd::convert(Self::draw(seed)),
         }
     }
 
@@ -179,6 +192,7 @@ impl Schedule {
         let none = matches!(
             alone.fault,
             Fault::FlapCheck { .. }
+                | Fault::Unfit { .. }
                 | Fault::DeleteEntry { .. }
                 | Fault::Drain { .. }
                 | Fault::CutPeers { .. }

@@ -35,7 +35,7 @@ pub fn shrink<S: Simulation>(seed: u64, simulation: S) -> Option<Shrunk<S>> {
 }
 
 fn fails<S: Simulation>(seed: u64, simulation: S, without: Vec<usize>) -> Option<Shrunk<S>> {
-    let schedule = S::schedule(seed, &without);
+    let schedule = simulation.schedule(seed, &without);
     let (_, violation) = simulation.run(&schedule, Trace::default()).violation?;
     Some(Shrunk {
         schedule,

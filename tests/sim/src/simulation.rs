@@ -5,6 +5,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use vip_core::election::rules::Rule;
+use vip_store::access::StoreKind;
 
 use crate::tally::Tally;
 use crate::trace::{Trace, Who};
@@ -17,7 +18,7 @@ pub trait Simulation: Copy + Sync {
     type Violation: Display + Send;
 
     /// Draws the schedule of a seed, and leaves out the faults with these numbers.
-    fn schedule(seed: u64, without: &[usize]) -> Self::Schedule;
+    fn schedule(self, seed: u64, without: &[usize]) -> Self::Schedule;
 
     /// Returns how many faults a schedule has.
     fn faults(schedule: &Self::Schedule) -> usize;
@@ -31,18 +32,24 @@ pub trait Simulation: Copy + Sync {
     /// Returns the rule that is broken, if any.
     fn broken(self) -> Option<Rule>;
 
+    /// Returns the store that is simulated.
+    fn store(self) -> StoreKind;
+
     /// Returns the flag with which `cargo lab simulate` runs this simulation, if it needs one.
     fn flag(self) -> Option<&'static str>;
 
     /// Runs the whole schedule of a seed.
     fn run_seed(self, seed: u64, trace: Trace) -> Ended<Self::Violation> {
-        self.run(&Self::schedule(seed, &[]), trace)
+        self.run(&self.schedule(seed, &[]), trace)
     }
 
     /// Returns the command that runs this seed again and prints its trace.
     fn replay(self, seed: u64, without: &[usize]) -> String {
         let mut words = vec!["cargo lab simulate".to_owned()];
         words.extend(self.flag().map(str::to_owned));
+        if self.store() != StoreKind::default() {
+            words.push(format!("--store {}", self.store().name()));
+        }
         words.push(format!("--seed {seed}"));
         if !without.is_empty() {
             let numbers: Vec<String> = without.iter().map(usize::to_string).collect();

@@ -14,8 +14,8 @@ pub struct Trace {
 pub enum Who {
     /// A host, its daemon or its kernel.
     Host(usize),
-    /// Consul's servers.
-    Consul,
+    /// The servers of the store.
+    Store,
     /// The simulation itself: its faults and the violations that it finds.
     Fate,
 }
@@ -34,12 +34,12 @@ impl Trace {
         let mut line = format!("{:>10.4}  ", now.as_secs_f64());
         let indent = match who {
             Who::Fate => 0,
-            Who::Consul => 2,
+            Who::Store => 2,
             Who::Host(host) => 4 + 2 * host,
         };
         let name = match who {
             Who::Fate => "**".to_owned(),
-            Who::Consul => "consul".to_owned(),
+            Who::Store => "store".to_owned(),
             Who::Host(host) => format!("host{host}"),
         };
         // Writing into a string cannot fail.

@@ -5,8 +5,8 @@ mod account;
 mod agent;
 mod catalog;
 mod check;
-mod consul;
 mod daemons;
+mod etcd;
 mod event;
 mod fence;
 mod lists;
@@ -15,6 +15,7 @@ mod observer;
 mod peers;
 mod promises;
 mod raft;
+mod requests;
 mod restore;
 mod strikes;
 mod takeover;
@@ -29,6 +30,7 @@ use fastrand::Rng;
 use vip_core::election::lock::LockProof;
 use vip_core::election::note::SessionRecord;
 use vip_core::election::rules::Rule;
+use vip_store::access::StoreKind;
 
 use self::agent::Service;
 use self::check::Check;
@@ -43,10 +45,10 @@ use crate::kernel::Kernel;
 use crate::network::Network;
 use crate::process::Process;
 use crate::raft::{Cluster, SERVERS};
+use crate::replica::Replica;
 use crate::request::Request;
 use crate::schedule::{HostPlan, Schedule};
 use crate::simulation::{Ended, Simulation};
-use crate::store::Store;
 use crate::tally::Tally;
 use crate::trace::Trace;
 
@@ -57,6 +59,8 @@ const STAYS: Duration = Duration::from_secs(2);
 /// What is simulated: the daemon as it is, or with one of its rules broken.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RunOptions {
+    /// The store.
+    pub store: StoreKind,
     /// The broken rule, if any.
     pub broken: Option<Rule>,
     /// Which violations end the simulation.
@@ -77,9 +81,10 @@ pub enum CountedViolations {
 }
 
 impl RunOptions {
-    /// Returns a simulation with this rule broken, in which all violations count.
+    /// Returns a simulation on Consul with this rule broken, in which all violations count.
     pub const fn breaking(rule: Rule) -> Self {
         Self {
+            store: StoreKind::Consul,
             broken: Some(rule),
             counted_violations: CountedViolations::All,
             looks_ahead: false,
@@ -87,12 +92,21 @@ impl RunOptions {
     }
 }
 
+/// Returns why no simulation on this store can notice that a rule is broken, if that is so.
+pub const fn why_never_noticed(store: StoreKind, rule: Rule) -> Option<&'static str> {
+    match (store, rule) {
+        (StoreKind::Etcd, Rule::LivenessOutlastsKernel) => Some("no lease is shorter than 2 s"),
+        (StoreKind::Etcd, Rule::StaleLeaderGivesWay) => Some("there is no agent to lose"),
+        (_, _) => None,
+    }
+}
+
 impl Simulation for RunOptions {
     type Schedule = Schedule;
     type Violation = Violation;
 
-    fn schedule(seed: u64, without: &[usize]) -> Schedule {
-        Schedule::draw(seed).without(without)
+    fn schedule(self, seed: u64, without: &[usize]) -> Schedule {
+        Schedule::draw_on(self.store, seed).without(without)
     }
 
     fn faults(schedule: &Schedule) -> usize {
@@ -114,6 +128,10 @@ impl Simulation for RunOptions {
         self.broken
     }
 
+    fn store(self) -> StoreKind {
+        self.store
+    }
+
     fn flag(self) -> Option<&'static str> {
         self.looks_ahead.then_some("--looks-ahead")
     }
@@ -131,8 +149,12 @@ struct World<'a> {
     network: Network,
     invariants: Invariants,
     violation: Option<Violation>,
-    /// The snapshots that `Fault::Restore` has taken of Consul, by the number of the fault.
-    snapshots: BTreeMap<usize, Box<Store>>,
+    /// The snapshots that `Fault::Restore` has taken of the store, by the number of the fault.
+    snapshots: BTreeMap<usize, Box<Replica>>,
+    /// When etcd has gone back in time, and the index that the lock had then.
+    setbacks: Vec<(Duration, Option<u64>)>,
+    /// The hosts on the last list of voters that was deleted together with the lock.
+    lost_voters: Vec<usize>,
     /// The host that each fault has hit, by the number of the fault.
     victims: Vec<usize>,
     /// The last number that was given to a session, a process or a service.
@@ -196,9 +218,12 @@ struct Host {
     gone: Duration,
     /// When its daemon last sent a request that passes its liveness check.
     fed: Duration,
+    /// The member of etcd that its daemon asks.
+    member: usize,
 }
 
-/// A host's Consul agent. On the first [`SERVERS`] hosts, the agent is a server.
+/// A host's Consul agent. On the first [`SERVERS`] hosts, the agent is a server. With etcd, these
+/// nodes are its members, and the others are not used.
 #[derive(Debug, Default)]
 struct Node {
     down: u32,
@@ -221,7 +246,8 @@ impl<'a> World<'a> {
         let hosts: Vec<Host> = schedule
             .hosts
             .iter()
-            .map(|plan| Host {
+            .enumerate()
+            .map(|(host, plan)| Host {
                 plan: *plan,
                 clock: Clock::new(Duration::ZERO, plan.clock_reads, plan.drift_ppm),
                 kernel: Kernel::default(),
@@ -243,6 +269,7 @@ impl<'a> World<'a> {
                 drained: None,
                 gone: Duration::ZERO,
                 fed: Duration::ZERO,
+                member: (schedule.seed as usize).wrapping_mul(host + 1) % SERVERS,
             })
             .collect();
         let clocks: Vec<Clock> = (0..SERVERS)
@@ -265,7 +292,7 @@ impl<'a> World<'a> {
                 .collect(),
             invariants: Invariants::new(hosts.len(), schedule.unlisted_wait()),
             hosts,
-            cluster: Cluster::new(&clocks),
+            cluster: Cluster::new(schedule.store, &clocks),
             network: if schedule.is_alone() || schedule.is_shipped {
                 Network::calm()
             } else {
@@ -273,6 +300,8 @@ impl<'a> World<'a> {
             },
             violation: None,
             snapshots: BTreeMap::new(),
+            setbacks: Vec::new(),
+            lost_voters: Vec::new(),
             victims: vec![0; schedule.faults.len()],
             numbers: 0,
             last_holder: None,

@@ -11,7 +11,11 @@ use vip_store::connection::BindingSettings;
 use super::calls::{LIMIT, ask, candidates, holder, is_vacant, lead, lock, read, refusal, session};
 use super::{Host, Server};
 
-pub(super) async fn groups_share_a_session_and_leave_it_alone(server: impl Server) {
+pub(super) async fn groups_share_a_session_and_leave_it_alone<S: Server>(server: S) {
+    let has_ended = |lock: LockState| match S::HAS_LOCK_APART {
+        true => matches!(lock, LockState::Abandoned { value, .. } if value == "host1"),
+        false => lock == LockState::Missing,
+    };
     let host = Host::new(&server, "host1");
     let (a, b) = (host.group("vip/a"), host.group("vip/b"));
     let longer = host.group_with(BindingSettings {
@@ -42,9 +46,8 @@ pub(super) async fn groups_share_a_session_and_leave_it_alone(server: impl Serve
     // had been released cleanly.
     ask(&b, Call::Change(Change::UnregisterCandidate(s.clone()))).await;
     ask(&a, Call::DestroySession(next.clone())).await;
-    let left = lock(&a).await;
     let why = "nobody else had that one, so it was destroyed";
-    assert_eq!(left, LockState::Missing, "{why}");
+    assert!(has_ended(lock(&a).await), "{why}");
     let c = host.group("vip/d");
     assert_eq!(session(&c).await, s);
     lead(&c, &s).await;
@@ -55,7 +58,7 @@ pub(super) async fn groups_share_a_session_and_leave_it_alone(server: impl Serve
 
     // The last group that uses the session destroys it.
     ask(&b, Call::DestroySession(s)).await;
-    assert_eq!(lock(&b).await, LockState::Missing);
+    assert!(has_ended(lock(&b).await));
     assert_eq!(server.sessions(), 1);
 }
 
@@ -106,7 +109,7 @@ pub(super) async fn one_that_is_refused_leaves_the_others_alone(server: impl Ser
     assert_eq!(changed.len(), 1, "in one transaction");
 }
 
-pub(super) async fn a_folder_is_watched_for_all_its_groups(server: impl Server) {
+pub(super) async fn a_folder_is_watched_for_all_its_groups<S: Server>(server: S) {
     let host = Host::new(&server, "host1");
     let groups = ["vip/a", "vip/b", "vip/c"].map(|key| host.group(key));
     let [a, b, _] = &groups;
@@ -152,9 +155,20 @@ pub(super) async fn a_folder_is_watched_for_all_its_groups(server: impl Server) 
         server.delete("vip/a");
     };
     let (gone, ()) = tokio::join!(watch(a, index), goes);
-    assert!(
-        matches!(gone, Answer::Lock(read) if read.state == LockState::Missing && read.index > index)
-    );
+    let Answer::Lock(gone) = gone else {
+        panic!("{gone:?}")
+    };
+    assert!(gone.index > index);
+    match S::HAS_LOCK_APART {
+        true => assert!(matches!(
+            gone.state,
+            LockState::Held {
+                is_marked: false,
+                ..
+            }
+        )),
+        false => assert_eq!(gone.state, LockState::Missing),
+    }
 }
 
 /// If an acquire was never answered and arrives late, it fails, because the group that detached has

@@ -16,7 +16,7 @@ use super::times::WAIT_EXTRA;
 use super::{CALL_TIMEOUT, MachineContext};
 use crate::election::call::Call;
 use crate::election::lease::MAX_LOCK_DELAY;
-use crate::election::lock::{FORCED, LockRead, LockState, VACANT};
+use crate::election::lock::{COUNTS_AGAIN, FORCED, LockRead, LockState, VACANT};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
@@ -43,6 +43,8 @@ pub(super) struct History {
     newest: Option<(Version, Timestamp)>,
     /// The highest version that was ever seen of the key, for each time that it was created.
     highest: VecDeque<Version>,
+    /// The last states of the key, in a store whose indexes alone do not tell them from later ones.
+    states: VecDeque<LockState>,
     /// The state that Consul has gone back to, until a leader that it has forgotten is over.
     restored: Option<Restored>,
     /// The number of the list of voters that guarded the lock in that newest state.
@@ -124,7 +126,11 @@ impl History {
     }
 
     /// Records what the newest state of the key says.
-    fn note(&mut self, state: &LockState) {
+    fn note(&mut self, read: &LockRead) {
+        let state = &read.state;
+        if read.created == COUNTS_AGAIN {
+            remember(&mut self.states, state.clone());
+        }
         self.has_trace |= match state {
             LockState::Held { .. } | LockState::Released { .. } => true,
             LockState::Abandoned { value, list, .. } => value != VACANT || list.is_some(),
@@ -184,7 +190,7 @@ impl MachineContext {
             if self.history.is_brought_back(&read.state) {
                 self.wait_for_forgotten_leader(now, highest);
             }
-            self.history.note(&read.state);
+            self.history.note(read);
             self.recognise_lock();
         }
     }
@@ -344,11 +350,18 @@ impl MachineContext {
         if !self.params.terms.keeps(Rule::RestoredStateIsWaitedOut) {
             return false;
         }
-        let highest = self.history.remember_version(shown);
+        let mut highest = 0;
+        if shown.created == COUNTS_AGAIN {
+            // Otherwise each change would pass for another restore, until the store has counted as far again.
+            self.history.highest.clear();
+            // A deletion may uncover another state of the snapshot, with a higher index. Nobody has waited for that one.
+            highest = read.index;
+        }
+        let highest = highest.max(self.history.remember_version(shown));
         self.wait_for_forgotten_leader(now, highest);
         self.history.newest = Some((shown, now));
         self.history.led_elsewhere_at = 0;
-        self.history.note(&read.state);
+        self.history.note(read);
         self.recognise_lock();
         true
     }
@@ -366,6 +379,10 @@ impl MachineContext {
         };
         if shown == newest {
             return false;
+        }
+        // A second restore may lead forward, to what the first one has undone.
+        if history.states.contains(&read.state) {
+            return true;
         }
         let of_this_key = |seen: &&Version| seen.created == shown.created;
         match history.highest.iter().find(of_this_key) {
@@ -449,7 +466,8 @@ impl MachineContext {
             return false;
         };
         match state {
-            LockState::Missing => true,
+            // A missing key is waited out, but only for as long as a voter waits.
+            LockState::Missing => !restored.is_unlisted,
             // The snapshot itself may show an earlier declaration.
             LockState::Abandoned { value, .. } if value == FORCED => self
                 .history

@@ -45,10 +45,12 @@ impl Preflight {
         if let Ok(Answer::Lock(read)) = result {
             return Some(match read.state {
                 LockState::NotALock { found, .. } => State::Stopped(Outcome::NotALock(found)),
-                LockState::Missing
-                | LockState::Held { .. }
-                | LockState::Released { .. }
-                | LockState::Abandoned { .. } => State::Joining(Joining::new(core, now)),
+                LockState::Held { .. } => State::Joining(Joining::new(core, now)),
+                LockState::Missing | LockState::Released { .. } | LockState::Abandoned { .. } => {
+                    // This host vouches already, and the next read may be long in coming.
+                    core.vouching.see(&read.state);
+                    State::Joining(Joining::new(core, now))
+                }
             });
         }
         self.read = Attempt::Due(now + self.backoff.next(&mut core.rng));

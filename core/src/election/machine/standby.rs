@@ -3,6 +3,7 @@
 mod acquire_order;
 mod answers;
 mod lapse;
+mod requests;
 mod takeover;
 mod voter;
 mod wait;
@@ -13,20 +14,19 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use self::acquire_order::AFTER_ALL_RANKS;
 use self::lapse::Lapse;
+use self::requests::Request;
 use self::takeover::HeldLock;
-use super::agreement::GIVES_WAY_FOR;
+use super::MachineContext;
 use super::leading::Leading;
 use super::member::Next;
 use super::peers::KnownLeader;
 use super::tenure::Tenure;
 use super::times::{DELAY_AFTER_SETBACK, WAIT_EXTRA};
-use super::{CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::backoff::Backoff;
-use crate::election::call::{Call, Change, Pending, VotersChange};
+use crate::election::call::Pending;
 use crate::election::lease::Lease;
-use crate::election::lock::{LockProof, LockRead, LockState, NotALock, VACANT};
+use crate::election::lock::{LockProof, LockRead, LockState, NotALock};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
 use crate::election::status::Holder;
@@ -47,9 +47,10 @@ pub(super) struct Standby {
     lapse: Option<Lapse>,
     not_before: Timestamp,
     backoff: Backoff,
-    /// The index of an abandoned lock, and when that state was first proven.
-    abandoned: Option<(u64, Timestamp)>,
-    /// The same for a released lock, and when it was first seen.
+    /// An abandoned lock, and when that state was first proven. Its index alone is not enough: a restored etcd may give
+    /// it to the end of another tenure.
+    abandoned: Option<(Arc<LockState>, Timestamp)>,
+    /// The index of a released lock, and when it was first seen.
     released: Option<(u64, Timestamp)>,
     /// When the last proof was asked for.
     proven_at: Option<Timestamp>,
@@ -77,35 +78,6 @@ enum View {
     Known(LockState),
     /// Our session holds the lock at this index, beside a list with which only a write gives a lease.
     Ours(u64),
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Request {
-    Proof,
-    /// Marks a missing lock as abandoned, or guards one that has lost its guard.
-    Mark {
-        index: Option<u64>,
-    },
-    Acquire {
-        session: SessionId,
-        index: u64,
-        voters: VotersChange,
-    },
-    /// Takes the guard off a lock that is ours.
-    Reclaim {
-        session: SessionId,
-        index: u64,
-    },
-    /// Takes the lock from its holder: for this session, or else for others.
-    TakeOver {
-        holder: Holder,
-        index: u64,
-        session: Option<SessionId>,
-    },
-    /// Releases the lock for others, because this host cannot lead.
-    Free {
-        index: u64,
-    },
 }
 
 impl MachineContext {
@@ -148,7 +120,7 @@ impl Standby {
     /// Returns a standby that knows nothing but since when this one has waited.
     pub(super) fn waiting_on(&self, now: Timestamp) -> Self {
         Self {
-            abandoned: self.abandoned,
+            abandoned: self.abandoned.clone(),
             ..Self::unknown(now)
         }
     }
@@ -235,7 +207,15 @@ impl Standby {
         else {
             return None;
         };
-        Some((value, self.abandoned?.1))
+        Some((value, self.abandoned_since()?))
+    }
+
+    fn abandoned_since(&self) -> Option<Timestamp> {
+        self.abandoned.as_ref().map(|(_, since)| *since)
+    }
+
+    fn waits_out(&self, state: &LockState) -> bool {
+        matches!(&self.abandoned, Some((seen, _)) if **seen == *state)
     }
 
     pub(super) fn is_proven_since(&self, then: Timestamp) -> bool {
@@ -266,211 +246,13 @@ impl Standby {
         }
     }
 
-    pub(super) fn deadlines(
-        &self,
-        core: &MachineContext,
-        own: Option<&SessionId>,
-        into: &mut Vec<(Timestamp, DeadlineReason)>,
-    ) {
-        into.extend(self.wanted(core, own).map(|(at, reason, _)| (at, reason)));
-        into.extend(self.beat_deadline(core).filter(|_| own.is_some()));
-        into.extend(core.probe_deadline().filter(|_| self.waits_for_lock(own)));
-    }
-
-    const fn waits_for_lock(&self, own: Option<&SessionId>) -> bool {
-        own.is_some() && matches!(self.view, View::Known(LockState::Abandoned { .. }))
-    }
-
-    pub(super) fn send(
-        &mut self,
-        core: &mut MachineContext,
-        now: Timestamp,
-        own: Option<&SessionId>,
-    ) {
-        if let Some(own) = own {
-            self.beat(core, now, own);
-        }
-        if self.waits_for_lock(own) {
-            core.probe(now);
-        }
-        let Some((at, _, request)) = self.wanted(core, own) else {
-            return;
-        };
-        if now < at {
-            return;
-        }
-        let call = match request {
-            Request::Proof => Call::Read,
-            Request::Mark { index } => Call::Change(Change::MarkAbandoned {
-                index,
-                voters: core.voters_when_marked(),
-            }),
-            Request::Acquire {
-                ref session,
-                index,
-                voters,
-            } => Call::Change(Change::Acquire {
-                session: session.clone(),
-                index: if core.params.terms.keeps(Rule::AcquireChecksIndex) {
-                    index
-                } else {
-                    0
-                },
-                voters,
-            }),
-            Request::Reclaim { ref session, index } => Call::Change(Change::SetVoters {
-                session: session.clone(),
-                index,
-                voters: None,
-            }),
-            Request::TakeOver {
-                ref holder,
-                index,
-                ref session,
-            } => {
-                self.forget_holder_proof();
-                let entry = core.group.by_session(&holder.session);
-                let entry = entry.filter(|it| it.value != core.params.value);
-                let checks = core.params.terms.keeps(Rule::TakeoverChecksIndex);
-                Call::Change(Change::TakeOver {
-                    holder: holder.session.clone(),
-                    entry: entry.map(|it| it.value.clone()),
-                    index: if checks { index } else { 0 },
-                    session: session.clone(),
-                })
-            }
-            Request::Free { index } => Call::Change(Change::Free { index }),
-        };
-        match request {
-            Request::Proof => {
-                self.asked_at = Some(now);
-                self.earlier
-                    .extend(self.under_way.take().map(|(sent, _)| sent));
-            }
-            Request::Mark { .. }
-            | Request::Acquire { .. }
-            | Request::Reclaim { .. }
-            | Request::TakeOver { .. }
-            | Request::Free { .. } => self.earlier.clear(),
-        }
-        let timeout = core.queued_timeout(CALL_TIMEOUT);
-        self.under_way = Some((core.call(now, timeout, call), request));
-    }
-
-    /// Returns the next request, when to send it, and why then.
-    fn wanted(
-        &self,
-        core: &MachineContext,
-        own: Option<&SessionId>,
-    ) -> Option<(Timestamp, DeadlineReason, Request)> {
-        let urgent = || {
-            Some((
-                self.urgent_proof_at(core)?,
-                DeadlineReason::Silence,
-                Request::Proof,
-            ))
-        };
-        match &self.under_way {
-            Some((_, Request::Proof)) => return urgent(),
-            Some(_) => return None,
-            None => {}
-        }
-        let at = self.not_before;
-        let retry = |request| Some((at, DeadlineReason::Retry, request));
-        let can_hold = own.is_some() && core.may_lead();
-        let acquire = |at, reason, index: &u64, voters| {
-            let (session, index) = (own?.clone(), *index);
-            Some((
-                at,
-                reason,
-                Request::Acquire {
-                    session,
-                    index,
-                    voters,
-                },
-            ))
-        };
-        match &self.view {
-            View::Unknown => urgent()
-                .filter(|(urgent_at, ..)| *urgent_at < at)
-                .or(retry(Request::Proof)),
-            View::Ours(index) => retry(Request::Reclaim {
-                session: own?.clone(),
-                index: *index,
-            }),
-            View::Known(LockState::Held { .. }) => self.takeover(core, own),
-            // This host leads on without a session, and takes its lock again.
-            View::Known(LockState::Abandoned {
-                index,
-                list: Some(number),
-                ..
-            }) if core.carried.is_some() => {
-                core.carried.as_ref().filter(|carried| carried.is_backed)?;
-                let (number, index_of_list) = (*number, None);
-                let voters = VotersChange::Kept {
-                    number,
-                    index: index_of_list,
-                };
-                acquire(at, DeadlineReason::Retry, index, voters)
-            }
-            View::Known(LockState::Missing) if can_hold => retry(Request::Mark { index: None }),
-            View::Known(LockState::Released { index }) if can_hold => {
-                let at = at.max(core.campaign_after).max(core.forgotten_until());
-                let released = self.released.filter(|_| core.is_outvoted());
-                let at = released.map_or(at, |(_, since)| at.max(since + GIVES_WAY_FOR));
-                let voters = core.voters_when_taken(false, true);
-                acquire(at, DeadlineReason::Retry, index, voters)
-            }
-            // Somebody has written over the lock.
-            View::Known(LockState::Abandoned {
-                index, list: None, ..
-            }) if core.has_lost_guard() => retry(Request::Mark {
-                index: Some(*index),
-            }),
-            View::Known(LockState::NotALock { index, .. })
-                if core.was_lock() || core.has_lost_guard() =>
-            {
-                retry(Request::Mark {
-                    index: Some(*index),
-                })
-            }
-            // A voter that lets others go first frees the lock instead: they may not be on the list.
-            View::Known(LockState::Abandoned { index, list, value })
-                if can_hold && !(core.is_outvoted() && core.voters_of(*list).is_some()) =>
-            {
-                let free_at = self.waited_out(core, *list).max(core.unused_at()?);
-                let turn_at = core.turn_at(own?, free_at, value == VACANT);
-                let at = at.max(core.campaign_after).max(turn_at);
-                let voters = core.voters_when_taken(list.is_some(), false);
-                acquire(at, DeadlineReason::WaitedOut, index, voters)
-            }
-            // This host may have been the last leader itself.
-            View::Known(LockState::Abandoned { index, list, .. })
-                if core.voters_of(*list).is_some() && core.vip_is_off() =>
-            {
-                // The voters that can lead go first.
-                let at = self.waited_out(core, *list) + AFTER_ALL_RANKS;
-                let free = Request::Free { index: *index };
-                Some((at.max(self.not_before), DeadlineReason::WaitedOut, free))
-            }
-            View::Known(
-                LockState::Missing
-                | LockState::Released { .. }
-                | LockState::Abandoned { .. }
-                | LockState::NotALock { .. },
-            ) => None,
-        }
-    }
-
     /// Records a proof of the lock's state.
     fn prove(&mut self, core: &mut MachineContext, now: Timestamp, state: LockState) {
         let each = core.params.terms.keeps(Rule::EachEndingWaitedOut);
-        if let LockState::Abandoned { index, .. } = &state
-            && self
-                .abandoned
-                .is_none_or(|(seen, _)| each && seen != *index)
+        if let LockState::Abandoned { .. } = state
+            && (self.abandoned.is_none() || each && !self.waits_out(&state))
         {
-            self.abandoned = Some((*index, now));
+            self.abandoned = Some((Arc::new(state.clone()), now));
         }
         self.adopted = false;
         self.delayed = false;
@@ -534,11 +316,7 @@ impl Standby {
             LockState::Held { .. } if ours => self.view = View::Unknown,
             // A proof of this begins or ends the wait for a leader that Consul has forgotten.
             _ if core.is_old(read) || core.is_over(state) => self.view = View::Unknown,
-            LockState::Abandoned { index, .. }
-                if self.abandoned.is_none_or(|(seen, _)| seen != *index) =>
-            {
-                self.view = View::Unknown;
-            }
+            LockState::Abandoned { .. } if !self.waits_out(state) => self.view = View::Unknown,
             // These need no proof now: an acquire checks the index, and the other states are only
             // shown.
             LockState::Abandoned { .. }

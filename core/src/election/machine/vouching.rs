@@ -46,6 +46,11 @@ impl Vouching {
         !self.is_vacant && !self.over.contains(leader) && !is_suspended
     }
 
+    /// Vouches for nobody until another state of the lock is seen.
+    pub(super) fn refuse(&mut self) {
+        self.is_vacant = true;
+    }
+
     /// Records that another tenure has begun, so that the last one is over.
     pub(super) fn begin_tenure(&mut self) {
         self.is_vacant = false;

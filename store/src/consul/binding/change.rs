@@ -44,23 +44,13 @@ pub(in crate::consul) async fn carry_out(
     results
 }
 
-/// Returns what this host says about itself at this moment.
 fn writer<'a>(binding: &'a ConsulGroup, change: &Change) -> Writer<'a> {
-    let settings = &binding.settings;
-    let writes_list = matches!(change, Change::SetVoters { voters, .. } if voters.is_some());
-    let since_source = binding.since_source.as_ref().filter(|_| writes_list);
-    // Copied first, so that the channel is not locked while `since_source` runs.
-    let contact = *settings.contact.borrow();
-    Writer {
-        key: &settings.key,
-        value: &settings.value,
-        priority: settings.priority,
-        lock_delay: settings.lock_delay,
-        contact,
-        machine: settings.machine,
-        witness: settings.witness,
-        addresses: binding.addresses,
-        vips: &binding.vips,
-        leads_since: since_source.map(|since| since()),
-    }
+    let since = binding.since_source.as_deref();
+    Writer::of(
+        &binding.settings,
+        binding.addresses,
+        &binding.vips,
+        since,
+        change,
+    )
 }

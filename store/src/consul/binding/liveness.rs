@@ -26,9 +26,9 @@ use vip_core::election::call::{Failure, FailureKind};
 use super::BindingSettings;
 use crate::admin::{LIVENESS_SERVICE, service_id};
 use crate::consul::client::Client;
-use crate::consul::deadline::Deadline;
 use crate::consul::error;
 use crate::consul::service::{LEADER, NewService};
+use crate::deadline::Deadline;
 use crate::reason::NotLeadingReason;
 
 const NOTES: &str = "passing while this host's vip-elector runs and hears from Consul";

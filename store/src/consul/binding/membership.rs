@@ -11,9 +11,9 @@ use vip_core::election::session::SessionId;
 
 use super::ConsulGroup;
 use crate::consul::agent::CheckState;
-use crate::consul::deadline::Deadline;
 use crate::consul::error;
 use crate::consul::session::{BoundCheck, KeysAtEnd, NewSession, SERF_HEALTH};
+use crate::deadline::Deadline;
 use crate::session_name::process_of;
 
 /// The pause between two attempts while a check is on its way from the agent to the servers, which

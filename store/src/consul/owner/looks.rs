@@ -3,12 +3,16 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use vip_base::lock::lock;
 use vip_core::election::call::Failure;
+use vip_core::election::session::SessionId;
 
 use crate::consul::client::Client;
-use crate::consul::error;
+use crate::consul::{error, lock};
+use crate::owner::{Owner, OwnerLooks};
 
 /// How long the first group waits for others.
 const GATHER: Duration = Duration::from_millis(1);
@@ -18,7 +22,7 @@ type Question = (String, oneshot::Sender<Result<bool, Failure>>);
 
 /// The looks of all groups of a process.
 pub struct SharedLooks {
-    pub(super) client: Client,
+    client: Client,
     waiting: Mutex<Vec<Question>>,
 }
 
@@ -28,12 +32,7 @@ impl SharedLooks {
         Arc::new(Self { client, waiting })
     }
 
-    /// Returns whether the key is Patroni's, by a request that is sent after this call began.
-    pub(super) async fn is_patronis(
-        self: &Arc<Self>,
-        key: &str,
-        timeout: Duration,
-    ) -> Result<bool, Failure> {
+    async fn ask(self: &Arc<Self>, key: &str, timeout: Duration) -> Result<bool, Failure> {
         let (answer, answered) = oneshot::channel();
         {
             let mut waiting = lock(&self.waiting);
@@ -59,5 +58,28 @@ impl SharedLooks {
             // The group may have given up meanwhile.
             let _ = answer.send(found.map_err(Failure::clone));
         }
+    }
+}
+
+impl OwnerLooks for SharedLooks {
+    fn is_patronis(
+        self: Arc<Self>,
+        key: &str,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<bool, Failure>> {
+        async move { self.ask(key, timeout).await }.boxed()
+    }
+
+    fn foreign_holder<'a>(
+        &'a self,
+        key: &'a str,
+        holder: &'a SessionId,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Option<Owner>, Failure>> {
+        self.client.foreign_holder(key, holder, timeout).boxed()
+    }
+
+    fn delete_command(&self, key: &str) -> String {
+        lock::delete_command(key)
     }
 }

@@ -2,61 +2,26 @@
 //!
 //! The simulation runs these very transactions on its model of Consul.
 
-use std::net::IpAddr;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use vip_core::election::call::{Answer, Change, Failure, FailureKind, VotersChange};
-use vip_core::election::candidate::{AddressesId, Candidate, Contact};
-use vip_core::election::lock::{LEAVING, LockState, VACANT};
+use vip_core::election::lock::{LockState, VACANT};
 use vip_core::election::session::SessionId;
-use vip_core::election::voters::{ListNumber, MachineId};
+use vip_core::election::voters::ListNumber;
 
 use super::{Keys, Op, Part, Write};
 use crate::consul::error;
 use crate::consul::kv::Entry;
 use crate::consul::lock::{LOCK_FLAG, guard_flags};
 use crate::consul::request::Operation;
-use crate::entries;
-
-/// The host that makes a change to a group: what it writes about itself, and where.
-#[derive(Clone, Copy, Debug)]
-pub struct Writer<'a> {
-    /// The trigger key, without a leading slash.
-    pub key: &'a str,
-    /// The trigger value.
-    pub value: &'a str,
-    /// The priority as a candidate; higher is better.
-    pub priority: i32,
-    /// The lock-delay that its entry says.
-    pub lock_delay: Duration,
-    /// Where it listens for heartbeats, if it does.
-    pub contact: Option<Contact>,
-    /// The machine that it runs on, if it vouches for leaders.
-    pub machine: Option<MachineId>,
-    /// Whether it only vouches, and is no candidate.
-    pub witness: bool,
-    /// The id of the virtual IPs that it would hold.
-    pub addresses: Option<AddressesId>,
-    /// The virtual IPs that its entry and its lists of voters name.
-    pub vips: &'a [IpAddr],
-    /// Since when it leads. Only a list of voters says that.
-    pub leads_since: Option<SystemTime>,
-}
+use crate::writer::Texts;
+pub use crate::writer::Writer;
 
 /// The change of one group. It may share a request with the changes of other groups.
 pub struct Transaction<'a> {
     writer: Writer<'a>,
     change: &'a Change,
-    /// What the change does, as it follows "cannot" in messages.
-    doing: String,
-    /// The key of this host's entry as a candidate or a witness.
-    entry_key: String,
-    request_key: String,
-    voters_key: String,
-    /// The key of the entry that a handover checks or a takeover deletes, or of a member's entry. Otherwise empty.
-    other_key: String,
-    /// The content of the entry, the list or the value that is written. Otherwise empty.
-    content: Vec<u8>,
+    texts: Texts,
 }
 
 impl<'a> Transaction<'a> {
@@ -66,105 +31,11 @@ impl<'a> Transaction<'a> {
     /// # Errors
     /// If the host is to register as a member, and has no contact.
     pub fn new(writer: Writer<'a>, change: &'a Change, now: SystemTime) -> Result<Self, Failure> {
-        let key = writer.key;
-        let locking = |what: &str, session: &SessionId| {
-            format!("{what} of key '{key}' with session {session}")
-        };
-        let (mut other_key, mut content) = (String::new(), Vec::new());
-        let doing = match change {
-            Change::MarkAbandoned { .. } => format!("mark key '{key}' as vacant"),
-            Change::Acquire { session, .. } => locking("acquire the lock", session),
-            Change::TakeOver { holder, entry, .. } => {
-                if let Some(value) = entry {
-                    other_key = entries::candidate_key(key, value);
-                }
-                format!("take the lock of key '{key}' from session {holder}")
-            }
-            Change::SetVoters {
-                session, voters, ..
-            } => {
-                let doing = locking("change the voters beside the lock", session);
-                if let Some(voters) = voters {
-                    content = entries::describe_voters(voters, writer.vips, writer.leads_since)
-                        .map_err(|why| {
-                            error::unavailable(
-                                &doing,
-                                &format!("the list cannot be written: {why}"),
-                            )
-                        })?;
-                }
-                doing
-            }
-            Change::Free { .. } => format!("free the lock of key '{key}'"),
-            Change::Restore(session) => locking("restore the value", session),
-            Change::Vacate(session) => {
-                content = format!("{}{LEAVING}", writer.value).into_bytes();
-                locking("change the value", session)
-            }
-            Change::Release { session, .. } => {
-                format!("release the lock of key '{key}' with session {session}")
-            }
-            Change::HandOver {
-                session, successor, ..
-            } => {
-                other_key = entries::candidate_key(key, &successor.value);
-                format!(
-                    "hand the lock of key '{key}' from session {session} to {} with session {}",
-                    successor.value, successor.session
-                )
-            }
-            Change::RegisterCandidate(session) => {
-                let doing = format!("register as candidate with session {session}");
-                let candidate = Candidate {
-                    value: writer.value.to_owned(),
-                    session: session.clone(),
-                    priority: writer.priority,
-                    lock_delay: writer.lock_delay,
-                    contact: writer.contact,
-                    machine: writer.machine,
-                    addresses: writer.addresses,
-                };
-                content = entries::describe(&candidate, writer.vips, now).map_err(
-                    // Cannot happen: strings and numbers can always be serialized.
-                    |why| {
-                        error::unavailable(&doing, &format!("the entry cannot be written: {why}"))
-                    },
-                )?;
-                doing
-            }
-            Change::UnregisterCandidate(session) => {
-                format!("leave the candidates with session {session}")
-            }
-            Change::RegisterMember => {
-                let doing = "register as a member";
-                other_key = entries::member_key(key, writer.value);
-                content = writer
-                    .contact
-                    .and_then(|contact| entries::describe_member(contact, writer.machine).ok())
-                    .ok_or_else(|| error::unavailable(doing, "this host has lost its address"))?;
-                doing.to_owned()
-            }
-            Change::UnregisterMember { value, .. } => {
-                other_key = entries::member_key(key, value);
-                format!("delete the entry of member {value}")
-            }
-            Change::DropSwitchover { .. } => "delete the switchover request".to_owned(),
-            Change::DetachSession { session, .. } => {
-                format!("leave session {session} without key '{key}'")
-            }
-        };
+        let texts = Texts::new(&writer, change, now)?;
         Ok(Self {
             writer,
             change,
-            doing,
-            entry_key: match writer.witness {
-                true => entries::witness_key(key, writer.value),
-                false => entries::candidate_key(key, writer.value),
-            },
-            request_key: entries::request_key(key),
-            voters_key: entries::voters_key(key),
-            other_key,
-            content,
+            texts,
         })
     }
 
@@ -194,21 +65,21 @@ impl<'a> Transaction<'a> {
                 Operation::Transact
             },
             key: self.writer.key,
-            doing: &self.doing,
+            doing: &self.texts.doing,
             operations: self.operations(),
         }
     }
 
     /// Returns the operations, in their order.
     pub fn operations(&self) -> Vec<Op<'_>> {
-        let (key, entry) = (self.writer.key, self.entry_key.as_str());
-        let request = self.request_key.as_str();
+        let (key, entry) = (self.writer.key, self.texts.entry_key.as_str());
+        let request = self.texts.request_key.as_str();
         let trigger = |value| Write {
             key,
             value,
             flags: LOCK_FLAG,
         };
-        let list = self.voters_key.as_str();
+        let list = self.texts.voters_key.as_str();
         // What becomes of the list of voters, and the flags of the lock beside it.
         let beside = |voters: &VotersChange| match voters {
             VotersChange::Ignored => (LOCK_FLAG, None),
@@ -260,7 +131,7 @@ impl<'a> Transaction<'a> {
                 operations.push(Op::Unlock(trigger(b""), holder));
                 operations.extend(session.map(|session| Op::Lock(trigger(ours), session)));
                 operations.push(Op::Delete(list));
-                operations.extend(theirs.as_ref().map(|_| Op::Delete(&self.other_key)));
+                operations.extend(theirs.as_ref().map(|_| Op::Delete(&self.texts.other_key)));
                 operations
             }
             Change::SetVoters {
@@ -275,7 +146,7 @@ impl<'a> Transaction<'a> {
                 };
                 let written = Write {
                     key: list,
-                    value: &self.content,
+                    value: &self.texts.content,
                     flags: 0,
                 };
                 vec![
@@ -299,7 +170,7 @@ impl<'a> Transaction<'a> {
             ],
             Change::Vacate(session) => vec![
                 Op::CheckSession(key, session),
-                Op::Lock(trigger(&self.content), session),
+                Op::Lock(trigger(&self.texts.content), session),
             ],
             Change::Release {
                 session,
@@ -320,7 +191,7 @@ impl<'a> Transaction<'a> {
                 requested,
             } => {
                 let mut operations = vec![
-                    Op::CheckSession(&self.other_key, &successor.session),
+                    Op::CheckSession(&self.texts.other_key, &successor.session),
                     Op::Unlock(trigger(b""), session),
                     Op::Lock(trigger(successor.value.as_bytes()), &successor.session),
                 ];
@@ -332,7 +203,7 @@ impl<'a> Transaction<'a> {
             Change::RegisterCandidate(session) => {
                 let write = Write {
                     key: entry,
-                    value: &self.content,
+                    value: &self.texts.content,
                     flags: LOCK_FLAG,
                 };
                 vec![Op::Lock(write, session)]
@@ -341,13 +212,13 @@ impl<'a> Transaction<'a> {
                 vec![Op::CheckSession(entry, session), Op::Delete(entry)]
             }
             Change::RegisterMember => vec![Op::Set(Write {
-                key: &self.other_key,
-                value: &self.content,
+                key: &self.texts.other_key,
+                value: &self.texts.content,
                 flags: 0,
             })],
             Change::UnregisterMember { index, .. } => vec![
-                Op::CheckIndex(&self.other_key, *index),
-                Op::Delete(&self.other_key),
+                Op::CheckIndex(&self.texts.other_key, *index),
+                Op::Delete(&self.texts.other_key),
             ],
             Change::DropSwitchover { index } => {
                 vec![Op::CheckIndex(request, *index), Op::Delete(request)]
@@ -407,7 +278,7 @@ impl<'a> Transaction<'a> {
                 Ok(())
             } else {
                 let why = "consul's answer does not show the lock as ours";
-                Err(error::unavailable(&self.doing, why))
+                Err(error::unavailable(&self.texts.doing, why))
             }
         };
         match (self.change, answer) {
@@ -426,7 +297,7 @@ impl<'a> Transaction<'a> {
                 shows(&keys, self.writer.key, session)?;
             }
             (Change::RegisterCandidate(session), Ok(keys)) => {
-                shows(&keys, &self.entry_key, session)?;
+                shows(&keys, &self.texts.entry_key, session)?;
             }
             (_, Ok(_)) => {}
             // This can only mean the successor's session: to unlock, Consul compares our session

@@ -11,10 +11,10 @@ use vip_core::sharing::OPERATIONS;
 
 use super::{Op, WireOutcome, body};
 use crate::consul::client::Client;
-use crate::consul::deadline::Deadline;
 use crate::consul::error;
 use crate::consul::kv::{Consistency, Entry, KeyRead, PrefixRead};
 use crate::consul::request::{Operation, Request};
+use crate::deadline::Deadline;
 
 /// How many groups are read in one transaction: each needs one operation for its trigger key, and one for
 /// the keys below it.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 
-/// A fault of the host that has the virtual IP, or of Consul.
+/// A fault of the host that has the virtual IP, or of the store.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 pub(super) enum Fault {
     /// The program is asked to stop (SIGTERM)
@@ -20,17 +20,19 @@ pub(super) enum Fault {
     Kill,
     /// The program is suspended (SIGSTOP)
     Freeze,
-    /// The host loses power; Consul's Raft leader is another host
+    /// The host loses power; the store's Raft leader is another host
     Crash,
-    /// The host is cut off from the network; Consul's Raft leader is another host
+    /// The host is cut off from the network; the store's Raft leader is another host
     Partition,
-    /// The host loses power, and is also Consul's Raft leader
+    /// The host loses power, and is also the store's Raft leader
     CrashRaftLeader,
-    /// All Consul servers are suspended for 10 s; no host should take over, and the outage counts
-    SilentConsul,
+    /// All of the store's servers are suspended for 10 s; no host should take over, and the outage
+    /// counts
+    #[value(alias = "silent-consul")]
+    SilentStore,
 }
 
-/// Where Consul's Raft leader must be.
+/// Where the store's Raft leader must be.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum RaftLeader {
     /// On any host.
@@ -42,7 +44,7 @@ pub(super) enum RaftLeader {
 }
 
 impl Fault {
-    /// Returns where Consul's Raft leader must be before the fault.
+    /// Returns where the store's Raft leader must be before the fault.
     pub(super) fn raft_leader(self) -> RaftLeader {
         match self {
             Self::Stop
@@ -51,7 +53,7 @@ impl Fault {
             | Self::Check
             | Self::Kill
             | Self::Freeze
-            | Self::SilentConsul => RaftLeader::Anywhere,
+            | Self::SilentStore => RaftLeader::Anywhere,
             Self::Crash | Self::Partition => RaftLeader::Elsewhere,
             Self::CrashRaftLeader => RaftLeader::Here,
         }
@@ -66,13 +68,13 @@ impl Fault {
             | Self::Crash
             | Self::Partition
             | Self::CrashRaftLeader
-            | Self::SilentConsul => true,
+            | Self::SilentStore => true,
         }
     }
 
     /// Returns whether another host should take over.
     pub(super) fn moves_address(self) -> bool {
-        self != Self::SilentConsul
+        self != Self::SilentStore
     }
 
     /// Returns how long to wait for another host to answer, before the fault is healed anyway.
@@ -113,7 +115,7 @@ impl fmt::Display for Fault {
             Self::Crash => "host crash",
             Self::Partition => "partition",
             Self::CrashRaftLeader => "crash of raft leader",
-            Self::SilentConsul => "silent consul",
+            Self::SilentStore => "silent store",
         })
     }
 }

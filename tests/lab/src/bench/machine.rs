@@ -1,16 +1,19 @@
 //! Applier: records the machine, the date and the program versions of a benchmark.
 
 use std::fs;
+use std::path::PathBuf;
 use std::process::Command;
 
 use super::record::Machine;
 use super::stack::Programs;
 
-/// Collects the facts about this machine, and the versions of `consul` and the other programs.
-pub(super) fn look(consul: &std::path::Path, programs: &Programs) -> Machine {
+/// Collects the facts about this machine, and the versions of the `stores` and the other programs.
+pub(super) fn look(stores: &[PathBuf], programs: &Programs) -> Machine {
     let read = |path| fs::read_to_string(path).unwrap_or_default();
+    let stores = stores
+        .iter()
+        .map(|store| said(Command::new(store).arg("--version")));
     let versions = [
-        said(Command::new(consul).arg("version")),
         said(Command::new(&programs.daemon).arg("--version")),
         match &programs.keepalived {
             Ok(keepalived) => said(Command::new(keepalived).arg("--version")),
@@ -31,7 +34,7 @@ pub(super) fn look(consul: &std::path::Path, programs: &Programs) -> Machine {
             .next()
             .unwrap_or_default()
             .to_owned(),
-        versions: versions.into_iter().flatten().collect(),
+        versions: stores.chain(versions).flatten().collect(),
     }
 }
 

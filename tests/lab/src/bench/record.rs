@@ -92,8 +92,8 @@ pub(super) struct FaultReport {
     pub(super) title: String,
     /// From the fault to the first answer of another host.
     pub(super) takeover: Option<Summary>,
-    /// From Consul's first answer to that of another host, where the fault has hit Consul's Raft leader.
-    pub(super) after_consul: Option<Summary>,
+    /// From the store's first answer to that of another host, where the fault has hit the store's Raft leader.
+    pub(super) after_store: Option<Summary>,
     /// The longest time without an answer.
     pub(super) outage: Option<Summary>,
     /// From another host's first answer until all clients that keep a connection had reconnected to
@@ -114,12 +114,12 @@ pub(super) struct Run {
     pub(super) before: String,
     /// The host that answered next, if any.
     pub(super) after: Option<String>,
-    /// The host that was Consul's Raft leader.
+    /// The host that was the store's Raft leader.
     pub(super) raft_leader: Option<String>,
     /// From the fault to the first answer of the next host; `None` if there was no answer.
     pub(super) takeover: Option<f64>,
-    /// From the fault until Consul answered again, where it has lost its Raft leader.
-    pub(super) consul_back: Option<f64>,
+    /// From the fault until the store answered again, where it has lost its Raft leader.
+    pub(super) store_back: Option<f64>,
     /// The longest time without an answer, until the cluster was healthy again; `None` if it never
     /// was.
     pub(super) outage: Option<f64>,
@@ -222,8 +222,8 @@ impl FaultReport {
             fault,
             title,
             takeover: summary(|run| run.takeover),
-            after_consul: summary(|run| Some(run.takeover? - run.consul_back?))
-                .filter(|_| runs.iter().any(|run| run.consul_back.is_some())),
+            after_store: summary(|run| Some(run.takeover? - run.store_back?))
+                .filter(|_| runs.iter().any(|run| run.store_back.is_some())),
             outage: summary(|run| run.outage),
             clients_again: summary(|run| run.clients?.again),
             hanging_max: clients.map(|clients| clients.hanging).max().unwrap_or(0),
@@ -248,7 +248,7 @@ mod tests {
             after: takeover.map(|_| "web2".to_owned()),
             raft_leader: None,
             takeover,
-            consul_back: None,
+            store_back: None,
             outage: Some(3.5),
             clients: takeover.map(|_| Clients {
                 connected: 3,

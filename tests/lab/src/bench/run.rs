@@ -32,7 +32,7 @@ pub(super) fn run(
     }
     let start = Instant::now();
     inject(cluster, fault, &leader)?;
-    let consul_back = match fault == Fault::CrashRaftLeader && cluster.elects() {
+    let store_back = match fault == Fault::CrashRaftLeader && cluster.elects() {
         true => cluster.wait_for_raft_leader(&leader, fault.limit()),
         false => None,
     };
@@ -58,7 +58,7 @@ pub(super) fn run(
     let run = Run {
         clients: following.transpose()?.map(Into::into),
         takeover: next.as_ref().map(|next| milliseconds(next.at - start)),
-        consul_back: consul_back.map(|at| milliseconds(at - start)),
+        store_back: store_back.map(|at| milliseconds(at - start)),
         after: next.map(|next| next.by.to_string()),
         raft_leader,
         outage: settled.is_ok().then(|| milliseconds(outage)),
@@ -78,7 +78,7 @@ pub(super) fn run(
     Ok((run, settled.ok()))
 }
 
-/// Moves the virtual IP to a host that suits the fault: it must be, or must not be, Consul's Raft
+/// Moves the virtual IP to a host that suits the fault: it must be, or must not be, the store's Raft
 /// leader. Returns the host that has the address then.
 pub(super) fn make_way(
     cluster: &mut Cluster,
@@ -130,7 +130,7 @@ fn inject(cluster: &mut Cluster, fault: Fault, host: &str) -> Result<(), Error> 
         Fault::Freeze => cluster.freeze_daemon(host),
         Fault::Crash | Fault::CrashRaftLeader => cluster.crash(host),
         Fault::Partition => cluster.partition(host),
-        Fault::SilentConsul => cluster.signal_every_consul(Signal::SIGSTOP),
+        Fault::SilentStore => cluster.signal_every_store(Signal::SIGSTOP),
     }
 }
 
@@ -143,7 +143,7 @@ fn heal(cluster: &mut Cluster, fault: Fault, host: &str) -> Result<(), Error> {
         Fault::Freeze => cluster.thaw_daemon(host),
         Fault::Crash | Fault::CrashRaftLeader => cluster.reboot(host),
         Fault::Partition => cluster.reconnect(host),
-        Fault::SilentConsul => cluster.signal_every_consul(Signal::SIGCONT),
+        Fault::SilentStore => cluster.signal_every_store(Signal::SIGCONT),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Driver: runs all faults of one stack, one after the other in one cluster.
 
 use anyhow::{Context, ensure};
-use vip_lab::cluster::{Cluster, SETTLE_LIMIT, Setup};
+use vip_lab::cluster::{Cluster, SETTLE_LIMIT, Setup, Store};
 
 use super::fault::Fault;
 use super::floor::{self, Watch};
@@ -57,16 +57,22 @@ pub(super) fn run_all(
         setup = setup.ipv6();
     }
     let mut stage = Stage::build(setup)?;
+    let has_floor = stage.cluster.store() == Store::Consul;
+    if !has_floor {
+        let reason = "the floor: the lab watches keys only in Consul";
+        report.missing.push(reason.to_owned());
+    }
     for fault in &plan.faults {
         if let Some(reason) = stack.cannot(*fault, programs) {
             screen.note(&format!("{fault}: not done: {reason}"));
             report.missing.push(format!("{fault}: {reason}"));
             continue;
         }
-        for (watch, times) in [
+        let floors = [
             (Watch::Led, &mut report.floor_led),
             (Watch::Stale, &mut report.floor_stale),
-        ] {
+        ];
+        for (watch, times) in floors.into_iter().filter(|_| has_floor) {
             let floor = floor::measure(&stage.cluster, watch, FLOOR_RUNS)?;
             times.extend(floor.into_iter().map(milliseconds));
         }

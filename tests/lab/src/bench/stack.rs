@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use serde_json::json;
-use vip_lab::cluster::{LOCAL_URL, Program, Setup};
+use vip_lab::cluster::{LOCAL_URL, Program, Setup, Store};
 
 use super::fault::Fault;
 use super::keepalived::{self, Adverts};
@@ -23,7 +23,9 @@ pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(1);
 pub(super) enum Stack {
     /// vip-elector, which manages the address itself, with every default
     Ours,
-    /// The same with the shortest lock-delay, 250 ms
+    /// The same on etcd, whatever --store says
+    OursEtcd,
+    /// vip-elector with the shortest lock-delay, 250 ms
     OursTuned,
     /// The vip-elector of --with, with every default
     Other,
@@ -31,13 +33,15 @@ pub(super) enum Stack {
     Keepalived,
     /// keepalived with an advertisement every 100 ms
     KeepalivedFast,
-    /// vip-manager 1.0.1, with vip-elector to elect the leader
+    /// vip-manager 1.0.1, or 3.0.0 on etcd, with vip-elector to elect the leader
     VipManager,
 }
 
 /// The programs that stacks consist of.
 #[derive(Clone, Debug)]
 pub(super) struct Programs {
+    /// The store of the stacks that do not name one.
+    pub(super) store: Store,
     /// The daemon.
     pub(super) daemon: PathBuf,
     /// The daemon of another version, if one was named.
@@ -57,10 +61,10 @@ pub(super) struct Programs {
 pub(super) enum Purpose {
     /// Faults; the service is also checked without Consul.
     FaultsWithLocalHealth,
-    /// Faults; only Consul checks the service.
+    /// Faults; only Consul checks the service, and on etcd nobody.
     Faults,
     /// Measuring resource usage while nothing happens. Consul counts requests, and uses TLS if the
-    /// stack can.
+    /// stack can. etcd does neither.
     Weight,
 }
 
@@ -68,22 +72,43 @@ impl Stack {
     /// The stacks of vip-elector, which are always available.
     pub(super) const OURS: [Self; 2] = [Self::Ours, Self::OursTuned];
 
-    /// Returns its name, which is the same on the command line and everywhere else.
-    pub(super) fn name(self) -> String {
+    /// Returns its name on the command line.
+    fn name(self) -> String {
         self.to_possible_value()
             .map_or_else(String::new, |value| value.get_name().to_owned())
+    }
+
+    /// Returns the store that its cluster runs on, if `--store` is `chosen`.
+    pub(super) fn store(self, chosen: Store) -> Store {
+        if self == Self::OursEtcd {
+            Store::Etcd
+        } else {
+            chosen
+        }
+    }
+
+    /// Returns its name in the results, which ends with the store if that is not Consul.
+    pub(super) fn title(self, chosen: Store) -> String {
+        match (self, chosen) {
+            (Self::OursEtcd | Self::Keepalived | Self::KeepalivedFast, _) | (_, Store::Consul) => {
+                self.name()
+            }
+            (Self::Ours | Self::OursTuned | Self::Other | Self::VipManager, Store::Etcd) => {
+                format!("{}-etcd", self.name())
+            }
+        }
     }
 
     /// Returns whether it guarantees that two hosts never answer for the address at the same
     /// time.
     pub(super) fn promises(self) -> bool {
-        Self::OURS.contains(&self) || self == Self::Other
+        Self::OURS.contains(&self) || matches!(self, Self::OursEtcd | Self::Other)
     }
 
     /// Returns the reason if `fault` cannot be measured with this stack.
     pub(super) fn cannot(self, fault: Fault, programs: &Programs) -> Option<String> {
         let peer = match self {
-            Self::Ours | Self::OursTuned | Self::Other => None,
+            Self::Ours | Self::OursEtcd | Self::OursTuned | Self::Other => None,
             Self::Keepalived | Self::KeepalivedFast => Some("keepalived"),
             Self::VipManager => Some("vip-manager"),
         };
@@ -91,6 +116,9 @@ impl Stack {
             Fault::Switchover => peer.map(|peer| format!("{peer} cannot be asked to hand over")),
             Fault::Check if peer == Some("keepalived") => {
                 Some("keepalived does not look at Consul's checks".to_owned())
+            }
+            Fault::Check if self.store(programs.store) == Store::Etcd => {
+                Some("etcd runs no health checks".to_owned())
             }
             Fault::LocalHealth if peer != Some("keepalived") && !programs.know(HEALTH_URL) => {
                 Some(unknown(HEALTH_URL))
@@ -103,7 +131,7 @@ impl Stack {
             | Fault::Crash
             | Fault::Partition
             | Fault::CrashRaftLeader
-            | Fault::SilentConsul => None,
+            | Fault::SilentStore => None,
         }
     }
 
@@ -112,7 +140,12 @@ impl Stack {
     /// # Errors
     /// What is missing, and how to get it.
     pub(super) fn setup(self, programs: &Programs, purpose: Purpose) -> Result<Setup, String> {
-        let setup = Setup::new().probe_every(PROBE_INTERVAL);
+        let store = self.store(programs.store);
+        let purpose = match (purpose, store) {
+            (Purpose::Weight, Store::Etcd) => Purpose::Faults,
+            (_, Store::Consul | Store::Etcd) => purpose,
+        };
+        let setup = Setup::new().store(store).probe_every(PROBE_INTERVAL);
         let setup = match purpose {
             Purpose::Faults | Purpose::FaultsWithLocalHealth => setup,
             // Makes the agents keep counters that only grow.
@@ -129,7 +162,7 @@ impl Stack {
         };
         let manager = || Program::manager(&programs.daemon);
         match self {
-            Self::Ours => Ok(setup.daemon(ours(manager()))),
+            Self::Ours | Self::OursEtcd => Ok(setup.daemon(ours(manager()))),
             Self::OursTuned => {
                 programs.know_all(&TUNED)?;
                 Ok(setup.daemon(ours(manager().args(TUNED))))
@@ -195,6 +228,7 @@ mod tests {
 
     fn programs(help: &str) -> Programs {
         Programs {
+            store: Store::Consul,
             daemon: "/bin/vip-elector".into(),
             other: None,
             help: help.to_owned(),
@@ -210,6 +244,16 @@ mod tests {
         assert!(programs.know("--manage-vip"));
         assert!(programs.know("--health-url-x"));
         assert!(!programs.know("--health-url"));
+    }
+
+    #[test]
+    fn results_say_which_store_they_are_of() {
+        let programs = programs("");
+        assert_eq!(Stack::Ours.title(Store::Consul), "ours");
+        assert_eq!(Stack::Ours.title(Store::Etcd), "ours-etcd");
+        assert_eq!(Stack::OursEtcd.title(Store::Etcd), "ours-etcd");
+        assert!(Stack::Ours.cannot(Fault::Check, &programs).is_none());
+        assert!(Stack::OursEtcd.cannot(Fault::Check, &programs).is_some());
     }
 
     #[test]

@@ -131,11 +131,11 @@ pub(super) fn notes(report: &Report) -> Vec<String> {
         });
         let missing = stack.missing.iter();
         let missing = missing.map(|missing| format!("{}: not measured: {missing}", stack.stack));
-        let after_consul = stack.faults.iter().filter_map(|fault| {
-            let times = four(Some(fault.after_consul.as_ref()?));
+        let after_store = stack.faults.iter().filter_map(|fault| {
+            let times = four(Some(fault.after_store.as_ref()?));
             let (stack, title) = (&stack.stack, &fault.title);
             Some(format!(
-                "{stack}: {title}: another host answers {times} ms after consul does"
+                "{stack}: {title}: another host answers {times} ms after the store does"
             ))
         });
         let pause = stack.longest_pause.map(|pause| {
@@ -146,7 +146,7 @@ pub(super) fn notes(report: &Report) -> Vec<String> {
             )
         });
         floors
-            .chain(after_consul)
+            .chain(after_store)
             .chain(pause)
             .chain(missing)
             .collect::<Vec<_>>()
@@ -235,7 +235,7 @@ mod tests {
             after: takeover.map(|_| "web2".to_owned()),
             raft_leader: None,
             takeover,
-            consul_back: None,
+            store_back: None,
             outage: takeover,
             clients: takeover.map(|_| Clients {
                 connected: 3,

@@ -259,7 +259,7 @@ mod tests {
             before: "web1".to_owned(),
             after: Some("web2".to_owned()),
             raft_leader: None,
-            consul_back: None,
+            store_back: None,
             takeover: Some(22.0),
             outage: Some(10.0),
             clients: None,

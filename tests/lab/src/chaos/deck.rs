@@ -1,6 +1,7 @@
 //! Pure: chooses the next fault, determined by a seed.
 
 use super::kind::{Kind, Victim};
+use crate::cluster::Store;
 use crate::random::Random;
 
 /// The probability that two faults come at the same time, in percent.
@@ -61,6 +62,12 @@ impl Deck {
         if !kinds.is_empty() {
             self.kinds = kinds.to_vec();
         }
+        self
+    }
+
+    /// Removes the kinds that `store` does not have.
+    pub fn on(mut self, store: Store) -> Self {
+        self.kinds.retain(|kind| kind.left_out_on(store).is_none());
         self
     }
 
@@ -162,6 +169,18 @@ mod tests {
             .collect();
         assert!(kinds.contains(&Kind::ClockSteps) && kinds.contains(&Kind::Drain));
         assert!(!kinds.contains(&Kind::Kill), "{kinds:?}");
+    }
+
+    #[test]
+    fn a_store_is_dealt_every_kind_that_it_has_and_no_other() {
+        for store in [Store::Consul, Store::Etcd] {
+            let mut deck = Deck::new(1).on(store);
+            let dealt: Vec<Fault> = (0..200).flat_map(|_| deck.deal()).collect();
+            for kind in Kind::ALL {
+                let has_come = dealt.iter().any(|fault| fault.kind == kind);
+                assert_eq!(has_come, kind.left_out_on(store).is_none(), "{kind}");
+            }
+        }
     }
 
     #[test]

@@ -61,12 +61,12 @@ pub enum FaultAction {
     Degrade(Losses),
     /// Connect the host to its networks again, with cables that lose nothing.
     Reconnect,
-    /// Stop the Consul agent.
-    StopConsul,
+    /// Stop the Consul agent or etcd member.
+    StopStore,
     /// Make the Consul agent leave the cluster.
     DismissConsul,
-    /// Start the Consul agent.
-    StartConsul,
+    /// Start the Consul agent or etcd member.
+    StartStore,
     /// Set what happens to requests between the daemon and its agent.
     Trouble(Trouble),
     /// Set what happens to requests between every daemon and its agent.
@@ -77,12 +77,12 @@ pub enum FaultAction {
     EmptyDisk,
     /// Shift the daemon's wall clock by this many seconds from the real time.
     StepClock(i64),
-    /// Stop and start the Consul agent of the host with this index.
-    RestartConsul(usize),
-    /// Kill all Consul agents.
-    KillEveryConsul,
-    /// Start all Consul agents.
-    StartEveryConsul,
+    /// Stop and start the Consul agent or etcd member of the host with this index.
+    RestartStore(usize),
+    /// Kill all Consul agents or etcd members.
+    KillEveryStore,
+    /// Start all Consul agents or etcd members.
+    StartEveryStore,
     /// Change the lock in a way that an operator can.
     Meddle(LockChange),
     /// Make the health endpoint that the daemon itself checks answer 503.
@@ -124,6 +124,8 @@ pub enum FaultAction {
 pub enum LockChange {
     /// Delete the trigger key.
     Delete,
+    /// Delete every key of the lock.
+    Erase,
     /// Overwrite the trigger key.
     Overwrite,
     /// Destroy the session that holds the lock.

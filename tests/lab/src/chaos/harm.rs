@@ -49,7 +49,7 @@ impl Kind {
             | Self::Crash
             | Self::Partition
             | Self::CutOffFromClients
-            | Self::CutOffFromConsul
+            | Self::CutOffFromStore
             | Self::PortFlaps
             | Self::AddressesFlushed
             | Self::Deaf

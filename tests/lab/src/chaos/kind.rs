@@ -4,7 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A kind of fault.
+/// A kind of fault. On etcd, the agent is all members, a session is a lease, and the health check is
+/// the daemon's own.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub enum Kind {
     /// The daemon is killed, and its supervisor starts it again.
@@ -25,14 +26,15 @@ pub enum Kind {
     Crash,
     /// The host is cut off from the network.
     Partition,
-    /// The leader's host is cut off from the network while it is also Consul's Raft leader.
+    /// The leader's host is cut off from the network while it is also the store's Raft leader.
     PartitionOfBothLeaders,
     /// The host is cut off from clients and from the heartbeats of the other hosts, first for a
-    /// moment and then for longer, but still reaches Consul.
+    /// moment and then for longer, but still reaches the store.
     CutOffFromClients,
-    /// The host's Consul agent is cut off from the other agents, but clients and heartbeats still
-    /// reach the host.
-    CutOffFromConsul,
+    /// The host is cut off from the store's other servers, but clients and heartbeats still reach
+    /// it.
+    #[serde(alias = "CutOffFromConsul")]
+    CutOffFromStore,
     /// The host's port repeatedly loses its carrier.
     PortFlaps,
     /// All addresses of the host are removed, and then its own ones are added again.
@@ -43,19 +45,19 @@ pub enum Kind {
     Mute,
     /// The host's cable loses packets.
     PacketLoss,
-    /// The host's Consul agent is stopped and started.
+    /// The host's Consul agent or etcd member is stopped and started.
     AgentRestart,
     /// The host's Consul agent leaves the cluster and comes back.
     AgentLeave,
-    /// All Consul servers are killed at once, and started again.
+    /// All servers are killed at once, and started again.
     ServersTogether,
-    /// All Consul servers are restarted one after the other.
+    /// All servers are restarted one after the other.
     ServersInTurn,
     /// Requests reach the agent late.
     LateRequests,
     /// The agent's answers arrive late.
     LateAnswers,
-    /// Consul answers every request, but each answer is slightly late, for a long time.
+    /// The store answers every request, but each answer is slightly late, for a long time.
     SlowAnswers,
     /// Requests do not reach the agent.
     LostRequests,
@@ -94,7 +96,7 @@ pub enum Kind {
     SessionDestroyed,
     /// The leader gets no more answers from its agent, and then somebody destroys its session.
     SessionDestroyedUnheard,
-    /// The leader gets no more answers from its agent, and then somebody deletes the trigger key.
+    /// The leader gets no more answers from its agent, and then somebody deletes the whole lock.
     KeyDeletedUnheard,
     /// The leader is suspended, and then somebody destroys its session.
     SessionDestroyedFrozen,
@@ -132,7 +134,7 @@ pub(super) enum Victim {
     Leader,
     /// A host that does not lead: the fault makes no sense for the leader.
     Other,
-    /// All of Consul, or the lock.
+    /// All of the store, or the lock.
     Everybody,
 }
 
@@ -164,7 +166,7 @@ impl Kind {
         Self::Partition,
         Self::PartitionOfBothLeaders,
         Self::CutOffFromClients,
-        Self::CutOffFromConsul,
+        Self::CutOffFromStore,
         Self::PortFlaps,
         Self::AddressesFlushed,
         Self::Deaf,
@@ -210,7 +212,7 @@ impl Kind {
         Self::HeartbeatsOfLeader,
     ];
 
-    /// Returns whether it affects a single host, and not all of Consul or the lock.
+    /// Returns whether it affects a single host, and not all of the store or the lock.
     pub fn is_of_one_host(self) -> bool {
         self.victim() != Victim::Everybody
     }
@@ -247,7 +249,7 @@ impl Kind {
             | Self::Crash
             | Self::Partition
             | Self::CutOffFromClients
-            | Self::CutOffFromConsul
+            | Self::CutOffFromStore
             | Self::PortFlaps
             | Self::AddressesFlushed
             | Self::Deaf
@@ -299,7 +301,7 @@ impl Kind {
             Self::Partition
             | Self::PartitionOfBothLeaders
             | Self::CutOffFromClients
-            | Self::CutOffFromConsul
+            | Self::CutOffFromStore
             | Self::PortFlaps
             | Self::AddressesFlushed
             | Self::Deaf
@@ -361,13 +363,13 @@ impl fmt::Display for Kind {
             Self::Partition => "partition",
             Self::PartitionOfBothLeaders => "partition with raft leader",
             Self::CutOffFromClients => "cut off from clients",
-            Self::CutOffFromConsul => "cut off from consul",
+            Self::CutOffFromStore => "cut off from the store",
             Self::PortFlaps => "port flaps",
             Self::AddressesFlushed => "addresses flushed",
             Self::Deaf => "hears nobody",
             Self::Mute => "nobody hears it",
             Self::PacketLoss => "30 % packet loss",
-            Self::AgentRestart => "agent restart",
+            Self::AgentRestart => "agent or member restart",
             Self::AgentLeave => "agent leaves",
             Self::ServersTogether => "all servers at once",
             Self::ServersInTurn => "all servers in turn",

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::deck::{Fault, Target};
 use super::kind::Kind;
 use super::round::Outcome;
+use crate::cluster::Store;
 
 /// The parameters that determine a series of rounds.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
@@ -17,8 +18,11 @@ pub struct Series {
     pub seed: u64,
     /// How many groups each host has.
     pub groups: u16,
-    /// How many networks each host has: one, or one for Consul and one for clients.
+    /// How many networks each host has: one, or one for the store and one for clients.
     pub networks: u8,
+    /// The store that the cluster runs on.
+    #[serde(default)]
+    pub store: Store,
     /// The kinds of faults to choose from; if it is empty, all kinds.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub only: Vec<Kind>,
@@ -150,7 +154,7 @@ mod tests {
             hanging: 2,
             limit: Duration::from_secs(30),
             unavailable: Duration::from_nanos(unavailable),
-            consul_silent: Duration::ZERO,
+            store_silent: Duration::ZERO,
             overlap: Duration::ZERO,
             address_overlap: Duration::from_micros(3),
             moved: false,
@@ -165,6 +169,7 @@ mod tests {
             seed: 1,
             groups: 1,
             networks: 2,
+            store: Store::Etcd,
             only: Vec::new(),
         };
         Record::new(series, 1, &outcome)

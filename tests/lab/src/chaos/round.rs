@@ -42,9 +42,9 @@ pub struct Outcome {
     /// How long no host answered although the leader was healthy, until the cluster was healthy
     /// again.
     pub unavailable: Duration,
-    /// How long no host answered because Consul had not answered an otherwise healthy leader for
+    /// How long no host answered because the store had not answered an otherwise healthy leader for
     /// longer than a leader can tolerate.
-    pub consul_silent: Duration,
+    pub store_silent: Duration,
     /// How long more than one running host answered for the address, until the cluster was healthy
     /// again: see [`Cluster::breach`].
     pub overlap: Duration,
@@ -101,7 +101,7 @@ pub fn run(
 ) -> Result<Outcome, Error> {
     let both = |fault: &Fault| fault.kind == Kind::PartitionOfBothLeaders;
     let leader = if faults.iter().any(both) {
-        lead_with_consul(cluster, leader)?
+        lead_with_raft(cluster, leader)?
     } else {
         leader.to_owned()
     };
@@ -111,7 +111,7 @@ pub fn run(
         .collect();
     let clients = cluster.connect_clients(CLIENTS, &leader)?;
     tell(&named, &leader);
-    cluster.watch_consul()?;
+    cluster.watch_store()?;
     let (start, restarts) = (Instant::now(), restarts(cluster));
     let done = carry_out(cluster, &timetable(faults), &named, &leader, start)?;
     let refused = cluster.finish_commands()?;
@@ -122,7 +122,7 @@ pub fn run(
         .as_ref()
         .map_or(0, |leader| clients.connected(leader));
     let window = start..Instant::now();
-    let silent = cluster.consul_silences(window.clone());
+    let silent = cluster.store_silences(window.clone());
     let unavailable = |excused| cluster.unavailable(window.clone(), &done.hurt, excused);
     let (blamed, all) = (unavailable(&silent), unavailable(&[]));
     let calm = done.hurt.is_empty() && silent.is_empty();
@@ -137,7 +137,7 @@ pub fn run(
         refused,
         hanging: CLIENTS - served,
         unavailable: blamed,
-        consul_silent: all.saturating_sub(blamed),
+        store_silent: all.saturating_sub(blamed),
         moved,
         stayed: done.stayed,
         damage,
@@ -251,9 +251,9 @@ fn act(cluster: &mut Cluster, deed: FaultAction, host: &str, leader: &str) -> Re
         FaultAction::RestoreAddresses => cluster.restore_addresses(host),
         FaultAction::Degrade(losses) => cluster.degrade(host, losses),
         FaultAction::Reconnect => cluster.reconnect(host),
-        FaultAction::StopConsul => cluster.stop_consul(host),
+        FaultAction::StopStore => cluster.stop_store(host),
         FaultAction::DismissConsul => cluster.make_consul_leave(host),
-        FaultAction::StartConsul => cluster.start_consul(host),
+        FaultAction::StartStore => cluster.start_store(host),
         FaultAction::Trouble(trouble) => cluster.trouble(host, trouble),
         FaultAction::TroubleForAll(trouble) => {
             for host in cluster.hosts() {
@@ -264,14 +264,15 @@ fn act(cluster: &mut Cluster, deed: FaultAction, host: &str, leader: &str) -> Re
         FaultAction::FillDisk => cluster.fill_disk(host),
         FaultAction::EmptyDisk => cluster.empty_disk(host),
         FaultAction::StepClock(seconds) => cluster.step_clock(host, seconds),
-        FaultAction::RestartConsul(number) => {
+        FaultAction::RestartStore(number) => {
             let host = cluster.hosts()[number].name().to_owned();
-            cluster.stop_consul(&host)?;
-            cluster.start_consul(&host)
+            cluster.stop_store(&host)?;
+            cluster.start_store(&host)
         }
-        FaultAction::KillEveryConsul => cluster.kill_every_consul(),
-        FaultAction::StartEveryConsul => cluster.start_every_consul(),
+        FaultAction::KillEveryStore => cluster.kill_every_store(),
+        FaultAction::StartEveryStore => cluster.start_every_store(),
         FaultAction::Meddle(LockChange::Delete) => cluster.delete_key(),
+        FaultAction::Meddle(LockChange::Erase) => cluster.delete_lock(),
         FaultAction::Meddle(LockChange::Overwrite) => cluster.overwrite_key(),
         FaultAction::Meddle(LockChange::Destroy) => cluster.destroy_session(),
         FaultAction::FailLocalHealth => cluster.fail_local_health(host),
@@ -313,9 +314,9 @@ fn name(cluster: &Cluster, target: Target, leader: &str) -> String {
     }
 }
 
-/// Moves the lock to Consul's Raft leader, and returns that host. All other daemons are stopped
+/// Moves the lock to the store's Raft leader, and returns that host. All other daemons are stopped
 /// gracefully for a moment.
-fn lead_with_consul(cluster: &mut Cluster, leader: &str) -> Result<String, Error> {
+fn lead_with_raft(cluster: &mut Cluster, leader: &str) -> Result<String, Error> {
     let raft = cluster.raft_leader()?;
     if raft == leader {
         return Ok(raft);

@@ -74,7 +74,7 @@ impl Kind {
                 (4_000, FaultAction::CutOff(Network::Clients)),
                 (16_000, FaultAction::Reconnect),
             ],
-            Self::CutOffFromConsul => cable(FaultAction::CutOff(Network::Consul)),
+            Self::CutOffFromStore => cable(FaultAction::CutOff(Network::Store)),
             Self::PortFlaps => (0..4)
                 .flat_map(|time| {
                     let lost = time * 2_500;
@@ -93,23 +93,23 @@ impl Kind {
             Self::Mute => cable(FaultAction::Degrade(Losses::MUTE)),
             Self::PacketLoss => cable(FaultAction::Degrade(Losses::HEAVY)),
             Self::AgentRestart => vec![
-                (0, FaultAction::StopConsul),
-                (1_500, FaultAction::StartConsul),
+                (0, FaultAction::StopStore),
+                (1_500, FaultAction::StartStore),
             ],
             Self::AgentLeave => vec![
                 (0, FaultAction::DismissConsul),
-                (1_500, FaultAction::StartConsul),
+                (1_500, FaultAction::StartStore),
             ],
             Self::ServersTogether => {
                 vec![
-                    (0, FaultAction::KillEveryConsul),
-                    (2_000, FaultAction::StartEveryConsul),
+                    (0, FaultAction::KillEveryStore),
+                    (2_000, FaultAction::StartEveryStore),
                 ]
             }
             Self::ServersInTurn => vec![
-                (0, FaultAction::RestartConsul(0)),
-                (5_000, FaultAction::RestartConsul(1)),
-                (10_000, FaultAction::RestartConsul(2)),
+                (0, FaultAction::RestartStore(0)),
+                (5_000, FaultAction::RestartStore(1)),
+                (10_000, FaultAction::RestartStore(2)),
             ],
             // The first delay is longer than the shortest timeouts, the second is longer than the
             // longest.
@@ -180,7 +180,7 @@ impl Kind {
             Self::KeyOverwritten => meddling(LockChange::Overwrite),
             Self::SessionDestroyed => meddling(LockChange::Destroy),
             Self::SessionDestroyedUnheard => unheard(LockChange::Destroy),
-            Self::KeyDeletedUnheard => unheard(LockChange::Delete),
+            Self::KeyDeletedUnheard => unheard(LockChange::Erase),
             Self::SessionDestroyedFrozen => vec![
                 (0, FaultAction::Freeze),
                 (100, FaultAction::Meddle(LockChange::Destroy)),
@@ -273,7 +273,7 @@ impl Kind {
             | Self::Partition
             | Self::PartitionOfBothLeaders
             | Self::CutOffFromClients
-            | Self::CutOffFromConsul
+            | Self::CutOffFromStore
             | Self::PortFlaps
             | Self::Deaf
             | Self::Mute

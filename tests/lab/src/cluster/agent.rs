@@ -9,15 +9,15 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::Error;
+use super::{AGENT_PORT, Error};
 use crate::netns::Namespace;
 
 /// Timeout of a request. It is short, because a request to a server that lost its leader hangs for
 /// half a minute.
-const TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Timeout of a request for all keys of thousands of groups, and the longest answer, in bytes.
-const LISTING_TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const LISTING_TIMEOUT: Duration = Duration::from_secs(20);
 const LONGEST_ANSWER: u64 = 100_000_000;
 
 /// A client for a host's Consul agent.
@@ -26,7 +26,8 @@ pub struct Agent {
     namespace: Namespace,
 }
 
-/// A key, as Consul's API returns it.
+/// A key, as Consul's API returns it. One of etcd has its lease as the session, its revision as the
+/// index, and no flags.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq)]
 #[serde(rename_all = "PascalCase")]
 pub struct Key {
@@ -87,9 +88,9 @@ struct Server {
 }
 
 /// The answer to a request.
-struct Reply {
-    status: u16,
-    body: String,
+pub(super) struct Reply {
+    pub(super) status: u16,
+    pub(super) body: String,
     fresh: bool,
 }
 
@@ -146,7 +147,9 @@ impl Agent {
     /// raft leader.
     pub(super) fn has_leader(&self, limit: Duration) -> bool {
         let path = "/v1/kv/vip-lab?consistent";
-        let reply = self.namespace.enter(|| exchange("GET", path, "", limit));
+        let reply = self
+            .namespace
+            .enter(|| exchange(AGENT_PORT, "GET", path, "", limit));
         // This key does not exist, and only the leader can confirm that.
         matches!(reply, Ok(Ok(Reply { status: 404, .. })))
     }
@@ -178,6 +181,12 @@ impl Agent {
         } else {
             Err(self.unexpected(path, &reply))
         }
+    }
+
+    /// Deletes a key.
+    pub(super) fn delete(&self, key: &str) -> Result<(), Error> {
+        let delete = serde_json::json!([{ "KV": { "Verb": "delete", "Key": key } }]);
+        self.put("/v1/txn", &delete.to_string()).map(drop)
     }
 
     /// Checks that this agent sees a whole cluster of `hosts`, with so many servers. The error says what is
@@ -257,10 +266,10 @@ impl Agent {
     ) -> Result<Reply, Error> {
         let result = self
             .namespace
-            .enter(|| exchange(method, path, body, limit))?;
+            .enter(|| exchange(AGENT_PORT, method, path, body, limit))?;
         result.map_err(|cause| {
             let (host, path) = (self.namespace.name().to_owned(), path.to_owned());
-            Error::Consul {
+            Error::Store {
                 host,
                 path,
                 cause: Box::new(cause),
@@ -280,7 +289,13 @@ impl Agent {
 
 /// Sends one request on a new connection. A reused connection might belong to an agent that has
 /// been restarted since.
-fn exchange(method: &str, path: &str, body: &str, limit: Duration) -> Result<Reply, ureq::Error> {
+pub(super) fn exchange(
+    port: u16,
+    method: &str,
+    path: &str,
+    body: &str,
+    limit: Duration,
+) -> Result<Reply, ureq::Error> {
     let client: ureq::Agent = ureq::Agent::config_builder()
         .timeout_global(Some(limit))
         .http_status_as_error(false)
@@ -289,7 +304,7 @@ fn exchange(method: &str, path: &str, body: &str, limit: Duration) -> Result<Rep
         .into();
     let request = ureq::http::Request::builder()
         .method(method)
-        .uri(format!("http://127.0.0.1:8500{path}"))
+        .uri(format!("http://127.0.0.1:{port}{path}"))
         .body(body.to_owned())?;
     let mut response = client.run(request)?;
     let known = response.headers().get("x-consul-knownleader");

@@ -5,14 +5,14 @@ use std::net::Ipv4Addr;
 use crate::netns::{self, Bridge, Error, Losses, LossyLine, Namespace, Port, Switch};
 use crate::observer;
 
-/// A network of a cluster. Unless [`Setup::consul_apart`](super::Setup::consul_apart) was set, both
+/// A network of a cluster. Unless [`Setup::store_apart`](super::Setup::store_apart) was set, both
 /// are the same one.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Network {
     /// The network in which clients use virtual IPs and hosts send each other heartbeats: `eth0`.
     Clients,
-    /// The network in which Consul's servers and agents reach each other: `eth1`.
-    Consul,
+    /// The network in which the store's servers and their clients reach each other: `eth1`.
+    Store,
 }
 
 /// The configuration of an interface.
@@ -40,7 +40,7 @@ impl Network {
     fn interface(self) -> &'static str {
         match self {
             Self::Clients => "eth0",
-            Self::Consul => "eth1",
+            Self::Store => "eth1",
         }
     }
 }

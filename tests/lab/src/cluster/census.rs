@@ -1,4 +1,4 @@
-//! Driver: finds out who leads each group, and whether Consul and the kernels agree on it.
+//! Driver: finds out who leads each group, and whether the store and the kernels agree on it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use vip_core::election::lock::VACANT;
 
-use super::{Agent, Cluster, Error, Host, Key};
+use super::{Cluster, Error, Host, Key};
 use crate::time::{Timeout, until};
 
 /// How long each look at all groups waits first, for each of them: at the kernels' addresses, and at the keys. The
@@ -20,23 +20,23 @@ type Holders<'a> = BTreeMap<&'a str, Arc<str>>;
 impl Cluster {
     /// Returns in how many groups the list of voters is direct.
     pub fn direct_lists(&self) -> Result<usize, Error> {
-        let agent = self.hosts()[0].agent();
+        let store = self.hosts()[0].store_client();
         let mut quick = 0;
         for group in self.groups() {
-            let list = agent.key(&format!("{}/voters", group.key()))?;
+            let list = store.key(&format!("{}/voters", group.key()))?;
             let list = list.and_then(|key| key.value).unwrap_or_default();
             quick += usize::from(list.contains(r#""direct":true"#));
         }
         Ok(quick)
     }
 
-    /// Waits until everything is in order: Consul is whole, every daemon has a session, and for
+    /// Waits until everything is in order: the store is whole, every daemon has a session, and for
     /// each group exactly one host has the address, holds the lock, and answers the group's client.
     /// Returns the leader of [the selected group](Cluster::group). Sessions and locks are not
     /// checked if the cluster's programs do not use them.
     pub fn settle(&self, limit: Duration) -> Result<String, Timeout> {
         let start = Instant::now();
-        self.wait_for_consul(limit)?;
+        self.wait_for_store(limit)?;
         let left = limit.saturating_sub(start.elapsed());
         until("one host to lead and all others to stand by", left, || {
             self.settled()
@@ -49,23 +49,24 @@ impl Cluster {
         if !self.elects || self.groups.len() > 1 {
             return Ok(());
         }
-        let agent = self.hosts[0].agent();
+        let store = self.hosts[0].store_client();
         until("all hosts to wait for the lock", limit, || {
-            let lock = agent.key(self.key()).map_err(said)?.ok_or("no lock")?;
+            let lock = store
+                .last_holder(self.key())
+                .map_err(said)?
+                .ok_or("no lock")?;
             if lock.value.as_deref() != Some(VACANT) {
                 return Ok(());
             }
             self.ready()?;
-            let (flags, index) = (lock.flags, lock.modify_index);
-            let path = format!("/v1/kv/{}?flags={flags}&cas={index}", self.key());
-            agent.put(&path, "").map(drop).map_err(said)
+            store.release(&lock).map_err(said)
         })
     }
 
-    /// Checks that every host leads each group or is a candidate for it, and that its agent would
+    /// Checks that every host leads each group or is a candidate for it, and that the store would
     /// notice the daemon's death. The error says what is missing.
     pub fn ready(&self) -> Result<(), String> {
-        let keys = self.keys(&self.hosts[0].agent()).map_err(said)?;
+        let keys = by_name(self.keys().map_err(said)?);
         for host in &self.hosts {
             let name = host.name();
             let idle = self.groups.iter().find(|group| {
@@ -77,7 +78,7 @@ impl Cluster {
             if let Some(group) = idle {
                 return Err(format!("{name} is no candidate for {}", group.key()));
             }
-            if host.agent().liveness_service().map_err(said)?.is_none() {
+            if !host.store_client().watches_daemon().map_err(said)? {
                 return Err(format!("{name}'s agent does not know the daemon"));
             }
         }
@@ -121,8 +122,8 @@ impl Cluster {
     /// Checks that every daemon has a session, and that each host with an address also holds the
     /// lock. The error says what is wrong.
     fn hold_locks(&self, holders: &Holders<'_>) -> Result<(), String> {
-        let agent = self.hosts[0].agent();
-        let sessions = agent.sessions().map_err(said)?;
+        let keys = self.keys().map_err(said)?;
+        let sessions = self.hosts[0].store_client().sessions(&keys).map_err(said)?;
         let idle = |host: &&Host| !sessions.iter().any(|s| s.node == host.name());
         if self.elects
             && let Some(idle) = self.hosts.iter().find(idle)
@@ -133,7 +134,7 @@ impl Cluster {
             .iter()
             .map(|session| (session.id.as_str(), session.node.as_str()))
             .collect();
-        let keys = self.keys(&agent).map_err(said)?;
+        let keys = by_name(keys);
         for group in &self.groups {
             let session = keys.get(group.key()).and_then(|key| key.session.as_deref());
             let session = session.ok_or_else(|| format!("nobody holds the lock of {group}"))?;
@@ -148,17 +149,22 @@ impl Cluster {
     }
 
     /// Reads the trigger keys and all keys below them.
-    fn keys(&self, agent: &Agent) -> Result<BTreeMap<String, Key>, Error> {
+    fn keys(&self) -> Result<Vec<Key>, Error> {
         self.wait_for_each(BEFORE_KEYS);
         let folder = self.key().rsplit_once('/').map_or("", |(folder, _)| folder);
-        let keys = agent.keys_below(&format!("{folder}/"))?;
-        Ok(keys.into_iter().map(|key| (key.key.clone(), key)).collect())
+        self.hosts[0]
+            .store_client()
+            .keys_below(&format!("{folder}/"))
     }
 
     fn wait_for_each(&self, time: Duration) {
         let groups = u32::try_from(self.groups.len()).unwrap_or(u32::MAX);
         std::thread::sleep(time * groups);
     }
+}
+
+fn by_name(keys: Vec<Key>) -> BTreeMap<String, Key> {
+    keys.into_iter().map(|key| (key.key.clone(), key)).collect()
 }
 
 fn said(error: Error) -> String {

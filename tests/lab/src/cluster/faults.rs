@@ -1,16 +1,16 @@
 //! Applier: the faults that a host can have, and how they are repaired.
 
 mod check;
-mod consul;
 mod heartbeats;
 mod host;
 mod network;
 mod operator;
+mod store;
 
 use std::fmt;
 use std::time::Duration;
 
-use super::{Cluster, Error};
+use super::{Cluster, Error, Store};
 
 /// Timeout for a program to end after it was sent a signal.
 const STOP_LIMIT: Duration = Duration::from_secs(30);
@@ -49,6 +49,11 @@ impl Fault {
         Self::Partition,
         Self::Freeze,
     ];
+
+    /// Returns the reason if a store does not have this fault.
+    pub fn left_out_on(self, store: Store) -> Option<&'static str> {
+        (self == Self::CheckFailure && store == Store::Etcd).then_some("etcd runs no health checks")
+    }
 
     /// Returns whether the leader itself hands the lock over to the next one.
     pub fn is_handed_over(self) -> bool {

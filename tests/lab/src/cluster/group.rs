@@ -1,12 +1,14 @@
 //! Pure: the groups of a cluster, each with a trigger key and the virtual IP that follows it.
 
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+
+use super::{AGENT_PORT, Store};
 
 /// The directory with the configuration files of many groups, inside a host's directory.
 pub(super) const GROUPS: &str = "groups";
 
-/// The folder in Consul with the trigger keys of many groups.
+/// The folder in the store with the trigger keys of many groups.
 const FOLDER: &str = "service/vip/";
 
 /// A trigger key and the virtual IP that follows it, the same on every host.
@@ -64,9 +66,17 @@ impl Group {
         &self.file
     }
 
-    /// Returns the content of that file on a host. The daemon reads it, and so does vip-manager
-    /// from 1.0 on.
+    /// Returns the content of that file on a host with a Consul agent. The daemon reads it, and so
+    /// does vip-manager from 1.0 on.
     pub fn yaml(&self, host: &str) -> String {
+        let agent = SocketAddr::from((Ipv4Addr::LOCALHOST, AGENT_PORT));
+        self.yaml_on(Store::Consul, &[agent], host)
+    }
+
+    /// Returns that content for any store, with these endpoints.
+    pub(super) fn yaml_on(&self, store: Store, endpoints: &[SocketAddr], host: &str) -> String {
+        let line = |endpoint| format!("  - http://{endpoint}\n");
+        let (store, endpoints) = (store.name(), endpoints.iter().map(line).collect::<String>());
         let Self {
             key,
             address,
@@ -75,7 +85,7 @@ impl Group {
         } = self;
         format!(
             "ip: {address}\nnetmask: {prefix}\ninterface: eth0\ntrigger-key: {key}\ntrigger-value: {host}\n\
-             dcs-type: consul\ndcs-endpoints:\n  - http://127.0.0.1:8500\nmanager-type: basic\n\
+             dcs-type: {store}\ndcs-endpoints:\n{endpoints}manager-type: basic\n\
              interval: 1000\nretry-after: 250\nretry-num: 2\n"
         )
     }

@@ -1,5 +1,6 @@
 //! Driver: a health endpoint of a host, which the lab can make fail. Each host has two: one for
-//! Consul's check, and one for programs that check the host without Consul.
+//! Consul's check, and one for programs that check the host without Consul. etcd runs no checks,
+//! so there the second one reports the failures of both.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -26,13 +27,18 @@ pub(super) struct Endpoint {
 }
 
 impl Endpoint {
-    /// Starts the endpoint, which answers 200 at first.
-    pub(super) fn start(host: &Namespace, port: u16) -> Result<io::Result<Self>, netns::Error> {
+    /// Starts the endpoint, which answers 200 at first. It also fails while `also` does.
+    pub(super) fn start(
+        host: &Namespace,
+        port: u16,
+        also: Option<&Self>,
+    ) -> Result<io::Result<Self>, netns::Error> {
         let listener = host.enter(|| TcpListener::bind((Ipv4Addr::LOCALHOST, port)))?;
         Ok(listener.and_then(|listener| {
             listener.set_nonblocking(true)?;
             let healthy = Arc::new(AtomicBool::new(true));
-            let state = Arc::clone(&healthy);
+            let also = also.map(|also| &also.healthy);
+            let state: Vec<_> = also.into_iter().chain([&healthy]).cloned().collect();
             let worker =
                 Worker::start("health", move |stop| serve_until(&stop, &listener, &state))?;
             Ok(Self {
@@ -48,11 +54,12 @@ impl Endpoint {
     }
 }
 
-fn serve_until(stop: &Stop, listener: &TcpListener, healthy: &AtomicBool) {
+fn serve_until(stop: &Stop, listener: &TcpListener, state: &[Arc<AtomicBool>]) {
     while stop.wait(listener, None) == Wake::Readable {
         if let Ok((client, _)) = listener.accept() {
+            let healthy = state.iter().all(|one| one.load(Ordering::Relaxed));
             // A client that disconnects early will ask again.
-            let _ = answer(client, healthy.load(Ordering::Relaxed));
+            let _ = answer(client, healthy);
         }
     }
 }

@@ -12,9 +12,9 @@ use nix::unistd::Pid;
 use super::cable::{Cable, Network};
 use super::health::{self, Endpoint};
 use super::place::Place;
-use super::setup::{AGENT_PORT, PROXY_PORT, Program, failed};
+use super::setup::{AGENT_PORT, PROXY_PORT, failed};
 use super::unit::Unit;
-use super::{Agent, Error, Proxy};
+use super::{Agent, Error, Program, Proxy, Store, StoreClient};
 use crate::netns::{Namespace, Port};
 use crate::observer::{Greeter, Responder};
 use crate::process::Log;
@@ -23,7 +23,7 @@ use crate::time::until;
 /// A virtual host.
 #[derive(Debug)]
 pub struct Host {
-    consul: Unit,
+    store: Unit,
     daemon: Unit,
     companion: Unit,
     proxy: Proxy,
@@ -39,20 +39,27 @@ impl Host {
     pub(super) fn new(
         place: Place,
         cables: Vec<Cable>,
-        [consul, daemon, companion]: [Option<Program>; 3],
+        [store, daemon, companion]: [Option<Program>; 3],
     ) -> Result<Self, Error> {
         let namespace = place.namespace();
-        let endpoint = |port| {
-            let started = Endpoint::start(namespace, port)?;
+        let endpoint = |port, also: Option<&Endpoint>| {
+            let started = Endpoint::start(namespace, port, also)?;
             started.map_err(|cause| failed("start the health endpoint of", namespace.name(), cause))
         };
-        let (health, local_health) = (endpoint(health::PORT)?, endpoint(health::LOCAL_PORT)?);
-        let proxy = Proxy::start(namespace, PROXY_PORT, AGENT_PORT)?;
+        let health = endpoint(health::PORT, None)?;
+        let (unchecked, proxy) = match place.store() {
+            Store::Consul => (None, Proxy::start(namespace, PROXY_PORT, AGENT_PORT)?),
+            Store::Etcd => (
+                Some(&health),
+                Proxy::of_streams(namespace, PROXY_PORT, place.endpoints())?,
+            ),
+        };
+        let local_health = endpoint(health::LOCAL_PORT, unchecked)?;
         let responder = Responder::start(namespace)?;
         let greeter = Some(Greeter::start(namespace)?);
         let place = Arc::new(place);
         Ok(Self {
-            consul: Unit::new("consul", consul, &place),
+            store: Unit::new(place.store().name(), store, &place),
             daemon: Unit::new("the daemon", daemon, &place),
             companion: Unit::new("the companion", companion, &place),
             proxy,
@@ -65,7 +72,7 @@ impl Host {
         })
     }
 
-    /// Returns the host's name, which is also its node name in Consul.
+    /// Returns the host's name, which is also its name in the store.
     pub fn name(&self) -> &str {
         self.namespace().name()
     }
@@ -75,8 +82,8 @@ impl Host {
         self.cables[0].address()
     }
 
-    /// Returns the address of the host's Consul agent.
-    pub fn consul_address(&self) -> Ipv4Addr {
+    /// Returns the address of the host's Consul agent or etcd member.
+    pub fn store_address(&self) -> Ipv4Addr {
         self.cables[self.cables.len() - 1].address()
     }
 
@@ -96,7 +103,12 @@ impl Host {
         Agent::new(self.namespace().clone())
     }
 
-    /// Returns the proxy between the daemon and the agent, which is used if [`Program::proxied`]
+    /// Returns a client for the host's part of the store, whichever that is.
+    pub fn store_client(&self) -> StoreClient {
+        StoreClient::new(self.place.store(), self.namespace().clone())
+    }
+
+    /// Returns the proxy between the daemon and the store, which is used if [`Program::proxied`]
     /// was set.
     pub fn proxy(&self) -> &Proxy {
         &self.proxy
@@ -112,9 +124,9 @@ impl Host {
         &self.daemon
     }
 
-    /// Returns the Consul agent.
-    pub fn consul(&self) -> &Unit {
-        &self.consul
+    /// Returns the Consul agent, or the etcd member.
+    pub fn store(&self) -> &Unit {
+        &self.store
     }
 
     /// Returns the program that runs beside the daemon: a vip-manager.
@@ -140,7 +152,7 @@ impl Host {
         self.local_health.set(healthy);
     }
 
-    /// Returns the host's cables: the one into the client network, and the one into Consul's
+    /// Returns the host's cables: the one into the client network, and the one into the store's
     /// network if that is a separate one.
     pub(super) fn cables(&mut self) -> &mut [Cable] {
         &mut self.cables
@@ -158,7 +170,7 @@ impl Host {
     pub(super) fn cable(&mut self, network: Network) -> Result<&mut Cable, Error> {
         match (&mut self.cables[..], network) {
             ([clients, _], Network::Clients) => Ok(clients),
-            ([_, consul], Network::Consul) => Ok(consul),
+            ([_, store], Network::Store) => Ok(store),
             _ => Err(Error::Impossible("the hosts have one network".to_owned())),
         }
     }
@@ -166,7 +178,7 @@ impl Host {
     /// Kills every process on this host, including those that the lab did not start.
     pub(super) fn kill_everything(&self) -> Result<(), Error> {
         // Dropping the lab's own processes reaps them. Process 1 reaps the others.
-        for unit in [&self.daemon, &self.companion, &self.consul] {
+        for unit in [&self.daemon, &self.companion, &self.store] {
             unit.kill_without_restart();
         }
         let inode = self.namespace().inode()?;
@@ -210,7 +222,7 @@ impl Host {
         for cable in &self.cables {
             cable.give_carrier()?;
         }
-        self.consul.start()?;
+        self.store.start()?;
         self.start_daemon()
     }
 

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use super::cable::{Cable, Configuration, Network};
 use crate::netns::{Error, Namespace, Switch};
 
-/// The last byte of the client's address. If Consul has a network of its own, the client is also
+/// The last byte of the client's address. If the store has a network of its own, the client is also
 /// the hosts' gateway.
 const CLIENT: u8 = 100;
 
@@ -14,8 +14,8 @@ const CLIENT: u8 = 100;
 pub(super) struct Layout {
     /// Clients and virtual IPs have addresses of both families.
     pub(super) both_families: bool,
-    /// Consul has a network of its own.
-    pub(super) consul_apart: bool,
+    /// The store has a network of its own.
+    pub(super) store_apart: bool,
 }
 
 /// The switches that the hosts are connected to.
@@ -23,13 +23,13 @@ pub(super) struct Layout {
 pub(super) struct Switches {
     layout: Layout,
     clients: Switch,
-    consul: Option<Switch>,
+    store: Option<Switch>,
 }
 
 impl Layout {
-    /// Returns the address of a host's Consul agent, by the host's number.
-    pub(super) fn consul(self, number: u8) -> Ipv4Addr {
-        if self.consul_apart {
+    /// Returns the address of a host's part of the store, by the host's number.
+    pub(super) fn store(self, number: u8) -> Ipv4Addr {
+        if self.store_apart {
             Ipv4Addr::new(10, 88, 0, 10 + number)
         } else {
             self.clients(10 + number).address
@@ -47,18 +47,18 @@ impl Layout {
             address: address(last),
             prefix,
             others,
-            gateway: (self.consul_apart && last != CLIENT).then(|| address(CLIENT)),
+            gateway: (self.store_apart && last != CLIENT).then(|| address(CLIENT)),
         }
     }
 }
 
 impl Switches {
     pub(super) fn new(layout: Layout) -> Result<Self, Error> {
-        let consul = || Switch::new("consul-switch");
+        let store = || Switch::new("store-switch");
         Ok(Self {
             layout,
             clients: Switch::new("switch")?,
-            consul: layout.consul_apart.then(consul).transpose()?,
+            store: layout.store_apart.then(store).transpose()?,
         })
     }
 
@@ -69,18 +69,18 @@ impl Switches {
     }
 
     /// Connects a host, by its number. Returns its cables: one, or two, of which the last one leads
-    /// into Consul's network.
+    /// into the store's network.
     pub(super) fn connect(&self, host: &Namespace, number: u8) -> Result<Vec<Cable>, Error> {
         let clients = self.layout.clients(10 + number);
         let mut cables = vec![Cable::lay(host, &self.clients, Network::Clients, clients)?];
-        if let Some(switch) = &self.consul {
-            let consul = Configuration {
-                address: self.layout.consul(number),
+        if let Some(switch) = &self.store {
+            let store = Configuration {
+                address: self.layout.store(number),
                 prefix: 24,
                 others: Vec::new(),
                 gateway: None,
             };
-            cables.push(Cable::lay(host, switch, Network::Consul, consul)?);
+            cables.push(Cable::lay(host, switch, Network::Store, store)?);
         }
         Ok(cables)
     }

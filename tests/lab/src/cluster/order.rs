@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::setup::MANY_GROUPS;
+use super::program::MANY_GROUPS;
 use super::{Cluster, Error};
 use crate::process::{Log, Process};
 

@@ -3,6 +3,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -10,7 +11,7 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 
 use super::group::GROUPS;
 use super::setup::failed;
-use super::{Error, Group};
+use super::{Error, Group, Store};
 use crate::netns::{Namespace, before_exec};
 
 /// The path at which every host finds its own runtime directory.
@@ -22,25 +23,30 @@ const ROOM: (usize, usize) = (64, 16);
 /// The file that takes up the space in a full runtime directory.
 const BALLAST: &str = "ballast";
 
-/// A host's namespace, its directory, and the configuration files of its groups.
+/// A host's namespace, its directory, the configuration files of its groups, and where it finds the
+/// store.
 #[derive(Debug)]
 pub(super) struct Place {
     namespace: Namespace,
     directory: PathBuf,
     configurations: Vec<PathBuf>,
+    store: Store,
+    endpoints: Vec<SocketAddr>,
 }
 
 impl Place {
     /// Creates the directory with what every host has: `run`, a file system of its own with 64 KiB,
-    /// or more if there are many groups; `consul`; `clock`, the offset of the host's wall clock;
-    /// and the configuration files of the groups.
+    /// or more if there are many groups; `clock`, the offset of the host's wall clock; and the
+    /// configuration files of the groups.
     pub(super) fn new(
         namespace: Namespace,
         directory: PathBuf,
         groups: &[Group],
+        store: Store,
+        endpoints: Vec<SocketAddr>,
     ) -> Result<Self, Error> {
         let fail = |cause| failed("make a directory for", namespace.name(), cause);
-        for sub in ["run", "consul", GROUPS].map(|sub| directory.join(sub)) {
+        for sub in ["run", GROUPS].map(|sub| directory.join(sub)) {
             fs::create_dir_all(sub).map_err(fail)?;
         }
         fs::create_dir_all(RUNTIME_DIRECTORY).map_err(fail)?;
@@ -57,12 +63,14 @@ impl Place {
         let files = groups.iter().map(|group| directory.join(group.file()));
         let configurations: Vec<PathBuf> = files.collect();
         for (group, file) in groups.iter().zip(&configurations) {
-            fs::write(file, group.yaml(namespace.name())).map_err(fail)?;
+            fs::write(file, group.yaml_on(store, &endpoints, namespace.name())).map_err(fail)?;
         }
         let place = Self {
             namespace,
             directory,
             configurations,
+            store,
+            endpoints,
         };
         place.step_clock(0)?;
         Ok(place)
@@ -74,6 +82,15 @@ impl Place {
 
     pub(super) fn directory(&self) -> &Path {
         &self.directory
+    }
+
+    pub(super) fn store(&self) -> Store {
+        self.store
+    }
+
+    /// Returns the host's `dcs-endpoints`.
+    pub(super) fn endpoints(&self) -> &[SocketAddr] {
+        &self.endpoints
     }
 
     /// Returns the paths of the configuration files of all groups.

@@ -1,6 +1,7 @@
-//! Driver: a proxy between a daemon and its agent. It can delay, cut or drop what it forwards.
+//! Driver: a proxy between a daemon and the store. It can delay, cut or drop what it forwards.
 
 mod connection;
+mod stream;
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -31,38 +32,30 @@ pub enum Trouble {
     Silence,
     /// The connection is reset as soon as a request arrives.
     Reset,
-    /// The request is not forwarded, but answered with this status.
+    /// The request is not forwarded, but answered with this status. A proxy of
+    /// [streams](Proxy::of_streams) cannot answer, and resets the connection instead.
     Refused(u16),
 }
 
-/// A proxy to an agent. It ends when this is dropped.
+/// A proxy to an agent, or to the members of etcd. It ends when this is dropped.
 #[derive(Debug)]
 pub struct Proxy {
     trouble: Shared,
-    _worker: Worker,
+    _workers: Vec<Worker>,
 }
 
 impl Proxy {
     /// Starts a proxy that listens on port `from` for an agent on port `to`, both on the 127.0.0.1
     /// of `host`.
     pub fn start(host: &Namespace, from: u16, to: u16) -> Result<Self, Error> {
-        let trouble = Arc::new(Mutex::new(Trouble::None));
-        let shared = Arc::clone(&trouble);
         let agent = SocketAddr::from((Ipv4Addr::LOCALHOST, to));
-        // A new thread is in the same network namespace as the thread that starts it.
-        let worker = host
-            .enter(move || {
-                let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, from))?;
-                listener.set_nonblocking(true)?;
-                Worker::start("proxy", move |stop| {
-                    serve_until(stop, &listener, agent, &shared);
-                })
-            })?
-            .map_err(|cause| failed("start the proxy of", host.name(), cause))?;
-        Ok(Self {
-            trouble,
-            _worker: worker,
-        })
+        Self::listen(host, from, std::iter::once(Target::Requests(agent)))
+    }
+
+    /// Starts a proxy for `servers` that speak HTTP/2, with a port for each from `from` upwards. It
+    /// does not tell one request from another, and its trouble is the same for all servers.
+    pub fn of_streams(host: &Namespace, from: u16, servers: &[SocketAddr]) -> Result<Self, Error> {
+        Self::listen(host, from, servers.iter().copied().map(Target::Stream))
     }
 
     /// Sets what happens to the requests from now on. [`Trouble::Silence`] also drops the answers
@@ -70,11 +63,43 @@ impl Proxy {
     pub fn set(&self, trouble: Trouble) {
         *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = trouble;
     }
+
+    fn listen(
+        host: &Namespace,
+        from: u16,
+        targets: impl Iterator<Item = Target>,
+    ) -> Result<Self, Error> {
+        let trouble = Arc::new(Mutex::new(Trouble::None));
+        let start = |(to, port): (Target, u16)| {
+            let shared = Arc::clone(&trouble);
+            // A new thread is in the same network namespace as the thread that starts it.
+            host.enter(move || {
+                let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
+                listener.set_nonblocking(true)?;
+                Worker::start("proxy", move |stop| {
+                    serve_until(stop, &listener, to, &shared);
+                })
+            })?
+            .map_err(|cause| failed("start the proxy of", host.name(), cause))
+        };
+        let workers = targets.zip(from..).map(start).collect::<Result<_, _>>()?;
+        Ok(Self {
+            trouble,
+            _workers: workers,
+        })
+    }
+}
+
+/// Where connections are forwarded to, and as what.
+#[derive(Clone, Copy, Debug)]
+enum Target {
+    Requests(SocketAddr),
+    Stream(SocketAddr),
 }
 
 /// Accepts connections until `stop`. The connections watch the same `stop`, so they end together
 /// with the listener.
-fn serve_until(stop: Stop, listener: &TcpListener, agent: SocketAddr, trouble: &Shared) {
+fn serve_until(stop: Stop, listener: &TcpListener, to: Target, trouble: &Shared) {
     let stop = Arc::new(stop);
     while stop.wait(listener, None) == Wake::Readable {
         let Ok((client, _)) = listener.accept() else {
@@ -86,7 +111,10 @@ fn serve_until(stop: Stop, listener: &TcpListener, agent: SocketAddr, trouble: &
             .name("proxied".to_owned())
             .spawn(move || {
                 let trouble = move || *trouble.lock().unwrap_or_else(PoisonError::into_inner);
-                let _ = connection::serve(&stop, client, agent, trouble);
+                let _ = match to {
+                    Target::Requests(agent) => connection::serve(&stop, client, agent, trouble),
+                    Target::Stream(server) => stream::serve(&stop, client, server, trouble),
+                };
             });
     }
 }

@@ -1,12 +1,12 @@
-//! Driver: records whether Consul answers a host. The host's agent is repeatedly asked for a
-//! consistent read, which needs the raft leader.
+//! Driver: records whether the store answers a host. The host's agent or member is repeatedly asked
+//! for a consistent read, which needs the raft leader.
 
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::setup::failed;
-use super::{Agent, Cluster, Error, Host};
+use super::{Cluster, Error, Host, StoreClient};
 use crate::history::History;
 use crate::observer::measure::Span;
 use crate::worker::Worker;
@@ -18,30 +18,30 @@ const LIMIT: Duration = Duration::from_millis(500);
 /// The same while the end of a silence is waited for. A request that was sent into it hangs for long after it.
 const EAGER: Duration = Duration::from_millis(30);
 
-/// The longest silence of Consul during which a leader is certain to keep its address, with a
+/// The longest silence of the store during which a leader is certain to keep its address, with a
 /// lock-delay of 3 s.
 const TOLERATED_SILENCE: Duration = Duration::from_millis(1_300);
 
 /// How long a leader may need to get its address back after such a silence.
 const RETURN: Duration = Duration::from_secs(1);
 
-/// A record of when a host's agent answered. Recording ends when this is dropped.
+/// A record of when the store answered a host. Recording ends when this is dropped.
 #[derive(Debug)]
-pub(super) struct ConsulMonitor {
+pub(super) struct StoreMonitor {
     host: Arc<str>,
     beats: History<Instant>,
     _worker: Worker,
 }
 
-impl ConsulMonitor {
-    /// Starts sending requests to a host's agent.
+impl StoreMonitor {
+    /// Starts sending requests from a host.
     fn start(host: &Host) -> Result<Self, Error> {
         let beats = History::default();
-        let (agent, record) = (host.agent(), beats.clone());
+        let (client, record) = (host.store_client(), beats.clone());
         let worker = Worker::start("pulse", move |stop| {
             while stop.pause(RHYTHM) {
                 let asked = Instant::now();
-                if agent.has_leader(LIMIT) {
+                if client.has_leader(LIMIT) {
                     record.push(asked);
                 }
             }
@@ -49,28 +49,28 @@ impl ConsulMonitor {
         Ok(Self {
             host: host.name().into(),
             beats,
-            _worker: worker.map_err(|cause| failed("ask the agent of", host.name(), cause))?,
+            _worker: worker.map_err(|cause| failed("ask the store of", host.name(), cause))?,
         })
     }
 }
 
 impl Cluster {
-    /// Starts sending requests to every host's agent, unless that is already done.
-    pub fn watch_consul(&mut self) -> Result<(), Error> {
+    /// Starts sending requests from every host, unless that is already done.
+    pub fn watch_store(&mut self) -> Result<(), Error> {
         if self.pulses.is_empty() {
-            let pulses = self.hosts.iter().map(ConsulMonitor::start);
+            let pulses = self.hosts.iter().map(StoreMonitor::start);
             self.pulses = pulses.collect::<Result<_, _>>()?;
         }
         Ok(())
     }
 
-    /// Waits until Consul answers one of the hosts other than `dead`, for at most `limit`. Returns when it was asked.
+    /// Waits until the store answers one of the hosts other than `dead`, for at most `limit`. Returns when it was asked.
     pub fn wait_for_raft_leader(&self, dead: &str, limit: Duration) -> Option<Instant> {
         let end = Instant::now() + limit;
-        let wait = |agent: Agent| {
+        let wait = |client: StoreClient| {
             while Instant::now() < end {
                 let asked = Instant::now();
-                if agent.has_leader(EAGER) {
+                if client.has_leader(EAGER) {
                     return Some(asked);
                 }
                 std::thread::sleep(EAGER.saturating_sub(asked.elapsed()));
@@ -78,17 +78,17 @@ impl Cluster {
             None
         };
         std::thread::scope(|scope| {
-            let agents = self.others(dead).map(Host::agent);
-            let waits: Vec<_> = agents.map(|it| scope.spawn(move || wait(it))).collect();
+            let clients = self.others(dead).map(Host::store_client);
+            let waits: Vec<_> = clients.map(|it| scope.spawn(move || wait(it))).collect();
             waits.into_iter().filter_map(|it| it.join().ok()?).min()
         })
     }
 
-    /// Returns when, within `window`, a leader may have been without its address because Consul was
+    /// Returns when, within `window`, a leader may have been without its address because the store was
     /// silent for too long. Each host is covered from the time at which it is
-    /// [watched](Self::watch_consul).
-    pub fn consul_silences(&self, window: Range<Instant>) -> Vec<Span> {
-        let silences = |pulse: &ConsulMonitor| {
+    /// [watched](Self::watch_store).
+    pub fn store_silences(&self, window: Range<Instant>) -> Vec<Span> {
+        let silences = |pulse: &StoreMonitor| {
             let beats = &pulse.beats;
             beats.read(|beats| silences(&pulse.host, beats, window.clone()))
         };

@@ -1,8 +1,7 @@
 //! Applier: describes a cluster, and builds it.
 
-use std::net::{Ipv4Addr, Ipv6Addr};
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::Path;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -10,141 +9,33 @@ use serde_json::{Value, json};
 use super::host::Host;
 use super::layout::{Layout, Switches};
 use super::place::Place;
-use super::{Cluster, Error, Group, GroupClient, group, health, pki, promise};
+use super::program::{Program, fill_in};
+use super::{Cluster, Error, Group, GroupClient, Store, etcd, group, health, pki, promise};
 use crate::netns::Namespace;
 use crate::observer::{Addresses, Probe};
-use crate::parts;
 
 /// The id of the check with which every host's Consul agent asks the host's health endpoint.
 pub const CHECK_ID: &str = "vip-http";
 
 /// The port of every agent, on 127.0.0.1.
 pub(crate) const AGENT_PORT: u16 = 8500;
-/// The port of the proxy to the agent, on 127.0.0.1.
+/// The port of the proxy to the agent, or to the first endpoint of etcd, on 127.0.0.1.
 pub(super) const PROXY_PORT: u16 = 8501;
 /// The port on which agents speak TLS if [`Setup::tls`] was set, on 127.0.0.1.
-const TLS_PORT: u16 = 8443;
+pub(super) const TLS_PORT: u16 = 8443;
 
 /// The virtual IP, unless [`Setup::ipv6`] or [`Setup::groups`] was set.
 pub const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 200);
 /// The virtual IP if it is an IPv6 address.
 const VIP6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x77, 0, 0, 0, 0, 0, 0x200);
-/// The daemon's argument for a single group, and the one for many groups.
-const ONE_GROUP: &str = "--vip-manager-config={config}";
-pub(super) const MANY_GROUPS: &str = "--config-dir={directory}/groups";
 /// The largest number of groups that get a client.
 const ASKED: usize = 10;
 const START_LIMIT: Duration = Duration::from_secs(60);
 
-/// A program with its arguments and additional environment variables. In these, `{config}` stands
-/// for the path of the first group's configuration, `{directory}` for the path of the host's
-/// directory, and `{host}` for the host's name. If there are many groups, the daemon gets the
-/// directory of their configurations instead.
-#[derive(Clone, Debug)]
-pub struct Program {
-    pub(super) path: PathBuf,
-    pub(super) arguments: Vec<String>,
-    environment: Vec<(String, String)>,
-    pub(super) logs_to_disk: bool,
-}
-
-impl Program {
-    /// Returns a program without arguments.
-    pub fn new(path: impl Into<PathBuf>) -> Self {
-        Self {
-            path: path.into(),
-            arguments: Vec::new(),
-            environment: Vec::new(),
-            logs_to_disk: false,
-        }
-    }
-
-    /// Adds arguments.
-    pub fn args<S: Into<String>>(mut self, arguments: impl IntoIterator<Item = S>) -> Self {
-        self.arguments.extend(arguments.into_iter().map(Into::into));
-        self
-    }
-
-    /// Sets an environment variable.
-    pub fn env(mut self, name: &str, value: impl Into<String>) -> Self {
-        self.environment.push((name.to_owned(), value.into()));
-        self
-    }
-
-    /// Makes the program print to a file whose writes the lab can make hang: see
-    /// [`Disk`](crate::process::Disk).
-    pub fn logging_to_disk(mut self) -> Self {
-        self.logs_to_disk = true;
-        self
-    }
-
-    /// Puts the host's [`Proxy`](super::Proxy) between the program and the Consul agent.
-    pub fn proxied(mut self) -> Self {
-        for argument in &mut self.arguments {
-            *argument = argument.replace(&agent_address(), &format!("127.0.0.1:{PROXY_PORT}"));
-        }
-        self
-    }
-
-    /// Makes the program use TLS to reach the agent, in a cluster with [`Setup::tls`].
-    pub fn encrypted(mut self) -> Self {
-        let address = format!("https://127.0.0.1:{TLS_PORT}");
-        for argument in &mut self.arguments {
-            *argument = argument.replace(&agent_address(), &address);
-        }
-        self.env("CONSUL_CACERT", format!("{{directory}}/../{}", pki::CA))
-    }
-
-    /// Returns the daemon as an elector beside a vip-manager: it does not change any address
-    /// itself.
-    pub fn elector(path: impl Into<PathBuf>) -> Self {
-        let check = format!("--check-id={CHECK_ID}");
-        Self::new(path).args([
-            "--vip-manager-config={config}",
-            &check,
-            &format!("--addr={}", agent_address()),
-        ])
-    }
-
-    /// Returns the daemon as the program that manages the virtual IP itself.
-    pub fn manager(path: impl Into<PathBuf>) -> Self {
-        Self::elector(path).args(["--manage-vip"])
-    }
-
-    pub(super) fn command(&self, place: &Place) -> Command {
-        let mut command = place.command(&self.path);
-        let argument = |text: &String| {
-            if place.configurations().len() > 1 {
-                fill_in(&text.replace(ONE_GROUP, MANY_GROUPS), place)
-            } else {
-                fill_in(text, place)
-            }
-        };
-        command.args(self.arguments.iter().map(argument));
-        let variables = self.environment.iter();
-        command.envs(variables.map(|(name, value)| (name, fill_in(value, place))));
-        command
-    }
-}
-
-fn fill_in(text: &str, place: &Place) -> String {
-    let directory = place.directory().display().to_string();
-    let config = place
-        .configurations()
-        .first()
-        .map(|file| file.display().to_string());
-    text.replace("{config}", &config.unwrap_or_default())
-        .replace("{directory}", &directory)
-        .replace("{host}", place.namespace().name())
-}
-
-fn agent_address() -> String {
-    format!("127.0.0.1:{AGENT_PORT}")
-}
-
 /// A description of a cluster.
 #[derive(Clone, Debug)]
 pub struct Setup {
+    store: Store,
     hosts: u8,
     servers: Option<u8>,
     daemon: Option<Program>,
@@ -161,9 +52,10 @@ pub struct Setup {
 }
 
 impl Setup {
-    /// Returns a cluster of three hosts without a daemon.
+    /// Returns a cluster of three hosts on Consul, without a daemon.
     pub fn new() -> Self {
         Self {
+            store: Store::Consul,
             hosts: 3,
             servers: None,
             daemon: None,
@@ -178,6 +70,13 @@ impl Setup {
             encrypts: false,
             locks: true,
         }
+    }
+
+    /// Sets the store. On etcd, every host runs a member, and its daemon has the endpoints of all
+    /// of them, its own first.
+    pub fn store(mut self, store: Store) -> Self {
+        self.store = store;
+        self
     }
 
     /// Sets the number of hosts. They are called `web1`, `web2` and so on, with addresses from
@@ -202,10 +101,10 @@ impl Setup {
         self
     }
 
-    /// Gives Consul a network of its own, on `eth1` of each host. Clients, virtual IPs and
+    /// Gives the store a network of its own, on `eth1` of each host. Clients, virtual IPs and
     /// heartbeats stay on `eth0`, where the client is the hosts' gateway.
-    pub fn consul_apart(mut self) -> Self {
-        self.layout.consul_apart = true;
+    pub fn store_apart(mut self) -> Self {
+        self.layout.store_apart = true;
         self
     }
 
@@ -247,7 +146,7 @@ impl Setup {
         self
     }
 
-    /// Declares that the cluster's programs elect a leader without Consul's lock. The leader is
+    /// Declares that the cluster's programs elect a leader without the store's lock. The leader is
     /// then the host that has the address.
     pub fn lockless(mut self) -> Self {
         self.locks = false;
@@ -280,23 +179,28 @@ impl Setup {
         self
     }
 
-    /// Builds the cluster, and waits until Consul is whole and the daemons run. It does not wait
+    /// Builds the cluster, and waits until the store is whole and the daemons run. It does not wait
     /// for a leader: [`Cluster::settle`] does that.
     pub fn start(&self) -> Result<Cluster, Error> {
-        let consul = parts::consul()?;
+        let is_for_consul = self.encrypts || self.servers.is_some() || self.consul != json!({});
+        if is_for_consul && self.store != Store::Consul {
+            let reason = format!("TLS, client agents or their settings on {}", self.store);
+            return Err(Error::Impossible(reason));
+        }
+        let server = self.store.program()?;
         let directory = tempfile::Builder::new()
             .prefix("vip-lab-")
             .tempdir_in("/run")
             .map_err(|cause| failed("make a directory for", "the cluster", cause))?;
         if self.encrypts {
-            pki::make(&consul, directory.path())
+            pki::make(&server, directory.path())
                 .map_err(|cause| failed("make certificates for", "the cluster", cause))?;
         }
         let switches = Switches::new(self.layout)?;
         let client = Namespace::new("client")?;
         switches.connect_client(&client)?;
         let hosts = (1..=self.hosts)
-            .map(|number| self.host(number, &switches, directory.path(), &consul))
+            .map(|number| self.host(number, &switches, directory.path(), &server))
             .collect::<Result<Vec<_>, _>>()?;
         let namespaces: Vec<Namespace> =
             hosts.iter().map(|host| host.namespace().clone()).collect();
@@ -314,7 +218,7 @@ impl Setup {
             false => promise::call(&hosts, &[], &[])?,
         };
         for host in &hosts {
-            host.consul().start()?;
+            host.store().start()?;
         }
         let cluster = Cluster {
             orders: Vec::new(),
@@ -328,14 +232,14 @@ impl Setup {
             selected_probe: 0,
             elects: self.daemon.is_some() && self.locks,
             locks: self.locks,
+            store: self.store,
             servers: self.number_of_servers().into(),
             client,
             _switches: switches,
             _directory: directory,
         };
-        cluster.wait_for_consul(START_LIMIT).map_err(|cause| {
-            let log =
-                |host: &Host| format!("--- {}\n{}", host.name(), host.consul().log().tail(20));
+        cluster.wait_for_store(START_LIMIT).map_err(|cause| {
+            let log = |host: &Host| format!("--- {}\n{}", host.name(), host.store().log().tail(20));
             Error::NoCluster {
                 cause,
                 logs: cluster.hosts.iter().map(log).collect(),
@@ -353,23 +257,54 @@ impl Setup {
         number: u8,
         switches: &Switches,
         directory: &Path,
-        consul: &Path,
+        server: &Path,
     ) -> Result<Host, Error> {
-        let name = format!("web{number}");
+        let name = name(number);
         let namespace = Namespace::new(&name)?;
         let cables = switches.connect(&namespace, number)?;
         let directory = directory.join(&name);
-        let place = Place::new(namespace, directory.clone(), &self.groups)?;
-        let consul_json = self.consul_json(&name, number, &directory).to_string();
+        let (server, endpoints, configuration) = match self.store {
+            Store::Consul => (
+                Program::new(server).args(["agent", "-config-file={directory}/consul.json"]),
+                vec![SocketAddr::from((Ipv4Addr::LOCALHOST, AGENT_PORT))],
+                Some((
+                    "consul.json",
+                    self.consul_json(&name, number, &directory).to_string(),
+                )),
+            ),
+            Store::Etcd => {
+                let (member, endpoints) = self.member(server, number);
+                (member, endpoints, None)
+            }
+        };
+        let place = Place::new(
+            namespace,
+            directory.clone(),
+            &self.groups,
+            self.store,
+            endpoints,
+        )?;
         let others = self.files.iter();
         let others = others.map(|(file, content)| (*file, fill_in(content, &place)));
-        for (file, content) in others.chain([("consul.json", consul_json)]) {
+        for (file, content) in others.chain(configuration) {
             std::fs::write(directory.join(file), content)
                 .map_err(|cause| failed("write a configuration for", &name, cause))?;
         }
-        let consul = Program::new(consul).args(["agent", "-config-file={directory}/consul.json"]);
-        let programs = [Some(consul), self.daemon.clone(), self.companion.clone()];
+        let programs = [Some(server), self.daemon.clone(), self.companion.clone()];
         Host::new(place, cables, programs)
+    }
+
+    /// Returns a host's etcd member, and the endpoints of all members from that one on.
+    fn member(&self, server: &Path, number: u8) -> (Program, Vec<SocketAddr>) {
+        let numbers = (number..=self.hosts).chain(1..number);
+        let members: Vec<_> = numbers
+            .map(|it| (name(it), self.layout.store(it)))
+            .collect();
+        let endpoints = members
+            .iter()
+            .map(|(_, address)| (*address, etcd::PORT).into());
+        let program = etcd::program(server, self.layout.store(number), &members);
+        (program, endpoints.collect())
     }
 
     fn number_of_servers(&self) -> u8 {
@@ -381,14 +316,14 @@ impl Setup {
         let servers = self.number_of_servers();
         let others = (1..=servers)
             .filter(|other| *other != number)
-            .map(|other| self.layout.consul(other).to_string());
+            .map(|other| self.layout.store(other).to_string());
         let others: Vec<String> = others.collect();
         let mut configuration = json!({
             "node_name": name,
             "server": number <= servers,
             "retry_join": others,
             "retry_interval": "1s",
-            "bind_addr": self.layout.consul(number).to_string(),
+            "bind_addr": self.layout.store(number).to_string(),
             "client_addr": "127.0.0.1",
             "data_dir": directory.join("consul"),
             "log_level": "INFO",
@@ -426,6 +361,10 @@ impl Default for Setup {
     fn default() -> Self {
         Self::new()
     }
+}
+
+fn name(number: u8) -> String {
+    format!("web{number}")
 }
 
 /// Merges two JSON values: objects are merged, everything else is replaced.

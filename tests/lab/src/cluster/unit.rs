@@ -10,9 +10,9 @@ use nix::sys::signal::Signal;
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::Pid;
 
-use super::Error;
 use super::place::Place;
-use super::setup::{Program, failed};
+use super::setup::failed;
+use super::{Error, Program};
 use crate::process::{Disk, Log, Process};
 use crate::time::until;
 

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use vip_lab::cluster::{Agent, Cluster};
+use vip_lab::cluster::{Cluster, Host, StoreClient};
 use vip_lab::history::History;
 use vip_lab::observer::{AddressEvent, Answer, Change};
 use vip_lab::worker::{Stop, Worker};
@@ -54,11 +54,11 @@ impl View {
             answers_seen,
             answering: None,
         }));
-        let agents: Vec<Agent> = cluster.hosts().iter().map(|host| host.agent()).collect();
+        let servers: Vec<StoreClient> = cluster.hosts().iter().map(Host::store_client).collect();
         let key = cluster.key().to_owned();
         let worker = Worker::start("view", {
             let seen = Arc::clone(&seen);
-            move |stop| look_until(&stop, &seen, screen, &agents, &key)
+            move |stop| look_until(&stop, &seen, screen, &servers, &key)
         })?;
         Ok(Self {
             seen,
@@ -86,14 +86,14 @@ struct Seen {
     answering: Option<Answer>,
 }
 
-fn look_until(stop: &Stop, seen: &Mutex<Seen>, screen: Screen, agents: &[Agent], key: &str) {
+fn look_until(stop: &Stop, seen: &Mutex<Seen>, screen: Screen, servers: &[StoreClient], key: &str) {
     let mut printed = None;
     while stop.pause(PERIOD) {
         catch_up(seen);
-        // An agent that still knows a Raft leader belongs to the majority.
-        let nearby = agents
+        // A server that still knows a Raft leader belongs to the majority.
+        let nearby = servers
             .iter()
-            .find_map(|agent| agent.stale_key(key).ok().flatten());
+            .find_map(|server| server.stale_key(key).ok().flatten());
         let Some(entry) = nearby else { continue };
         let holder = entry
             .filter(|entry| entry.session.is_some())

@@ -1,9 +1,10 @@
-//! Applier: fetches packages of Debian 11. It uses a temporary apt root that leaves the system's
+//! Applier: fetches packages of Debian. It uses a temporary apt root that leaves the system's
 //! own unchanged, checks the packages against the checksums in this file, and unpacks them without
 //! installing them.
 //!
 //! Debian 11 (bullseye) is the last release with a Consul package, and the last one whose
-//! vip-manager is built with Consul support.
+//! vip-manager is built with Consul support. etcd, and the vip-manager that speaks its v3 API, come
+//! from Debian 12 (bookworm) and 13 (trixie). They need nothing but glibc 2.34.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,6 +13,7 @@ use std::process::Command;
 use super::{run, verify};
 
 pub(super) const CONSUL: Program = Program {
+    suite: BULLSEYE,
     path: "usr/bin/consul",
     packages: &[Package {
         name: "consul",
@@ -21,6 +23,7 @@ pub(super) const CONSUL: Program = Program {
 };
 
 pub(super) const VIP_MANAGER: Program = Program {
+    suite: BULLSEYE,
     path: "usr/bin/vip-manager",
     packages: &[Package {
         name: "vip-manager",
@@ -29,7 +32,48 @@ pub(super) const VIP_MANAGER: Program = Program {
     }],
 };
 
+pub(super) const ETCD_3_4: Program = Program {
+    suite: BOOKWORM,
+    path: "usr/bin/etcd",
+    packages: &[Package {
+        name: "etcd-server",
+        version: "3.4.23-4+b4",
+        sha256: "3a9445d4560ad6de1c375756b2a17d97713df44cbd20a658c871fe108af7ef5d",
+    }],
+};
+
+pub(super) const ETCD_3_5: Program = Program {
+    suite: TRIXIE,
+    path: "usr/bin/etcd",
+    packages: &[Package {
+        name: "etcd-server",
+        version: "3.5.16-4",
+        sha256: "0875921bb0d023f2af9b8e15cdfbe417a03e65731345fb832c40f9c2dd72967b",
+    }],
+};
+
+pub(super) const ETCDCTL: Program = Program {
+    suite: TRIXIE,
+    path: "usr/bin/etcdctl",
+    packages: &[Package {
+        name: "etcd-client",
+        version: "3.5.16-4",
+        sha256: "7eb67e305ba2ce523a5a0b29bf88750ded3f724769c7111a83382b7909f9977b",
+    }],
+};
+
+pub(super) const VIP_MANAGER_2: Program = Program {
+    suite: TRIXIE,
+    path: "usr/bin/vip-manager",
+    packages: &[Package {
+        name: "vip-manager2",
+        version: "3.0.0-2+b7",
+        sha256: "b62b3939217af9f5a10fa05242a902c3e23a478c260720a93ef8afde0b8fc9f9",
+    }],
+};
+
 pub(super) const PROMTOOL: Program = Program {
+    suite: BULLSEYE,
     path: "usr/bin/promtool",
     packages: &[Package {
         name: "prometheus",
@@ -41,6 +85,7 @@ pub(super) const PROMTOOL: Program = Program {
 /// PostgreSQL with `initdb` and `psql`, and with the libraries of which later releases have other
 /// versions.
 pub(super) const POSTGRES: Program = Program {
+    suite: BULLSEYE,
     path: "usr/lib/postgresql/13/bin/postgres",
     packages: &[
         Package {
@@ -76,12 +121,16 @@ pub(super) const POSTGRES: Program = Program {
     ],
 };
 
-const SUITE: &str = "bullseye";
+const BULLSEYE: &str = "bullseye";
+const BOOKWORM: &str = "bookworm";
+const TRIXIE: &str = "trixie";
 const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
 
 /// A program, and the packages that it needs. Of a single package, only the program is kept; of
 /// several packages, every file is.
 pub(super) struct Program {
+    /// The release of Debian that has the packages.
+    suite: &'static str,
     /// The program's path in the first package.
     path: &'static str,
     packages: &'static [Package],
@@ -133,7 +182,8 @@ impl Program {
     }
 
     fn fetch_from(&self, mirror: &str, work: &Path) -> Result<PathBuf, String> {
-        let configuration = temporary_root(mirror, work)
+        let suite = self.suite;
+        let configuration = temporary_root(mirror, suite, work)
             .map_err(|error| format!("a temporary apt root: {error}"))?;
         let apt = || {
             let mut command = Command::new("apt-get");
@@ -144,7 +194,7 @@ impl Program {
             command
         };
         run(apt().args(["--quiet", "--quiet", "update"])).map_err(|reason| {
-            format!("{reason} (is there a network, and does the mirror still have {SUITE}?)")
+            format!("{reason} (is there a network, and does the mirror still have {suite}?)")
         })?;
         let unpacked = work.join("unpacked");
         for package in self.packages {
@@ -192,7 +242,7 @@ fn mirrors() -> Result<Vec<String>, String> {
 /// Writes an apt configuration with its own sources, lists, cache and status. From the system's
 /// configuration it takes only the settings for reaching the network (proxies and the like), not
 /// the hooks.
-fn temporary_root(mirror: &str, work: &Path) -> std::io::Result<PathBuf> {
+fn temporary_root(mirror: &str, suite: &str, work: &Path) -> std::io::Result<PathBuf> {
     let root = work.join("apt");
     for directory in ["lists/partial", "cache/archives/partial", "parts"] {
         fs::create_dir_all(root.join(directory))?;
@@ -200,7 +250,7 @@ fn temporary_root(mirror: &str, work: &Path) -> std::io::Result<PathBuf> {
     let sources = root.join("sources.list");
     fs::write(
         &sources,
-        format!("deb [signed-by={KEYRING}] {mirror} {SUITE} main\n"),
+        format!("deb [signed-by={KEYRING}] {mirror} {suite} main\n"),
     )?;
     let settings = Command::new("apt-config").arg("dump").output()?.stdout;
     let network: String = String::from_utf8_lossy(&settings)

@@ -145,6 +145,7 @@ mod tests {
             seed,
             groups: 1,
             networks: 2,
+            store: vip_lab::cluster::Store::Consul,
             only: Vec::new(),
         }
     }
@@ -153,7 +154,8 @@ mod tests {
     fn a_run_that_was_killed_goes_on_where_it_stopped() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("results");
-        let half = line("new", 1, 3);
+        // The other lines are of a version that knew only one store.
+        let half = line("new", 1, 3).replace(r#""round""#, r#""store":"consul","round""#);
         let text = [line("old", 5, 9), line("new", 1, 1), line("new", 1, 2)].join("\n");
         for end in 0..half.len() {
             std::fs::write(&path, format!("{text}\n{}", &half[..end])).unwrap();

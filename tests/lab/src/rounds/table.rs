@@ -24,7 +24,7 @@ pub(super) const NOTES: [&str; 5] = [
     "outages are of faults that came alone; *: it never did, and the other one may be the cause",
     "hanging: clients that kept a connection, and had none with the leader in the end; no round fails for it",
     "unavailable: nobody answered although the leader was healthy: nothing was done to its host, its network, its agent or",
-    "the lock, nobody had asked for another one, and Consul answered it",
+    "the lock, nobody had asked for another one, and the store answered it",
     "hanging, unavailable, overlap and failed count for each fault of a round",
 ];
 

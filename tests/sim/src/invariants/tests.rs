@@ -92,6 +92,7 @@ fn the_kernel_alone_is_not_excused_where_its_daemons_silence_ended_the_session()
                 process: 1,
                 taken_up: true,
                 renewed: Duration::ZERO,
+                ttl: TTL,
                 orphan: false,
                 returned: false,
             },
@@ -186,6 +187,45 @@ fn lost_data_excuses_only_a_leader_that_others_have_vouched_for() {
         check(13 * SECOND, false).is_err(),
         "a missing key is waited out"
     );
+}
+
+#[test]
+fn what_happens_to_etcd_excuses_only_a_leader_without_a_proof_since() {
+    let check = |happen: fn(&mut Invariants, Duration), at: u32, now: u32| {
+        let mut invariants = proven([3 * SECOND; 2]);
+        happen(&mut invariants, at * SECOND);
+        let hosts = [10, now].map(|since| Seen {
+            known_lock_delay: 3 * SECOND,
+            ..up(since * SECOND)
+        });
+        let checked = invariants.check(now * SECOND, &hosts, CountedViolations::Overlap);
+        checked.ok()
+    };
+    let (reuse, delete) = (Invariants::index_reused, Invariants::list_deleted);
+    assert_eq!(check(reuse, 11, 12), Some(Excused::IndexReused));
+    assert_eq!(check(reuse, 9, 12), None);
+    assert_eq!(check(delete, 11, 14), Some(Excused::ListDeleted));
+    assert_eq!(check(delete, 9, 14), None);
+    assert_eq!(check(delete, 11, 12), None, "everybody waits for so long");
+}
+
+#[test]
+fn a_deleted_list_excuses_its_leader_until_a_voter_has_read_the_lock() {
+    let check = |added: u32, read: u32| {
+        let mut invariants = proven([3 * SECOND; 2]);
+        invariants.list_deleted(11 * SECOND);
+        invariants.proven(1, 15 * SECOND, 3 * SECOND);
+        invariants.vouches_after(0, read * SECOND);
+        let hosts = [added, 15].map(|since| Seen {
+            known_lock_delay: 3 * SECOND,
+            ..up(since * SECOND)
+        });
+        let checked = invariants.check(16 * SECOND, &hosts, CountedViolations::Overlap);
+        checked.ok()
+    };
+    assert_eq!(check(10, 10), Some(Excused::ListDeleted));
+    assert_eq!(check(16, 10), Some(Excused::ListDeleted), "added again");
+    assert_eq!(check(10, 12), None);
 }
 
 #[test]

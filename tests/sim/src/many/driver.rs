@@ -10,8 +10,8 @@ use vip_core::election::status::Phase;
 use vip_core::election::target::VipTarget;
 use vip_core::sharing::LocalGroupId;
 
-use super::consul::Watch;
 use super::event::ProcessEvent;
+use super::requests::Watch;
 use super::{Violation, World};
 use crate::trace::Who;
 

@@ -7,8 +7,8 @@ use vip_core::election::candidate::Secret;
 use vip_core::election::peer::Datagram;
 use vip_core::sharing::LocalGroupId;
 
-use super::consul::{Request, Watch};
 use super::process::Outcome;
+use super::requests::{Request, Watch};
 
 /// What can happen at a certain time.
 #[derive(Debug)]

@@ -16,9 +16,10 @@ use vip_core::election::target::{VipOrder, VipReport, VipTarget};
 use vip_core::election::time::Timestamp;
 use vip_core::election::voters::VoterKind;
 use vip_core::sharing::{BatchId, LocalGroupId, SessionClass, Sharing, Ticket};
+use vip_store::access::StoreKind;
 
-use super::consul::Request;
 use super::event::{Event, ProcessEvent};
+use super::requests::Request;
 use super::{Violation, World};
 use crate::group;
 use crate::process::{CallsAtOnce, STOP_TIMEOUT, previous_session};
@@ -271,7 +272,9 @@ impl World<'_> {
     }
 
     fn health(&self, host: usize, group: usize) -> Health {
-        if self.hosts[host].unfit[group] > 0 {
+        let it = &self.hosts[host];
+        let is_critical = it.critical[self.schedule.session_classes[group]] > 0;
+        if it.unfit[group] > 0 || is_critical && self.schedule.store == StoreKind::Etcd {
             Health::Bad("unfit".to_owned())
         } else {
             Health::Good
@@ -468,7 +471,7 @@ impl World<'_> {
         };
         process.known.insert(new.clone());
         let store = &self.store;
-        process.known.retain(|id| store.session(id).is_some());
+        process.known.retain(|id| store.has_session(id));
         // A session that no group gives back lives until its TTL ends it, which can take twice the
         // TTL.
         let lately = self.now.saturating_sub(2 * TTL);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use vip_core::election::lease::LONGEST_DIRECT_LOCK_DELAY;
+use vip_store::access::StoreKind;
 
 use crate::fault::{NetworkConditions, Target, Ways};
 use crate::network::LATEST;
@@ -18,6 +19,8 @@ const CALM: Duration = Duration::from_secs(4);
 pub struct Schedule {
     /// Decides what the schedule leaves open, such as delays and losses.
     pub seed: u64,
+    /// The store.
+    pub store: StoreKind,
     /// For each host, by how many millionths its clock runs fast (slow if negative), and when its
     /// daemon starts.
     pub hosts: Vec<(i64, Duration)>,
@@ -69,11 +72,12 @@ pub enum Fault {
     Drain,
     /// An operator requests a switchover of this group.
     Switchover,
-    /// An operator deletes the group's trigger key.
+    /// An operator deletes the group's trigger key, or on etcd the key that has the holder's lease.
     DeleteKey,
     /// Somebody ends the session of the group's leader.
     EndSession,
-    /// On this host, the check of the group's session class is critical.
+    /// On this host, the check of the group's session class is critical. etcd has no checks, so there the
+    /// host is not fit to lead any group of that class.
     Check,
     /// Messages between the host's daemon and Consul are lost.
     Cut(Ways),
@@ -87,7 +91,7 @@ pub enum Fault {
 
 impl Schedule {
     /// Draws the schedule of a seed. The same seed always gives the same schedule.
-    pub fn draw(seed: u64) -> Self {
+    pub fn draw_on(store: StoreKind, seed: u64) -> Self {
         let mut draw = Rng::with_seed(seed ^ 0x6d61_6e79);
         let hosts = (0..draw.usize(2..=3))
             .map(|_| (draw.i64(-5_000..=5_000), millis(&mut draw, 0, 1_500)))
@@ -100,6 +104,7 @@ impl Schedule {
         let lock_delay = [2_500, 3_000, 3_000, 3_000, 5_000][draw.usize(..5)];
         let mut schedule = Self {
             seed,
+            store,
             hosts,
             session_classes,
             lock_delay: Duration::from_millis(lock_delay),

@@ -2,16 +2,19 @@
 
 use std::time::Duration;
 
+use vip_store::access::StoreKind;
 use vip_store::entries;
+use vip_store::etcd::lock::LockNames;
 
-use super::consul::check;
 use super::event::Event;
+use super::requests::check;
 use super::schedule::{Fault, Timed};
 use super::{LOOK, World, key};
 use crate::fault::{Target, Ways};
 use crate::network::Network;
+use crate::replica::Command;
 use crate::request;
-use crate::store::{Command, Health, Write};
+use crate::store::Health;
 use crate::trace::Who;
 
 impl World<'_> {
@@ -63,11 +66,13 @@ impl World<'_> {
                 };
                 self.put(entries::request_key(&key(group)), &to);
             }
-            Fault::DeleteKey => self.by_hand(Command::Delete(key(group))),
+            Fault::DeleteKey => self.by_hand(Command::Delete(match self.schedule.store {
+                StoreKind::Etcd if number.is_multiple_of(2) => LockNames::of(&key(group)).lock,
+                StoreKind::Consul | StoreKind::Etcd => key(group),
+            })),
             Fault::EndSession => {
-                let entry = self.store.read(&key(group)).entry;
-                if let Some(session) = entry.and_then(|entry| entry.session) {
-                    self.by_hand(Command::DestroySession(session));
+                if let Some(session) = self.store.holder(&key(group)) {
+                    self.by_hand(Command::EndSession(session));
                 }
             }
             Fault::Check => {
@@ -141,10 +146,6 @@ impl World<'_> {
     }
 
     fn put(&mut self, key: String, value: &str) {
-        self.by_hand(Command::Put(Write {
-            key,
-            value: value.as_bytes().to_vec(),
-            flags: 0,
-        }));
+        self.by_hand(Command::Put(key, value.to_owned()));
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use vip_core::election::lease::{DIRECT_LOCK_DELAY, LONGEST_DIRECT_LOCK_DELAY};
+use vip_store::access::StoreKind;
 
 use super::{CALM, HostPlan, Schedule, Timed, millis, mix, plan};
 use crate::fault::{Fault, NetworkConditions, Record, Target};
@@ -31,6 +32,7 @@ pub(super) fn draw(seed: u64) -> Schedule {
     let hosts = plan::shipped_hosts(draw, count).into_iter();
     Schedule {
         seed,
+        store: StoreKind::Consul,
         hosts: hosts.map(with_direct).collect(),
         faults: match draw.u8(..4) {
             0 => vec![pause(draw, direct)],

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use fastrand::Rng;
+use vip_store::access::StoreKind;
 
 use super::{CALM, HostPlan, Schedule, Timed, millis, mix, plan, spread};
 use crate::fault::{Fault, NetworkConditions, Record, Symptom, Target};
@@ -27,6 +28,7 @@ pub(super) fn draw(seed: u64) -> Schedule {
     faults.sort_by_key(|timed| timed.at);
     Schedule {
         seed,
+        store: StoreKind::Consul,
         hosts,
         faults,
         is_shipped: true,

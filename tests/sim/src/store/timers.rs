@@ -33,7 +33,12 @@ impl Timers {
     /// Starts the timer of a session, or starts it again.
     pub fn arm(&mut self, now: Duration, id: &SessionId, ttl: Duration, draw: &mut Rng) {
         let life = ttl.mul_f64(1.0 + draw.f64());
-        self.due.insert(id.clone(), now + life);
+        self.set(id, now + life);
+    }
+
+    /// Sets when the TTL of a session is over.
+    pub fn set(&mut self, id: &SessionId, due: Duration) {
+        self.due.insert(id.clone(), due);
     }
 
     /// Renews a session. The raft leader checks neither whether it still leads, nor whether the

@@ -10,9 +10,10 @@ use vip_core::election::session::SessionId;
 
 use super::{Event, World};
 use crate::invariants::{Cause, Violation};
-use crate::request::{self, LIVE, Request};
+use crate::replica::Command;
+use crate::request::{LIVE, Request};
 use crate::schedule::TTL;
-use crate::store::{Command, Health};
+use crate::store::{self, Health};
 
 /// The longest time between two passes of a healthy daemon's liveness check, where the kernel alone
 /// would remove the address too late.
@@ -31,9 +32,17 @@ impl World<'_> {
     ) -> Cause {
         let owner = self.invariants.owner(holder);
         match (command, request) {
-            (Command::DestroySession(_), None) => self.invariants.forgotten(holder, self.now),
+            (Command::EndSession(_), None) => match owner {
+                Some(host) if self.is_etcd() && self.hosts[host].plan.liveness_ttl.is_some() => {
+                    // As with Consul's check below.
+                    let last = self.invariants.ran_out(holder, self.now);
+                    let last = last.filter(|last| *last == self.hosts[host].fed);
+                    last.map_or(Cause::Other, |last| self.unfed(host, last))
+                }
+                Some(_) | None => self.invariants.forgotten(holder, self.now),
+            },
             (
-                Command::DestroySession(_),
+                Command::EndSession(_),
                 Some(Request {
                     call: Call::Depose(_),
                     last_heartbeat_sent: Some(word),
@@ -44,16 +53,14 @@ impl World<'_> {
                 let interval = plan.peer_interval.unwrap_or_default();
                 Cause::silence(*word, interval + PROMPT)
             }
-            (Command::SetCheck { check, .. }, _) if check == LIVE => {
+            (Command::Consul(store::Command::SetCheck { check, .. }), _) if check == LIVE => {
                 let Some(host) = owner else {
                     return Cause::Other;
                 };
                 match self.nodes[host].service {
                     // The last pass that the daemon sent has arrived, so none was lost.
                     Some(service) if service.passed == self.hosts[host].fed => {
-                        let terms = LeaseTerms::managed(self.hosts[host].plan.lock_delay, TTL);
-                        let well = FEED_INTERVAL + terms.confirm_interval() + PROMPT;
-                        Cause::silence(service.passed, well)
+                        self.unfed(host, service.passed)
                     }
                     Some(_) | None => Cause::Other,
                 }
@@ -62,9 +69,18 @@ impl World<'_> {
         }
     }
 
+    /// Returns the cause if a host's liveness check has run out, and was last passed at `last`.
+    fn unfed(&self, host: usize, last: Duration) -> Cause {
+        let terms = LeaseTerms::managed(self.hosts[host].plan.lock_delay, TTL);
+        Cause::silence(last, FEED_INTERVAL + terms.confirm_interval() + PROMPT)
+    }
+
     /// Counts a request that has come through the log. `ended` says whether it has ended a live
     /// session.
     pub(super) fn count(&mut self, request: &Request, done: bool, ended: bool) {
+        if done {
+            self.look_for_reuse(request);
+        }
         if done
             && matches!(
                 request.call,
@@ -144,9 +160,7 @@ impl World<'_> {
         let Call::CreateSession { liveness: true, .. } = request.call else {
             return false;
         };
-        let known = self.cluster.servers[leader]
-            .store
-            .check(&request::node(request.host), LIVE);
+        let known = self.check_at(leader, request.host, LIVE);
         let again = Duration::from_millis(20);
         let over = self.now + 2 * again > request.times_out;
         if known == Some(Health::Passing) || over || !self.waits(request) {
@@ -177,9 +191,12 @@ impl World<'_> {
         if orphan {
             self.tally.saw("sessions nobody waited for");
         }
-        self.invariants.made(id, request, orphan);
-        let live = self.cluster.servers[leader].store.sessions();
-        if let Some(violation) = self.invariants.sessions(id, live.map(|(id, _)| id)) {
+        let store = &self.cluster.servers[leader].store;
+        let ttl = store.ttl(id).unwrap_or(TTL);
+        // Nobody can look for a lease by a name, so it is nobody's until its answer has come.
+        let orphan = orphan || self.is_etcd();
+        self.invariants.made(id, request, ttl, orphan);
+        if let Some(violation) = self.invariants.sessions(id, store.sessions().iter()) {
             self.violation = Some(violation);
         }
     }

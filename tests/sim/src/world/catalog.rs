@@ -5,8 +5,9 @@ use std::time::Duration;
 use super::{Event, World};
 use crate::fault::Symptom;
 use crate::raft::SERVERS;
+use crate::replica::{Command, Replica};
 use crate::request::{self, CHECK, LIVE, SERF};
-use crate::store::{Command, Health};
+use crate::store::{self, Health};
 
 impl World<'_> {
     fn is_alive(&self, node: usize) -> bool {
@@ -25,7 +26,7 @@ impl World<'_> {
     /// If a node's state differs from what Consul's catalog shows, schedules an update by gossip.
     pub(super) fn gossip_about(&mut self, node: usize) {
         let alive = self.is_alive(node);
-        if self.nodes[node].alive == Some(alive) || self.nodes[node].gossiping {
+        if self.nodes[node].alive == Some(alive) || self.nodes[node].gossiping || self.is_etcd() {
             return;
         }
         let pause = if alive {
@@ -66,7 +67,7 @@ impl World<'_> {
     /// Reports the checks of a node's agent to the catalog, or tries again later if there is no
     /// raft leader within reach.
     pub(super) fn anti_entropy(&mut self, node: usize) {
-        if self.nodes[node].down > 0 {
+        if self.nodes[node].down > 0 || self.is_etcd() {
             return;
         }
         let leader = self.cluster.leader.filter(|leader| {
@@ -81,10 +82,7 @@ impl World<'_> {
                     Some(Symptom::Loud | Symptom::Silent) => {
                         set_check(node, CHECK, Health::Critical)
                     }
-                    Some(Symptom::Deregistered) => Command::DeregisterCheck {
-                        node: request::node(node),
-                        check: CHECK.to_owned(),
-                    },
+                    Some(Symptom::Deregistered) => deregister_check(node, CHECK),
                 };
                 self.propose(leader, command, None);
                 self.tell_of_service(leader, node);
@@ -93,11 +91,16 @@ impl World<'_> {
         }
     }
 
+    /// Returns the state of a node's check, if a server has that check.
+    pub(super) fn check_at(&self, server: usize, node: usize, check: &str) -> Option<Health> {
+        match &self.cluster.servers[server].store {
+            Replica::Consul(store) => store.check(&request::node(node), check),
+            Replica::Etcd(_) => None,
+        }
+    }
+
     fn tell_of_service(&mut self, leader: usize, node: usize) {
-        let known = self.cluster.servers[leader]
-            .store
-            .check(&request::node(node), LIVE)
-            .is_some();
+        let known = self.check_at(leader, node, LIVE).is_some();
         let told = self.nodes[node].service.is_some();
         let was_told = std::mem::replace(&mut self.nodes[node].told, told);
         match self.nodes[node].service {
@@ -109,22 +112,23 @@ impl World<'_> {
                 };
                 self.propose(leader, set_check(node, LIVE, health), None);
             }
-            None if known || was_told => {
-                let command = Command::DeregisterCheck {
-                    node: request::node(node),
-                    check: LIVE.to_owned(),
-                };
-                self.propose(leader, command, None);
-            }
+            None if known || was_told => self.propose(leader, deregister_check(node, LIVE), None),
             None => {}
         }
     }
 }
 
 pub(super) fn set_check(host: usize, check: &str, health: Health) -> Command {
-    Command::SetCheck {
+    Command::Consul(store::Command::SetCheck {
         node: request::node(host),
         check: check.to_owned(),
         health,
-    }
+    })
+}
+
+fn deregister_check(host: usize, check: &str) -> Command {
+    Command::Consul(store::Command::DeregisterCheck {
+        node: request::node(host),
+        check: check.to_owned(),
+    })
 }

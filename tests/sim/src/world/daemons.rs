@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::rc::Rc;
 use std::time::Duration;
 
-use vip_core::election::call::Call;
+use vip_core::election::call::{Answer, Call, Change, OpId};
 use vip_core::election::health::Health;
 use vip_core::election::lock::{LockProof, LockState};
 use vip_core::election::machine::{
@@ -131,8 +131,8 @@ impl World<'_> {
         });
         let Some(leader) = leader else { return false };
         let it = &mut self.hosts[host];
-        let read = self.cluster.servers[leader].store.read(KEY);
-        let read = request::seen_by(&it.plan, read.lock(KEY));
+        let read = self.cluster.servers[leader].store.lock(KEY);
+        let read = request::seen_by(&it.plan, read);
         let answered = it.clock.read(self.now);
         it.proven = Some((LockProof { read, answered }, it.boot));
         let pause = self.millis(0, LONGEST_START);
@@ -245,6 +245,7 @@ impl World<'_> {
             let timeout = (
                 op,
                 Err(failure(vip_core::election::call::FailureKind::Unavailable)),
+                None,
             );
             if answers_first {
                 process.inbox.push_back(timeout);
@@ -324,7 +325,10 @@ impl World<'_> {
                 Input::Health(health)
             } else if let Some(report) = process.report.take() {
                 Input::Vip(report)
-            } else if let Some((op, result)) = process.inbox.pop_front() {
+            } else if let Some((op, result, awaited)) = process.inbox.pop_front() {
+                if let (Some(request), Ok(Answer::Lock(read))) = (awaited, &result) {
+                    process.show(&request, &read.state);
+                }
                 Input::Completed { op, result }
             } else {
                 match process.machine.deadline() {
@@ -384,13 +388,9 @@ impl World<'_> {
             match action {
                 Action::Call { op, call, timeout } => {
                     self.trace.say(self.now, Who::Host(host), || {
-                        format!("asks {}", super::consul::shown(&call))
+                        format!("asks {}", super::requests::shown(&call))
                     });
-                    if let Some(process) = &mut self.hosts[host].process
-                        && matches!(call, Call::SessionLockDelay(_))
-                    {
-                        process.asking = Some((op, process.machine.status().session));
-                    }
+                    self.note_call(host, op, &call);
                     self.send(host, op, call, timeout);
                 }
                 Action::Send { contact, datagram } => self.say(host, &contact, datagram),
@@ -437,6 +437,23 @@ impl World<'_> {
             }
             self.wake_vip_task(host);
             self.look_at_lists(host);
+        }
+    }
+
+    /// Records what a call shows of the lock-delays that a daemon gets to know.
+    fn note_call(&mut self, host: usize, op: OpId, call: &Call) {
+        let is_etcd = self.is_etcd();
+        let it = &mut self.hosts[host];
+        let Some(process) = &mut it.process else {
+            return;
+        };
+        let asked = || Some((op, process.machine.status().session));
+        if let Call::SessionLockDelay(_) = call {
+            process.asking = asked();
+        } else if is_etcd && matches!(call, Call::WatchGroup { .. }) {
+            process.reading_group = asked();
+        } else if let Call::Change(Change::Acquire { .. }) = call {
+            it.told = it.told.max(process.longest_entry);
         }
     }
 

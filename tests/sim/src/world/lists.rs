@@ -76,7 +76,7 @@ impl World<'_> {
         if self.lists.is_empty() {
             return;
         }
-        let lock = self.cluster.newest().read(KEY).lock(KEY).state;
+        let lock = self.cluster.newest().lock(KEY).state;
         self.lists.retain(|list| {
             let is_in_force = |voters: &Voters| Some(voters.number) == lock.list();
             Some(list.index) == lock.index() || list.voters.as_ref().is_some_and(is_in_force)
@@ -103,8 +103,10 @@ impl World<'_> {
     /// leader that wrote it keeps the guard.
     pub(super) fn look_at_acquire(&mut self, request: &Request) {
         let store = self.cluster.newest();
-        let is_guarded = store.read(KEY).lock(KEY).state.list().is_some();
-        let list = group::stored_voters(KEY, store).filter(|_| !is_guarded && !request.plan.old);
+        let is_guarded = store.lock(KEY).state.list().is_some();
+        let list = store
+            .voters(KEY)
+            .filter(|_| !is_guarded && !request.plan.old);
         if list.is_some_and(|list| !self.is_listed(request.host, &list)) {
             self.violation = Some(Violation::ListIgnored(request.host));
         }
@@ -126,7 +128,7 @@ impl World<'_> {
 
     /// Returns the list in force, if it is a direct one that was sent by then.
     pub(super) fn direct_list(&self, sent_by: Duration) -> Option<&Voters> {
-        let in_force = self.cluster.newest().read(KEY).lock(KEY).state.list()?;
+        let in_force = self.cluster.newest().lock(KEY).state.list()?;
         let old = self.lists.iter().filter(|list| list.sent <= sent_by);
         old.filter_map(|list| list.voters.as_ref())
             .find(|voters| voters.number == in_force && voters.is_direct)

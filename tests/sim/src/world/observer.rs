@@ -45,15 +45,30 @@ impl World<'_> {
             self.look_at_drains();
         }
         let seen = &seen[..self.hosts.len()];
-        match self
+        let mut checked = self
             .invariants
-            .check(self.now, seen, self.game.counted_violations)
+            .check(self.now, seen, self.game.counted_violations);
+        let seniority = |it: &usize| self.invariants.seniority(*it, &seen[*it]);
+        if let Ok(Excused::LockDelayUnknown | Excused::LockDelayForgotten) = checked
+            && self.is_etcd()
+            && let holders = (0..seen.len()).filter(|it| seen[*it].up)
+            && let Some(elder) = holders.clone().min_by_key(seniority)
+            && let Some(younger) = holders.max_by_key(seniority)
         {
+            self.invariants.cut_short(elder);
+            // Every host can read a list of voters on etcd, and the list says how long to wait.
+            if self.invariants.is_past_its_proof(self.now, elder) {
+                checked = Err(Violation::TwoHolders(elder, younger));
+            }
+        }
+        match checked {
             Ok(Excused::Nothing) => {}
             Ok(Excused::KernelAlone) => self.tally.saw("exception: the kernel alone"),
             Ok(Excused::NoKernelLease) => self.tally.saw("exception: no kernel lease"),
             Ok(Excused::LockDelayUnknown) => self.tally.saw("exception: lock-delay unknown"),
-            Ok(Excused::Restored) => self.tally.saw("exception: consul restored"),
+            Ok(Excused::Restored) => self.tally.saw("exception: store restored"),
+            Ok(Excused::IndexReused) => self.tally.saw("exception: index used again"),
+            Ok(Excused::ListDeleted) => self.tally.saw("exception: list deleted"),
             Ok(Excused::LockDelayForgotten) => self.tally.saw("exception: lock-delay forgotten"),
             Ok(Excused::FenceRemoved) => self.tally.saw("exception: fence removed"),
             Err(violation) => self.violation = Some(violation),

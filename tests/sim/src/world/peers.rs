@@ -77,6 +77,9 @@ impl World<'_> {
         let Some(process) = &self.hosts[from].process else {
             return;
         };
+        if self.lost_voters.contains(&from) {
+            self.invariants.vouches_after(host, process.last_read);
+        }
         let event = Event::Vouched {
             host,
             by: group::contact(from, process.secret).secret,

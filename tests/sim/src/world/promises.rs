@@ -1,13 +1,11 @@
 //! Pure: finds the states that a [`Promise`] rules out, and measures how long they last. It looks at
-//! hosts, links and Consul's keys, whichever faults have made them so.
+//! hosts, links and the store's keys, whichever faults have made them so.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use vip_core::election::lock::FORCED;
 use vip_core::election::status::LockDelay;
 use vip_core::election::voters::{Host, Voters};
-use vip_store::consul::lock::LOCK_FLAG;
 use vip_store::entries;
 
 use super::World;
@@ -18,7 +16,6 @@ use crate::invariants::{Promise, Violation};
 use crate::process::Stop;
 use crate::raft::SERVERS;
 use crate::request::KEY;
-use crate::store::{Command, Op, Write};
 
 /// How soon an agent must be back and have the check passing, for its restart to cost nothing.
 const QUICK_RESTART: Duration = Duration::from_secs(15);
@@ -32,7 +29,7 @@ impl World<'_> {
             return;
         }
         let store = self.cluster.newest();
-        let list = group::stored_voters(KEY, store);
+        let list = store.voters(KEY);
         let mut open = match self.holder() {
             Some(leader) => self.owed_by_leader(leader, list.as_ref()),
             None => self.owed_without_leader(list.as_ref()),
@@ -67,16 +64,7 @@ impl World<'_> {
     /// Acts as an operator who finds that the address does not answer, and runs `failover --force`.
     fn force_failover(&mut self) {
         self.tally.saw("failovers forced");
-        let forced = Write {
-            key: KEY.to_owned(),
-            value: FORCED.into(),
-            flags: LOCK_FLAG,
-        };
-        self.by_hand(Command::Txn(vec![
-            Op::CheckIndex(KEY.to_owned(), self.cluster.newest().index_at(KEY)),
-            Op::Delete(entries::voters_key(KEY)),
-            Op::Set(forced),
-        ]));
+        self.by_hand(self.cluster.newest().force(KEY));
     }
 
     fn owed_by_leader(&self, leader: usize, list: Option<&Voters>) -> Vec<(Promise, usize)> {
@@ -122,15 +110,7 @@ impl World<'_> {
 
     fn owed_without_leader(&self, list: Option<&Voters>) -> Vec<(Promise, usize)> {
         // How long a session outlives its daemon has bounds of its own.
-        if self
-            .cluster
-            .newest()
-            .read(KEY)
-            .lock(KEY)
-            .state
-            .holder()
-            .is_some()
-        {
+        if self.cluster.newest().holder(KEY).is_some() {
             return Vec::new();
         }
         let hosts = 0..self.hosts.len();
@@ -162,6 +142,7 @@ impl World<'_> {
         let is_reached = |leader| self.quorum(leader) && self.network.joined(host, leader);
         self.runs(host)
             && self.network.is_calm()
+            && self.cluster.no_space == 0
             && self.agent_answers(host)
             && self.cluster.leader.is_some_and(is_reached)
     }
@@ -172,7 +153,7 @@ impl World<'_> {
         self.reaches_store(host)
             && it.unfit == 0
             && it.check.symptom(self.now).is_none()
-            && self.cluster.newest().read(&drain).entry.is_none()
+            && !self.cluster.newest().has_key(&drain)
     }
 
     fn has_twin(&self, host: usize) -> bool {

@@ -1,4 +1,4 @@
-//! Pure: what Consul's servers do among themselves.
+//! Pure: what the servers of the store do among themselves.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -9,15 +9,20 @@ use vip_core::election::time::Timestamp;
 
 use super::catalog::set_check;
 use super::{Event, World};
+use crate::etcd;
 use crate::fault::Symptom;
 use crate::raft::{Proposal, SERVERS};
+use crate::replica::Command;
 use crate::request::{self, CHECK, KEY, Request, SERF, failure};
-use crate::store::{Command, Health, Timers};
+use crate::store::Health;
 use crate::trace::Who;
 
 impl World<'_> {
     /// Sets up the servers, which know all nodes and their checks.
     pub(super) fn found_cluster(&mut self) {
+        if self.is_etcd() {
+            return;
+        }
         for host in 0..self.hosts.len() {
             for check in [SERF, CHECK] {
                 let command = set_check(host, check, Health::Passing);
@@ -50,7 +55,13 @@ impl World<'_> {
         request: Option<Rc<Request>>,
     ) {
         let at = self.cluster.servers[server].clock_reads(self.now);
-        if let Err(kind) = self.cluster.servers[server].store.admit(at, &command) {
+        let admitted = if self.lacks_space(&command) && self.draw.u8(..4) > 0 {
+            self.tally.saw("writes refused for lack of space");
+            Err(FailureKind::Unavailable)
+        } else {
+            self.cluster.servers[server].store.admit(at, &command)
+        };
+        if let Err(kind) = admitted {
             if let Some(request) = request {
                 let pause = Duration::ZERO;
                 self.answer(server, &request, Err(failure(kind)), pause);
@@ -105,18 +116,17 @@ impl World<'_> {
         if let Command::Restore(snapshot) = &command {
             self.before_restore(leader, snapshot);
         }
+        if let Command::Etcd(etcd::Command::DeletePrefix(_)) = &command {
+            self.before_list_is_deleted(leader);
+        }
         if let Command::LoseData = &command {
             self.before_loss(leader);
         }
         let server = &mut self.cluster.servers[leader];
-        let held = server.store.read(KEY).entry.and_then(|entry| entry.session);
-        let ended = if let Command::DestroySession(id) = &command {
-            server.store.session(id).is_some()
-        } else {
-            false
-        };
+        let held = server.store.holder(KEY);
+        let ended = matches!(&command, Command::EndSession(id) if server.store.has_session(id));
         let reply = server.catch_up(self.now, &self.cluster.log, upto);
-        let died = held.filter(|holder| server.store.session(holder).is_none());
+        let died = held.filter(|holder| !server.store.has_session(holder));
         if let Some(holder) = died {
             let cause = self.cause(&command, request.as_deref(), &holder);
             self.invariants.died(self.now, &holder, cause);
@@ -125,23 +135,21 @@ impl World<'_> {
         if let Some(request) = request.as_deref() {
             self.count(request, reply.is_ok(), ended);
         }
-        self.trace.say(self.now, Who::Consul, || {
+        self.trace.say(self.now, Who::Store, || {
             format!(
-                "{upto} {}: {}",
-                shown(&command),
+                "{} {command}: {}",
+                self.cluster.servers[leader].store.count(),
                 match &reply {
                     Ok(_) => "done".to_owned(),
                     Err(kind) => format!("{kind:?}"),
                 }
             )
         });
-        if let (Command::CreateSession { id, session }, Ok(_), Some(request)) =
-            (&command, &reply, &request)
-        {
-            let local = self.cluster.servers[leader].clock_reads(self.now);
-            self.cluster.servers[leader]
-                .timers
-                .arm(local, id, session.ttl, &mut self.draw);
+        if let (Some(id), Ok(_), Some(request)) = (&command.created(), &reply, &request) {
+            let it = &mut self.cluster.servers[leader];
+            let local = it.clock_reads(self.now);
+            // The session lives.
+            let _ = it.store.renew(&mut it.timers, local, id, &mut self.draw);
             self.mind_ttl(leader);
             self.made(leader, id, request);
         }
@@ -149,10 +157,17 @@ impl World<'_> {
         for server in (0..SERVERS).filter(|server| *server != leader) {
             self.replicate(leader, server);
         }
-        if let Command::LoseData = command {
+        let goes_back = matches!(command, Command::Restore(_) | Command::LoseData);
+        if goes_back && self.is_etcd() {
+            let index = self.cluster.servers[leader].store.lock(KEY).state.index();
+            self.setbacks.push((self.now, index));
+            // Each member of etcd is stopped, and started again on other data.
+            (0..SERVERS).for_each(|member| self.break_watches(member));
+            self.cluster.begin_anew(self.now);
+        } else if let Command::LoseData = command {
             self.cluster.begin_anew(self.now);
         }
-        if let Command::Restore(_) | Command::LoseData = command {
+        if goes_back {
             // After a restore, the leader starts to lead again.
             self.lead(leader);
         }
@@ -162,7 +177,10 @@ impl World<'_> {
             }
             request.carried_out.set(true);
             let reply = reply.map_err(|kind| self.told_kind(leader, request.host, kind));
-            let result = request::answer(&request, &command, reply);
+            let result = match self.lacks_space(&command) {
+                true => Err(failure(FailureKind::Unavailable)),
+                false => request::answer(&request, &command, reply),
+            };
             self.answer(leader, &request, result, Duration::ZERO);
         }
     }
@@ -170,8 +188,7 @@ impl World<'_> {
     /// Returns the kind of a failure as the client finds it out: only the check of the service says
     /// that the service is ill, and only if it has output.
     fn told_kind(&self, server: usize, host: usize, kind: FailureKind) -> FailureKind {
-        let store = &self.cluster.servers[server].store;
-        let is_ill = store.check(&request::node(host), CHECK) == Some(Health::Critical)
+        let is_ill = self.check_at(server, host, CHECK) == Some(Health::Critical)
             && self.hosts[host].check.symptom(self.now) != Some(Symptom::Silent);
         if kind == FailureKind::CheckCritical && !is_ill {
             FailureKind::CheckPending
@@ -190,15 +207,15 @@ impl World<'_> {
         let leads = self.cluster.leader == Some(server);
         let it = &mut self.cluster.servers[server];
         let local = it.clock.read(self.now).since_boot();
-        it.timers.renew(local, &it.store, id, &mut self.draw)?;
+        it.store.renew(&mut it.timers, local, id, &mut self.draw)?;
         if leads {
             self.mind_ttl(server);
             let store = &self.cluster.servers[server].store;
-            let live = |id: &SessionId| store.session(id).is_some();
+            let live = |id: &SessionId| store.has_session(id);
             self.invariants.taken_up(id, request.process, live);
             self.invariants.renewed(id, request.sent);
             let live = self.cluster.servers[server].store.sessions();
-            if let Some(violation) = self.invariants.sessions(id, live.map(|(id, _)| id)) {
+            if let Some(violation) = self.invariants.sessions(id, live.iter()) {
                 self.violation = Some(violation);
             }
         }
@@ -228,9 +245,9 @@ impl World<'_> {
         let it = &mut self.cluster.servers[server];
         let local = it.clock_reads(self.now);
         for id in it.timers.expired(local) {
-            if self.cluster.servers[server].store.session(&id).is_some() {
+            if self.cluster.servers[server].store.has_session(&id) {
                 self.tally.saw("sessions ended by ttl");
-                self.propose(server, Command::DestroySession(id), None);
+                self.propose(server, Command::EndSession(id), None);
             }
         }
         self.mind_ttl(server);
@@ -324,7 +341,7 @@ impl World<'_> {
             self.cluster.servers[old].believes_until = self.now + doubt;
         }
         self.tally.saw("raft leader changes");
-        self.trace.say(self.now, Who::Consul, || {
+        self.trace.say(self.now, Who::Store, || {
             format!("server{server} is the new raft leader")
         });
         self.cluster.leader = Some(server);
@@ -334,7 +351,7 @@ impl World<'_> {
         it.catch_up(self.now, &self.cluster.log, upto);
         it.believes_until = Duration::ZERO;
         let local = it.clock_reads(self.now);
-        it.timers = Timers::take_over(local, &it.store, &mut self.draw);
+        it.timers = it.store.timers(local, &mut self.draw);
         it.ttl_wake = None;
         self.wake_watches(server, false);
         self.mind_ttl(server);
@@ -367,26 +384,5 @@ impl World<'_> {
         if let Some(leader) = self.cluster.leader.filter(|leader| self.quorum(*leader)) {
             self.propose(leader, command, None);
         }
-    }
-}
-
-/// Formats a command for the trace.
-fn shown(command: &Command) -> String {
-    match command {
-        Command::CreateSession { id, session } => format!("create session {id} {:?}", session.name),
-        Command::DestroySession(id) => format!("destroy session {id}"),
-        Command::SetCheck {
-            node,
-            check,
-            health,
-        } => format!("{check} of {node} is {health:?}"),
-        Command::Restore(snapshot) => format!("restore what was at {}", snapshot.index()),
-        Command::LoseData
-        | Command::RegisterNode(_)
-        | Command::DeregisterNode(_)
-        | Command::DeregisterCheck { .. }
-        | Command::Put(_)
-        | Command::Delete(_)
-        | Command::Txn(_) => format!("{command:?}"),
     }
 }

@@ -4,8 +4,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use vip_core::election::lock::LockState;
-use vip_store::consul::kv::{Entry, KeyRead};
-use vip_store::consul::lock::LOCK_FLAG;
 use vip_store::entries;
 
 use super::{Event, World};
@@ -13,8 +11,9 @@ use crate::fault::{Fault, Symptom, Target};
 use crate::group;
 use crate::invariants::TIDYING;
 use crate::raft::SERVERS;
+use crate::replica::Command;
 use crate::request::{self, KEY};
-use crate::store::{Command, Write};
+use crate::store;
 use crate::trace::Who;
 
 impl World<'_> {
@@ -69,8 +68,9 @@ impl World<'_> {
             Fault::CutPair { with, ways, .. } => self.network.cut(host, with, ways, false),
             Fault::Weather(weather) => self.network.weather(number, Some(weather)),
             Fault::RestartAgent { leave, .. } => {
-                if leave {
-                    self.by_hand(Command::DeregisterNode(request::node(host)));
+                if leave && !self.is_etcd() {
+                    let leave = store::Command::DeregisterNode(request::node(host));
+                    self.by_hand(Command::Consul(leave));
                     self.nodes[host].alive = None;
                 }
                 self.take_down(host, true);
@@ -94,18 +94,29 @@ impl World<'_> {
             }
             Fault::DeleteKey => self.delete_key(),
             Fault::DestroySession => {
-                if let Some(leader) = self.cluster.leader {
-                    let read = self.cluster.servers[leader].store.read(KEY);
-                    if let Some(session) = read.entry.and_then(|entry| entry.session) {
-                        self.by_hand(Command::DestroySession(session));
-                    }
+                if let Some(leader) = self.cluster.leader
+                    && let Some(session) = self.cluster.servers[leader].store.holder(KEY)
+                {
+                    self.by_hand(Command::EndSession(session));
                 }
             }
-            Fault::Overwrite => self.by_hand(Command::Put(written(0))),
-            Fault::WriteValue => {
-                self.delete_key();
-                self.by_hand(Command::Put(written(LOCK_FLAG)));
+            Fault::Overwrite => {
+                // The trigger key is the whole lock once the keys below it are deleted.
+                if self.is_etcd() {
+                    self.invariants.deleted(self.now);
+                }
+                self.by_hand(Command::Put(KEY.to_owned(), "by hand".to_owned()));
             }
+            Fault::WriteValue => {
+                self.invariants.deleted(self.now);
+                for command in self.cluster.newest().abandon_by_hand(KEY) {
+                    self.by_hand(command);
+                }
+            }
+            Fault::DeleteKeys(keys) => self.delete_keys(keys),
+            Fault::OverwriteKey(key) => self.overwrite_key(key),
+            Fault::NoSpace => self.cluster.no_space += 1,
+            Fault::OthersWrite => self.let_others_write(),
             Fault::LinkDown { flushes, .. } => {
                 self.hosts[host].kernel.down += 1;
                 if flushes {
@@ -124,22 +135,15 @@ impl World<'_> {
             }
             Fault::Switchover { to } => {
                 let to = to.map_or(String::new(), request::value);
-                self.by_hand(Command::Put(Write {
-                    key: entries::request_key(KEY),
-                    value: to.into_bytes(),
-                    flags: 0,
-                }));
+                self.by_hand(Command::Put(entries::request_key(KEY), to));
             }
             Fault::Drain { .. } => {
                 if self.holder() == Some(host) {
                     self.tally.saw("leaders drained");
                 }
                 self.hosts[host].drained.get_or_insert(self.now);
-                self.by_hand(Command::Put(Write {
-                    key: entries::drain_key(KEY, &self.hosts[host].plan.identity.value()),
-                    value: Vec::new(),
-                    flags: 0,
-                }));
+                let drain = entries::drain_key(KEY, &self.hosts[host].plan.identity.value());
+                self.by_hand(Command::Put(drain, String::new()));
             }
             Fault::CutPeers { with, ways, .. } => self.network.cut_peers(host, with, ways, false),
             Fault::CutPort { .. } => self.network.cut_port(host, false),
@@ -230,6 +234,7 @@ impl World<'_> {
             Fault::FlapCheck { .. } => self.mend_check(host, Symptom::Loud),
             Fault::ServiceDown { symptom, .. } => self.mend_check(host, symptom),
             Fault::SlowWrites => self.network.slow_writes -= 1,
+            Fault::NoSpace => self.cluster.no_space -= 1,
             Fault::Lag { .. } => {
                 if let Some(server) = self.cluster.servers.get_mut(host) {
                     server.lags -= 1;
@@ -261,6 +266,9 @@ impl World<'_> {
             | Fault::DestroySession
             | Fault::Overwrite
             | Fault::WriteValue
+            | Fault::OthersWrite
+            | Fault::DeleteKeys(_)
+            | Fault::OverwriteKey(_)
             | Fault::RemoveAddress { .. }
             | Fault::Switchover { .. }
             | Fault::LoseData
@@ -305,15 +313,11 @@ impl World<'_> {
         for host in 0..self.hosts.len() {
             let drain = entries::drain_key(KEY, &self.hosts[host].plan.identity.value());
             let store = &self.cluster.servers[leader].store;
-            if store.read(&drain).entry.is_some() {
+            if store.has_key(&drain) {
                 self.resume(host);
             }
         }
-        let read = self.cluster.servers[leader].store.read(KEY);
-        let foreign = read
-            .entry
-            .is_some_and(|entry| matches!(entry_lock(entry), LockState::NotALock { .. }));
-        if foreign {
+        if let LockState::NotALock { .. } = self.cluster.servers[leader].store.lock(KEY).state {
             self.by_hand(Command::Delete(KEY.to_owned()));
         }
     }
@@ -327,7 +331,9 @@ impl World<'_> {
     /// wait.
     fn take_down(&mut self, node: usize, in_order: bool) {
         if node < SERVERS && self.nodes[node].down == 0 {
-            if in_order && self.draw.bool() {
+            if in_order && self.is_etcd() {
+                self.break_watches(node);
+            } else if in_order && self.draw.bool() {
                 self.wake_watches(node, true);
             }
             self.cluster.servers[node].watches.clear();
@@ -363,6 +369,9 @@ impl World<'_> {
             let server = &mut self.cluster.servers[node];
             if server.believes_until > Duration::ZERO {
                 server.believes_until = self.now + doubt;
+                if self.is_etcd() {
+                    self.revoke_after_stall(node);
+                }
             }
         }
         for request in std::mem::take(&mut self.nodes[node].held) {
@@ -376,19 +385,5 @@ impl World<'_> {
                 self.mind_ttl(node);
             }
         }
-    }
-}
-
-fn entry_lock(entry: Entry) -> LockState {
-    let index = entry.modify_index;
-    let entry = Some(entry);
-    KeyRead { index, entry }.lock(KEY).state
-}
-
-fn written(flags: u64) -> Write {
-    Write {
-        key: KEY.to_owned(),
-        value: b"by hand".to_vec(),
-        flags,
     }
 }

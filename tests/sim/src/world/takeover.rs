@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::World;
+use crate::etcd::MIN_TTL;
 use crate::fault::Fault;
 use crate::invariants::{Violation, takeover_bound};
 
@@ -42,6 +43,17 @@ impl World<'_> {
         let watched = self.schedule.watched_silence(host).filter(|_| known);
         let Some(silence) = watched.or_else(|| self.schedule.silence_of(host)) else {
             return;
+        };
+        // Under a direct list, nobody ends the session. If it ends by itself before the takeover, the voters wait anew, and
+        // etcd ends it no sooner than this.
+        let is_raised = self.is_etcd()
+            && self.hosts[host]
+                .plan
+                .liveness_ttl
+                .is_some_and(|ttl| ttl < MIN_TTL);
+        let silence = match is_raised && self.direct_list(self.now).is_some() {
+            true => silence.max(MIN_TTL),
+            false => silence,
         };
         self.vacated = Some(LostLeader {
             host,

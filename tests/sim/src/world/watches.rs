@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use super::{Event, World};
 use crate::raft::{SERVERS, Watch};
-use crate::reads::{WATCH_WAIT, has_news};
+use crate::reads::{self, WATCH_WAIT, has_news};
 use crate::request::{KEY, Request, read};
 
 impl World<'_> {
     /// Sends a blocking read to a server. Any server answers it from what it knows.
     pub(super) fn watch(&mut self, request: Rc<Request>, index: u64) {
-        let node = request.host;
+        let node = request.via;
         let near = (node < SERVERS).then_some(node);
         let server = near.or_else(|| {
             let first = self.draw.usize(..SERVERS);
@@ -29,9 +29,13 @@ impl World<'_> {
     /// Handles a blocking read on this server.
     pub(super) fn watch_at(&mut self, server: usize, request: Rc<Request>, index: u64) {
         let store = &self.cluster.servers[server].store;
-        if has_news(store, KEY, &request.call, index) {
-            let answer = read(store, &request);
-            self.answer(server, &request, Ok(answer), Duration::ZERO);
+        let is_news = match self.is_etcd() {
+            // The client begins with a read, and takes a lower index for news too.
+            true => reads::index(self.cluster.newest(), KEY, &request.call) != index,
+            false => has_news(store, KEY, &request.call, index),
+        };
+        if is_news {
+            self.tell(server, &request);
             return;
         }
         self.schedule_timeout(&request);
@@ -72,8 +76,15 @@ impl World<'_> {
             .partition(|watch| all || has_news(&it.store, KEY, &watch.request.call, watch.index));
         it.watches = waiting;
         for watch in news {
-            let answer = read(&self.cluster.servers[server].store, &watch.request);
-            self.answer(server, &watch.request, Ok(answer), Duration::ZERO);
+            self.tell(server, &watch.request);
         }
+    }
+
+    fn tell(&mut self, server: usize, request: &Rc<Request>) {
+        if self.is_etcd() {
+            return self.read_after_watch(server, request);
+        }
+        let answer = read(&self.cluster.servers[server].store, request);
+        self.answer(server, request, Ok(answer), Duration::ZERO);
     }
 }

@@ -13,6 +13,7 @@ use vip_sim::sweep::{Failed, sweep};
 use vip_sim::tally::Tally;
 use vip_sim::trace::Trace;
 
+mod etcd;
 mod sharing;
 mod simulation;
 

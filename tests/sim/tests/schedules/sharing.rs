@@ -51,7 +51,14 @@ fn every_rule_of_what_is_shared_is_missed_where_it_is_broken() {
         let broken = Some(*rule);
         let is_noticed_late = *rule == Rule::LeftSessionIsNotReturned;
         let begin = if is_noticed_late { 890 } else { SLICE.start };
-        let swept = sweep(begin..begin + SLICE.end, RunOptions { broken }, 1);
+        let swept = sweep(
+            begin..begin + SLICE.end,
+            RunOptions {
+                broken,
+                ..RunOptions::default()
+            },
+            1,
+        );
         !swept.failures.is_empty()
     };
     let missed: Vec<Rule> = Rule::SHARED

@@ -6,6 +6,7 @@
 use std::ops::Range;
 
 use vip_core::election::rules::Rule;
+use vip_sim::StoreKind;
 use vip_sim::fault::Fault;
 use vip_sim::schedule::TTL;
 use vip_sim::simulation::Simulation;
@@ -64,7 +65,11 @@ const MUST_BE_SEEN: [(&str, u64); 37] = [
 fn no_two_hosts_ever_hold_the_address() {
     let tally = assert_no_violation(SLICE, RunOptions::default());
     assert!(tally.longest_recovery > TTL, "{:?}", tally.longest_recovery);
-    assert_seen(&tally, (&Fault::KINDS, 450), &MUST_BE_SEEN);
+    assert_seen(
+        &tally,
+        (&Fault::kinds(StoreKind::Consul), 450),
+        &MUST_BE_SEEN,
+    );
 }
 
 /// A process with many groups looks at their locks before the groups run.

@@ -195,7 +195,9 @@ impl Standby {
         None
     }
 
-    fn wait_for_forgotten_leader(&mut self, core: &MachineContext) {
+    /// Waits with a lock that is ours. This host will lead without asking for it, so it must not keep that leader going.
+    fn wait_for_forgotten_leader(&mut self, core: &mut MachineContext) {
+        core.vouching.refuse();
         self.view = View::Unknown;
         self.not_before = core.forgotten_until();
         (self.held, self.lapse) = (None, None);

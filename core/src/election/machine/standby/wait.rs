@@ -40,8 +40,8 @@ impl Standby {
     fn unlisted_until(&self, core: &MachineContext) -> Option<Timestamp> {
         let by_list = match &self.view {
             View::Known(LockState::Abandoned { list, .. }) => {
-                let wait = core.unlisted_wait(*list).zip(self.abandoned);
-                wait.map(|(wait, (_, since))| since + wait)
+                let wait = core.unlisted_wait(*list).zip(self.abandoned_since());
+                wait.map(|(wait, since)| since + wait)
             }
             View::Known(LockState::Released { .. }) => None,
             View::Known(_) | View::Unknown | View::Ours(_) => return None,
@@ -60,7 +60,7 @@ impl Standby {
         if !terms.keeps(Rule::UncleanEndingWaitedOut) {
             return self.not_before;
         }
-        let proven = self.abandoned.map_or(self.not_before, |(_, since)| since);
+        let proven = self.abandoned_since().unwrap_or(self.not_before);
         let vouched = core
             .vouching
             .last_at

@@ -136,6 +136,35 @@ fn a_leader_that_was_never_seen_is_vouched_for_until_a_proof_shows_another_one()
 }
 
 #[test]
+fn nobody_is_vouched_for_after_the_first_look_has_shown_a_lock_without_its_guard() {
+    for (list, vouches) in [(Some(NUMBER), true), (None, false)] {
+        let mut bench = Bench::of(Params {
+            options: vouching(),
+            ..params(LeaseTerms::managed(D, T))
+        });
+        bench.off();
+        bench.answer_read(left(8, "web2", list));
+        assert_eq!(vouches_for_theirs(&mut bench), vouches);
+    }
+}
+
+/// This host is about to lead without asking for the lock, so it could not keep its promise.
+#[test]
+fn nobody_is_vouched_for_after_a_restore_has_given_the_lock_back_to_this_host() {
+    let mut bench = Bench::with(vouching(), all());
+    bench.answer("Watch {", Ok(Answer::Lock(guarded(7, "theirs", NUMBER))));
+    assert!(vouches_for_theirs(&mut bench));
+    bench.pass(ms(100));
+    bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(D))));
+    let list = listing(7, NUMBER, &BOTH, D);
+    bench.answer("WatchGroup", Ok(Answer::Group(list)));
+    bench.answer("Watch {", Ok(Answer::Lock(held(3, "ours"))));
+    bench.answer_read(held(3, "ours"));
+    assert!(!bench.leads());
+    assert!(!vouches_for_theirs(&mut bench));
+}
+
+#[test]
 fn nobody_is_vouched_for_after_the_key_was_seen_missing() {
     let mut bench = after_a_loss(&BOTH);
     bench.answer("Watch {", Ok(Answer::Lock(missing(9))));

@@ -4,6 +4,7 @@ use super::takeover::{options, others, ours};
 use super::*;
 use crate::election::candidate::Candidate;
 use crate::election::lease::MAX_LOCK_DELAY;
+use crate::election::lock::COUNTS_AGAIN;
 use crate::election::voters::MachineId;
 
 /// A standby that has waited out an abandoned lock at index 6, and then seen another host get the
@@ -247,6 +248,87 @@ fn after_everything_was_lost_a_planned_move_needs_no_wait() {
     let released = created_anew(released(5));
     bench.answer("Watch {", Ok(Answer::Lock(released)));
     assert!(bench.asks("Acquire"));
+}
+
+fn again(read: LockRead) -> LockRead {
+    let created = COUNTS_AGAIN;
+    LockRead { created, ..read }
+}
+
+/// Another host leads after a restore of a store that uses its indexes again.
+fn counted_again() -> Bench {
+    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    bench.answer_read(again(released(899)));
+    bench.answer("Acquire", Err(failure(FailureKind::Held)));
+    bench.answer_read(again(held(900, "theirs")));
+    bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(D))));
+    restored(&mut bench, again(released(6)));
+    bench.pass(D + ms(9));
+    assert!(!bench.asks("Acquire"));
+    bench.pass(ms(1));
+    bench.answer("Acquire", Err(failure(FailureKind::Held)));
+    bench.answer_read(again(held(7, "next")));
+    bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(D))));
+    bench
+}
+
+#[test]
+fn where_indexes_are_used_again_a_restore_is_waited_out_once() {
+    let mut bench = counted_again();
+    bench.answer("Watch {", Ok(Answer::Lock(again(released(8)))));
+    assert!(bench.asks("Acquire"));
+}
+
+#[test]
+fn so_is_a_second_one_that_brings_back_what_the_first_has_undone() {
+    let mut bench = counted_again();
+    restored(&mut bench, again(released(899)));
+    bench.pass(D + ms(9));
+    assert!(!bench.asks("Acquire"));
+    bench.pass(ms(1));
+    assert!(bench.asks("Acquire"));
+}
+
+/// This host has missed the restore, and the tenure that has taken the same indexes since.
+#[test]
+fn another_ending_at_the_same_index_is_waited_out_anew() {
+    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    bench.answer_read(again(abandoned(6)));
+    bench.pass(D - ms(100));
+    let state = LockState::Abandoned {
+        index: 6,
+        value: "web3".to_owned(),
+        list: None,
+    };
+    let mut other = again(abandoned(7));
+    other.state = state;
+    bench.answer("Watch {", Ok(Answer::Lock(other.clone())));
+    bench.pass(ms(110));
+    assert!(!bench.asks("Acquire"));
+    bench.answer_read(other);
+    bench.pass(D + ms(9));
+    assert!(!bench.asks("Acquire"));
+    bench.pass(ms(1));
+    assert!(bench.asks("Acquire"));
+}
+
+/// A key that is deleted by hand uncovers an older one of this host, whose index is a little higher.
+#[test]
+fn only_a_lock_that_was_taken_after_the_restore_ends_the_wait() {
+    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    bench.answer_read(again(held(20, "theirs")));
+    bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(D))));
+    let at = |index, read| LockRead {
+        index,
+        ..again(read)
+    };
+    restored(&mut bench, at(7, abandoned(6)));
+    bench.pass(ms(300));
+    restored(&mut bench, at(11, held(7, "ours")));
+    assert!(!bench.leads());
+    bench.pass(D);
+    bench.answer_read(at(11, held(7, "ours")));
+    assert!(bench.leads());
 }
 
 /// What was lost is restored later, while another host leads. Its index is higher.

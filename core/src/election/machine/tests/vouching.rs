@@ -499,6 +499,29 @@ fn who_is_on_a_restored_list_only_is_no_voter() {
     }
 }
 
+/// The store has forgotten the list, so nothing guards the lock that is written in place of the missing key.
+#[test]
+fn a_deleted_key_does_not_end_the_wait_of_a_host_that_was_no_voter() {
+    let mut bench = Bench::with(vouching(), all());
+    bench.answer("Watch {", Ok(Answer::Lock(guarded(21, "theirs", NUMBER))));
+    let shows = |bench: &mut Bench, read: LockRead| {
+        bench.answer("Watch {", Ok(Answer::Lock(read.clone())));
+        bench.answer_read(read);
+    };
+    shows(&mut bench, abandoned(8));
+    bench.pass(ms(300));
+    shows(&mut bench, missing(30));
+    bench.answer("MarkAbandoned", Ok(Answer::Done));
+    bench.answer_read(LockRead {
+        created: 31,
+        ..abandoned(31)
+    });
+    bench.pass(UNLISTED_WAIT - ms(600));
+    assert!(!bench.asks("Acquire"));
+    bench.pass(ms(700));
+    assert!(bench.asks("Acquire"));
+}
+
 /// The store was restored, and the key was changed after that. So its state is newer than any before,
 /// but names a list from the snapshot.
 #[test]

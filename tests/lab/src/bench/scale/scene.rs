@@ -195,6 +195,6 @@ fn use_of(host: &Host) -> anyhow::Result<Usage> {
 }
 
 fn use_of_consul(cluster: &Cluster) -> anyhow::Result<Usage> {
-    let agents = cluster.hosts().iter().filter_map(|host| host.consul().id());
+    let agents = cluster.hosts().iter().filter_map(|host| host.store().id());
     Ok(usage(&agents.collect::<Vec<_>>())?)
 }

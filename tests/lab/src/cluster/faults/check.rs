@@ -34,6 +34,6 @@ impl Cluster {
 
     /// Makes the host's agent reload its configuration, and does not wait for that.
     pub fn reload_consul(&mut self, host: &str) -> Result<(), Error> {
-        self.host(host)?.consul().signal(Signal::SIGHUP)
+        self.host(host)?.store().signal(Signal::SIGHUP)
     }
 }

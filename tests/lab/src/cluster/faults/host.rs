@@ -146,7 +146,7 @@ impl Cluster {
         self.host(host).map(|host| host.set_locally_healthy(true))
     }
 
-    /// Sets the trouble between the daemon and its agent. This works only for a daemon that is
+    /// Sets the trouble between the daemon and the store. This works only for a daemon that is
     /// [proxied](crate::cluster::Program::proxied).
     pub fn trouble(&mut self, host: &str, trouble: Trouble) -> Result<(), Error> {
         self.host(host).map(|host| host.proxy().set(trouble))

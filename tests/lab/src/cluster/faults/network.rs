@@ -65,11 +65,8 @@ impl Cluster {
         for cable in self.host_mut(host)?.cables() {
             cable.plug_into(Bridge::Network)?;
         }
-        let agent = self.host(host)?.agent();
-        // If this attempt comes too early, gossip finds the others later.
-        for other in self.others(host).map(Host::consul_address) {
-            let _ = agent.put(&format!("/v1/agent/join/{other}"), "");
-        }
+        let others = self.others(host).map(Host::store_address);
+        self.host(host)?.store_client().rejoin(others);
         Ok(())
     }
 
@@ -85,7 +82,7 @@ impl Cluster {
     }
 
     /// Changes the host's own address in the client network, as a new DHCP lease does: the old
-    /// address is removed before the new one is added. This requires a separate network for Consul.
+    /// address is removed before the new one is added. This requires a separate network for the store.
     pub fn renumber(&mut self, host: &str, address: Ipv4Addr) -> Result<(), Error> {
         let cable = self.host_mut(host)?.cable(Network::Clients)?;
         Ok(cable.renumber(address)?)

@@ -1,40 +1,42 @@
-//! Applier: actions of an operator. Those on the lock and the keys around it go through any agent
-//! that answers, those on a host through the host's own agent.
+//! Applier: actions of an operator. Those on the lock and the keys around it go through any server
+//! that answers, those on a host through the host's own Consul agent.
 
-use crate::cluster::{Agent, Cluster, Error};
+use crate::cluster::{Cluster, Error, StoreClient};
 
 impl Cluster {
     /// Deletes the trigger key.
     pub fn delete_key(&mut self) -> Result<(), Error> {
-        self.delete(self.key())
+        self.ask(|store| store.delete(self.key()))
+    }
+
+    /// Deletes the whole lock. On etcd, that is more than the trigger key.
+    pub fn delete_lock(&mut self) -> Result<(), Error> {
+        self.ask(|store| store.delete_lock(self.key()))
     }
 
     /// Deletes a host's candidate entry.
     pub fn delete_candidate(&mut self, host: &str) -> Result<(), Error> {
-        self.delete(&format!("{}/candidates/{host}", self.key()))
+        let key = format!("{}/candidates/{host}", self.key());
+        self.ask(|store| store.delete(&key))
     }
 
     /// Asks the leader to hand over to `successor`, as an operator does: with a key below the
     /// trigger key.
     pub fn switch_over(&mut self, successor: &str) -> Result<(), Error> {
-        let path = format!("/v1/kv/{}/switchover", self.key());
-        self.ask(|agent| agent.put(&path, successor)).map(drop)
+        let key = format!("{}/switchover", self.key());
+        self.ask(|store| store.write(&key, successor))
     }
 
     /// Overwrites the trigger key, as somebody might who does not know what it is for.
     pub fn overwrite_key(&mut self) -> Result<(), Error> {
-        let path = format!("/v1/kv/{}", self.key());
-        self.ask(|agent| agent.put(&path, "vandal")).map(drop)
+        self.ask(|store| store.write(self.key(), "vandal"))
     }
 
-    /// Destroys the session that holds the lock, if one does.
+    /// Destroys the session that holds the lock, if one does. On etcd, revokes its lease.
     pub fn destroy_session(&mut self) -> Result<(), Error> {
-        self.ask(|agent| {
-            let holder = agent.key(self.key())?.and_then(|key| key.session);
-            holder.map_or(Ok(()), |session| {
-                let path = format!("/v1/session/destroy/{session}");
-                agent.put(&path, "").map(drop)
-            })
+        self.ask(|store| {
+            let holder = store.key(self.key())?.and_then(|key| key.session);
+            holder.map_or(Ok(()), |session| store.destroy(&session))
         })
     }
 
@@ -63,17 +65,14 @@ impl Cluster {
         })
     }
 
-    fn delete(&self, key: &str) -> Result<(), Error> {
-        let delete = [serde_json::json!({ "KV": { "Verb": "delete", "Key": key } })];
-        let body = serde_json::Value::from(delete.to_vec()).to_string();
-        self.ask(|agent| agent.put("/v1/txn", &body)).map(drop)
-    }
-
-    /// Returns the first successful answer of any agent, or the last agent's error.
-    pub(super) fn ask<T>(&self, question: impl Fn(&Agent) -> Result<T, Error>) -> Result<T, Error> {
+    /// Returns the first successful answer of any server, or the last one's error.
+    pub(super) fn ask<T>(
+        &self,
+        question: impl Fn(&StoreClient) -> Result<T, Error>,
+    ) -> Result<T, Error> {
         let mut answer = Err(Error::NoHost("that could be asked".to_owned()));
         for host in self.hosts() {
-            answer = question(&host.agent());
+            answer = question(&host.store_client());
             if answer.is_ok() {
                 break;
             }

@@ -1,4 +1,4 @@
-//! Driver: one connection through a proxy.
+//! Driver: one connection through a proxy, in HTTP/1.1.
 //!
 //! Requests are separated (head, and `content-length` bytes), because the trouble is chosen for
 //! each of them. Answers are forwarded as they arrive: a client that waits for an answer sends no
@@ -35,7 +35,7 @@ pub(super) fn serve(
     let mut block = vec![0; 1 << 16];
     loop {
         let sides = [connection.client.as_fd(), connection.agent.as_fd()];
-        let goes_on = match stop.wait_for_either(sides) {
+        let goes_on = match stop.wait_for_either(sides, None) {
             Ready::First => match connection.client.read(&mut block)? {
                 0 => false,
                 length => {
@@ -47,6 +47,7 @@ pub(super) fn serve(
                 0 => false,
                 length => connection.pass_answer(&block[..length], &trouble)?,
             },
+            Ready::Neither => true,
             Ready::Stopped => false,
         };
         if !goes_on {
@@ -148,7 +149,7 @@ fn refuse(client: &mut TcpStream, status: u16) -> io::Result<()> {
 }
 
 /// Makes the connection close with RST instead of FIN.
-fn reset(client: &TcpStream) -> io::Result<()> {
+pub(super) fn reset(client: &TcpStream) -> io::Result<()> {
     let at_once = libc::linger {
         l_onoff: 1,
         l_linger: 0,

@@ -10,15 +10,15 @@ const REPORTING_MARGIN: Duration = Duration::from_millis(10);
 
 /// The time at which a call must end, however many requests it needs.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Deadline {
-    pub(super) at: Instant,
+pub(crate) struct Deadline {
+    pub(crate) at: Instant,
     /// The whole timeout; the message names it if it was not enough.
-    pub(super) given: Duration,
+    pub(crate) given: Duration,
 }
 
 impl Deadline {
     /// Returns the deadline of a call that starts now.
-    pub(super) fn within(timeout: Duration) -> Self {
+    pub(crate) fn within(timeout: Duration) -> Self {
         // No call takes a day, and a longer time might overflow.
         let given = timeout.min(Duration::from_secs(24 * 60 * 60));
         Self {
@@ -28,7 +28,7 @@ impl Deadline {
     }
 
     /// Returns the time that is left.
-    pub(super) fn left(self) -> Duration {
+    pub(crate) fn left(self) -> Duration {
         self.at.saturating_duration_since(Instant::now())
     }
 }

@@ -10,17 +10,41 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::{Either, join};
+use futures_util::future::{BoxFuture, Either, join};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 use vip_base::lock::lock;
 use vip_core::election::call::{Answer, Call, Change, Failure, FailureKind};
 use vip_core::election::session::SessionId;
 
-use super::{Owner, SharedLooks, patroni_siblings, unmarked_holder};
-use crate::consul::blocking::WATCH_WAIT;
-use crate::consul::deadline::Deadline;
+use super::{Owner, patroni_siblings, unmarked_holder};
+use crate::connection::GuardedStore;
+use crate::deadline::Deadline;
 use crate::{Outcome, Store};
+
+/// How often to look again whether Patroni has come.
+const LOOK_PACE: Duration = Duration::from_secs(10);
+
+/// How a store finds out whose a trigger key is.
+pub trait OwnerLooks: Send + Sync + 'static {
+    /// Returns whether the key is Patroni's, by a request that is sent after this call began.
+    fn is_patronis(
+        self: Arc<Self>,
+        key: &str,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<bool, Failure>>;
+
+    /// Judges a session that holds the key although that is not marked as a lock.
+    fn foreign_holder<'a>(
+        &'a self,
+        key: &'a str,
+        holder: &'a SessionId,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Option<Owner>, Failure>>;
+
+    /// Returns the command that deletes the key.
+    fn delete_command(&self, key: &str) -> String;
+}
 
 /// A group's access to the store, which writes nothing new once the key is known to be another program's.
 pub struct Guarded<S> {
@@ -31,7 +55,7 @@ pub struct Guarded<S> {
 /// What is known about whose a trigger key is.
 struct Key {
     name: String,
-    looks: Arc<SharedLooks>,
+    looks: Arc<dyn OwnerLooks>,
     may_be_patronis: bool,
     /// Whether the group's first request is still to be answered.
     is_new: AtomicBool,
@@ -42,10 +66,10 @@ struct Key {
 }
 
 impl<S: Store> Guarded<S> {
-    pub fn new(store: S, key: &str, looks: &Arc<SharedLooks>) -> Self {
+    pub fn new(store: S, key: &str, looks: &Arc<impl OwnerLooks>) -> Self {
         let key = Arc::new(Key {
             name: key.to_owned(),
-            looks: Arc::clone(looks),
+            looks: Arc::clone(looks) as _,
             may_be_patronis: patroni_siblings(key).is_some(),
             is_new: AtomicBool::new(true),
             marked_holder: Mutex::default(),
@@ -62,7 +86,7 @@ impl<S: Store> Guarded<S> {
         async move {
             loop {
                 if let Some(owner) = key.owner.get() {
-                    return owner.not_a_lock(&key.name).message;
+                    return owner.message(&key.name);
                 }
                 let again = match key.may_be_patronis {
                     true => key.look_later().boxed(),
@@ -83,7 +107,8 @@ impl<S: Store> Guarded<S> {
         looked?;
         key.is_new.store(false, Ordering::Relaxed);
         if let (Answer::Lock(read), Some(owner)) = (&mut answer, key.owner.get()) {
-            read.state = owner.lock_state(&key.name, &read.state);
+            read.state =
+                owner.lock_state(&key.name, &read.state, key.looks.delete_command(&key.name));
         }
         Ok(answer)
     }
@@ -100,7 +125,7 @@ impl<S: Store> Guarded<S> {
         match key.owner.get() {
             Some(owner) if !takes_back(&change) => Err(Failure {
                 kind: FailureKind::Changed,
-                message: owner.not_a_lock(&key.name).message,
+                message: owner.message(&key.name),
             }),
             Some(_) | None => self.store.call(Call::Change(change), timeout).await,
         }
@@ -115,8 +140,11 @@ impl<S: Store> Guarded<S> {
                 return Either::Left(ready(outcome));
             };
             let judged = async move {
-                let client = &key.looks.client;
-                if let Some(owner) = client.foreign_holder(&key.name, &holder, timeout).await? {
+                if let Some(owner) = key
+                    .looks
+                    .foreign_holder(&key.name, &holder, timeout)
+                    .await?
+                {
                     // If it is Patroni, the message can say more.
                     let _ = key.look(timeout).await;
                     key.record(owner);
@@ -150,13 +178,23 @@ impl<S: Store> Store for Guarded<S> {
     }
 }
 
+impl<S: Store> GuardedStore for Guarded<S> {
+    fn until_foreign(&self) -> BoxFuture<'static, String> {
+        Self::until_foreign(self).boxed()
+    }
+}
+
 impl Key {
     fn is_first(&self, call: &Call) -> bool {
         matches!(call, Call::Read | Call::FindSession { .. }) && self.is_new.load(Ordering::Relaxed)
     }
 
     async fn look(&self, timeout: Duration) -> Result<(), Failure> {
-        if self.may_be_patronis && self.looks.is_patronis(&self.name, timeout).await? {
+        if self.may_be_patronis
+            && Arc::clone(&self.looks)
+                .is_patronis(&self.name, timeout)
+                .await?
+        {
             self.record(Owner::Patroni);
         }
         Ok(())
@@ -165,9 +203,9 @@ impl Key {
     /// Patroni may come while we hold the key. A watch of its missing keys would cost as many requests as this,
     /// and more where other keys change.
     async fn look_later(&self) {
-        sleep(WATCH_WAIT).await;
-        // The election reports a Consul that does not answer.
-        let _ = self.look(WATCH_WAIT).await;
+        sleep(LOOK_PACE).await;
+        // The election reports a store that does not answer.
+        let _ = self.look(LOOK_PACE).await;
     }
 
     fn unknown_holder(&self, outcome: &Outcome) -> Option<SessionId> {

@@ -1,4 +1,4 @@
-//! Runs the daemon itself with a Consul agent of the test. It takes part in the election, but
+//! Runs the daemon itself with a store of the test. It takes part in the election, but
 //! changes no address.
 
 use std::path::Path;
@@ -8,7 +8,7 @@ use nix::sys::signal::Signal;
 use tempfile::TempDir;
 use vip_lab::process::{Log, Process};
 
-use crate::agent::GENEROUS;
+use crate::{DCS_TYPE, GENEROUS};
 
 /// The program under test.
 const PROGRAM: &str = env!("CARGO_BIN_EXE_vip-elector");
@@ -37,7 +37,7 @@ impl Site {
             arguments: Vec::new(),
             environment: Vec::new(),
         };
-        let file = format!("dcs-type: consul\ntrigger-key: {key}\ntrigger-value: {value}\n");
+        let file = format!("dcs-type: {DCS_TYPE}\ntrigger-key: {key}\ntrigger-value: {value}\n");
         let file = site.file("vip-manager.yml", &file);
         let run = site.run().display().to_string();
         site.flag(&format!("--vip-manager-config={file}"))

@@ -1,4 +1,4 @@
-//! Pure: the requests of the daemons on their way to Consul, and the answers on their way back.
+//! Pure: the requests of the daemons on their way to the store, and the answers on their way back.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -7,6 +7,7 @@ use std::time::Duration;
 use vip_core::election::call::{Answer, Call, Change, Failure, FailureKind, OpId};
 use vip_core::election::session::SessionId;
 use vip_core::election::status::Phase;
+use vip_store::access::StoreKind;
 
 use super::{Event, World};
 use crate::network::LATEST;
@@ -17,16 +18,22 @@ use crate::schedule::TTL;
 use crate::trace::Who;
 
 impl World<'_> {
-    /// Sends a request from a daemon to its agent.
+    /// Sends a request from a daemon to its agent, or to a member of etcd.
     pub(super) fn send(&mut self, host: usize, op: OpId, call: Call, timeout: Duration) {
         // An earlier version knows no members. The machine waits for no answer to this.
         if self.hosts[host].plan.old && call == Call::Change(Change::RegisterMember) {
             return;
         }
         let times_out = self.now + self.hosts[host].clock.lasts(timeout);
-        if let Call::RegisterLivenessCheck { .. } | Call::PassLivenessCheck = call {
+        let feeds = matches!(
+            call,
+            Call::RegisterLivenessCheck { .. } | Call::PassLivenessCheck
+        );
+        let keeps_lease = self.is_etcd() && (feeds || matches!(call, Call::RenewSession(_)));
+        if feeds || keeps_lease {
             self.hosts[host].fed = self.now;
         }
+        let via = self.node_for(host, &call);
         let Some(process) = &mut self.hosts[host].process else {
             return;
         };
@@ -37,12 +44,17 @@ impl World<'_> {
         };
         let request = Rc::new(Request {
             host,
+            via,
+            session: keeps_lease
+                .then(|| process.machine.status().session)
+                .flatten(),
             process: process.number,
             secret: process.secret,
             plan: process.plan,
             op,
             call,
             sent: self.now,
+            shown: process.shown_index(),
             times_out,
             last_heartbeat_sent: word,
             timeout_scheduled: Cell::new(false),
@@ -50,6 +62,11 @@ impl World<'_> {
         });
         process.pending.insert(op, Rc::clone(&request));
         self.record_list(&request);
+        if let Some(answer) = self.own_answer(&request) {
+            let pause = self.nap();
+            self.after(pause, Event::Reply(request, Box::new(Ok(answer))));
+            return;
+        }
         if !self.network.asks(host) {
             self.schedule_timeout(&request);
             return;
@@ -82,10 +99,13 @@ impl World<'_> {
         }
     }
 
-    /// Handles a request that has reached its host's agent.
+    /// Handles a request that has reached its host's agent, or has had the time to reach its member of etcd.
     pub(super) fn arrive(&mut self, request: Rc<Request>) {
-        let node = request.host;
-        if self.nodes[node].down > 0 {
+        let node = request.via;
+        let is_off = node != request.host && self.hosts.get(node).is_some_and(|it| it.off > 0);
+        if is_off || !self.network.passes(request.host, node) {
+            self.schedule_timeout(&request);
+        } else if self.nodes[node].down > 0 {
             self.refuse(&request);
         } else if self.nodes[node].frozen > 0 {
             self.schedule_timeout(&request);
@@ -96,9 +116,14 @@ impl World<'_> {
         } else if let Call::Watch { index } | Call::WatchGroup { index: index @ 1.. } = request.call
         {
             self.watch(request, index);
+        } else if let Call::WatchThroughLeader { index } = request.call
+            && self.is_etcd()
+        {
+            self.watch(request, index);
         } else if let Call::RegisterLivenessCheck { .. }
         | Call::PassLivenessCheck
         | Call::DeregisterLivenessCheck = request.call
+            && !self.is_etcd()
         {
             self.serve(&request);
         } else {
@@ -109,7 +134,7 @@ impl World<'_> {
     /// Forwards a request to the server that the agent believes to be the raft leader, and handles
     /// it there.
     fn forward(&mut self, request: Rc<Request>) {
-        let node = request.host;
+        let node = request.via;
         let Some(server) = self.leader_for(node) else {
             if self.draw.bool() {
                 self.refuse(&request);
@@ -126,6 +151,12 @@ impl World<'_> {
         let leads = self.cluster.leader == Some(server);
         let reading = &self.cluster.servers[server].store;
         match &request.call {
+            // etcd's leader knows its leases, and asks nobody.
+            Call::FindSession { name, id } if self.is_etcd() => {
+                let found = reading.find(name, id.as_ref());
+                self.answer(server, &request, Ok(Answer::Found(found)), Duration::ZERO);
+            }
+            Call::WatchGroup { .. } if self.is_etcd() => self.read_after_watch(node, &request),
             Call::Read | Call::FindSession { .. } | Call::SessionLockDelay(_)
                 if !leads || !self.quorum(server) =>
             {
@@ -135,43 +166,44 @@ impl World<'_> {
                 let read = request::read(reading, &request);
                 self.answer(server, &request, Ok(read), Duration::ZERO);
             }
-            Call::FindSession { name, id: wanted } => {
-                let found = reading.sessions().find(|(id, session)| {
-                    session.name == *name && wanted.as_ref().is_none_or(|wanted| wanted == *id)
-                });
-                let found = found.map(|(id, _)| id.clone());
+            Call::FindSession { name, id } => {
+                let found = reading.find(name, id.as_ref());
                 self.answer(server, &request, Ok(Answer::Found(found)), Duration::ZERO);
             }
             Call::SessionLockDelay(id) => {
-                let lock_delay = reading.session(id).map(|session| session.lock_delay);
-                let answer = Ok(Answer::LockDelay(lock_delay));
+                let answer = Ok(Answer::LockDelay(reading.lock_delay(id)));
                 self.answer(server, &request, answer, Duration::ZERO);
             }
-            Call::RenewSession(id) => {
-                let renewed = self.renew(server, id, &request);
-                if renewed.is_ok() && !leads {
-                    self.tally.saw("renewals by a deposed leader");
+            Call::RenewSession(id) => self.keep_alive(server, id, &request),
+            Call::RegisterLivenessCheck { .. } | Call::PassLivenessCheck => {
+                if let Some(id) = &request.session {
+                    self.keep_alive(server, id, &request);
                 }
-                let answer = renewed.map(|()| Answer::Done).map_err(failure);
-                self.answer(server, &request, answer, Duration::ZERO);
             }
             Call::WatchThroughLeader { index } | Call::WatchGroup { index } => {
                 self.watch_at(server, Rc::clone(&request), *index)
             }
             Call::Watch { .. }
-            | Call::RegisterLivenessCheck { .. }
-            | Call::PassLivenessCheck
             | Call::DeregisterLivenessCheck
             | Call::CreateSession { .. }
             | Call::DestroySession(_)
             | Call::Change(_)
             | Call::Depose(_) => {
                 let id = self.number();
-                if let Some(command) = request::command(&request, TTL, id) {
+                if let Some(command) = request::command(self.schedule.store, &request, TTL, id) {
                     self.propose(server, command, Some(request));
                 }
             }
         }
+    }
+
+    fn keep_alive(&mut self, server: usize, id: &SessionId, request: &Rc<Request>) {
+        let renewed = self.renew(server, id, request);
+        if renewed.is_ok() && self.cluster.leader != Some(server) {
+            self.tally.saw("renewals by a deposed leader");
+        }
+        let answer = renewed.map(|()| Answer::Done).map_err(failure);
+        self.answer(server, request, answer, Duration::ZERO);
     }
 
     /// Returns the server that a node believes to be the raft leader, if it reaches one.
@@ -194,12 +226,12 @@ impl World<'_> {
         }
     }
 
-    /// Answers that Consul is unavailable. Either the agent says so at once, or nothing accepts the
+    /// Answers that the store is unavailable. Either the agent says so at once, or nothing accepts the
     /// connection.
     pub(super) fn refuse(&mut self, request: &Rc<Request>) {
         let pause = self.millis(0, 8);
         let answer = Err(failure(FailureKind::Unavailable));
-        self.answer(request.host, request, answer, pause);
+        self.answer(request.via, request, answer, pause);
     }
 
     /// Sends an answer back from a server, `pause` later.
@@ -210,8 +242,9 @@ impl World<'_> {
         result: Result<Answer, Failure>,
         pause: Duration,
     ) {
-        let node = request.host;
-        if !self.network.passes(server, node) || !self.network.hears(node) {
+        let (node, via) = (request.host, request.via);
+        let passes = self.network.passes(server, via) && self.network.passes(via, node);
+        if !passes || !self.network.hears(node) {
             self.schedule_timeout(request);
             return;
         }
@@ -243,6 +276,9 @@ impl World<'_> {
     /// for.
     pub(super) fn reply(&mut self, request: &Rc<Request>, result: Result<Answer, Failure>) {
         let host = request.host;
+        if matches!(&result, Err(failure) if failure.kind == FailureKind::Unavailable) {
+            self.turn_away(request);
+        }
         let it = &mut self.hosts[host];
         let Some(process) = &mut it.process else {
             return;
@@ -250,12 +286,13 @@ impl World<'_> {
         if process.number != request.process || process.task.ending {
             return;
         }
-        if awaits(process, request) {
+        let is_awaited = awaits(process, request);
+        if is_awaited {
             process.pending.remove(&request.op);
             if let Ok(Answer::Created(id) | Answer::Found(Some(id))) = &result {
                 let newest = self.cluster.leader.unwrap_or_default();
                 let store = &self.cluster.servers[newest].store;
-                let live = |id: &SessionId| store.session(id).is_some();
+                let live = |id: &SessionId| store.has_session(id);
                 self.invariants.taken_up(id, request.process, live);
             }
         } else {
@@ -302,6 +339,15 @@ impl World<'_> {
         {
             it.told = it.told.max(*lock_delay);
         }
+        if let (Call::WatchGroup { index }, Ok(Answer::Group(read))) = (&request.call, &result)
+            && self.schedule.store == StoreKind::Etcd
+            && is_awaited
+            && read.index >= *index
+            && reads_group(process, request.op)
+        {
+            let lock_delays = read.candidates.iter().map(|it| it.lock_delay);
+            process.longest_entry = lock_delays.fold(process.longest_entry, Duration::max);
+        }
         self.trace.say(self.now, Who::Host(host), || {
             format!(
                 "answer to {} (sent {:.4}): {}",
@@ -310,7 +356,8 @@ impl World<'_> {
                 shown_result(&result)
             )
         });
-        process.inbox.push_back((request.op, result));
+        let awaited = is_awaited.then(|| Rc::clone(request));
+        process.inbox.push_back((request.op, result, awaited));
         self.pump(host);
     }
 
@@ -330,7 +377,10 @@ impl World<'_> {
                 format!("no answer to {}", shown(&request.call))
             });
             let timeout = Err(failure(FailureKind::Unavailable));
-            process.inbox.push_back((request.op, timeout));
+            process.inbox.push_back((request.op, timeout, None));
+            if !request.call.is_watch() {
+                self.turn_away(request);
+            }
             self.pump(host);
         }
     }
@@ -340,6 +390,13 @@ impl World<'_> {
 fn listens(process: &Process, op: OpId) -> bool {
     let status = process.machine.status();
     status.phase == Phase::Standby && process.asking.as_ref() == Some(&(op, status.session))
+}
+
+/// Does the same for a watch of the group.
+fn reads_group(process: &Process, op: OpId) -> bool {
+    let status = process.machine.status();
+    matches!(status.phase, Phase::Standby | Phase::Leading(_))
+        && process.reading_group.as_ref() == Some(&(op, status.session))
 }
 
 fn awaits(process: &Process, request: &Rc<Request>) -> bool {

@@ -1,12 +1,12 @@
-//! Pure: the requests that groups share, on their way to Consul and back, and how Consul carries
+//! Pure: the requests that groups share, on their way to the store and back, and how it carries
 //! them out.
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use vip_core::election::call::{Answer, Call, Change, FailureKind, OpId};
-use vip_core::election::session::SessionId;
 use vip_core::sharing::{Batch, BatchId, BatchKind, LocalGroupId};
+use vip_store::access::StoreKind;
 
 use super::event::{Event, ProcessEvent};
 use super::process::Outcome;
@@ -14,9 +14,10 @@ use super::{World, key};
 use crate::change::Sender;
 use crate::group;
 use crate::reads::{self, WATCH_WAIT};
+use crate::replica::{Command, Replica};
 use crate::request::{self, SERF, failure};
 use crate::schedule::TTL;
-use crate::store::{Command, Health, Op, Session, Store};
+use crate::store::{self, Health, Op, Session};
 use crate::trace::Who;
 
 /// The largest number of requests that a process may have under way. The second summand is for
@@ -65,7 +66,7 @@ pub(super) struct Watch {
 }
 
 impl Watch {
-    fn news(&self, store: &Store) -> bool {
+    fn news(&self, store: &Replica) -> bool {
         reads::has_news(store, &key(self.group), &self.call, self.index)
     }
 }
@@ -86,12 +87,18 @@ impl World<'_> {
     }
 
     pub(super) fn set_check(&mut self, host: usize, check: String, health: Health) {
+        if self.schedule.store == StoreKind::Etcd {
+            for group in 0..self.schedule.session_classes.len() {
+                self.probe(host, group);
+            }
+            return;
+        }
         let node = request::node(host);
-        self.by_hand(Command::SetCheck {
+        self.by_hand(Command::Consul(store::Command::SetCheck {
             node,
             check,
             health,
-        });
+        }));
     }
 
     /// Applies a command directly, as if somebody sent it who needs no network.
@@ -233,12 +240,12 @@ impl World<'_> {
 
     pub(super) fn ttl(&mut self) {
         for session in self.timers.expired(self.now) {
-            if self.store.session(&session).is_some() {
+            if self.store.has_session(&session) {
                 self.tally.saw("sessions ended by ttl");
-                self.trace.say(self.now, Who::Consul, || {
+                self.trace.say(self.now, Who::Store, || {
                     format!("the ttl of {session} is over")
                 });
-                self.by_hand(Command::DestroySession(session));
+                self.by_hand(Command::EndSession(session));
             }
         }
         self.changed();
@@ -266,7 +273,8 @@ impl World<'_> {
     }
 
     /// Carries out the changes of several groups in one transaction. If some of them would be
-    /// refused, notes their results, and sends the request again for the rest.
+    /// refused, notes their results, and sends the request again for the rest. On etcd, each
+    /// change is a transaction of its own within that one, and none depends on another.
     fn change(&mut self, request: &Rc<Request>) {
         let mut next = Request::clone(request);
         let vouches = self.schedule.vouches;
@@ -289,29 +297,37 @@ impl World<'_> {
                 continue;
             };
             let key = key(part.group);
-            let operations = sender.operations(&key, change);
-            let alone = Command::Txn(operations.clone());
+            let alone = sender.command(self.schedule.store, &key, change);
+            let Command::Consul(store::Command::Txn(operations)) = &alone else {
+                let reply = self.store.apply(self.now, &alone);
+                if *change == Change::RegisterMember {
+                    self.tally.saw("members registered");
+                }
+                part.result = Some(sender.outcome(&key, change, &alone, &reply));
+                continue;
+            };
             let admitted = self.store.admit(self.now, &alone);
             let tried = admitted.and_then(|()| self.store.clone().apply(self.now, &alone));
             if tried.is_err() {
-                part.result = Some(sender.outcome(&key, change, &operations, &tried));
+                part.result = Some(sender.outcome(&key, change, &alone, &tried));
                 refused = true;
                 continue;
             }
             if *change == Change::RegisterMember {
                 self.tally.saw("members registered");
             }
-            all.extend(operations);
+            all.extend_from_slice(operations);
         }
         if refused && !all.is_empty() {
             self.tally.saw("changes told apart");
             self.travel(Rc::new(next));
             return;
         }
-        let done = if all.is_empty() {
-            Ok(Vec::new())
-        } else {
-            self.store.apply(self.now, &Command::Txn(all.clone()))
+        let is_empty = all.is_empty();
+        let all = Command::Consul(store::Command::Txn(all));
+        let done = match is_empty {
+            true => Ok(Vec::new()),
+            false => self.store.apply(self.now, &all),
         };
         let outcome = |part: Part| match (part.result, &part.call) {
             (Some(result), _) => result,
@@ -327,7 +343,6 @@ impl World<'_> {
         let now = self.now;
         match &part.call {
             Call::CreateSession { name, .. } => {
-                let id = SessionId::new(format!("s{}", self.number()));
                 let session = Session {
                     name: name.clone(),
                     node: request::node(request.host),
@@ -339,38 +354,31 @@ impl World<'_> {
                     ],
                     keeps_keys: self.schedule.vouches,
                 };
-                let command = Command::CreateSession {
-                    id: id.clone(),
-                    session,
-                };
+                let command = Command::create(self.schedule.store, session, self.number());
                 self.store.apply(now, &command).map_err(failure)?;
-                self.timers.arm(now, &id, TTL, &mut self.draw);
+                let id = command.created().expect("it creates a session");
+                let armed = self.store.renew(&mut self.timers, now, &id, &mut self.draw);
+                armed.map_err(failure)?;
                 self.changed();
                 Ok(Answer::Created(id))
             }
-            Call::FindSession { name, id } => {
-                let is_it = |(other, session): &(&SessionId, &Session)| match id {
-                    Some(id) => *other == id,
-                    None => session.name == *name,
-                };
-                let found = self.store.sessions().find(is_it);
-                Ok(Answer::Found(found.map(|(id, _)| id.clone())))
-            }
+            // A session that groups share has the name that the first of them gave it.
+            Call::FindSession { name, id } => Ok(Answer::Found(match id {
+                Some(id) => self.store.has_session(id).then(|| id.clone()),
+                None => self.store.find(name, None),
+            })),
             Call::RenewSession(id) => {
-                let renewed = self.timers.renew(now, &self.store, id, &mut self.draw);
+                let renewed = self.store.renew(&mut self.timers, now, id, &mut self.draw);
                 renewed.map_err(failure)?;
                 self.changed();
                 Ok(Answer::Done)
             }
             Call::DestroySession(id) | Call::Depose(id) => {
                 self.timers.disarm(id);
-                self.by_hand(Command::DestroySession(id.clone()));
+                self.by_hand(Command::EndSession(id.clone()));
                 Ok(Answer::Done)
             }
-            Call::SessionLockDelay(id) => {
-                let session = self.store.session(id);
-                Ok(Answer::LockDelay(session.map(|session| session.lock_delay)))
-            }
+            Call::SessionLockDelay(id) => Ok(Answer::LockDelay(self.store.lock_delay(id))),
             Call::Read
             | Call::Watch { .. }
             | Call::WatchThroughLeader { .. }

@@ -1,0 +1,241 @@
+//! Pure: which request a standby sends next, and when.
+
+use alloc::vec::Vec;
+
+use super::acquire_order::AFTER_ALL_RANKS;
+use super::{Standby, View};
+use crate::election::call::{Call, Change, VotersChange};
+use crate::election::lock::{LockState, VACANT};
+use crate::election::machine::agreement::GIVES_WAY_FOR;
+use crate::election::machine::{CALL_TIMEOUT, DeadlineReason, MachineContext};
+use crate::election::rules::Rule;
+use crate::election::session::SessionId;
+use crate::election::status::Holder;
+use crate::election::time::Timestamp;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Request {
+    Proof,
+    /// Marks a missing lock as abandoned, or guards one that has lost its guard.
+    Mark {
+        index: Option<u64>,
+    },
+    Acquire {
+        session: SessionId,
+        index: u64,
+        voters: VotersChange,
+    },
+    /// Takes the guard off a lock that is ours.
+    Reclaim {
+        session: SessionId,
+        index: u64,
+    },
+    /// Takes the lock from its holder: for this session, or else for others.
+    TakeOver {
+        holder: Holder,
+        index: u64,
+        session: Option<SessionId>,
+    },
+    /// Releases the lock for others, because this host cannot lead.
+    Free {
+        index: u64,
+    },
+}
+
+impl Standby {
+    pub(in crate::election::machine) fn deadlines(
+        &self,
+        core: &MachineContext,
+        own: Option<&SessionId>,
+        into: &mut Vec<(Timestamp, DeadlineReason)>,
+    ) {
+        into.extend(self.wanted(core, own).map(|(at, reason, _)| (at, reason)));
+        into.extend(self.beat_deadline(core).filter(|_| own.is_some()));
+        into.extend(core.probe_deadline().filter(|_| self.waits_for_lock(own)));
+    }
+
+    const fn waits_for_lock(&self, own: Option<&SessionId>) -> bool {
+        own.is_some() && matches!(self.view, View::Known(LockState::Abandoned { .. }))
+    }
+
+    pub(in crate::election::machine) fn send(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        own: Option<&SessionId>,
+    ) {
+        if let Some(own) = own {
+            self.beat(core, now, own);
+        }
+        if self.waits_for_lock(own) {
+            core.probe(now);
+        }
+        let Some((at, _, request)) = self.wanted(core, own) else {
+            return;
+        };
+        if now < at {
+            return;
+        }
+        let call = match request {
+            Request::Proof => Call::Read,
+            Request::Mark { index } => Call::Change(Change::MarkAbandoned {
+                index,
+                voters: core.voters_when_marked(),
+            }),
+            Request::Acquire {
+                ref session,
+                index,
+                voters,
+            } => Call::Change(Change::Acquire {
+                session: session.clone(),
+                index: if core.params.terms.keeps(Rule::AcquireChecksIndex) {
+                    index
+                } else {
+                    0
+                },
+                voters,
+            }),
+            Request::Reclaim { ref session, index } => Call::Change(Change::SetVoters {
+                session: session.clone(),
+                index,
+                voters: None,
+            }),
+            Request::TakeOver {
+                ref holder,
+                index,
+                ref session,
+            } => {
+                self.forget_holder_proof();
+                let entry = core.group.by_session(&holder.session);
+                let entry = entry.filter(|it| it.value != core.params.value);
+                let checks = core.params.terms.keeps(Rule::TakeoverChecksIndex);
+                Call::Change(Change::TakeOver {
+                    holder: holder.session.clone(),
+                    entry: entry.map(|it| it.value.clone()),
+                    index: if checks { index } else { 0 },
+                    session: session.clone(),
+                })
+            }
+            Request::Free { index } => Call::Change(Change::Free { index }),
+        };
+        match request {
+            Request::Proof => {
+                self.asked_at = Some(now);
+                self.earlier
+                    .extend(self.under_way.take().map(|(sent, _)| sent));
+            }
+            Request::Mark { .. }
+            | Request::Acquire { .. }
+            | Request::Reclaim { .. }
+            | Request::TakeOver { .. }
+            | Request::Free { .. } => self.earlier.clear(),
+        }
+        let timeout = core.queued_timeout(CALL_TIMEOUT);
+        self.under_way = Some((core.call(now, timeout, call), request));
+    }
+
+    /// Returns the next request, when to send it, and why then.
+    fn wanted(
+        &self,
+        core: &MachineContext,
+        own: Option<&SessionId>,
+    ) -> Option<(Timestamp, DeadlineReason, Request)> {
+        let urgent = || {
+            Some((
+                self.urgent_proof_at(core)?,
+                DeadlineReason::Silence,
+                Request::Proof,
+            ))
+        };
+        match &self.under_way {
+            Some((_, Request::Proof)) => return urgent(),
+            Some(_) => return None,
+            None => {}
+        }
+        let at = self.not_before;
+        let retry = |request| Some((at, DeadlineReason::Retry, request));
+        let can_hold = own.is_some() && core.may_lead();
+        let acquire = |at, reason, index: &u64, voters| {
+            let (session, index) = (own?.clone(), *index);
+            Some((
+                at,
+                reason,
+                Request::Acquire {
+                    session,
+                    index,
+                    voters,
+                },
+            ))
+        };
+        match &self.view {
+            View::Unknown => urgent()
+                .filter(|(urgent_at, ..)| *urgent_at < at)
+                .or(retry(Request::Proof)),
+            View::Ours(index) => retry(Request::Reclaim {
+                session: own?.clone(),
+                index: *index,
+            }),
+            View::Known(LockState::Held { .. }) => self.takeover(core, own),
+            // This host leads on without a session, and takes its lock again.
+            View::Known(LockState::Abandoned {
+                index,
+                list: Some(number),
+                ..
+            }) if core.carried.is_some() => {
+                core.carried.as_ref().filter(|carried| carried.is_backed)?;
+                let (number, index_of_list) = (*number, None);
+                let voters = VotersChange::Kept {
+                    number,
+                    index: index_of_list,
+                };
+                acquire(at, DeadlineReason::Retry, index, voters)
+            }
+            View::Known(LockState::Missing) if can_hold => retry(Request::Mark { index: None }),
+            View::Known(LockState::Released { index }) if can_hold => {
+                let at = at.max(core.campaign_after).max(core.forgotten_until());
+                let released = self.released.filter(|_| core.is_outvoted());
+                let at = released.map_or(at, |(_, since)| at.max(since + GIVES_WAY_FOR));
+                let voters = core.voters_when_taken(false, true);
+                acquire(at, DeadlineReason::Retry, index, voters)
+            }
+            // Somebody has written over the lock.
+            View::Known(LockState::Abandoned {
+                index, list: None, ..
+            }) if core.has_lost_guard() => retry(Request::Mark {
+                index: Some(*index),
+            }),
+            View::Known(LockState::NotALock { index, .. })
+                if core.was_lock() || core.has_lost_guard() =>
+            {
+                retry(Request::Mark {
+                    index: Some(*index),
+                })
+            }
+            // A voter that lets others go first frees the lock instead: they may not be on the list.
+            View::Known(LockState::Abandoned { index, list, value })
+                if can_hold && !(core.is_outvoted() && core.voters_of(*list).is_some()) =>
+            {
+                let free_at = self.waited_out(core, *list).max(core.unused_at()?);
+                let turn_at = core.turn_at(own?, free_at, value == VACANT);
+                let at = at.max(core.campaign_after).max(turn_at);
+                let voters = core.voters_when_taken(list.is_some(), false);
+                acquire(at, DeadlineReason::WaitedOut, index, voters)
+            }
+            // This host may have been the last leader itself.
+            View::Known(LockState::Abandoned { index, list, .. })
+                if core.voters_of(*list).is_some() && core.vip_is_off() =>
+            {
+                // The voters that can lead go first.
+                let at = self.waited_out(core, *list) + AFTER_ALL_RANKS;
+                let free = Request::Free { index: *index };
+                Some((at.max(self.not_before), DeadlineReason::WaitedOut, free))
+            }
+            View::Known(
+                LockState::Missing
+                | LockState::Released { .. }
+                | LockState::Abandoned { .. }
+                | LockState::NotALock { .. },
+            ) => None,
+        }
+    }
+}

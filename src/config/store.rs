@@ -1,0 +1,168 @@
+//! Pure: which store holds the locks, and the options that only the other one has.
+
+use secrecy::SecretString;
+use vip_store::access::StoreKind;
+
+use super::describe::Lines;
+use super::file::File;
+use super::layers::ConfigLayers;
+use super::options::{
+    ADDR, CA_FILE, CA_PATH, CHECK_ID, CHECK_MODE, CLIENT_CERT, CLIENT_KEY, DCS_TYPE, ETCD_CA_FILE,
+    ETCD_CERT_FILE, ETCD_ENDPOINTS, ETCD_KEY_FILE, ETCD_PASSWORD, ETCD_PASSWORD_FILE, ETCD_USER,
+    FlagOnly, HTTP_AUTH_FILE, NAMESPACE, OwnOption, PARTITION, TOKEN, TOKEN_FILE,
+};
+use super::origin::{Origin, Sourced, Written};
+use super::report::{Fault, Findings, WarningKind};
+
+// What etcd has in place of an option of Consul's.
+const PROBE: &str = "etcd runs no checks, so use --health-url or --health-command";
+const PREFIX: &str = "begin the trigger key with a prefix of your own instead";
+const USER: &str = "use --etcd-user with --etcd-password-file, or a client certificate";
+
+/// Returns the store of the process. After a problem it is Consul, so that the other settings are still checked.
+pub(super) fn resolve(
+    layers: &ConfigLayers<'_>,
+    findings: &mut Findings,
+    lines: &mut Lines,
+) -> StoreKind {
+    let store = match layers.vip_environment(DCS_TYPE.name, findings) {
+        Some(written) => findings.accept(DCS_TYPE.name, &written, kind(&written.value)),
+        None if layers.flags.ip.is_some() => None,
+        None => of_files(layers, findings),
+    };
+    match store {
+        Some(store) if store.value == StoreKind::Etcd => {
+            lines.add(DCS_TYPE.name, Some(&store), |it| it.name().to_owned());
+            refuse_consuls(layers, findings);
+            StoreKind::Etcd
+        }
+        Some(_) | None => {
+            // Where the store is in doubt, it is not known which options are too many.
+            let is_in_doubt = findings
+                .problems
+                .iter()
+                .any(|it| it.setting == DCS_TYPE.name);
+            if !is_in_doubt {
+                refuse_etcds(layers, findings);
+            }
+            StoreKind::Consul
+        }
+    }
+}
+
+fn kind(text: &str) -> Result<StoreKind, Fault> {
+    match (text, text.to_ascii_lowercase().as_str()) {
+        ("consul", _) => Ok(StoreKind::Consul),
+        ("etcd" | "etcd3", _) => Ok(StoreKind::Etcd),
+        (_, "consul") => Err(Fault::NotOneOf { known: "consul" }),
+        (_, "etcd" | "etcd3") => Err(Fault::NotOneOf { known: "etcd" }),
+        (_, _) => Err(Fault::DcsType),
+    }
+}
+
+/// Returns the store that all files name.
+fn of_files(layers: &ConfigLayers<'_>, findings: &mut Findings) -> Option<Sourced<StoreKind>> {
+    let mut first: Option<Sourced<StoreKind>> = None;
+    let mut silent = Vec::new();
+    for file in layers.files {
+        let Some(written) = file.setting(DCS_TYPE.name).and_then(|it| it.single_value()) else {
+            silent.push(file);
+            continue;
+        };
+        let Some(store) = findings.accept(DCS_TYPE.name, &written, kind(&written.value)) else {
+            continue;
+        };
+        match &first {
+            Some(first) if first.value != store.value => {
+                let other = first.origin.clone();
+                findings.problem(DCS_TYPE.name, &written, Fault::FilesDiffer { other });
+            }
+            Some(_) => {}
+            None => first = Some(store),
+        }
+    }
+    for file in silent {
+        let is_etcd = match &first {
+            Some(first) => first.value == StoreKind::Etcd,
+            None => may_mean_etcd(layers, file, findings),
+        };
+        if is_etcd {
+            findings.warning_at(DCS_TYPE.name, &file.origin(), WarningKind::EtcdAssumed);
+            first.get_or_insert(Sourced::default(StoreKind::Etcd));
+        } else {
+            findings.problem_at(DCS_TYPE.name, &file.origin(), Fault::NoDcsType);
+        }
+    }
+    first
+}
+
+/// Without `dcs-type`, vip-manager asks etcd. Somebody who names no endpoint, or one of Consul's, has more likely
+/// forgotten the line, and is better told so than left with a daemon that gets no answer.
+fn may_mean_etcd(layers: &ConfigLayers<'_>, file: &File, findings: &mut Findings) -> bool {
+    let is_consuls = |it: &Written| it.value.contains(":8500") || it.value.contains(":8501");
+    let variable = layers.vip_environment("dcs-endpoints", findings);
+    let in_file = || Some(file.setting("dcs-endpoints")?.items.clone());
+    let endpoints = variable.map(|it| vec![it]).or_else(in_file);
+    endpoints.is_some_and(|endpoints| !endpoints.iter().any(is_consuls))
+}
+
+fn refuse_consuls(layers: &ConfigLayers<'_>, findings: &mut Findings) {
+    let given = [
+        (set(layers, &ADDR), "use --etcd-endpoints or dcs-endpoints"),
+        (set(layers, &CA_FILE), "use --etcd-ca-file"),
+        (set(layers, &CA_PATH), "use --etcd-ca-file"),
+        (set(layers, &CHECK_ID), PROBE),
+        (set(layers, &CHECK_MODE), PROBE),
+        (set(layers, &CLIENT_CERT), "use --etcd-cert-file"),
+        (set(layers, &CLIENT_KEY), "use --etcd-key-file"),
+        (set(layers, &HTTP_AUTH_FILE), USER),
+        (set(layers, &NAMESPACE), PREFIX),
+        (set(layers, &PARTITION), PREFIX),
+        (typed(&TOKEN, &layers.flags.token), USER),
+        (set(layers, &TOKEN_FILE), USER),
+    ];
+    for ((name, origins), instead) in given {
+        for origin in origins {
+            findings.problem_at(name, &origin, Fault::NotOnEtcd { instead });
+        }
+    }
+}
+
+fn refuse_etcds(layers: &ConfigLayers<'_>, findings: &mut Findings) {
+    let user = FlagOnly::new(ETCD_USER.flag);
+    let given = [
+        (set(layers, &ETCD_CA_FILE), CA_FILE.flag),
+        (set(layers, &ETCD_CERT_FILE), CLIENT_CERT.flag),
+        (set(layers, &ETCD_ENDPOINTS), ADDR.flag),
+        (set(layers, &ETCD_KEY_FILE), CLIENT_KEY.flag),
+        (
+            typed(&ETCD_PASSWORD, &layers.flags.etcd_password),
+            TOKEN_FILE.flag,
+        ),
+        (set(layers, &ETCD_PASSWORD_FILE), TOKEN_FILE.flag),
+        (typed(&user, &layers.flags.etcd_user), TOKEN_FILE.flag),
+        (set(layers, &ETCD_USER), TOKEN_FILE.flag),
+    ];
+    for ((name, origins), instead) in given {
+        for origin in origins {
+            findings.problem_at(name, &origin, Fault::NotOnConsul { instead });
+        }
+    }
+}
+
+/// The name of an option, and each place where it is set. The values are left out, because some are secrets.
+type Places = (&'static str, Vec<Origin>);
+
+fn set<T>(layers: &ConfigLayers<'_>, option: &OwnOption<T>) -> Places {
+    let flag = layers.flag(option).filter(|it| !it.value.is_empty());
+    let in_file = |file: &File| file.own(option.name)?.single_value();
+    let all = flag
+        .into_iter()
+        .chain(layers.files.iter().filter_map(in_file));
+    (option.name, all.map(|it| it.origin).collect())
+}
+
+fn typed(flag: &FlagOnly, secret: &Option<SecretString>) -> Places {
+    let written = super::layers::secret_flag(flag.flag, secret.as_ref());
+    (flag.name, Vec::from_iter(written.map(|it| it.origin)))
+}

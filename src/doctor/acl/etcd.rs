@@ -1,0 +1,106 @@
+//! Pure: the rights that the daemon's user needs in etcd, as the commands that make a role.
+
+use std::collections::BTreeSet;
+use std::fmt::Write;
+
+use vip_store::entries::{self, HOST_DRAINS};
+use vip_store::etcd::DAEMONS;
+use vip_store::etcd::probe::patroni_siblings;
+use vip_store::text::shell_word;
+
+use crate::config::Config;
+
+const HEADER: &str = "\
+# What the user of vip-elector needs in etcd for this configuration, on every host. Run it as etcd's root:
+#
+#   vip-elector acl-policy ... | sh
+#   etcdctl user add vip-elector && etcdctl user grant-role vip-elector vip-elector
+#
+# Without --etcd-user, the user is the common name of the client certificate.
+
+etcdctl role add vip-elector
+";
+
+/// The right to read and write a key, or all keys with a prefix.
+#[derive(Clone, Debug)]
+pub(in crate::doctor) struct Need {
+    pub(in crate::doctor) key: String,
+    pub(in crate::doctor) is_prefix: bool,
+    purpose: &'static str,
+    /// What happens without it; `None` if nobody leads then.
+    pub(in crate::doctor) without: Option<&'static str>,
+}
+
+impl Need {
+    /// Returns the command that grants it.
+    pub(in crate::doctor) fn command(&self) -> String {
+        grant(
+            if self.is_prefix { "--prefix " } else { "" },
+            "readwrite",
+            &self.key,
+        )
+    }
+}
+
+fn grant(flag: &str, right: &str, key: &str) -> String {
+    let key = shell_word(key);
+    format!("etcdctl role grant-permission {flag}-- vip-elector {right} {key}")
+}
+
+pub(in crate::doctor) fn needs(config: &Config) -> Vec<Need> {
+    let need = |key: &str, is_prefix, purpose, without| Need {
+        key: key.to_owned(),
+        is_prefix,
+        purpose,
+        without,
+    };
+    let mut needs = Vec::new();
+    for group in &config.groups {
+        let (key, below) = (&group.trigger_key, entries::prefix(&group.trigger_key));
+        needs.push(need(key, false, "The leader's name.", None));
+        needs.push(need(
+            &below,
+            true,
+            "The lock, candidates, drains and switchover requests.",
+            None,
+        ));
+    }
+    let purpose = "Drains of a host for all of its groups at once.";
+    needs.push(need(
+        HOST_DRAINS,
+        true,
+        purpose,
+        Some("such drains are not noticed"),
+    ));
+    if config.groups.iter().any(|it| it.liveness_ttl.is_some()) {
+        let without = "a daemon that is killed or frozen is replaced when the other hosts miss it, else after the session's TTL";
+        needs.push(need(DAEMONS, true, "--liveness-ttl.", Some(without)));
+    }
+    needs
+}
+
+/// Returns the commands, each below a comment with its purpose.
+pub(super) fn role(config: &Config) -> String {
+    let mut text = String::from(HEADER);
+    for need in needs(config) {
+        let without = need.without.unwrap_or("nobody leads");
+        let _ = writeln!(
+            text,
+            "\n# {} Without it, {without}.\n{}",
+            need.purpose,
+            need.command()
+        );
+    }
+    let keys = config.groups.iter().map(|group| &group.trigger_key);
+    let siblings: BTreeSet<_> = keys
+        .filter_map(|key| patroni_siblings(key))
+        .flatten()
+        .collect();
+    if !siblings.is_empty() {
+        text.push_str("\n# What Patroni keeps beside its leader key. Without it, that key is not recognised while Patroni is stopped.\n");
+    }
+    for key in siblings {
+        let _ = writeln!(text, "{}", grant("", "read", &key));
+    }
+    text
+}

@@ -1,0 +1,237 @@
+//! Pure: judges etcd: its members, its alarms and the user's rights.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use vip_core::election::call::{Failure, FailureKind};
+use vip_store::etcd::probe::{Asked, OTHER_CLUSTER, Status, WRONG_PASSWORD};
+
+use super::acl::etcd::Need;
+use super::report::Findings;
+
+/// What etcd has said.
+#[derive(Debug, Default)]
+pub(super) struct Facts {
+    pub(super) endpoints: Vec<Asked>,
+    /// How many members have a vote.
+    pub(super) members: Option<usize>,
+    pub(super) rights: Vec<(Need, Result<(), Failure>)>,
+    /// The trigger keys that another program holds.
+    pub(super) held_by_others: Vec<String>,
+    pub(super) manages_vip: bool,
+}
+
+/// Adds the findings that follow from the facts. A leader loses its address if an answer takes longer than `longest_answer`.
+pub(super) fn judge(facts: &Facts, longest_answer: Duration, findings: &mut Findings) {
+    let statuses = Vec::from_iter(
+        facts
+            .endpoints
+            .iter()
+            .filter_map(|it| it.status.as_ref().ok()),
+    );
+    let reached = statuses.iter().any(|status| status.has_leader);
+    for endpoint in &facts.endpoints {
+        judge_endpoint(endpoint, reached, longest_answer, findings);
+    }
+    judge_members(facts, &statuses, findings);
+    judge_rights(&facts.rights, findings);
+    for key in &facts.held_by_others {
+        let what = format!("{key} is held by another program, such as the Go vip-elector");
+        match facts.manages_vip {
+            true => findings.problem(
+                "lock",
+                format!("{what}, which does not wait for a leader of ours to take its address off"),
+                "replace that program on all hosts before you set --manage-vip",
+            ),
+            false => findings.warning(
+                "lock",
+                format!("{what}: it hands nothing over, and knows no drains or priorities"),
+                "replace that program on all hosts, one after the other",
+            ),
+        }
+    }
+}
+
+fn judge_endpoint(
+    endpoint: &Asked,
+    reached: bool,
+    longest_answer: Duration,
+    findings: &mut Findings,
+) {
+    let (label, took) = (&endpoint.label, endpoint.took.as_millis());
+    match &endpoint.status {
+        Err(failure) if failure.message.contains(OTHER_CLUSTER) => findings.problem(
+            "etcd",
+            &failure.message,
+            "name the members of one cluster only: each cluster would elect a leader of its own",
+        ),
+        Err(failure) if reached => findings.warning(
+            "etcd",
+            &failure.message,
+            format!("{label} is no help when the others fail: start it, or leave it out"),
+        ),
+        Err(failure) if failure.kind == FailureKind::Denied || failure.message.contains(WRONG_PASSWORD) => {
+            findings.problem("user", &failure.message, "give the daemon and doctor a user that etcd knows");
+        }
+        Err(failure) => findings.problem(
+            "etcd",
+            &failure.message,
+            "start etcd, or name the right address, with --etcd-endpoints or dcs-endpoints",
+        ),
+        Ok(Status { has_leader: false, .. }) if reached => findings.warning(
+            "etcd",
+            format!("{label} answers, and knows of no leader"),
+            "see that this member reaches the others",
+        ),
+        Ok(Status { has_leader: false, .. }) => findings.problem(
+            "etcd",
+            format!("{label} answers, and knows of no leader"),
+            "no host can take over until the members have elected one, so do not stop or restart any vip-elector: etcdctl \
+             endpoint status --cluster",
+        ),
+        Ok(_) if endpoint.took > longest_answer / 2 => findings.warning(
+            "etcd",
+            format!("{label} answers after {took} ms, and a leader loses its address after {} ms", longest_answer.as_millis()),
+            "find out why etcd is slow, or raise --lock-delay",
+        ),
+        Ok(Status { version, .. }) => {
+            findings.ok("etcd", format!("{label} answers within {} ms, version {version}", took + 1));
+        }
+    }
+}
+
+fn judge_members(facts: &Facts, statuses: &[&Status], findings: &mut Findings) {
+    let errors = BTreeSet::from_iter(statuses.iter().flat_map(|it| &it.errors));
+    for alarm in errors.into_iter().filter(|it| it.contains("alarm")) {
+        findings.problem(
+            "members",
+            format!("etcd takes no writes ({}): no other host can take over", alarm.trim()),
+            "do not stop or restart any vip-elector; after NOSPACE, compact and defragment etcd, then run etcdctl alarm disarm",
+        );
+    }
+    let versions = BTreeSet::from_iter(statuses.iter().map(|it| &it.version));
+    for version in versions.into_iter().filter(|it| revokes_after_stall(it)) {
+        findings.warning(
+            "members",
+            format!("a leader of etcd {version} that was stalled may end sessions that are alive, which can move an address"),
+            "upgrade to 3.4.31, 3.5.13 or later",
+        );
+    }
+    match (facts.members, facts.endpoints.len()) {
+        (None, _) => {}
+        (Some(members @ ..3), _) => findings.warning(
+            "members",
+            format!("etcd has {members} of the 3 members that it needs to lose one: without it, no host can take over"),
+            "run three or five members",
+        ),
+        (Some(members), 1) => findings.warning(
+            "members",
+            format!("etcd has {members} members, and only one endpoint is named: without it, this host cannot take over"),
+            "name all members in dcs-endpoints, this host's own first",
+        ),
+        (Some(members), _) => findings.ok("members", format!("etcd has {members} members")),
+    }
+}
+
+fn revokes_after_stall(version: &str) -> bool {
+    let numbers = version
+        .split(['.', '-'])
+        .map_while(|it| it.parse::<u32>().ok());
+    matches!(
+        Vec::from_iter(numbers)[..],
+        [3, ..4, _] | [3, 4, ..31] | [3, 5, ..13]
+    )
+}
+
+fn judge_rights(rights: &[(Need, Result<(), Failure>)], findings: &mut Findings) {
+    let refused = rights
+        .iter()
+        .filter_map(|(need, tried)| Some((need, tried.as_ref().err()?)));
+    if !rights.is_empty() && refused.clone().next().is_none() {
+        findings.ok(
+            "user",
+            "this host may read and write all keys that it needs",
+        );
+    }
+    for (need, failure) in refused {
+        let keys = format!(
+            "{}'{}'",
+            if need.is_prefix {
+                "the keys below "
+            } else {
+                ""
+            },
+            need.key
+        );
+        match (failure.kind == FailureKind::Denied, need.without) {
+            (false, _) => {
+                return findings.unknown(
+                    "user",
+                    &failure.message,
+                    "see what is said of etcd above",
+                );
+            }
+            _ if !failure.message.contains("permission denied") => {
+                return findings.problem(
+                    "user",
+                    &failure.message,
+                    "give the daemon and doctor a user that etcd knows",
+                );
+            }
+            (true, None) => findings.problem(
+                "user",
+                format!("this host may not write {keys}: nobody leads"),
+                format!(
+                    "{}; and if that is done: etcdctl user grant-role USER vip-elector",
+                    need.command()
+                ),
+            ),
+            (true, Some(without)) => {
+                findings.warning(
+                    "user",
+                    format!("this host may not write {keys}: {without}"),
+                    need.command(),
+                );
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::doctor::finding::Level;
+
+    fn member(version: &str) -> Asked {
+        Asked {
+            label: "http://192.0.2.1:2379".to_owned(),
+            took: Duration::ZERO,
+            status: Ok(Status {
+                version: version.to_owned(),
+                has_leader: true,
+                errors: Vec::new(),
+            }),
+        }
+    }
+
+    fn worst(endpoints: Vec<Asked>) -> Option<Level> {
+        let facts = Facts {
+            endpoints,
+            members: Some(3),
+            ..Facts::default()
+        };
+        let mut findings = Findings::of(None);
+        judge(&facts, Duration::from_secs(1), &mut findings);
+        findings.done().iter().map(|it| it.level).max()
+    }
+
+    #[test]
+    fn old_versions_and_a_single_endpoint_are_named() {
+        let good = || member("3.5.13");
+        assert_eq!(worst(vec![good(), member("3.6.0")]), Some(Level::Ok));
+        assert_eq!(worst(vec![good(), member("3.4.31")]), Some(Level::Ok));
+        assert_eq!(worst(vec![good(), member("3.4.23")]), Some(Level::Warning));
+        assert_eq!(worst(vec![good(), member("3.5.12")]), Some(Level::Warning));
+        assert_eq!(worst(vec![good()]), Some(Level::Warning));
+    }
+}

@@ -1,0 +1,65 @@
+//! Driver: repeats a leader's heartbeat, once for all groups of its session.
+
+use std::time::Duration;
+
+use vip_core::election::candidate::Contact;
+use vip_core::election::peer::{Datagram, Message};
+use vip_core::election::time::Timestamp;
+
+use super::{PAUSE, PeerSocket};
+
+/// For how many intervals a group's patience counts in the heartbeats that it shares with others.
+const PATIENCE_KEPT: u32 = 3;
+
+/// A heartbeat that is sent repeatedly.
+#[derive(Debug)]
+pub(super) struct Repeat {
+    pub(super) contact: Contact,
+    pub(super) said: Datagram,
+    pub(super) interval: Duration,
+    pub(super) sent_at: Timestamp,
+    pub(super) until: Timestamp,
+    /// Until when the patience in it gets no longer, because the group that has said it may still mean it.
+    pub(super) patience_until: Timestamp,
+}
+
+impl Repeat {
+    /// Takes the newest heartbeat of one of the groups, but keeps the shortest patience that any has said lately.
+    /// A voter that stops goes on vouching until no lease is short any more, and learns that from the patience.
+    pub(super) fn update(&mut self, now: Timestamp, mut said: Datagram) {
+        let message = (self.said.message, &mut said.message);
+        if let (Message::Heartbeat { patience: last, .. }, Message::Heartbeat { patience, .. }) =
+            message
+            && last < *patience
+            && now < self.patience_until
+        {
+            *patience = last;
+        } else {
+            self.patience_until = now + self.interval * PATIENCE_KEPT;
+        }
+        self.said = said;
+    }
+}
+
+impl PeerSocket {
+    /// Repeats the heartbeats that are due, and returns how long to wait before the next call.
+    pub(super) fn repeat(&self, now: Timestamp) -> Duration {
+        let mut repeats = self.repeats();
+        repeats.retain(|_, repeat| now < repeat.until);
+        let mut next = now + PAUSE;
+        for repeat in repeats.values_mut() {
+            if repeat.sent_at + repeat.interval <= now {
+                repeat.sent_at = now;
+                repeat.said.sequence = now.sequence();
+                if let Message::Heartbeat { question, .. } = &mut repeat.said.message
+                    && *question != 0
+                {
+                    *question = now.sequence();
+                }
+                self.say(&repeat.contact, &repeat.said);
+            }
+            next = next.min(repeat.sent_at + repeat.interval);
+        }
+        next.since(now).max(Duration::from_millis(1))
+    }
+}

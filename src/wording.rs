@@ -1,0 +1,166 @@
+//! Applier: how messages speak of the store.
+//!
+//! A process works with one store at a time, and a reload cannot change it. So the words are chosen once, where the
+//! configuration is read, and are not handed to each function that writes a sentence. Nothing but text depends on them.
+
+use std::fmt::Display;
+use std::sync::Mutex;
+
+use vip_base::lock::lock;
+use vip_store::admin::READ_SESSIONS;
+
+/// The parts of messages that differ between the stores.
+#[derive(Debug)]
+pub(crate) struct Wording {
+    /// The store's name in the log.
+    pub(crate) name: &'static str,
+    /// Its name in the sentences of the page.
+    pub(crate) title: &'static str,
+    /// What a daemon's rights belong to.
+    pub(crate) account: &'static str,
+    /// What to do if a command lacks the credentials that the daemon has.
+    pub(crate) give_credentials: &'static str,
+    /// The command that writes an empty key, and what follows the key there.
+    pub(crate) put: (&'static str, &'static str),
+    /// The command that deletes a key.
+    pub(crate) delete: &'static str,
+    /// How to get the right to write below the trigger key.
+    pub(crate) grant_keys: &'static str,
+    /// How to get the right to register the liveness check.
+    pub(crate) grant_liveness: &'static str,
+    /// How to get the right to end the session of another host.
+    pub(crate) grant_sessions: &'static str,
+    /// The right to see the sessions of other hosts; `None` if the store shows them to nobody.
+    pub(crate) read_sessions: Option<&'static str>,
+    /// What can tell whether a host is fit to lead.
+    pub(crate) judges: &'static str,
+    /// What to do for a leader without a session: the words before and after its name.
+    pub(crate) bring_back: (&'static str, &'static str),
+    /// Phrases in the messages of [`vip_core`], which are written for Consul, and what stands for them.
+    for_core: &'static [(&'static str, &'static str)],
+}
+
+pub(crate) const CONSUL: Wording = Wording {
+    name: "consul",
+    title: "Consul",
+    account: "token",
+    give_credentials: "give it the daemon's: --token-file, or CONSUL_HTTP_TOKEN",
+    put: ("consul kv put", ""),
+    delete: "consul kv delete",
+    grant_keys: "grant key_prefix write on the trigger key",
+    grant_liveness: "grant service write on vip-elector",
+    grant_sessions: "grant session_prefix write",
+    read_sessions: Some(READ_SESSIONS),
+    judges: "a consul check with --check-id, or a probe with --health-url or --health-command",
+    bring_back: (
+        "bring the consul agent on the host of",
+        "back, else a healthy host takes over: within 20 s if that agent is gone and --check-id is set, otherwise after \
+         2.5 minutes",
+    ),
+    for_core: &[],
+};
+
+const GRANT_ROLE: &str = "grant what `vip-elector acl-policy` prints";
+
+pub(crate) const ETCD: Wording = Wording {
+    name: "etcd",
+    title: "etcd",
+    account: "user",
+    give_credentials: "run doctor as root, or give it the daemon's user or certificate: --etcd-user and --etcd-password-file, or \
+                       --etcd-cert-file and --etcd-key-file",
+    // Without a value, etcdctl waits for one on its input.
+    put: ("etcdctl put", " ''"),
+    delete: "etcdctl del",
+    grant_keys: GRANT_ROLE,
+    grant_liveness: GRANT_ROLE,
+    grant_sessions: GRANT_ROLE,
+    read_sessions: None,
+    judges: "a probe with --health-url or --health-command",
+    bring_back: (
+        "let the host of",
+        "reach etcd again, else a healthy host takes over after 2.5 minutes",
+    ),
+    // Whole phrases, because a message may also name a host that is called consul.
+    for_core: &[
+        ("an answer from consul", "an answer from etcd"),
+        ("consul ended the session", "etcd ended the session"),
+        (", a check went critical,", ","),
+        ("consul's answers", "etcd's answers"),
+        ("consul answers after", "etcd answers after"),
+        ("why consul is slow", "why etcd is slow"),
+        ("the token may not", "the user may not"),
+    ],
+};
+
+/// For a command that only shows what a daemon reports, because it cannot read the configuration.
+pub(crate) const NEUTRAL: Wording = Wording {
+    name: "the store",
+    title: "the store",
+    ..CONSUL
+};
+
+static CHOSEN: Mutex<&Wording> = Mutex::new(&CONSUL);
+
+/// Sets the words of all later messages.
+pub(crate) fn choose(wording: &'static Wording) {
+    *lock(&CHOSEN) = wording;
+}
+
+/// Returns the words for the store of this process.
+pub(crate) fn store() -> &'static Wording {
+    *lock(&CHOSEN)
+}
+
+/// Returns a message of [`vip_core`] in these words.
+pub(crate) fn of_core(message: impl Display) -> String {
+    store().reword(message.to_string())
+}
+
+impl Wording {
+    /// Returns the command that writes an empty key. `key` is a word of the shell.
+    pub(crate) fn put(&self, key: &str) -> String {
+        let (command, value) = self.put;
+        format!("{command} {key}{value}")
+    }
+
+    fn reword(&self, message: String) -> String {
+        let phrases = self.for_core.iter();
+        phrases.fold(message, |text, (from, to)| text.replace(from, to))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use vip_core::election::status::{Ending, NoVotersReason};
+    use vip_core::election::target::Blocker;
+
+    use super::*;
+
+    /// The source is searched, so that a message that is added there is not forgotten here.
+    #[test]
+    fn no_message_of_the_core_names_consul_on_etcd() {
+        for source in [
+            include_str!("../core/src/election/status.rs"),
+            include_str!("../core/src/election/target.rs"),
+            include_str!("../core/src/election/machine/troubles.rs"),
+        ] {
+            let code = source.lines().filter(|it| !it.trim().starts_with("//"));
+            for line in code.map(|line| ETCD.reword(line.to_owned())) {
+                assert!(!line.contains("consul"), "{line}");
+            }
+        }
+    }
+
+    #[test]
+    fn only_the_words_about_the_store_change() {
+        let on_etcd = |message: &dyn Display| ETCD.reword(message.to_string());
+        assert_eq!(
+            on_etcd(&Ending::SessionGone),
+            "etcd ended the session: its ttl ran out, or it was destroyed"
+        );
+        assert!(on_etcd(&Blocker::SlowConsul).starts_with("etcd's answers"));
+        assert!(on_etcd(&NoVotersReason::NotAllowed).starts_with("the user "));
+        let named = Ending::Preempted("consul".to_owned());
+        assert_eq!(on_etcd(&named), named.to_string());
+    }
+}

@@ -1,0 +1,162 @@
+//! Driver: the store that is chosen at run time. Each call is passed on to it.
+
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, Either};
+use vip_core::election::call::{Call, Failure};
+use vip_core::election::lock::{LockRead, LockState};
+use vip_core::election::note::PreviousSession;
+
+use crate::admin::{
+    Admin, Check, Freshness, GroupEntries, GroupState, Instance, Note, Ownership, Session,
+    TriggerKey,
+};
+use crate::connection::{
+    BindingSettings, Connection, GuardedStore, HostDrains, ProvenLock, Published,
+};
+use crate::reason::ListedHosts;
+use crate::{Outcome, Store, consul, etcd};
+
+/// Something that each store has.
+#[derive(Clone, Debug)]
+pub enum Any<C, E> {
+    Consul(C),
+    Etcd(E),
+}
+
+pub type AnyConnection = Any<consul::ConsulConnection, etcd::EtcdConnection>;
+pub type AnyAdmin = Any<consul::Client, etcd::Client>;
+
+/// Evaluates the same expression for whichever store it is.
+macro_rules! either {
+    ($any:expr, $it:ident => $then:expr) => {
+        match $any {
+            Any::Consul($it) => $then,
+            Any::Etcd($it) => $then,
+        }
+    };
+}
+
+/// Implements asynchronous methods by passing them on. The future of etcd is boxed, so that Consul's gets no larger.
+macro_rules! pass_on {
+    ($($name:ident($($argument:ident: $type:ty),*) -> $result:ty;)+) => {$(
+        async fn $name(&self, $($argument: $type),*) -> $result {
+            match self {
+                Any::Consul(it) => it.$name($($argument),*).await,
+                Any::Etcd(it) => Box::pin(it.$name($($argument),*)).await,
+            }
+        }
+    )+};
+}
+
+impl<C: Store, E: Store> Store for Any<C, E> {
+    const NAME: &'static str = "the store";
+
+    fn name(&self) -> &'static str {
+        either!(self, it => it.name())
+    }
+
+    fn call(&self, call: Call, timeout: Duration) -> impl Future<Output = Outcome> + Send {
+        match self {
+            Self::Consul(it) => Either::Left(it.call(call, timeout)),
+            Self::Etcd(it) => Either::Right(it.call(call, timeout)),
+        }
+    }
+
+    fn known(&self, call: &Call, timeout: Duration) -> Option<Outcome> {
+        either!(self, it => it.known(call, timeout))
+    }
+}
+
+impl<C: GuardedStore, E: GuardedStore> GuardedStore for Any<C, E> {
+    fn until_foreign(&self) -> BoxFuture<'static, String> {
+        either!(self, it => it.until_foreign())
+    }
+}
+
+impl<C: Connection, E: Connection> Connection for Any<C, E> {
+    const LOCKS_PER_PROOF: usize = match C::LOCKS_PER_PROOF < E::LOCKS_PER_PROOF {
+        true => C::LOCKS_PER_PROOF,
+        false => E::LOCKS_PER_PROOF,
+    };
+
+    type Group = Any<C::Group, E::Group>;
+    type Access = Any<C::Access, E::Access>;
+
+    pass_on! {
+        prove_abandoned(locks: &[ProvenLock]) -> ();
+        watch_host_drains(index: u64, wait: Duration, timeout: Duration) -> Result<HostDrains, Failure>;
+        list_hosts(timeout: Duration) -> Result<ListedHosts, Failure>;
+        request_switchover(key: &str, to: &str, timeout: Duration) -> Result<(), Failure>;
+        store_leader(timeout: Duration) -> Result<Option<IpAddr>, Failure>;
+    }
+
+    fn bind(
+        &self,
+        settings: BindingSettings,
+        published: Published,
+        previous: &PreviousSession,
+    ) -> Self::Group {
+        match self {
+            Self::Consul(it) => Any::Consul(it.bind(settings, published, previous)),
+            Self::Etcd(it) => Any::Etcd(it.bind(settings, published, previous)),
+        }
+    }
+
+    fn answered_from(&self) -> Option<SocketAddr> {
+        either!(self, it => it.answered_from())
+    }
+
+    fn replace_access(&self, access: Self::Access) {
+        match (self, access) {
+            (Self::Consul(it), Any::Consul(access)) => it.replace_access(access),
+            (Self::Etcd(it), Any::Etcd(access)) => it.replace_access(access),
+            // A reload that changes the store is refused before.
+            (_, _) => {}
+        }
+    }
+
+    fn follow_credentials(self) -> impl Future<Output = ()> + Send + 'static {
+        match self {
+            Self::Consul(it) => Either::Left(it.follow_credentials()),
+            Self::Etcd(it) => Either::Right(it.follow_credentials()),
+        }
+    }
+
+    fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        // Boxed, or the program would have the code of each task once for each store.
+        let work: BoxFuture<'static, ()> = Box::pin(work);
+        either!(self, it => it.spawn(work));
+    }
+}
+
+impl<C: Admin, E: Admin> Admin for Any<C, E> {
+    pass_on! {
+        read_lock(group: &str, freshness: Freshness, timeout: Duration) -> Result<TriggerKey, Failure>;
+        read_entries(group: &str, timeout: Duration) -> Result<GroupEntries, Failure>;
+        read_groups(groups: &[&str], timeout: Duration) -> Result<Vec<GroupState>, Failure>;
+        watch_lock(group: &str, index: u64, wait: Duration, timeout: Duration) -> Result<LockRead, Failure>;
+        watch_entries(group: &str, index: u64, wait: Duration, timeout: Duration) -> Result<GroupEntries, Failure>;
+        read_host_drains(timeout: Duration) -> Result<BTreeMap<String, Note>, Failure>;
+        ownership(group: &str, lock: &LockState, timeout: Duration) -> Result<Ownership, Failure>;
+        mark_foreign(locks: Vec<(&str, &mut LockState)>, timeout: Duration) -> Result<(), Failure>;
+        list_sessions(timeout: Duration) -> Result<Vec<Session>, Failure>;
+        list_daemons(timeout: Duration) -> Result<Vec<Instance>, Failure>;
+        own_node(timeout: Duration) -> Option<String>;
+        read_check(node: &str, id: &str, timeout: Duration) -> Result<Option<Check>, Failure>;
+        list_checks(node: &str, timeout: Duration) -> Result<Vec<Check>, Failure>;
+        ask_for_switchover(group: &str, to: Option<&str>, timeout: Duration) -> Result<u64, Failure>;
+        ask_for_switchovers(orders: &[(&str, Option<&str>)], timeout: Duration) -> Vec<Result<u64, Failure>>;
+        withdraw_switchover(group: &str, index: u64, timeout: Duration) -> Result<(), Failure>;
+        drain(group: &str, host: &str, note: &Note, stand_ins: &[&str], timeout: Duration) -> Result<(), Failure>;
+        drain_each(groups: &[&str], host: &str, note: &Note, timeout: Duration) -> Result<(), Failure>;
+        drain_everywhere(host: &str, note: &Note, stand_ins: &[&str], timeout: Duration) -> Result<(), Failure>;
+        resume(group: &str, host: &str, timeout: Duration) -> Result<(), Failure>;
+        resume_each(groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure>;
+        resume_everywhere(host: &str, timeout: Duration) -> Result<(), Failure>;
+        force_failovers(locks: &[(&str, Option<u64>)], timeout: Duration) -> Vec<Result<(), Failure>>;
+    }
+}

@@ -1,0 +1,58 @@
+//! Pure: why the endpoints or credentials of a configuration cannot be used.
+
+use crate::etcd;
+use crate::tls::Unusable;
+
+/// Why a configuration cannot be turned into a client.
+#[derive(Debug, thiserror::Error)]
+pub enum BuildError {
+    /// There is no endpoint.
+    #[error("no consul endpoint is configured")]
+    NoEndpoint,
+    /// The token cannot be sent as a header.
+    #[error("the consul token contains characters that no HTTP header can carry")]
+    Token(#[source] reqwest::header::InvalidHeaderValue),
+    /// The URL has no host to connect to.
+    #[error("consul endpoint {0} names no host")]
+    NoHost(String),
+    /// A CA certificate is not usable.
+    #[error("cannot read the CA certificates (CONSUL_CACERT, CONSUL_CAPATH) as PEM")]
+    Roots(#[source] reqwest::Error),
+    /// CA certificates are configured, but the files contain none. To trust no CA at all is never
+    /// intended.
+    #[error(
+        "the CA certificates (CONSUL_CACERT, CONSUL_CAPATH) contain no PEM block \"CERTIFICATE\""
+    )]
+    NoRoots,
+    /// The client certificate or its key is not usable.
+    #[error(
+        "cannot read the client certificate and its key (CONSUL_CLIENT_CERT, CONSUL_CLIENT_KEY) as PEM"
+    )]
+    Identity(#[source] reqwest::Error),
+    /// The name to verify cannot replace the host in the URL.
+    #[error("'{0}' is no host name that TLS can verify (CONSUL_TLS_SERVER_NAME)")]
+    ServerName(String),
+    /// The HTTP client could not be created, most often because there is no usable certificate.
+    #[error("cannot prepare connections to {endpoint}")]
+    Http {
+        /// The endpoint.
+        endpoint: String,
+        /// The cause.
+        #[source]
+        source: reqwest::Error,
+    },
+    /// The store is etcd. All other variants are Consul's.
+    #[error(transparent)]
+    Etcd(#[from] etcd::BuildError),
+}
+
+impl From<Unusable> for BuildError {
+    fn from(unusable: Unusable) -> Self {
+        match unusable {
+            Unusable::Roots(error) => Self::Roots(error),
+            Unusable::ServerName(name) => Self::ServerName(name),
+            Unusable::NoRoots => Self::NoRoots,
+            Unusable::Identity(error) => Self::Identity(error),
+        }
+    }
+}

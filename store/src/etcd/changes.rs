@@ -1,0 +1,248 @@
+//! Pure: the transaction for each change that an election asks for, and what its answer means.
+//!
+//! The simulation runs these very transactions on its model of etcd.
+
+use std::time::SystemTime;
+
+use vip_core::election::call::{Answer, Change, Failure, FailureKind, VotersChange};
+use vip_core::election::lock::{LockState, VACANT};
+use vip_core::election::session::SessionId;
+use vip_core::election::voters::ListNumber;
+
+use super::error::failure;
+use super::lock::{LockNames, is_held_at, lease_of, revision_of};
+use super::txn::{Compare, LeaseId, NO_LEASE, Op, Txn};
+use crate::writer::Texts;
+pub use crate::writer::Writer;
+
+/// The change of one group. It may share a request with the changes of other groups.
+pub struct Transaction<'a> {
+    change: &'a Change,
+    /// What the change does, as it follows "cannot" in messages.
+    pub(super) doing: String,
+    pub txn: Txn,
+}
+
+impl<'a> Transaction<'a> {
+    /// Returns the transaction with which this host makes a change. A candidate's entry says `now` as the time of its
+    /// registration.
+    ///
+    /// # Errors
+    /// If the host is to register as a member and has no contact, or a session is none of etcd.
+    pub fn new(writer: Writer<'_>, change: &'a Change, now: SystemTime) -> Result<Self, Failure> {
+        let texts = Texts::new(&writer, change, now)?;
+        let Some(txn) = txn(&writer, &texts, change) else {
+            let why = "the session is no lease of etcd";
+            return Err(failure(FailureKind::SessionGone, &texts.doing, why));
+        };
+        let doing = texts.doing;
+        Ok(Self { change, doing, txn })
+    }
+
+    /// Returns the result of the change, from whether etcd has found its conditions true.
+    ///
+    /// # Errors
+    /// If it has not, or has not said so.
+    pub fn outcome(&self, succeeded: Result<bool, Failure>) -> Result<Answer, Failure> {
+        let (kind, why) = match (self.change, succeeded?) {
+            (_, true) => return Ok(Answer::Done),
+            (Change::Acquire { index, .. }, false) if is_held_at(*index) => {
+                (FailureKind::Held, "another session holds it")
+            }
+            (Change::RegisterCandidate(_), false) => {
+                (FailureKind::Held, "another session holds the entry")
+            }
+            (_, false) => (FailureKind::Changed, "a key has changed since it was seen"),
+        };
+        Err(failure(kind, &self.doing, why))
+    }
+}
+
+/// Returns `None` if a session is none of etcd.
+fn txn(writer: &Writer<'_>, texts: &Texts, change: &Change) -> Option<Txn> {
+    let lock = LockNames::of(writer.key);
+    let ours = writer.value;
+    let holds = |key: &str, lease: LeaseId| Compare::Lease(key.to_owned(), lease);
+    let is_at = |key: &str, index: u64| Compare::ChangedAt(key.to_owned(), revision_of(index));
+    let delete = |key: &str, wanted: bool| wanted.then(|| Op::Delete(key.to_owned()));
+    let (entry, list, other) = (&texts.entry_key, &texts.voters_key, &texts.other_key);
+    let content = || texts.content.clone();
+    let vouches = writer.machine.is_some();
+    let (mut compares, mut operations, mut or) = (Vec::new(), Vec::new(), Vec::new());
+    // What becomes of the list of voters. Returns the guard of the lock beside it.
+    let mut beside = |voters: &VotersChange| -> Option<ListNumber> {
+        match *voters {
+            VotersChange::Ignored => {}
+            VotersChange::Missing => compares.push(Compare::missing(list)),
+            VotersChange::Deleted => operations.push(Op::Delete(list.clone())),
+            VotersChange::Kept { number, index } => {
+                compares.extend(index.map(|index| is_at(list, index)));
+                return Some(number);
+            }
+        }
+        None
+    };
+    match change {
+        Change::MarkAbandoned { index, voters } => {
+            let guard = beside(voters);
+            if index.is_some() {
+                // A trigger key is deleted if somebody has written over it, but not if another program holds it.
+                or.extend(compares.iter().cloned());
+                or.extend(lock.unchanged_below(*index));
+                or.push(holds(&lock.trigger, NO_LEASE));
+            }
+            // It is also deleted if the last leader still has it, because somebody has deleted only `lock`.
+            compares.extend(lock.unchanged(*index));
+            operations.extend(lock.free(VACANT, guard));
+        }
+        Change::Acquire {
+            session,
+            index,
+            voters,
+        } => {
+            let guard = beside(voters);
+            compares.extend(free_at(&lock, Some(*index)));
+            operations.extend(lock.hold(ours, guard, lease_of(session)?));
+        }
+        Change::TakeOver {
+            holder,
+            entry: theirs,
+            index,
+            session,
+        } => {
+            compares.extend(lock.unchanged(Some(*index)));
+            compares.push(lock.held_by(lease_of(holder)?));
+            match session {
+                Some(session) => {
+                    compares.push(holds(entry, lease_of(session)?));
+                    operations.extend(lock.hold(ours, None, lease_of(session)?));
+                }
+                None => operations.extend(lock.free("", None)),
+            }
+            operations.extend(delete(list, true));
+            operations.extend(delete(other, theirs.is_some()));
+        }
+        Change::SetVoters {
+            session,
+            index,
+            voters,
+        } => {
+            let lease = lease_of(session)?;
+            compares.extend(lock.unchanged(Some(*index)));
+            // If somebody has deleted all keys below the trigger key, only that still says who holds the lock.
+            compares.push(match is_held_at(*index) {
+                true => lock.held_by(lease),
+                false => holds(&lock.trigger, lease),
+            });
+            operations.extend(lock.hold(ours, voters.as_ref().map(|it| it.number), lease));
+            operations.push(match voters {
+                Some(_) => Op::put(list, content(), NO_LEASE),
+                None => Op::Delete(list.clone()),
+            });
+        }
+        Change::Free { index } => {
+            compares.extend(free_at(&lock, Some(*index)));
+            operations.extend(lock.free("", None));
+            operations.extend(delete(list, true));
+        }
+        Change::Restore(session) => {
+            compares.push(lock.held_by(lease_of(session)?));
+            operations.extend(lock.hold(ours, None, lease_of(session)?));
+        }
+        Change::Vacate(session) => {
+            let leaving = String::from_utf8_lossy(&texts.content);
+            compares.push(lock.held_by(lease_of(session)?));
+            operations.extend(lock.hold(&leaving, None, lease_of(session)?));
+        }
+        Change::Release {
+            session,
+            registered,
+        } => {
+            compares.push(lock.held_by(lease_of(session)?));
+            operations.extend(lock.free("", None));
+            operations.extend(delete(entry, *registered));
+            operations.extend(delete(list, *registered && vouches));
+        }
+        Change::HandOver {
+            session,
+            registered,
+            successor,
+            requested,
+        } => {
+            let theirs = lease_of(&successor.session)?;
+            compares.extend([lock.held_by(lease_of(session)?), holds(other, theirs)]);
+            operations.extend(lock.hold(&successor.value, None, theirs));
+            operations.extend(delete(entry, *registered));
+            operations.extend(delete(list, vouches));
+            operations.extend(delete(&texts.request_key, *requested));
+        }
+        Change::RegisterCandidate(session) => {
+            compares.push(holds(entry, NO_LEASE));
+            or.push(holds(entry, lease_of(session)?));
+            operations.push(Op::put(entry, content(), lease_of(session)?));
+        }
+        Change::UnregisterCandidate(session) => {
+            compares.push(holds(entry, lease_of(session)?));
+            operations.extend(delete(entry, true));
+        }
+        Change::RegisterMember => operations.push(Op::put(other, content(), NO_LEASE)),
+        Change::UnregisterMember { index, .. } => {
+            compares.push(is_at(other, *index));
+            operations.extend(delete(other, true));
+        }
+        Change::DropSwitchover { index } => {
+            compares.push(is_at(&texts.request_key, *index));
+            operations.extend(delete(&texts.request_key, true));
+        }
+        Change::DetachSession {
+            session,
+            seen,
+            bumps_index,
+            registered,
+        } => {
+            (compares, operations) = detach(&lock, session, seen, *bumps_index)?;
+            operations.extend(delete(entry, *registered));
+        }
+    }
+    Some(Txn {
+        compares,
+        operations,
+        or,
+    })
+}
+
+/// Returns the conditions under which the lock is as it was at `index`, and nobody holds it.
+pub(super) fn free_at(lock: &LockNames, index: Option<u64>) -> Vec<Compare> {
+    let mut compares = lock.unchanged(index);
+    if index.is_some_and(is_held_at) {
+        compares.push(lock.held_by(NO_LEASE));
+    }
+    compares
+}
+
+fn detach(
+    lock: &LockNames,
+    session: &SessionId,
+    seen: &LockState,
+    bumps_index: bool,
+) -> Option<(Vec<Compare>, Vec<Op>)> {
+    let unchanged = lock.unchanged(seen.index());
+    Some(match seen {
+        LockState::Held { by, index, .. } if by == session => {
+            let holds = match is_held_at(*index) {
+                true => lock.held_by(lease_of(session)?),
+                false => Compare::Lease(lock.trigger.clone(), lease_of(session)?),
+            };
+            (vec![holds], lock.free(VACANT, None))
+        }
+        LockState::Released { .. } if bumps_index => (unchanged, lock.free("", None)),
+        LockState::Abandoned { value, list, .. } if bumps_index => {
+            (unchanged, lock.free(value, *list))
+        }
+        LockState::Missing
+        | LockState::Held { .. }
+        | LockState::Released { .. }
+        | LockState::Abandoned { .. }
+        | LockState::NotALock { .. } => (lock.unchanged_below(seen.index()), Vec::new()),
+    })
+}

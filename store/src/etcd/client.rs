@@ -1,0 +1,136 @@
+//! Driver: the client that all groups of a process share.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use prost::Message;
+use tokio::task::JoinSet;
+use vip_base::lock::lock;
+use vip_base::runtime_thread::RuntimeThread;
+use vip_core::election::call::Failure;
+
+use super::error::{Cause, Error};
+use super::member::{Reply, decode};
+use super::seen::{Keys, Seen};
+use super::transport::{Route, Transport};
+use super::wire;
+use crate::deadline::Deadline;
+
+/// A client of etcd. Clones share everything.
+#[derive(Clone)]
+pub struct Client(Arc<Shared>);
+
+struct Shared {
+    transport: Mutex<Transport>,
+    thread: Option<RuntimeThread>,
+    answered_from: Mutex<Option<SocketAddr>>,
+    seen: Mutex<BTreeMap<Keys, Seen>>,
+}
+
+impl Client {
+    /// Returns a client that has sent nothing yet. `thread` sends its requests, if there is one.
+    pub fn new(transport: Transport, thread: Option<RuntimeThread>) -> Self {
+        Self(Arc::new(Shared {
+            transport: Mutex::new(transport),
+            thread,
+            answered_from: Mutex::default(),
+            seen: Mutex::default(),
+        }))
+    }
+
+    pub(super) fn transport(&self) -> Transport {
+        lock(&self.0.transport).clone()
+    }
+
+    pub(super) fn replace_transport(&self, transport: Transport) {
+        *lock(&self.0.transport) = transport;
+    }
+
+    pub(super) fn answered_from(&self) -> Option<SocketAddr> {
+        *lock(&self.0.answered_from)
+    }
+
+    /// Returns what was last seen of each set of keys that is read or watched.
+    pub(super) fn seen(&self) -> &Mutex<BTreeMap<Keys, Seen>> {
+        &self.0.seen
+    }
+
+    pub(super) fn has_own_thread(&self) -> bool {
+        self.0.thread.is_some()
+    }
+
+    /// Starts a task on the thread that sends the requests.
+    pub(super) fn spawn(&self, work: BoxFuture<'static, ()>) {
+        match &self.0.thread {
+            Some(thread) => thread.runtime().spawn(work),
+            None => tokio::spawn(work),
+        };
+    }
+
+    /// Makes a call on that thread, because a connection is served by the thread that has opened it. The call ends when this
+    /// future is dropped.
+    pub(super) fn call<'a>(
+        &'a self,
+        doing: &'a str,
+        route: Route,
+        method: &'static str,
+        body: Vec<u8>,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Reply, Failure>> {
+        let (transport, deadline) = (self.transport(), Deadline::within(timeout));
+        let call = async move { transport.route(route, method, &body, deadline).await }.boxed();
+        Box::pin(async move {
+            let reply = match self.0.thread.as_ref().filter(|it| !it.is_current()) {
+                None => call.await,
+                Some(thread) => {
+                    let mut one = JoinSet::new();
+                    one.spawn_on(call, thread.runtime());
+                    let ended = || Err(Error::new(Cause::Unanswered, "the daemon is about to end"));
+                    one.join_next()
+                        .await
+                        .and_then(Result::ok)
+                        .unwrap_or_else(ended)
+                }
+            };
+            let reply = reply.map_err(|error| error.failure(doing))?;
+            if method == wire::TXN {
+                *lock(&self.0.answered_from) = reply.from;
+            }
+            Ok(reply)
+        })
+    }
+
+    /// Makes a call that several members may get.
+    pub(super) async fn ask<A: Message + Default>(
+        &self,
+        doing: &str,
+        method: &'static str,
+        request: &impl Message,
+        timeout: Duration,
+    ) -> Result<A, Failure> {
+        let reply = self.call(
+            doing,
+            Route::Any { skipped: 0 },
+            method,
+            wire::frames([request]),
+            timeout,
+        );
+        decode(&reply.await?.first).map_err(|error| error.failure(doing))
+    }
+
+    /// Makes a call that only one member may get.
+    pub(super) async fn send<A: Message + Default>(
+        &self,
+        doing: &str,
+        method: &'static str,
+        request: &impl Message,
+        timeout: Duration,
+    ) -> Result<A, Failure> {
+        let reply = self.call(doing, Route::Once, method, wire::frames([request]), timeout);
+        decode(&reply.await?.first).map_err(|error| error.failure(doing))
+    }
+}

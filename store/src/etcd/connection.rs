@@ -1,0 +1,115 @@
+//! Driver: etcd as a daemon's [`Connection`].
+
+use std::future::{Future, pending};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use vip_core::election::call::Failure;
+use vip_core::election::note::PreviousSession;
+use vip_core::sharing::OPERATIONS;
+
+use super::client::Client;
+use super::group::EtcdGroup;
+use super::seen::Keys;
+use super::transport::Transport;
+use crate::admin::Admin;
+use crate::connection::{BindingSettings, Connection, HostDrains, ProvenLock, Published};
+use crate::entries::HOST_DRAINS;
+use crate::hub::{GroupClient, Hub};
+use crate::owner::Guarded;
+use crate::reason::ListedHosts;
+
+/// A client, and the requests that the groups of a process share through it.
+#[derive(Clone)]
+pub struct EtcdConnection {
+    client: Arc<Client>,
+    hub: Hub<Client>,
+}
+
+impl EtcdConnection {
+    /// Returns a connection without groups. Sends nothing yet.
+    pub fn new(client: Client) -> Self {
+        let hub = Hub::new(client.clone());
+        let client = Arc::new(client);
+        Self { client, hub }
+    }
+}
+
+impl Connection for EtcdConnection {
+    const LOCKS_PER_PROOF: usize = OPERATIONS;
+
+    type Group = Guarded<GroupClient<Client>>;
+    type Access = Transport;
+
+    fn bind(
+        &self,
+        settings: BindingSettings,
+        published: Published,
+        previous: &PreviousSession,
+    ) -> Self::Group {
+        let key = settings.key.clone();
+        let group = self
+            .hub
+            .enter(EtcdGroup::new(settings, published), previous);
+        Guarded::new(group, &key, &self.client)
+    }
+
+    /// Proves nothing, so each group waits from its own first read.
+    async fn prove_abandoned(&self, _: &[ProvenLock]) {}
+
+    async fn watch_host_drains(
+        &self,
+        index: u64,
+        wait: Duration,
+        timeout: Duration,
+    ) -> Result<HostDrains, Failure> {
+        let drains = Keys::Below(HOST_DRAINS);
+        let found = self.client.watch(&drains, index, 0, wait, timeout).await?;
+        let hosts = found
+            .keys
+            .iter()
+            .filter_map(|it| it.key.strip_prefix(HOST_DRAINS));
+        Ok(HostDrains {
+            hosts: hosts.map(str::to_owned).collect(),
+            index: found.index,
+        })
+    }
+
+    async fn list_hosts(&self, timeout: Duration) -> Result<ListedHosts, Failure> {
+        self.client.daemons(timeout).await.map(ListedHosts::of)
+    }
+
+    async fn request_switchover(
+        &self,
+        key: &str,
+        to: &str,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        self.client
+            .ask_for_switchover(key, Some(to), timeout)
+            .await
+            .map(drop)
+    }
+
+    async fn store_leader(&self, timeout: Duration) -> Result<Option<IpAddr>, Failure> {
+        self.client.raft_leader(timeout).await
+    }
+
+    fn answered_from(&self) -> Option<SocketAddr> {
+        self.client.answered_from()
+    }
+
+    fn replace_access(&self, access: Transport) {
+        self.client.replace_transport(access);
+    }
+
+    /// A password is read at the start, and at each reload.
+    fn follow_credentials(self) -> impl Future<Output = ()> + Send + 'static {
+        pending()
+    }
+
+    fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        Client::spawn(&self.client, Box::pin(work));
+    }
+}

@@ -1,0 +1,136 @@
+//! Driver: one group's settings, and the calls of its election that concern sessions. A session is a lease.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use vip_base::lock::lock;
+use vip_core::election::call::{Answer, Call, Change, FailureKind};
+use vip_core::election::candidate::AddressesId;
+
+use super::client::Client;
+use super::error::failure;
+use super::liveness::{Liveness, ReasonSource};
+use super::lock::{lease_of, session_of};
+use super::txn::LeaseId;
+use crate::connection::{BindingSettings, Published};
+use crate::writer::Writer;
+use crate::{Group, Outcome};
+
+/// What the backend knows about a group.
+pub struct EtcdGroup {
+    settings: BindingSettings,
+    addresses: Option<AddressesId>,
+    vips: Arc<[IpAddr]>,
+    reason: ReasonSource,
+    since: Box<dyn Fn() -> SystemTime + Send + Sync>,
+    liveness: Option<Liveness>,
+}
+
+impl EtcdGroup {
+    pub(super) fn new(settings: BindingSettings, published: Published) -> Self {
+        let reason = published.reason.into();
+        Self {
+            liveness: Liveness::of(&settings, &reason),
+            settings,
+            addresses: published.addresses,
+            vips: published.vips,
+            reason,
+            since: published.since,
+        }
+    }
+
+    pub(super) fn writer(&self, change: &Change) -> Writer<'_> {
+        Writer::of(
+            &self.settings,
+            self.addresses,
+            &self.vips,
+            Some(&*self.since),
+            change,
+        )
+    }
+
+    /// Carries out a call that does not read, change or watch keys.
+    pub(super) async fn call(&self, client: &Client, call: Call, timeout: Duration) -> Outcome {
+        let refused = |kind, why| failure(kind, "use the session or its liveness check", why);
+        let liveness = self.liveness.as_ref();
+        let check =
+            || liveness.ok_or_else(|| refused(FailureKind::Refused, "the check has no ttl"));
+        let keep = |lease: LeaseId| {
+            liveness.inspect(|liveness| liveness.keep(lease));
+            session_of(lease)
+        };
+        match call {
+            Call::CreateSession {
+                liveness: is_bound, ..
+            } => {
+                let ttl = liveness
+                    .filter(|_| is_bound)
+                    .map_or(Duration::MAX, |it| it.ttl);
+                let lease = client
+                    .grant_new(ttl.min(self.settings.ttl), timeout)
+                    .await?;
+                return Ok(Answer::Created(keep(lease)));
+            }
+            // A lease has no name. One whose creation was not answered holds nothing, and ends by itself.
+            Call::FindSession { id, .. } => {
+                return Ok(Answer::Found(match id.as_ref().and_then(lease_of) {
+                    Some(lease) => client.has_lease(lease, timeout).await?.then(|| keep(lease)),
+                    None => None,
+                }));
+            }
+            // etcd refuses nothing after the end of a lease.
+            Call::SessionLockDelay(_) => return Ok(Answer::LockDelay(Some(Duration::ZERO))),
+            Call::RenewSession(id) => {
+                let lease = lease_of(&id)
+                    .ok_or_else(|| refused(FailureKind::SessionGone, "it is no lease of etcd"))?;
+                client.keep_alive(lease, timeout).await?;
+                keep(lease);
+            }
+            Call::DestroySession(id) | Call::Depose(id) => {
+                if let Some(lease) = lease_of(&id) {
+                    liveness.inspect(|liveness| liveness.forget(lease));
+                    client.revoke(lease, timeout).await?;
+                }
+            }
+            Call::RegisterLivenessCheck { leads } => {
+                check()?.pass(client, Some(leads), timeout).await?
+            }
+            Call::PassLivenessCheck => check()?.pass(client, None, timeout).await?,
+            Call::DeregisterLivenessCheck => check()?.deregister(client, timeout).await?,
+            Call::Read
+            | Call::Watch { .. }
+            | Call::WatchThroughLeader { .. }
+            | Call::WatchGroup { .. }
+            | Call::Change(_) => {
+                return Err(refused(FailureKind::Refused, "the call is about keys"));
+            }
+        }
+        Ok(Answer::Done)
+    }
+}
+
+impl Group for EtcdGroup {
+    fn key(&self) -> &str {
+        &self.settings.key
+    }
+
+    fn can_share_session(&self, other: &Self) -> bool {
+        self.settings.can_share_session(&other.settings)
+    }
+
+    /// No session depends on the key of the liveness check, so a later class may write over that of an earlier one.
+    fn begins_class(&mut self, _: usize) {}
+
+    fn add_to_class(&self, other: &Self) {
+        if let Some(liveness) = &self.liveness {
+            lock(&liveness.reason_sources).push(Arc::clone(&other.reason));
+        }
+    }
+
+    fn remove_from_class(&self, other: &Self) {
+        if let Some(liveness) = &self.liveness {
+            lock(&liveness.reason_sources).retain(|known| !Arc::ptr_eq(known, &other.reason));
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! Driver: reads and changes keys, those of many groups in one request.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use vip_base::lock::lock;
+use vip_core::election::call::{Failure, FailureKind};
+use vip_core::election::lock::LockRead;
+use vip_core::sharing::OPERATIONS;
+
+use super::client::Client;
+use super::error::failure;
+use super::lock::{self, LockKeys, LockNames};
+use super::seen::Keys;
+use super::txn::{KeyValue, Txn};
+use super::wire;
+use crate::deadline::Deadline;
+use crate::entries::Entry;
+
+const INCOMPLETE: &str = "etcd's answer is incomplete";
+
+/// What a read has shown of a set of keys.
+pub(super) struct Found {
+    /// The index from which a watch goes on.
+    pub(super) index: u64,
+    pub(super) keys: Vec<KeyValue>,
+}
+
+impl Found {
+    pub(super) fn lock(&self, trigger_key: &str) -> LockRead {
+        LockKeys::among(&LockNames::of(trigger_key), &self.keys).read(self.index)
+    }
+
+    pub(super) fn into_entries(self) -> Vec<(String, Entry)> {
+        self.keys.into_iter().map(lock::entry).collect()
+    }
+}
+
+/// A transaction, and what it does as that follows "cannot" in messages.
+pub(super) type Part<'a> = (&'a str, &'a Txn);
+
+impl Client {
+    pub(super) async fn read(&self, keys: &Keys, timeout: Duration) -> Result<Found, Failure> {
+        only(
+            self.read_together(std::slice::from_ref(keys), timeout)
+                .await?,
+        )
+    }
+
+    /// Reads up to [`OPERATIONS`] sets at one revision, linearizably: etcd's leader first asks a majority whether it still is.
+    pub(super) async fn read_together(
+        &self,
+        sets: &[Keys],
+        timeout: Duration,
+    ) -> Result<Vec<Found>, Failure> {
+        self.read_beside(sets, Vec::new(), timeout).await
+    }
+
+    /// Does the same as an entry of raft's log. Before 3.4.42, 3.5.28 and 3.6.9, a member that was paused may answer a linearizable
+    /// read with an old state (<https://github.com/etcd-io/etcd/issues/20418>), and a lease must not begin with that. etcd
+    /// logs every transaction that has anything but reads, also in a branch that is never taken.
+    async fn prove_together(
+        &self,
+        sets: &[Keys],
+        timeout: Duration,
+    ) -> Result<Vec<Found>, Failure> {
+        self.read_beside(sets, vec![wire::Txn::default().inside()], timeout)
+            .await
+    }
+
+    async fn read_beside(
+        &self,
+        sets: &[Keys],
+        never_taken: Vec<wire::Op>,
+        timeout: Duration,
+    ) -> Result<Vec<Found>, Failure> {
+        let doing = match sets {
+            [keys] => format!("read {}", keys.name()),
+            _ => "read the keys of several groups".to_owned(),
+        };
+        let ranges: Vec<_> = sets.iter().map(Keys::ranges).collect();
+        let read = |range: &wire::Range| wire::Op {
+            range: Some(range.clone()),
+            ..wire::Op::default()
+        };
+        let request = wire::Txn {
+            success: ranges.iter().flatten().map(read).collect(),
+            compares: Vec::new(),
+            failure: never_taken,
+        };
+        let answer: wire::TxnAnswer = self.ask(&doing, wire::TXN, &request, timeout).await?;
+        // An answer without a range must not pass for keys that are missing.
+        let answers: Vec<_> = answer
+            .answers
+            .into_iter()
+            .filter_map(|it| it.range)
+            .collect();
+        let header = answer
+            .header
+            .filter(|_| answers.len() == request.success.len());
+        let header = header.ok_or_else(|| failure(FailureKind::Unavailable, &doing, INCOMPLETE))?;
+        let (mut answers, mut seen) = (answers.into_iter(), lock(self.seen()));
+        let found = sets.iter().zip(&ranges).map(|(set, ranges)| {
+            let answers = answers.by_ref().take(ranges.len());
+            let mut keys = answers.flat_map(|it| it.keys).map(KeyValue::from).collect();
+            set.sift(&mut keys);
+            let index = seen
+                .entry(set.clone())
+                .or_default()
+                .record(header.revision, &keys);
+            Found { index, keys }
+        });
+        Ok(found.collect())
+    }
+
+    /// Proves the state of any number of sets. One that may not be read does not keep the others from it.
+    pub(super) async fn prove_each(
+        &self,
+        sets: &[Keys],
+        timeout: Duration,
+    ) -> Vec<Result<Found, Failure>> {
+        let (deadline, mut results) = (Deadline::within(timeout), Vec::new());
+        for some in sets.chunks(OPERATIONS) {
+            match self.prove_together(some, deadline.left()).await {
+                Ok(found) => results.extend(found.into_iter().map(Ok)),
+                Err(failure) if failure.kind == FailureKind::Denied && some.len() > 1 => {
+                    let alone = some
+                        .chunks(1)
+                        .map(|one| self.prove_together(one, deadline.left()));
+                    results.extend(join_all(alone).await.into_iter().map(|found| only(found?)));
+                }
+                Err(failure) => results.extend(some.iter().map(|_| Err(failure.clone()))),
+            }
+        }
+        results
+    }
+
+    /// Carries out a transaction. Returns the revision of its changes, or `None` if its conditions do not hold.
+    ///
+    /// # Errors
+    /// See [`Failure`]; `SessionGone` if a key was to get a lease that does not exist.
+    pub async fn transact(&self, txn: &Txn, timeout: Duration) -> Result<Option<u64>, Failure> {
+        self.transact_alone(("change keys", txn), timeout).await
+    }
+
+    pub(super) async fn transact_alone(
+        &self,
+        part: Part<'_>,
+        timeout: Duration,
+    ) -> Result<Option<u64>, Failure> {
+        let (doing, txn) = part;
+        let answer: wire::TxnAnswer = self
+            .send(doing, wire::TXN, &wire::Txn::from(txn), timeout)
+            .await?;
+        let incomplete = || failure(FailureKind::Unavailable, doing, INCOMPLETE);
+        let header = answer.header.as_ref().ok_or_else(incomplete)?;
+        Ok(answer.is_carried_out().then_some(header.revision))
+    }
+
+    /// Does the same for transactions that name different keys, with few requests. One that is refused does not keep the others
+    /// from being carried out.
+    pub(super) async fn transact_each(
+        &self,
+        parts: &[Part<'_>],
+        timeout: Duration,
+    ) -> Vec<Result<Option<u64>, Failure>> {
+        let (deadline, mut results) = (Deadline::within(timeout), Vec::new());
+        for some in parts.chunks(OPERATIONS) {
+            match self.transact_together(some, deadline.left()).await {
+                Ok(revisions) => results.extend(revisions.into_iter().map(Ok)),
+                // etcd has carried out nothing, and does not say which part it has refused.
+                Err(failure) if failure.kind != FailureKind::Unavailable && some.len() > 1 => {
+                    let alone = some
+                        .iter()
+                        .map(|part| self.transact_alone(*part, deadline.left()));
+                    results.extend(join_all(alone).await);
+                }
+                Err(failure) => results.extend(some.iter().map(|_| Err(failure.clone()))),
+            }
+        }
+        results
+    }
+
+    async fn transact_together(
+        &self,
+        parts: &[Part<'_>],
+        timeout: Duration,
+    ) -> Result<Vec<Option<u64>>, Failure> {
+        if let [part] = parts {
+            return Ok(vec![self.transact_alone(*part, timeout).await?]);
+        }
+        let doing = "change the keys of several groups";
+        let request = wire::Txn {
+            success: parts
+                .iter()
+                .map(|(_, txn)| wire::Txn::from(*txn).inside())
+                .collect(),
+            ..wire::Txn::default()
+        };
+        let answer: wire::TxnAnswer = self.send(doing, wire::TXN, &request, timeout).await?;
+        let succeeded: Vec<_> = answer
+            .answers
+            .iter()
+            .filter_map(|it| Some(it.txn.as_ref()?.is_carried_out()))
+            .collect();
+        let header = answer.header.filter(|_| succeeded.len() == parts.len());
+        let header = header.ok_or_else(|| failure(FailureKind::Unavailable, doing, INCOMPLETE))?;
+        Ok(succeeded
+            .iter()
+            .map(|it| it.then_some(header.revision))
+            .collect())
+    }
+}
+
+fn only(mut found: Vec<Found>) -> Result<Found, Failure> {
+    found
+        .pop()
+        .ok_or_else(|| failure(FailureKind::Unavailable, "read", INCOMPLETE))
+}

@@ -1,0 +1,207 @@
+//! Driver: the liveness check on etcd.
+//!
+//! A session that is bound to the check is a lease with the check's TTL, and to pass the check is to keep that lease alive.
+//! What the daemon says about itself is a key with another such lease, because a host may have no session.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime};
+
+use futures_util::future::{join, join_all};
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+use vip_base::calendar::rfc3339;
+use vip_base::lock::lock;
+use vip_core::election::call::{Failure, FailureKind};
+
+use super::client::Client;
+use super::seen::Keys;
+use super::txn::{LeaseId, Op, Txn};
+use crate::admin::{Instance, LIVENESS_SERVICE};
+use crate::connection::BindingSettings;
+use crate::deadline::Deadline;
+use crate::reason::NotLeadingReason;
+use crate::text::{cut, printable};
+
+/// The prefix of the keys in which daemons say how they are. The trigger key and the trigger value follow.
+pub const DAEMONS: &str = "vip-elector/daemons/";
+
+/// The longest reason and the longest time that are written and read, in characters.
+const MAX_REASON: usize = 500;
+const MAX_TIME: usize = 32;
+
+/// Returns why this host would not lead, if there is a reason.
+pub(super) type ReasonSource = Arc<dyn Fn() -> Option<NotLeadingReason> + Send + Sync>;
+
+pub(super) struct Liveness {
+    key: String,
+    pub(super) ttl: Duration,
+    session_ttl: Duration,
+    /// The sessions that are kept alive, and when each was last renewed. One that the election no longer renews must end.
+    sessions: Mutex<BTreeMap<LeaseId, Instant>>,
+    pub(super) reason_sources: Mutex<Vec<ReasonSource>>,
+    /// The lease of the key, and what was last written.
+    written: Mutex<Option<(LeaseId, Record)>>,
+}
+
+#[derive(Clone, Deserialize, Serialize)]
+struct Record {
+    leads: bool,
+    since: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    not_leading: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    not_leading_since: Option<String>,
+}
+
+impl Liveness {
+    /// Returns `None` if the group has no liveness check.
+    pub(super) fn of(settings: &BindingSettings, reason: &ReasonSource) -> Option<Self> {
+        Some(Self {
+            key: format!("{DAEMONS}{}/{}", settings.key, settings.value),
+            ttl: settings.liveness_ttl?,
+            session_ttl: settings.ttl,
+            sessions: Mutex::default(),
+            reason_sources: Mutex::new(vec![Arc::clone(reason)]),
+            written: Mutex::default(),
+        })
+    }
+
+    /// Records that the election has created, found or renewed a session.
+    pub(super) fn keep(&self, session: LeaseId) {
+        lock(&self.sessions).insert(session, Instant::now());
+    }
+
+    pub(super) fn forget(&self, session: LeaseId) {
+        lock(&self.sessions).remove(&session);
+    }
+
+    /// Passes the check. With `leads`, also says whether this host leads. Fails with `CheckMissing` if the key is gone.
+    pub(super) async fn pass(
+        &self,
+        client: &Client,
+        leads: Option<bool>,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        let sessions = {
+            let mut sessions = lock(&self.sessions);
+            sessions.retain(|_, renewed| renewed.elapsed() < self.session_ttl);
+            Vec::from_iter(sessions.keys().copied())
+        };
+        // The election learns from its own calls that a session is gone.
+        let kept = join_all(
+            sessions
+                .into_iter()
+                .map(|it| client.keep_alive(it, timeout)),
+        );
+        let (_, said) = join(kept, self.say(client, leads, Deadline::within(timeout))).await;
+        said.map_err(|mut failure| {
+            if failure.kind == FailureKind::SessionGone {
+                failure.kind = FailureKind::CheckMissing;
+            }
+            failure
+        })
+    }
+
+    async fn say(
+        &self,
+        client: &Client,
+        leads: Option<bool>,
+        deadline: Deadline,
+    ) -> Result<(), Failure> {
+        let last_lease = lock(&self.written).as_ref().map(|(lease, _)| *lease);
+        if let Some(lease) = last_lease {
+            match client.keep_alive(lease, deadline.left()).await {
+                Err(failure) if failure.kind == FailureKind::SessionGone && leads.is_some() => {}
+                kept => {
+                    kept?;
+                    return self.write(client, lease, leads, deadline).await;
+                }
+            }
+        }
+        let lease = client.grant_new(self.ttl, deadline.left()).await?;
+        self.write(client, lease, leads, deadline).await
+    }
+
+    /// Writes the key, if `leads` is given or the host has another reason not to lead. A new wording alone is none.
+    async fn write(
+        &self,
+        client: &Client,
+        lease: LeaseId,
+        leads: Option<bool>,
+        deadline: Deadline,
+    ) -> Result<(), Failure> {
+        let reason = lock(&self.reason_sources)
+            .iter()
+            .find_map(|reason| reason());
+        let (why, since) = reason
+            .map(|it| (cut(&it.why, MAX_REASON), it.since))
+            .unzip();
+        let last = lock(&self.written).clone().map(|(_, record)| record);
+        if leads.is_none()
+            && last
+                .as_ref()
+                .is_some_and(|last| last.not_leading_since == since)
+        {
+            return Ok(());
+        }
+        let same_role = last.filter(|last| leads.is_none_or(|leads| leads == last.leads));
+        let record = Record {
+            leads: same_role
+                .as_ref()
+                .map(|it| it.leads)
+                .or(leads)
+                .unwrap_or_default(),
+            since: same_role.map_or_else(|| rfc3339(SystemTime::now()), |it| it.since),
+            not_leading: why,
+            not_leading_since: since,
+        };
+        // Strings always serialise.
+        let content = serde_json::to_vec(&record).unwrap_or_default();
+        let txn = Txn::new(Vec::new(), vec![Op::put(&self.key, content, lease)]);
+        let doing = format!("write key '{}'", self.key);
+        client
+            .transact_alone((&doing, &txn), deadline.left())
+            .await?;
+        *lock(&self.written) = Some((lease, record));
+        Ok(())
+    }
+
+    /// Removes the key.
+    pub(super) async fn deregister(
+        &self,
+        client: &Client,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        let written = lock(&self.written).take();
+        match written {
+            Some((lease, _)) => client.revoke(lease, timeout).await,
+            None => Ok(()),
+        }
+    }
+}
+
+impl Client {
+    /// Lists what the daemons say about themselves. etcd has no names for hosts, so each node is called by its trigger value.
+    pub(super) async fn daemons(&self, timeout: Duration) -> Result<Vec<Instance>, Failure> {
+        let found = self.read(&Keys::Below(DAEMONS), timeout).await?;
+        let line = |text: String, most| cut(&printable(&text), most);
+        let daemons = found.keys.into_iter().filter_map(|key| {
+            let place = key.key.strip_prefix(DAEMONS)?;
+            let record: Record = serde_json::from_slice(&key.value).ok()?;
+            let reason = record.not_leading.zip(record.not_leading_since);
+            Some(Instance {
+                id: format!("{LIVENESS_SERVICE}/{place}"),
+                node: line(place.rsplit_once('/')?.1.to_owned(), MAX_REASON),
+                leads: record.leads,
+                since: Some(line(record.since, MAX_TIME)),
+                not_leading: reason.map(|(why, since)| NotLeadingReason {
+                    why: line(why, MAX_REASON),
+                    since: line(since, MAX_TIME),
+                }),
+                alive: true,
+            })
+        });
+        Ok(daemons.collect())
+    }
+}

@@ -1,0 +1,62 @@
+//! Driver: finds out whether a trigger key is Patroni's.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, ready};
+use vip_core::election::call::{Failure, FailureKind};
+use vip_core::election::session::SessionId;
+
+use super::client::Client;
+use super::lock::delete_command;
+use super::seen::Keys;
+use crate::owner::{Owner, OwnerLooks, patroni_siblings};
+
+impl Client {
+    /// Returns `None` if the keys that Patroni would have beside this one may not be read.
+    pub(super) async fn has_patronis_siblings(
+        &self,
+        key: &str,
+        timeout: Duration,
+    ) -> Result<Option<bool>, Failure> {
+        let Some(siblings) = patroni_siblings(key) else {
+            return Ok(Some(false));
+        };
+        match self.read_together(&siblings.map(Keys::One), timeout).await {
+            Ok(found) => Ok(Some(found.iter().all(|it| !it.keys.is_empty()))),
+            // A wrong password shows nothing about that: the next one may see them.
+            Err(failure)
+                if failure.kind == FailureKind::Denied
+                    && failure.message.contains("permission denied") =>
+            {
+                Ok(None)
+            }
+            Err(failure) => Err(failure),
+        }
+    }
+}
+
+impl OwnerLooks for Client {
+    fn is_patronis(
+        self: Arc<Self>,
+        key: &str,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<bool, Failure>> {
+        async move { Ok(self.has_patronis_siblings(key, timeout).await? == Some(true)) }.boxed()
+    }
+
+    /// On etcd, only a lock of ours loses its mark.
+    fn foreign_holder<'a>(
+        &'a self,
+        _: &'a str,
+        _: &'a SessionId,
+        _: Duration,
+    ) -> BoxFuture<'a, Result<Option<Owner>, Failure>> {
+        ready(Ok(None)).boxed()
+    }
+
+    fn delete_command(&self, key: &str) -> String {
+        delete_command(key)
+    }
+}

@@ -1,0 +1,97 @@
+//! Pure: the sets of keys that are read together, and the index by which a watch of them goes on.
+//!
+//! The revision of an answer rises with every change of any key, and that of a key is gone with the key. So the index of a
+//! set is the revision at which this process first saw it as it is.
+
+use super::lock::{LockNames, last_index_at};
+use super::txn::KeyValue;
+use super::wire::Range;
+use crate::entries;
+
+/// A set of keys.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Keys {
+    /// Those that make the lock of this trigger key.
+    Lock(String),
+    /// The others below it.
+    Entries(String),
+    /// All with this prefix, which ends with a slash.
+    Below(&'static str),
+    One(String),
+}
+
+impl Keys {
+    pub(super) fn ranges(&self) -> Vec<Range> {
+        match self {
+            Self::Lock(key) => {
+                let LockNames { holder, lock, .. } = LockNames::of(key);
+                vec![Range::key(key), Range::between(&holder, &lock)]
+            }
+            Self::Entries(key) => vec![Range::below(&entries::prefix(key))],
+            Self::Below(prefix) => vec![Range::below(prefix)],
+            Self::One(key) => vec![Range::key(key)],
+        }
+    }
+
+    /// Leaves out what the ranges have beside the set.
+    pub(super) fn sift(&self, found: &mut Vec<KeyValue>) {
+        if let Self::Lock(key) | Self::Entries(key) = self {
+            let (names, is_lock) = (LockNames::of(key), matches!(self, Self::Lock(_)));
+            found.retain(|it| names.has(&it.key) == is_lock);
+        }
+    }
+
+    /// Returns the set as messages name it.
+    pub(super) fn name(&self) -> String {
+        match self {
+            Self::Lock(key) | Self::One(key) => format!("key '{key}'"),
+            Self::Entries(key) => format!("the keys below '{key}/'"),
+            Self::Below(prefix) => format!("the keys below '{prefix}'"),
+        }
+    }
+}
+
+/// What a set was like when it was last read.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Seen {
+    /// The number of its keys, and the revision of the newest. A write raises the one, and a deletion alone lowers the other.
+    state: (usize, u64),
+    /// The revision at which it was first seen so; 0 if it was never seen.
+    since: u64,
+}
+
+impl Seen {
+    /// Records what a read at this revision has shown, and returns its index.
+    pub(super) fn record(&mut self, revision: u64, found: &[KeyValue]) -> u64 {
+        let newest = found.iter().map(|it| it.changed).max();
+        let state = (found.len(), newest.unwrap_or(0));
+        if self.state != state || !(1..=revision).contains(&self.since) {
+            (self.state, self.since) = (state, revision);
+        }
+        last_index_at(self.since)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_index_changes_with_its_own_keys_and_falls_with_the_store() {
+        let key = |changed| KeyValue {
+            key: "k".to_owned(),
+            value: Vec::new(),
+            created: 1,
+            changed,
+            lease: 0,
+        };
+        let mut seen = Seen::default();
+        let first = seen.record(10, &[key(3), key(5)]);
+        assert_eq!(seen.record(20, &[key(3), key(5)]), first);
+        let deleted = seen.record(21, &[key(5)]);
+        assert!(deleted > first);
+        assert!(seen.record(22, &[key(22)]) > deleted);
+        seen.record(30, &[]);
+        assert!(seen.record(2, &[]) < first);
+    }
+}

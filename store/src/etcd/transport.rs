@@ -1,0 +1,313 @@
+//! Driver: the members of etcd, which of them is asked, and the token that they want.
+//!
+//! A transport is prepared and replaced as a whole. A request keeps the one with which it began.
+
+use std::future::Future;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, Shared};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use reqwest::header::HeaderValue;
+use secrecy::{ExposeSecret, SecretString};
+use tokio::sync::watch;
+use tokio::time::{sleep, sleep_until, timeout_at};
+use vip_base::lock::lock;
+
+use super::error::{Cause, Error};
+use super::member::{BuildError, Cluster, Member, Reply, decode};
+use super::wire;
+use crate::access::Access;
+use crate::deadline::Deadline;
+
+/// How long a member has a question to itself before the next one is asked, too. The member of a dead leader's host must
+/// not hold up the takeover.
+const HEAD_START: Duration = Duration::from_millis(50);
+
+/// How long it may take to get a token. etcd needs up to 0.4 s to check a password, on an idle machine.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A request for a token, and later its result. It is `None` if etcd wants none.
+type Login = Shared<BoxFuture<'static, Result<Option<HeaderValue>, Error>>>;
+
+/// Which members get a call.
+#[derive(Clone, Copy)]
+pub(super) enum Route {
+    /// Any number of them, beginning `skipped` places behind the preferred one.
+    Any { skipped: usize },
+    /// Only one: if a second one refused a change, that would not show that the first has not carried it out.
+    Once,
+}
+
+/// An [`Access`] that is ready for use. Clones share connections, the token and the choice of the member.
+#[derive(Clone)]
+pub struct Transport(Arc<Inner>);
+
+struct Inner {
+    members: Vec<Member>,
+    /// The member that has last been the first to answer.
+    preferred: watch::Sender<usize>,
+    /// `user:password`.
+    user: Option<SecretString>,
+    login: Mutex<Option<Login>>,
+}
+
+impl Transport {
+    /// Prepares everything without connecting. May read the system's trust store.
+    ///
+    /// # Errors
+    /// When the certificates or an endpoint cannot be used.
+    pub fn prepare(access: &Access) -> Result<Self, BuildError> {
+        if access.endpoints.is_empty() {
+            return Err(BuildError::NoEndpoint);
+        }
+        let (members, cluster) = (access.endpoints.iter(), Cluster::default());
+        let members =
+            members.map(|endpoint| Member::new(endpoint, &access.tls, Arc::clone(&cluster)));
+        Ok(Self(Arc::new(Inner {
+            members: members.collect::<Result<_, _>>()?,
+            preferred: watch::Sender::new(0),
+            user: access.http_auth.clone(),
+            login: Mutex::default(),
+        })))
+    }
+
+    pub(super) fn members(&self) -> &[Member] {
+        &self.0.members
+    }
+
+    /// Returns which member is asked first. It changes when that one is slow or fails.
+    pub(super) fn preferred(&self) -> watch::Receiver<usize> {
+        self.0.preferred.subscribe()
+    }
+
+    /// Returns all members with their numbers, beginning `skipped` places behind the preferred one.
+    fn in_order(&self, skipped: usize) -> impl ExactSizeIterator<Item = (usize, &Member)> {
+        let (members, first) = (self.members(), *self.0.preferred.borrow() + skipped);
+        let numbers = (0..members.len()).map(move |turn| (first + turn) % members.len());
+        numbers.map(move |number| (number, &members[number]))
+    }
+
+    fn prefer(&self, number: usize) {
+        let preferred = &self.0.preferred;
+        preferred.send_if_modified(|last| std::mem::replace(last, number) != number);
+    }
+
+    pub(super) async fn route(
+        &self,
+        route: Route,
+        method: &str,
+        body: &[u8],
+        deadline: Deadline,
+    ) -> Result<Reply, Error> {
+        let call = |member| self.call(member, method, body);
+        match route {
+            Route::Any { skipped } => self.ask(skipped, deadline, call).await,
+            Route::Once => self.send(deadline, call).await,
+        }
+    }
+
+    /// Asks what may be asked twice: one member after the other, without waiting for those before. The first answer counts.
+    /// Unless members are `skipped`, the one that gave it is preferred from then on.
+    async fn ask<'a, T, F: Future<Output = Result<T, Error>>>(
+        &'a self,
+        skipped: usize,
+        deadline: Deadline,
+        ask: impl Fn(&'a Member) -> F,
+    ) -> Result<T, Error> {
+        let mut unasked = self.in_order(skipped);
+        let (mut under_way, mut failed) = (FuturesUnordered::new(), Vec::new());
+        let mut is_first = true;
+        loop {
+            if let Some((number, member)) = unasked.next() {
+                let was_first = std::mem::take(&mut is_first);
+                under_way.push(ask(member).map(move |result| (number, was_first, result)));
+            }
+            tokio::select! {
+                biased;
+                answered = under_way.next() => match answered {
+                    Some((number, _, Err(error))) if error.is_of_member() => failed.push((number, error)),
+                    Some((number, was_first, result)) => {
+                        if skipped == 0 && !was_first {
+                            self.prefer(number);
+                        }
+                        return result;
+                    }
+                    None => return Err(self.unanswered(&failed, None)),
+                },
+                () = sleep_until(deadline.at) => return Err(self.unanswered(&failed, Some(deadline))),
+                () = sleep(HEAD_START), if unasked.len() > 0 => {}
+            }
+        }
+    }
+
+    /// Sends what must be sent only once: to the first member that can be reached.
+    async fn send<'a, T, F: Future<Output = Result<T, Error>>>(
+        &'a self,
+        deadline: Deadline,
+        send: impl Fn(&'a Member) -> F,
+    ) -> Result<T, Error> {
+        let mut failed = Vec::new();
+        for (number, member) in self.in_order(0) {
+            let error = match timeout_at(deadline.at, send(member)).await {
+                Ok(Err(error)) if error.is_of_member() => error,
+                Ok(result) => return result,
+                Err(_) => Error::new(Cause::Unanswered, silence(deadline)),
+            };
+            self.prefer((number + 1) % self.members().len());
+            let was_sent = error.cause != Cause::Unreached;
+            failed.push((number, error));
+            if was_sent {
+                break;
+            }
+        }
+        Err(self.unanswered(&failed, None))
+    }
+
+    /// Says what the members have failed with, and that the others were silent until the deadline, if that is given.
+    fn unanswered(&self, failed: &[(usize, Error)], deadline: Option<Deadline>) -> Error {
+        let mut reasons: Vec<(String, Vec<&str>)> = Vec::new();
+        for (number, member) in self.members().iter().enumerate() {
+            let error = failed.iter().find(|(which, _)| *which == number);
+            let why = error.map(|(_, error)| error.why.clone());
+            let Some(why) = why.or(deadline.map(silence)) else {
+                continue;
+            };
+            match reasons.iter_mut().find(|(known, _)| *known == why) {
+                Some((_, labels)) => labels.push(&member.label),
+                None => reasons.push((why, vec![&member.label])),
+            }
+        }
+        let reasons = reasons.iter();
+        let reasons = reasons.map(|(why, labels)| format!("etcd at {}: {why}", labels.join(", ")));
+        Error::new(Cause::Unanswered, Vec::from_iter(reasons).join("; "))
+    }
+
+    /// Makes a call to one member. If the token is old, gets another one and calls again: etcd has carried nothing out then.
+    pub(super) async fn call(
+        &self,
+        member: &Member,
+        method: &str,
+        body: &[u8],
+    ) -> Result<Reply, Error> {
+        let call = |token| member.call(method, body.to_vec(), token);
+        let needs_token = method != wire::AUTHENTICATE;
+        let Some(login) = needs_token.then(|| self.login(None)).flatten() else {
+            return call(None).await;
+        };
+        let token = match login.clone().await {
+            Ok(token) => token,
+            Err(error) => {
+                lock(&self.0.login).take_if(|last| last.ptr_eq(&login));
+                return Err(error);
+            }
+        };
+        // Without a token, etcd takes the common name of the client certificate for the user.
+        let is_old =
+            |error: &Error| error.lacks_token() || error.cause == Cause::Denied && token.is_none();
+        match call(token.clone()).await {
+            Err(error) if is_old(&error) => match self.login(Some(&login)) {
+                Some(login) => call(login.await?).await,
+                None => Err(error),
+            },
+            result => result,
+        }
+    }
+
+    /// Returns the newest login, or begins one if there is none but `old`. Returns `None` if there is no user.
+    fn login(&self, old: Option<&Login>) -> Option<Login> {
+        let user = self.0.user.as_ref()?.expose_secret();
+        let mut last = lock(&self.0.login);
+        last.take_if(|last| old.is_some_and(|old| old.ptr_eq(last)));
+        let login = last.get_or_insert_with(|| {
+            let (name, password) = user.split_once(':').unwrap_or((user, ""));
+            let (name, password) = (name.to_owned(), password.to_owned());
+            let body = wire::frames([&wire::Authenticate { name, password }]);
+            // In a task of its own, because it may take longer than the call that needs it waits.
+            let task = tokio::spawn(self.clone().authenticate(body));
+            let ended = |_| Err(Error::new(Cause::NoLogin, "the daemon is about to end"));
+            task.map(move |done| done.unwrap_or_else(ended))
+                .boxed()
+                .shared()
+        });
+        Some(login.clone())
+    }
+
+    fn authenticate(self, body: Vec<u8>) -> BoxFuture<'static, Result<Option<HeaderValue>, Error>> {
+        async move { self.ask_for_token(&body).await }.boxed()
+    }
+
+    async fn ask_for_token(&self, body: &[u8]) -> Result<Option<HeaderValue>, Error> {
+        let (any, deadline) = (Route::Any { skipped: 0 }, Deadline::within(LOGIN_TIMEOUT));
+        let reply = self.route(any, wire::AUTHENTICATE, body, deadline).await;
+        let unusable = |_| Error::new(Cause::Denied, "etcd's token is no text");
+        match reply.and_then(|reply| decode(&reply.first)) {
+            Ok(wire::Token { token }) => {
+                let mut token = HeaderValue::try_from(token).map_err(unusable)?;
+                token.set_sensitive(true);
+                Ok(Some(token))
+            }
+            Err(error) if error.cause == Cause::NoUsers => Ok(None),
+            Err(error) if error.is_of_member() => Err(Error::new(Cause::NoLogin, error.why)),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+fn silence(deadline: Deadline) -> String {
+    format!("no answer within {} ms", deadline.given.as_millis())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+
+    use super::*;
+    use crate::access::Endpoint;
+
+    /// Nothing connects to them.
+    fn three_members() -> Transport {
+        let url = |port| format!("http://127.0.0.1:{port}").parse().unwrap();
+        let endpoints = (1..=3).map(|port| Endpoint::Http(url(port)));
+        Transport::prepare(&Access::plain(endpoints.collect())).unwrap()
+    }
+
+    /// Sends to members of which the first fails so, or is silent. Returns the last digit of the port of the one that answers.
+    async fn past_first(is_change: bool, first: Option<Cause>) -> Option<char> {
+        let (transport, deadline) = (three_members(), Deadline::within(Duration::from_secs(2)));
+        let call = |member: &Member| {
+            let digit = member.label.chars().last().unwrap();
+            async move {
+                match (digit, first) {
+                    ('1', Some(cause)) => Err(Error::new(cause, "no")),
+                    ('1', None) => pending().await,
+                    (_, _) => Ok(digit),
+                }
+            }
+        };
+        let answer = match is_change {
+            true => transport.send(deadline, call).await,
+            false => transport.ask(0, deadline, call).await,
+        };
+        let is_passed_over = first != Some(Cause::Denied);
+        assert_eq!(*transport.preferred().borrow(), usize::from(is_passed_over));
+        answer.ok()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_change_that_may_have_arrived_is_not_sent_again() {
+        assert_eq!(past_first(true, Some(Cause::Unreached)).await, Some('2'));
+        for first in [Some(Cause::Unanswered), Some(Cause::Denied), None] {
+            assert_eq!(past_first(true, first).await, None, "{first:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_read_goes_on_to_the_next_member_unless_it_is_refused() {
+        for first in [Some(Cause::Unreached), Some(Cause::Unanswered), None] {
+            assert_eq!(past_first(false, first).await, Some('2'), "{first:?}");
+        }
+        assert_eq!(past_first(false, Some(Cause::Denied)).await, None);
+    }
+}

@@ -1,0 +1,85 @@
+//! Pure: the other programs that a trigger key may belong to. Each store finds out in its own way whether it does.
+
+mod guard;
+
+use vip_core::election::lock::{LockState, NotALock};
+use vip_core::election::session::SessionId;
+
+pub use self::guard::Guarded;
+#[doc(hidden)]
+pub use self::guard::OwnerLooks;
+
+/// The program that a key seems to belong to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Owner {
+    /// The key is `leader`, with `initialize` and `config` beside it.
+    Patroni,
+    /// A session that is none of ours holds the key without the lock flag. Contains its name, or its id.
+    Session(String),
+}
+
+impl Owner {
+    /// Returns whose the key seems to be, and what to use instead.
+    pub fn words(&self, key: &str) -> (String, &'static str) {
+        match self {
+            Self::Patroni => (
+                format!(
+                    "'{key}' seems to be Patroni's leader key, because `initialize` and `config` are beside it"
+                ),
+                "let vip-manager follow that key without vip-elector, or give vip-elector a trigger-key of its own and \
+                 --health-url=http://127.0.0.1:8008/primary",
+            ),
+            Self::Session(name) => (
+                format!(
+                    "'{key}' seems to belong to another program that elects by it, as Patroni does: session '{name}' holds \
+                     it without the lock flag"
+                ),
+                "let vip-manager follow that key without vip-elector, or give vip-elector a trigger-key of its own",
+            ),
+        }
+    }
+
+    fn message(&self, key: &str) -> String {
+        let (whose, instead) = self.words(key);
+        format!("leaving the trigger key alone: {whose}; {instead}")
+    }
+
+    /// Describes the key for the election and the commands, which leave alone what is not a lock.
+    fn not_a_lock(&self, key: &str, delete: String) -> NotALock {
+        NotALock {
+            mark: match self {
+                Self::Patroni => "Patroni's".to_owned(),
+                Self::Session(_) => "another program's".to_owned(),
+            },
+            delete,
+            message: self.message(key),
+        }
+    }
+
+    /// `delete` is the command that deletes the key.
+    pub(crate) fn lock_state(&self, key: &str, seen: &LockState, delete: String) -> LockState {
+        LockState::NotALock {
+            index: seen.index().unwrap_or_default(),
+            found: self.not_a_lock(key, delete).into(),
+        }
+    }
+}
+
+/// Returns the keys that Patroni would have beside this one, if it has the name of Patroni's leader key. They
+/// stay while Patroni is stopped and the leader key is missing.
+pub fn patroni_siblings(key: &str) -> Option<[String; 2]> {
+    let folder = key.strip_suffix("/leader")?;
+    Some(["initialize", "config"].map(|name| format!("{folder}/{name}")))
+}
+
+/// Returns the session that holds a key without the lock flag.
+pub(crate) fn unmarked_holder(state: &LockState) -> Option<&SessionId> {
+    let is_unmarked = matches!(
+        state,
+        LockState::Held {
+            is_marked: false,
+            ..
+        }
+    );
+    state.holder().filter(|_| is_unmarked)
+}

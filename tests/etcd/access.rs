@@ -1,0 +1,147 @@
+//! Tests of an etcd that wants TLS, a client certificate and a user.
+
+use std::process::Command;
+
+use libtest_mimic::Trial;
+use vip_lab::parts::Part;
+
+use crate::daemon::Site;
+use crate::election::{LEADS, pair};
+use crate::member::{Member, PKI};
+use crate::{KEY, on_both, run};
+
+const PASSWORD: &str = "open:sesame";
+
+/// The common name of the client certificate.
+const NAME: &str = "client.dc1.consul";
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let trials = [
+        on_both(
+            "the_printed_role_is_enough_also_when_tokens_expire",
+            the_printed_role_is_enough_also_when_tokens_expire,
+        ),
+        on_both(
+            "each_thing_that_is_missing_is_named",
+            each_thing_that_is_missing_is_named,
+        ),
+    ];
+    trials.into_iter().flatten().collect()
+}
+
+/// Starts an etcd with the user `vip-elector`, who has the role that `acl-policy` prints, and the user `nobody`.
+fn secured(part: Part) -> Member {
+    let mut member = Member::with_tls(part, &[]);
+    let (_, role) = run(&member.site("web1"), &["acl-policy"]);
+    let script = format!("etcdctl() {{ \"$ETCDCTL\" \"$@\"; }}\n{role}");
+    let mut shell = Command::new("sh");
+    shell
+        .args(["-ec", &script])
+        .env("ETCDCTL", Part::Etcdctl.path().unwrap());
+    let made = shell
+        .envs(member.environment.iter().cloned())
+        .output()
+        .unwrap();
+    assert!(made.status.success(), "{made:?}");
+    for user in ["root", "vip-elector", "nobody"] {
+        member.ctl(&["user", "add", user, "--new-user-password", PASSWORD]);
+    }
+    member.ctl(&["user", "grant-role", "vip-elector", "vip-elector"]);
+    member.ctl(&["auth", "enable"]);
+    member
+        .environment
+        .push(("ETCDCTL_USER", format!("root:{PASSWORD}")));
+    member
+}
+
+/// Returns a host with all that it needs, but for the flags whose names begin with one of `missing`.
+fn site(member: &Member, value: &str, missing: &[&str]) -> Site {
+    let site = Site::new(KEY, value).flag("--peer-watch=off");
+    let flags = [
+        format!(
+            "--etcd-endpoints={}",
+            member.url.trim_start_matches("https://")
+        ),
+        format!("--etcd-ca-file={PKI}/ca.pem"),
+        format!("--etcd-cert-file={PKI}/client.pem"),
+        format!("--etcd-key-file={PKI}/key.pem"),
+        "--etcd-user=vip-elector".to_owned(),
+        format!("--etcd-password-file={}", site.file("password", PASSWORD)),
+    ];
+    let given = flags
+        .iter()
+        .filter(|flag| !missing.iter().any(|it| flag.starts_with(it)));
+    given.fold(site, |site, flag| site.flag(flag))
+}
+
+const USER: [&str; 2] = ["--etcd-user", "--etcd-password"];
+
+fn the_printed_role_is_enough_also_when_tokens_expire(part: Part) {
+    let member = secured(part);
+    member.ctl(&["user", "add", "--no-password", NAME]);
+    member.ctl(&["user", "grant-role", NAME, "vip-elector"]);
+    let sites = [site(&member, "web1", &[]), site(&member, "web2", &USER)];
+    let [first, second] = pair(&member, &sites);
+    for (site, leader) in sites.iter().zip(["web2", "web1"]) {
+        // This ends all tokens.
+        member.ctl(&["auth", "disable"]);
+        member.ctl(&["auth", "enable"]);
+        for command in ["doctor", "switchover"] {
+            let (code, said) = run(site, &[command]);
+            assert!(code == 0 && !said.contains("may not"), "{command}: {said}");
+        }
+        member.names(leader);
+    }
+    first.says(LEADS, 2);
+    let said = second.stop() + &first.stop();
+    assert!(
+        !said.contains("sesame") && !said.contains("denied"),
+        "{said}"
+    );
+}
+
+fn each_thing_that_is_missing_is_named(part: Part) {
+    let member = secured(part);
+    let without = |missing: &[&str]| site(&member, "web1", missing);
+    let plain = format!("--etcd-endpoints={}", member.url.replace("https", "http"));
+    let stranger = [
+        format!("--etcd-cert-file={PKI}/stranger.pem"),
+        format!("--etcd-key-file={PKI}/key-rsa.pem"),
+    ];
+    for (site, named) in [
+        (
+            without(&["--etcd-endpoints"]).flag(&plain),
+            "write https:// in front",
+        ),
+        (without(&["--etcd-ca"]), "name it with --etcd-ca-file"),
+        (
+            without(&["--etcd-cert", "--etcd-key"]),
+            "give one with --etcd-cert-file",
+        ),
+        (
+            without(&["--etcd-cert", "--etcd-key"])
+                .flag(&stranger[0])
+                .flag(&stranger[1]),
+            "does not take this host's client certificate",
+        ),
+        (without(&USER), "the common name of the client certificate"),
+        (
+            without(&["--etcd-password"]).variable("ETCDCTL_PASSWORD", "wrong"),
+            "check --etcd-user and its password",
+        ),
+        (
+            without(&["--etcd-user"]).flag("--etcd-user=nobody"),
+            "the role that vip-elector acl-policy prints",
+        ),
+    ] {
+        for command in ["status", "doctor"] {
+            let (code, said) = run(&site, &[command]);
+            let said = Vec::from_iter(said.split_whitespace()).join(" ");
+            assert!(
+                code != 0 && said.contains(named),
+                "{command} lacks {named:?}: {said}"
+            );
+        }
+        site.start().says(named, 1);
+    }
+}

@@ -1,0 +1,185 @@
+//! Tests of daemons that elect on etcd, and of the commands of their operators.
+
+use libtest_mimic::Trial;
+use nix::sys::signal::Signal;
+use vip_lab::parts::Part;
+
+use crate::daemon::{Daemon, Site};
+use crate::member::Member;
+use crate::{KEY, on_both, run, trial};
+
+pub(crate) const LEADS: &str = "LOCK ACQUIRED";
+const LOSES: &str = "LOCK LOST";
+
+pub(crate) fn trials() -> Vec<Trial> {
+    macro_rules! named {
+        ($($test:ident),+ $(,)?) => { vec![$(trial(stringify!($test), $test)),+] };
+    }
+    let mut trials = named![
+        operators_see_the_group_and_move_its_leader,
+        a_killed_daemon_is_adopted_or_missed_by_its_liveness_check,
+        a_trigger_key_that_is_deleted_or_overwritten_is_put_back,
+        members_that_are_gone_or_silent_are_passed_over,
+        a_member_of_another_cluster_makes_no_second_leader,
+    ];
+    trials.extend(on_both(
+        "without_space_the_leader_stays",
+        without_space_the_leader_stays,
+    ));
+    trials
+}
+
+/// Starts two hosts, of which the first leads.
+pub(crate) fn pair(member: &Member, sites: &[Site; 2]) -> [Daemon; 2] {
+    let first = sites[0].start();
+    first.says(LEADS, 1);
+    let second = sites[1].start();
+    let entry = format!("{KEY}/candidates/web2");
+    let stands = || {
+        Some(member.value(&entry))
+            .filter(|it| !it.is_empty())
+            .ok_or_else(|| second.said())
+    };
+    vip_lab::time::until("the second candidate", crate::GENEROUS, stands).unwrap();
+    [first, second]
+}
+
+fn sites(member: &Member) -> [Site; 2] {
+    ["web1", "web2"].map(|value| member.site(value))
+}
+
+fn operators_see_the_group_and_move_its_leader() {
+    let member = Member::start(Part::Etcd35, &[]);
+    let sites = sites(&member);
+    let [first, second] = pair(&member, &sites);
+    assert_eq!(member.value(KEY), "web1");
+    for (command, leader) in [
+        (&["switchover"][..], "web2"),
+        (&["switchover", "--to=web1"], "web1"),
+        (&["drain"], "web2"),
+        (&["resume"], "web2"),
+        (&["doctor"], "web2"),
+    ] {
+        let (code, said) = run(&sites[0], command);
+        assert_eq!(
+            (code, &*member.value(KEY)),
+            (0, leader),
+            "{command:?}: {said}"
+        );
+    }
+    let elsewhere = Site::elsewhere(KEY).flag("--dcs-type=etcd");
+    let (code, said) = run(
+        &elsewhere.flag(&format!("--etcd-endpoints={}", member.url)),
+        &["status"],
+    );
+    assert!(
+        code == 0 && said.contains("web1") && said.contains("web2") && !said.contains("not seen"),
+        "{said}"
+    );
+
+    let said = second.stop();
+    first.says(LEADS, 3);
+    let said = said + &first.stop();
+    assert!(!said.to_lowercase().contains("consul"), "{said}");
+    let keys = member.ctl(&["get", "--keys-only", "--prefix", ""]);
+    assert_eq!(keys, format!("{KEY}/holder"));
+    assert_eq!(member.value(&keys), r#"{"value":""}"#);
+}
+
+fn a_killed_daemon_is_adopted_or_missed_by_its_liveness_check() {
+    let member = Member::start(Part::Etcd35, &[]);
+    // With this TTL, only the liveness check can end a session while the test waits.
+    let sites = sites(&member).map(|site| site.flag("--ttl=120s"));
+    let [first, second] = pair(&member, &sites);
+    let lock = || member.ctl(&["get", "--write-out=fields", KEY]);
+    let lease = |fields: String| {
+        fields
+            .lines()
+            .find(|it| it.contains("Lease"))
+            .map(str::to_owned)
+    };
+    let before = lease(lock());
+    drop(first);
+    let again = sites[0].start();
+    again.says(LEADS, 1);
+    assert_eq!(lease(lock()), before);
+    drop(again);
+    second.says(LEADS, 1);
+}
+
+fn a_trigger_key_that_is_deleted_or_overwritten_is_put_back() {
+    let member = Member::start(Part::Etcd35, &[]);
+    let sites = sites(&member);
+    let [first, second] = pair(&member, &sites);
+    let holder = format!("{KEY}/holder");
+    for command in [
+        &["del", KEY][..],
+        &["put", KEY, "web2"],
+        &["put", KEY, "web1"],
+        &["del", &holder],
+    ] {
+        member.ctl(command);
+        let is_whole = || {
+            let fields = member.ctl(&["get", "--write-out=fields", KEY]);
+            let is_leased = fields.contains("\"web1\"") && !fields.contains("\"Lease\" : 0");
+            (is_leased && !member.value(&holder).is_empty())
+                .then_some(())
+                .ok_or(fields)
+        };
+        vip_lab::time::until("the lock as it was", crate::GENEROUS, is_whole).unwrap();
+    }
+    assert!(!first.said().contains(LOSES), "{}", first.said());
+    assert!(!second.said().contains(LEADS), "{}", second.said());
+}
+
+fn members_that_are_gone_or_silent_are_passed_over() {
+    let [silent, member] = [(); 2].map(|()| Member::start(Part::Etcd35, &[]));
+    silent.signal(Signal::SIGSTOP);
+    let endpoints = format!(
+        "--etcd-endpoints={},http://127.0.0.1:1,{}",
+        silent.url, member.url
+    );
+    let sites = sites(&member).map(|site| site.flag(&endpoints));
+    let [first, second] = pair(&member, &sites);
+    let (code, said) = run(&sites[1], &["switchover"]);
+    assert_eq!(code, 0, "{said}");
+    second.says(LEADS, 1);
+    let (_, said) = run(&sites[1], &["doctor"]);
+    assert_eq!(
+        said.matches("is no help when the others fail").count(),
+        2,
+        "{said}"
+    );
+    first.stop();
+}
+
+fn without_space_the_leader_stays(part: Part) {
+    let member = Member::start(part, &["--quota-backend-bytes=500000"]);
+    let sites = sites(&member);
+    let [first, _second] = pair(&member, &sites);
+    let large = "x".repeat(100_000);
+    let is_full = (0..100).any(|_| !member.try_ctl(&["put", "large", &large]).status.success());
+    assert!(is_full);
+    for command in ["switchover", "drain"] {
+        let (code, said) = run(&sites[0], &[command]);
+        assert!(code != 0 && said.contains("etcdctl alarm disarm"), "{said}");
+    }
+    let (code, said) = run(&sites[0], &["doctor"]);
+    assert!(code != 0 && said.contains("NOSPACE"), "{said}");
+    member.names("web1");
+    assert!(!first.said().contains(LOSES), "{}", first.said());
+}
+
+fn a_member_of_another_cluster_makes_no_second_leader() {
+    let [member, stranger] = [(); 2].map(|()| Member::start(Part::Etcd35, &[]));
+    let endpoints = format!("--etcd-endpoints={},{}", member.url, stranger.url);
+    let sites = sites(&member).map(|site| site.flag(&endpoints));
+    stranger.signal(Signal::SIGSTOP);
+    let [_first, second] = pair(&member, &sites);
+    stranger.signal(Signal::SIGCONT);
+    let (code, said) = run(&sites[1], &["doctor"]);
+    assert!(code != 0 && said.contains("one cluster only"), "{said}");
+    member.signal(Signal::SIGSTOP);
+    second.says("belongs to another cluster", 1);
+    assert!(!second.said().contains(LEADS), "{}", second.said());
+}

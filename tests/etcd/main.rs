@@ -1,0 +1,101 @@
+//! Tests of our client and of the daemon with a real etcd. They need Linux namespaces, and download etcd on the first run.
+#![expect(
+    clippy::unwrap_used,
+    reason = "all of this is test code, though not below `#[test]`"
+)]
+
+mod access;
+#[expect(dead_code, reason = "Consul's tests use the rest")]
+#[path = "../store/daemon.rs"]
+mod daemon;
+mod election;
+mod member;
+mod model;
+mod others;
+#[path = "../store/suite.rs"]
+mod store;
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use libtest_mimic::Trial;
+use vip_lab::parts::Part;
+use vip_store::etcd::EtcdConnection;
+
+use crate::member::{Member, Version};
+
+const DCS_TYPE: &str = "etcd";
+
+/// Longer than anything takes here, even on a busy machine.
+const GENEROUS: Duration = Duration::from_secs(30);
+
+/// The trigger key that most tests use. On etcd, the first slash belongs to it.
+const KEY: &str = "/service/pg/vip";
+
+fn main() -> ExitCode {
+    let trials = [
+        store::trials::<Version<4>>(),
+        store::trials::<Version<5>>(),
+        on_both("the_model_answers_as_etcd_does", |part| {
+            let member = Member::start(part, &[]);
+            block_on(model::the_model_answers_as_etcd_does(&member.client()));
+        }),
+        on_both(
+            "a_proof_is_an_entry_of_the_log",
+            a_proof_is_an_entry_of_the_log,
+        ),
+        access::trials(),
+        election::trials(),
+        others::trials(),
+    ];
+    let parts = [Part::Etcd34, Part::Etcd35, Part::Etcdctl];
+    vip_lab::runner::main(&parts, trials.into_iter().flatten().collect())
+}
+
+/// A read that is not may be old, on these versions.
+fn a_proof_is_an_entry_of_the_log(part: Part) {
+    let member = Member::start(part, &[]);
+    let status = || {
+        let status = member.ctl(&["endpoint", "status", "--write-out=json"]);
+        let status = &serde_json::from_str::<serde_json::Value>(&status).unwrap()[0]["Status"];
+        [&status["raftIndex"], &status["header"]["revision"]].map(|it| it.as_u64().unwrap())
+    };
+    let [entries, revision] = status();
+    let group = store::Host::on(EtcdConnection::new(member.client()), "web1").group(KEY);
+    block_on(async {
+        for _ in 0..20 {
+            store::calls::lock(&group).await;
+        }
+    });
+    let [entries_now, revision_now] = status();
+    assert!(entries_now >= entries + 20, "{entries}, then {entries_now}");
+    assert_eq!(revision_now, revision);
+}
+
+fn block_on(test: impl Future<Output = ()>) {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.enable_all().build().unwrap().block_on(test);
+}
+
+/// Returns a trial for each version of etcd.
+fn on_both(name: &str, test: fn(Part)) -> Vec<Trial> {
+    let versions = [("v3_4", Part::Etcd34), ("v3_5", Part::Etcd35)];
+    Vec::from(
+        versions.map(|(version, part)| trial(&format!("{version}::{name}"), move || test(part))),
+    )
+}
+
+fn trial(name: &str, test: impl FnOnce() + Send + 'static) -> Trial {
+    Trial::test(name, move || {
+        test();
+        Ok(())
+    })
+}
+
+/// Runs a command of a host. Returns its exit code and all that it has printed.
+fn run(site: &daemon::Site, arguments: &[&str]) -> (i32, String) {
+    let output = site.output(arguments);
+    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(!said.to_lowercase().contains("consul"), "{said}");
+    (output.status.code().unwrap(), said)
+}

@@ -1,0 +1,84 @@
+//! Tests of trigger keys that other programs use.
+
+use std::time::Duration;
+
+use libtest_mimic::Trial;
+use vip_lab::parts::Part;
+
+use crate::election::LEADS;
+use crate::member::Member;
+use crate::{KEY, run, trial};
+
+const LONG: Duration = Duration::from_secs(600);
+
+pub(crate) fn trials() -> Vec<Trial> {
+    vec![
+        trial("patronis_key_is_left_alone", patronis_key_is_left_alone),
+        trial(
+            "a_key_without_a_lease_is_no_lock",
+            a_key_without_a_lease_is_no_lock,
+        ),
+        trial(
+            "a_leader_of_the_go_tool_is_waited_for",
+            a_leader_of_the_go_tool_is_waited_for,
+        ),
+    ]
+}
+
+fn patronis_key_is_left_alone() {
+    const LEADER: &str = "/service/pg/leader";
+    let member = Member::start(Part::Etcd35, &[]);
+    member.ctl(&["put", "/service/pg/initialize", "7"]);
+    member.ctl(&["put", "/service/pg/config", "{}"]);
+    let site = member.site_of(LEADER, "db1");
+    let keys = || member.ctl(&["get", "--prefix", "/service/"]);
+    for patroni_leads in [false, true] {
+        if patroni_leads {
+            member.hold(LEADER, "db2", LONG);
+        }
+        let before = keys();
+        for command in [&[][..], &["doctor"], &["switchover"], &["drain"]] {
+            let (code, said) = run(&site, command);
+            assert!(code != 0 && said.contains("Patroni"), "{command:?}: {said}");
+        }
+        assert_eq!(keys(), before);
+    }
+}
+
+fn a_key_without_a_lease_is_no_lock() {
+    let member = Member::start(Part::Etcd35, &[]);
+    member.ctl(&["put", KEY, "by hand"]);
+    for command in [&[][..], &["doctor"]] {
+        let (code, said) = run(&member.site("web1"), command);
+        assert!(
+            code != 0 && said.contains(&format!("etcdctl del {KEY}")),
+            "{said}"
+        );
+    }
+    assert_eq!(member.value(KEY), "by hand");
+}
+
+/// The Go tool creates the key with its lease if that is missing, and ignores everything below it.
+fn a_leader_of_the_go_tool_is_waited_for() {
+    let member = Member::start(Part::Etcd35, &[]);
+    let site = member.site("web1");
+    for _ in ["before any of ours has led", "after that"] {
+        let lease = member.hold(KEY, "go", LONG);
+        let daemon = site.start();
+        let entry = format!("{KEY}/candidates/web1");
+        let stands = || {
+            Some(member.value(&entry))
+                .filter(|it| !it.is_empty())
+                .ok_or_else(|| daemon.said())
+        };
+        vip_lab::time::until("the candidate", crate::GENEROUS, stands).unwrap();
+        let (_, said) = run(&site, &["doctor"]);
+        assert!(said.contains("such as the Go vip-elector"), "{said}");
+        assert_eq!(member.value(KEY), "go");
+        member.ctl(&["lease", "revoke", &lease]);
+        daemon.says(LEADS, 1);
+        assert_eq!(member.value(KEY), "web1");
+        daemon.stop();
+        assert_eq!(member.value(KEY), "", "the Go tool can take it again");
+    }
+}

@@ -1,0 +1,142 @@
+//! Driver: one connection through a proxy, as two streams of bytes.
+//!
+//! HTTP/2 has many requests under way in one connection, and cannot go on after a gap. So a
+//! direction that has lost bytes passes nothing any more, and the connection is reset when the
+//! trouble is over, as by a firewall that has forgotten it.
+
+use std::collections::VecDeque;
+use std::io::{self, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::os::fd::AsFd;
+use std::time::{Duration, Instant};
+
+use super::Trouble;
+use super::connection::reset;
+use crate::worker::{Ready, Stop};
+
+/// How long the server may take to accept a connection. Its host may be gone.
+const CONNECT_LIMIT: Duration = Duration::from_secs(2);
+
+/// How often a connection with a gap looks whether the trouble is over.
+const LOOK: Duration = Duration::from_millis(20);
+
+/// Forwards data in both directions until one side closes the connection, or until `stop`.
+pub(super) fn serve(
+    stop: &Stop,
+    mut client: TcpStream,
+    server: SocketAddr,
+    trouble: impl Fn() -> Trouble,
+) -> io::Result<()> {
+    client.set_nonblocking(false)?;
+    let mut server = TcpStream::connect_timeout(&server, CONNECT_LIMIT)?;
+    for side in [&client, &server] {
+        side.set_nodelay(true)?;
+    }
+    let (mut requests, mut answers) = (Direction::default(), Direction::default());
+    let mut block = vec![0; 1 << 16];
+    loop {
+        let limit = [&requests, &answers]
+            .into_iter()
+            .filter_map(Direction::rest);
+        let ready = stop.wait_for_either([client.as_fd(), server.as_fd()], limit.min());
+        let (of_requests, of_answers) = fates(trouble());
+        let (length, direction, fate, to) = match ready {
+            Ready::First => {
+                let length = client.read(&mut block).unwrap_or(0);
+                (Some(length), &mut requests, of_requests, &mut server)
+            }
+            Ready::Second => {
+                let length = server.read(&mut block).unwrap_or(0);
+                (Some(length), &mut answers, of_answers, &mut client)
+            }
+            Ready::Neither => (None, &mut answers, of_answers, &mut client),
+            Ready::Stopped => return Ok(()),
+        };
+        match (length, fate) {
+            (None, _) => {}
+            (Some(0), _) => return direction.finish(stop, to),
+            (Some(_), Fate::Reset) => return reset(&client),
+            (Some(length), Fate::Cut) => return to.write_all(&block[..length / 2]),
+            (Some(_), Fate::Lost) => direction.has_gap = true,
+            (Some(length), Fate::After(delay)) => direction.push(delay, &block[..length]),
+        }
+        if of_answers == Fate::Lost && !answers.queue.is_empty() {
+            answers.queue.clear();
+            answers.has_gap = true;
+        }
+        requests.deliver(&mut server)?;
+        answers.deliver(&mut client)?;
+        let is_over = |direction: &Direction, fate| direction.has_gap && fate != Fate::Lost;
+        if is_over(&requests, of_requests) || is_over(&answers, of_answers) {
+            return reset(&client);
+        }
+    }
+}
+
+/// What happens to the bytes of one direction.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum Fate {
+    After(Duration),
+    Lost,
+    Cut,
+    Reset,
+}
+
+/// Returns what happens to requests, and what to answers.
+fn fates(trouble: Trouble) -> (Fate, Fate) {
+    let pass = Fate::After(Duration::ZERO);
+    match trouble {
+        Trouble::None => (pass, pass),
+        Trouble::LateRequests(late) => (Fate::After(late), pass),
+        Trouble::LateAnswers(late) => (pass, Fate::After(late)),
+        Trouble::LostRequests => (Fate::Lost, pass),
+        Trouble::LostAnswers => (pass, Fate::Lost),
+        Trouble::CutAnswers => (pass, Fate::Cut),
+        Trouble::Silence => (Fate::Lost, Fate::Lost),
+        Trouble::Reset | Trouble::Refused(_) => (Fate::Reset, pass),
+    }
+}
+
+/// The bytes that are under way in one direction, each piece with the time at which it is due.
+#[derive(Debug, Default)]
+struct Direction {
+    queue: VecDeque<(Instant, Vec<u8>)>,
+    has_gap: bool,
+}
+
+impl Direction {
+    fn push(&mut self, delay: Duration, bytes: &[u8]) {
+        if !self.has_gap {
+            let due = Instant::now() + delay;
+            self.queue.push_back((due, bytes.to_vec()));
+        }
+    }
+
+    /// Returns how long it has nothing to do, if that has an end.
+    fn rest(&self) -> Option<Duration> {
+        let next = self.queue.front();
+        let next = next.map(|(due, _)| due.saturating_duration_since(Instant::now()));
+        next.into_iter().chain(self.has_gap.then_some(LOOK)).min()
+    }
+
+    fn deliver(&mut self, to: &mut TcpStream) -> io::Result<()> {
+        while let Some((due, bytes)) = self.queue.front()
+            && *due <= Instant::now()
+        {
+            to.write_all(bytes)?;
+            self.queue.pop_front();
+        }
+        Ok(())
+    }
+
+    /// Delivers what is under way, although its sender is gone.
+    fn finish(&mut self, stop: &Stop, to: &mut TcpStream) -> io::Result<()> {
+        for (due, bytes) in self.queue.drain(..) {
+            if !stop.pause(due.saturating_duration_since(Instant::now())) {
+                break;
+            }
+            to.write_all(&bytes)?;
+        }
+        Ok(())
+    }
+}

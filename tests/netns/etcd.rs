@@ -1,0 +1,150 @@
+//! Tests on etcd, of what depends on the store: how the lock moves, and what a leader rides out.
+
+use std::error::Error;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use libtest_mimic::{Failed, Trial};
+use nix::sys::signal::Signal;
+use vip_lab::cluster::{Cluster, Fault, Program, Setup, Store};
+use vip_lab::time::until;
+use vip_lab::{chain, drill, parts};
+
+use crate::DAEMON;
+use crate::adoption::{lock, restarted};
+use crate::pauses::until_direct;
+
+type Tried<T = ()> = Result<T, Box<dyn Error>>;
+type Test = fn(&mut Cluster, &str) -> Tried;
+
+const LIMIT: Duration = Duration::from_secs(30);
+
+/// Longer than a leader's lease, and than a session lives that nobody keeps alive.
+const WHILE: Duration = Duration::from_secs(6);
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let on_etcd = |program| Setup::new().store(Store::Etcd).daemon(program);
+    let plain = || on_etcd(Program::manager(DAEMON));
+    // The kernel keeps the address, and the others wait, until a busy machine has started a process.
+    let patient = Program::manager(DAEMON).args([
+        "--log-level=debug",
+        "--peer-interval=300ms",
+        "--lock-delay=6s",
+    ]);
+    let tests: [(&str, Setup, Test); 7] = [
+        (
+            "on_etcd_a_stop_and_a_switchover_are_handed_over",
+            plain(),
+            handed_over,
+        ),
+        (
+            "on_etcd_another_host_takes_over_after_a_crash",
+            plain(),
+            |cluster, leader| replaced(cluster, leader, Fault::Crash).map(drop),
+        ),
+        (
+            "on_etcd_another_host_takes_over_after_a_partition",
+            plain(),
+            |cluster, leader| replaced(cluster, leader, Fault::Partition).map(drop),
+        ),
+        (
+            "on_etcd_a_killed_daemon_that_is_restarted_leads_on",
+            on_etcd(patient).supervised(Duration::from_millis(200)),
+            restarted,
+        ),
+        (
+            "on_etcd_members_that_restart_in_turn_move_nothing",
+            plain(),
+            |cluster, leader| ridden_out(cluster, leader, restart_in_turn),
+        ),
+        (
+            "on_etcd_members_that_are_silent_move_nothing",
+            plain(),
+            |cluster, leader| ridden_out(cluster, leader, fall_silent),
+        ),
+        (
+            "on_etcd_a_revoked_lease_moves_nothing",
+            plain(),
+            |cluster, leader| ridden_out(cluster, leader, revoke),
+        ),
+    ];
+    let trial = |(name, setup, test): (&str, Setup, Test)| {
+        Trial::test(name, move || setup.run(test).map_err(Failed::from))
+    };
+    let beside = Trial::test("on_etcd_vip_manager_follows_the_elector", move || {
+        let vip_manager = parts::vip_manager2().map_err(|error| chain(&error))?;
+        let setup = on_etcd(Program::elector(DAEMON).args(["--lock-delay=2s"]))
+            .companion(Program::new(vip_manager).args(["--config={config}"]));
+        setup.run(followed).map_err(Failed::from)
+    });
+    tests.map(trial).into_iter().chain([beside]).collect()
+}
+
+fn handed_over(cluster: &mut Cluster, leader: &str) -> Tried {
+    let mut leader = leader.to_owned();
+    for fault in [Fault::Stop, Fault::Switchover] {
+        until("all hosts to stand ready", LIMIT, || cluster.ready())?;
+        let log = cluster.host(&leader)?.log().clone();
+        let from = log.len();
+        leader = replaced(cluster, &leader, fault)?;
+        log.wait_for("lock handed over", from, LIMIT)?;
+    }
+    Ok(())
+}
+
+/// Returns the host that leads after the fault.
+fn replaced(cluster: &mut Cluster, leader: &str, fault: Fault) -> Tried<String> {
+    let outcome = drill::run(cluster, fault, leader, |_| {})?;
+    assert!(outcome.is_good(), "{outcome:?}");
+    Ok(outcome.settled?)
+}
+
+/// Asserts nothing about overlap, because vip-manager makes no promise about it.
+fn followed(cluster: &mut Cluster, leader: &str) -> Tried {
+    let outcome = drill::run(cluster, Fault::Stop, leader, |_| {})?;
+    assert!(outcome.after.is_some(), "{outcome:?}");
+    Ok(outcome.settled.map(drop)?)
+}
+
+/// Checks that the leader has its address, and answers for it, all through `trouble`.
+fn ridden_out(cluster: &mut Cluster, leader: &str, trouble: Test) -> Tried {
+    until_direct(cluster)?;
+    // The leader relies on a list only after a proof has shown it.
+    sleep(Cluster::LISTED);
+    let start = Instant::now();
+    trouble(cluster, leader)?;
+    assert_eq!(cluster.settle(LIMIT)?, leader);
+    let window = start..Instant::now();
+    assert_eq!(cluster.removals(window.clone())?, 0);
+    assert_eq!(cluster.breach(window.clone())?, Duration::ZERO);
+    // Shorter outages come from the machine.
+    let outage = cluster.outage(window);
+    assert!(
+        outage < Duration::from_secs(1),
+        "{outage:?} without an answer"
+    );
+    Ok(())
+}
+
+fn restart_in_turn(cluster: &mut Cluster, _: &str) -> Tried {
+    for host in ["web1", "web2", "web3"] {
+        cluster.stop_store(host)?;
+        cluster.start_store(host)?;
+        cluster.wait_for_store(LIMIT)?;
+    }
+    Ok(())
+}
+
+fn fall_silent(cluster: &mut Cluster, _: &str) -> Tried {
+    cluster.signal_every_store(Signal::SIGSTOP)?;
+    sleep(WHILE);
+    Ok(cluster.signal_every_store(Signal::SIGCONT)?)
+}
+
+fn revoke(cluster: &mut Cluster, leader: &str) -> Tried {
+    let before = lock(cluster, leader)?.session;
+    cluster.destroy_session()?;
+    cluster.settle(LIMIT)?;
+    assert_ne!(lock(cluster, leader)?.session, before);
+    Ok(())
+}

@@ -1,0 +1,147 @@
+//! Tests of the same schedules on etcd: two hosts never hold the address at once, and a broken rule is noticed.
+//!
+//! `cargo lab simulate --store etcd` runs more of them.
+
+use vip_core::election::rules::Rule;
+use vip_sim::fault::Fault;
+use vip_sim::simulation::Simulation;
+use vip_sim::trace::Trace;
+use vip_sim::world::{self, why_never_noticed};
+use vip_sim::{StoreKind, many};
+
+use crate::{assert_no_violation, assert_repeatable, assert_seen};
+
+const STORE: StoreKind = StoreKind::Etcd;
+
+fn one(broken: Option<Rule>) -> world::RunOptions {
+    world::RunOptions {
+        store: STORE,
+        broken,
+        ..world::RunOptions::default()
+    }
+}
+
+const fn several(broken: Option<Rule>) -> many::RunOptions {
+    many::RunOptions {
+        store: STORE,
+        broken,
+    }
+}
+
+#[test]
+fn no_two_hosts_ever_hold_the_address() {
+    let tally = assert_no_violation(0..1_500, one(None));
+    let others = [
+        ("leaderships", 3_000),
+        ("adoptions", 100),
+        ("handovers", 500),
+        ("deposes", 100),
+        ("locks taken from their holder", 80),
+        ("locks taken again by their leader", 100),
+        ("unclean endings waited out", 2_500),
+        ("sessions ended by ttl", 800),
+        ("commands carried out late", 100),
+        ("raft leader changes", 700),
+        ("renewals by a deposed leader", 1_000),
+        ("live leases revoked after a stall", 50),
+        ("writes refused for lack of space", 400),
+        ("restores from a snapshot", 100),
+        ("indexes that came a second time", 5),
+        ("losses of all data", 60),
+        ("takeovers from a dead or frozen daemon alone", 20),
+    ];
+    assert_seen(&tally, (&Fault::kinds(STORE), 30), &others);
+}
+
+#[test]
+fn what_was_proven_before_a_group_ran_makes_no_second_holder() {
+    let options = world::RunOptions {
+        looks_ahead: true,
+        ..one(None)
+    };
+    let tally = assert_no_violation(0..200, options);
+    let proven = tally.count("locks that were proven abandoned before the group ran");
+    assert!(proven >= 30, "{proven}");
+}
+
+#[test]
+fn what_groups_share_breaks_no_promise_of_any() {
+    let tally = assert_no_violation(0..250, several(None));
+    let others = [
+        ("leaderships", 1_200),
+        ("handovers", 200),
+        ("sessions left with a proof", 150),
+        ("changes of several groups", 500),
+    ];
+    assert_seen(&tally, (&many::Fault::KINDS, 30), &others);
+}
+
+/// A second restore that leads forward, a read that is answered after a later one, a lease whose TTL etcd has raised, a
+/// lock that was taken too early and passed on, a thawed host that acts before it has handled all answers, a leader without
+/// its list that adds the address again, and the end of another tenure at the index that a host has waited out.
+#[test]
+fn rare_schedules_stay_right() {
+    for seed in [17_702, 29_503, 29_612, 35_429, 109_466, 118_811, 121_567] {
+        let ended = one(None).run_seed(seed, Trace::default());
+        assert_eq!(ended.violation, None, "seed {seed}");
+    }
+}
+
+/// After a restore: a deletion uncovers a host's older lock, a voter gets its lock back, and the key is deleted while a
+/// host waits that was no voter.
+#[test]
+fn a_restored_etcd_makes_no_second_holder_of_a_host_that_has_noticed() {
+    for seed in [188_794, 262_381, 380_830] {
+        let ended = one(None).run_seed(seed, Trace::default());
+        assert_eq!(ended.violation, None, "seed {seed}");
+    }
+}
+
+/// The rules whose break is noticed only after many schedules, and where the search for them begins.
+/// `cargo lab simulate --store etcd --rules` prints the first schedule for each.
+const NOTICED_LATE: [(Rule, u64); 19] = [
+    (Rule::ReleaseAfterAddressOff, 143),
+    (Rule::AcquireChecksIndex, 67),
+    (Rule::LongestLockDelayWaited, 498),
+    (Rule::PatienceOutlastsKernel, 236),
+    (Rule::CutOffDeposesNobody, 11_990),
+    (Rule::EveryListCounts, 292),
+    (Rule::UnlistedWaitsLonger, 208),
+    (Rule::LeaseWithinUnlistedWait, 3_404),
+    (Rule::OvertakenProofIsIgnored, 2_649),
+    (Rule::ShortListFollowsList, 433),
+    (Rule::VouchNeedsLiveLease, 7_309),
+    (Rule::TakeoverNeedsDirectList, 588),
+    (Rule::TakeoverWaitsForIndex, 7_533),
+    (Rule::TakeoverChecksIndex, 1_801),
+    (Rule::SecretHasOneHost, 1_777),
+    (Rule::MemberNeedsNoSession, 361),
+    (Rule::IllLeaderLetsGo, 11_577),
+    (Rule::LeftSessionIsNotReturned, 894),
+    (Rule::LeavingIsProven, 34),
+];
+
+fn is_caught(simulation: impl Simulation) -> bool {
+    let is_broken = |(rule, _): &&(Rule, u64)| Some(*rule) == simulation.broken();
+    let begin = NOTICED_LATE.iter().find(is_broken).map_or(0, |it| it.1);
+    let fails = |seed| simulation.run_seed(seed, Trace::default()).violation;
+    (begin..begin + 10_000).find_map(fails).is_some()
+}
+
+#[test]
+fn every_rule_that_applies_is_caught_when_it_is_broken() {
+    let applies = |rule: &Rule| why_never_noticed(STORE, *rule).is_none();
+    let of_one = Rule::ALL.into_iter().filter(applies);
+    let of_several = Rule::SHARED.into_iter();
+    let missed: Vec<Rule> = of_one
+        .filter(|rule| !is_caught(one(Some(*rule))))
+        .chain(of_several.filter(|rule| !is_caught(several(Some(*rule)))))
+        .collect();
+    assert_eq!(missed, []);
+}
+
+#[test]
+fn a_seed_plays_the_same_twice() {
+    assert_repeatable([1, 7, 4711], one(None));
+    assert_repeatable([1, 7, 47], several(None));
+}
