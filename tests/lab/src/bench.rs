@@ -5,6 +5,7 @@ mod fault;
 mod floor;
 mod keepalived;
 mod machine;
+mod patroni;
 mod pause;
 mod record;
 mod run;
@@ -37,17 +38,33 @@ use crate::screen::Screen;
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
     /// How often to repeat each fault; 0 skips all faults
-    #[arg(long, value_name = "N", default_value_t = 20)]
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = 20,
+        default_value_if("patroni", "true", "5")
+    )]
     runs: usize,
     /// How often to repeat each slow fault, which takes most of a minute to recover from (never
     /// more than --runs)
-    #[arg(long, value_name = "N", default_value_t = 5)]
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = 5,
+        default_value_if("patroni", "true", "2")
+    )]
     slow_runs: usize,
     /// What to measure [default: ours,ours-tuned; with --peers everything]
     #[arg(long, value_name = "NAMES", value_enum, value_delimiter = ',')]
     stacks: Vec<Stack>,
     /// The store to run on; to measure both in one run, name the stacks ours and ours-etcd instead
-    #[arg(long, value_enum, default_value_t, conflicts_with = "groups")]
+    #[arg(
+        long,
+        value_enum,
+        default_value_t,
+        default_value_if("patroni", "true", "etcd"),
+        conflicts_with = "groups"
+    )]
     store: Store,
     /// Which faults to inject [default: all]
     #[arg(long, value_name = "NAMES", value_enum, value_delimiter = ',')]
@@ -100,6 +117,10 @@ pub(super) struct Arguments {
     /// them all]
     #[arg(long, requires = "groups")]
     shared: bool,
+    /// Measure `vip-elector follow` and vip-manager beside a real Patroni instead: a switchover, and
+    /// four slow faults [defaults then: --store etcd --runs 5 --slow-runs 2]
+    #[arg(long, conflicts_with_all = ["stacks", "faults", "peers", "weight", "pauses", "clients", "ipv6", "groups", "out", "with"])]
+    patroni: bool,
     /// Directory for bench.json and the timelines [default: target/lab/bench]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
@@ -129,6 +150,8 @@ Beside another version (5 minutes):
   cargo lab bench --with /usr/bin/vip-elector --stacks ours --faults stop,crash,silent-store --slow-runs 3
 How fast a thousand connections follow a planned move (5 minutes):
   cargo lab bench --clients 1000 --faults stop,switchover --stacks ours
+`vip-elector follow` and vip-manager with Patroni (a quarter of an hour):
+  cargo lab bench --patroni
 Memory, processor time and requests:
   cargo lab bench --runs 0 --weight --peers
 Many groups and hosts (half an hour; with --peers an hour), into groups.json and groups.md:
@@ -152,6 +175,9 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
         stores.dedup();
     }
     let programs = programs(arguments)?;
+    if arguments.patroni {
+        return patroni::run(&programs, &plan(arguments), screen);
+    }
     let machine = machine::look(&stores, &programs);
     let out = out(arguments)?;
     sandbox::enter()?;

@@ -12,6 +12,7 @@ mod health;
 mod host;
 mod layout;
 mod order;
+mod patroni;
 pub mod pki;
 mod place;
 mod program;
@@ -37,6 +38,7 @@ pub use group::Group;
 pub use health::LOCAL_URL;
 pub use host::Host;
 pub use order::COMMAND_LOG;
+pub use patroni::PATRONI_TTL;
 pub use program::Program;
 pub use proxy::{Proxy, Trouble};
 pub(crate) use setup::AGENT_PORT;
@@ -117,6 +119,16 @@ pub enum Error {
         /// The request.
         path: String,
         /// The status and the body.
+        answer: String,
+    },
+    /// Patroni refused a request, or did not answer.
+    #[error("asked for {path}, {host}'s Patroni gave {answer}")]
+    Patroni {
+        /// The host that was asked.
+        host: String,
+        /// The request.
+        path: String,
+        /// The status and the body, or why there are none.
         answer: String,
     },
     /// There is no host with this name.
@@ -352,9 +364,12 @@ impl Cluster {
         Ok(found)
     }
 
-    /// Returns the last lines of every daemon's log, for an error message.
+    /// Returns the last lines of every daemon's and companion's log, for an error message.
     pub fn logs(&self) -> String {
-        let log = |host: &Host| format!("--- {}\n{}", host.name(), host.log().tail(40));
+        let log = |host: &Host| {
+            let (daemon, companion) = (host.log().tail(40), host.companion().log().tail(20));
+            format!("--- {}\n{daemon}{companion}", host.name())
+        };
         self.hosts.iter().map(log).collect()
     }
 }

@@ -18,6 +18,7 @@ pub mod drill;
 pub mod exodus;
 pub mod machine;
 pub mod process;
+pub mod scene;
 
 pub mod observer;
 pub mod usage;

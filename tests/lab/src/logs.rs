@@ -20,7 +20,13 @@ pub(crate) fn keep(cluster: &Cluster, name: &str) -> io::Result<PathBuf> {
     for host in cluster.hosts() {
         let kept = directory.join(host.name());
         std::fs::create_dir_all(&kept)?;
-        for file in ["daemon.log", "consul.log", "etcd.log", COMMAND_LOG] {
+        for file in [
+            "daemon.log",
+            "companion.log",
+            "consul.log",
+            "etcd.log",
+            COMMAND_LOG,
+        ] {
             let log = host.directory().join(file);
             // A cluster has one store, and operators' commands have not run on every host.
             if log.exists() {

@@ -119,6 +119,9 @@ fn demo(keep: bool, store: Store, daemon: Option<PathBuf>) -> anyhow::Result<boo
 }
 
 fn chaos(arguments: &rounds::Arguments) -> anyhow::Result<bool> {
+    if arguments.patroni {
+        return rounds::patroni::run(&daemon(arguments.daemon())?, arguments);
+    }
     let results = arguments.open_results()?;
     let (_, daemon) = prepare(arguments.daemon(), arguments.store)?;
     rounds::run(&daemon, arguments, results)

@@ -4,7 +4,7 @@
 //! The kernel tells [`Addresses`] which host has which address. [`Probe`] is a client that asks the
 //! virtual IP every few milliseconds which host has it, and [`Clients`] keep TCP connections to it.
 //! [`RollCall`] asks each host separately whether it answers for the virtual IP, and [`Stalls`]
-//! notices when the machine itself stands still.
+//! notices when the machine itself stands still. [`Writer`] writes to PostgreSQL.
 //! The functions of [`measure`] turn these records into numbers.
 
 mod addresses;
@@ -16,6 +16,7 @@ mod probe;
 mod responder;
 mod roll_call;
 mod stalls;
+mod writer;
 
 pub mod measure;
 
@@ -30,6 +31,7 @@ pub use responder::Responder;
 pub use roll_call::RollCall;
 pub(crate) use roll_call::introduce;
 pub use stalls::Stalls;
+pub use writer::Writer;
 
 /// An observer could not be started, or it missed something.
 #[derive(Debug, thiserror::Error)]

@@ -1,6 +1,7 @@
 //! Driver: `cargo lab chaos`: runs rounds of faults until the time is up, and prints a line for
 //! each, and a table.
 
+pub(crate) mod patroni;
 mod results;
 mod table;
 
@@ -58,6 +59,10 @@ pub(super) struct Arguments {
     /// rounds with this build of the daemon on this store. With --minutes=0 nothing else is done
     #[arg(long, value_name = "FILE")]
     results: Option<PathBuf>,
+    /// Run `vip-elector follow` beside a real Patroni and PostgreSQL instead, with faults of the
+    /// followers, Patroni, the hosts and the store; stop at the first round that fails
+    #[arg(long, conflicts_with_all = ["round", "only", "groups", "one_network", "results"])]
+    pub(super) patroni: bool,
     /// Run this program instead of building the daemon
     #[arg(long, value_name = "PATH")]
     daemon: Option<PathBuf>,
@@ -82,12 +87,9 @@ impl Arguments {
                 bail!("{kind:?} cannot be injected on {}: {reason}", self.store);
             }
         }
-        let clock = SystemTime::now().duration_since(UNIX_EPOCH);
         let mut series = Series {
             build: build(daemon)?,
-            seed: self
-                .seed
-                .unwrap_or(clock.map_or(0, |since| since.as_secs())),
+            seed: self.seed.unwrap_or_else(clock),
             groups: self.groups,
             networks: if self.one_network { 1 } else { 2 },
             store: self.store,
@@ -98,6 +100,12 @@ impl Arguments {
         series.seed = seed;
         Ok((series, self.round.unwrap_or(done + 1).max(1)))
     }
+}
+
+/// Returns a seed from the clock.
+fn clock() -> u64 {
+    let clock = SystemTime::now().duration_since(UNIX_EPOCH);
+    clock.map_or(0, |since| since.as_secs())
 }
 
 fn kind(name: &str) -> Result<Kind, String> {

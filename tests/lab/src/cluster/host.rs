@@ -129,7 +129,7 @@ impl Host {
         &self.store
     }
 
-    /// Returns the program that runs beside the daemon: a vip-manager.
+    /// Returns the program that runs beside the daemon: a vip-manager, or Patroni.
     pub fn companion(&self) -> &Unit {
         &self.companion
     }
@@ -228,6 +228,15 @@ impl Host {
 
     pub(super) fn place(&self) -> &Place {
         &self.place
+    }
+}
+
+impl Drop for Host {
+    fn drop(&mut self) {
+        // Patroni starts PostgreSQL outside its own process group.
+        if !self.companion.log().is_empty() {
+            let _ = self.kill_everything();
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -28,6 +28,7 @@ const BALLAST: &str = "ballast";
 #[derive(Debug)]
 pub(super) struct Place {
     namespace: Namespace,
+    address: Ipv4Addr,
     directory: PathBuf,
     configurations: Vec<PathBuf>,
     store: Store,
@@ -40,6 +41,7 @@ impl Place {
     /// configuration files of the groups.
     pub(super) fn new(
         namespace: Namespace,
+        address: Ipv4Addr,
         directory: PathBuf,
         groups: &[Group],
         store: Store,
@@ -67,6 +69,7 @@ impl Place {
         }
         let place = Self {
             namespace,
+            address,
             directory,
             configurations,
             store,
@@ -78,6 +81,11 @@ impl Place {
 
     pub(super) fn namespace(&self) -> &Namespace {
         &self.namespace
+    }
+
+    /// Returns the address that the host had at its start.
+    pub(super) fn address(&self) -> Ipv4Addr {
+        self.address
     }
 
     pub(super) fn directory(&self) -> &Path {

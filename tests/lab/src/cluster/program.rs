@@ -13,8 +13,8 @@ pub(super) const MANY_GROUPS: &str = "--config-dir={directory}/groups";
 
 /// A program with its arguments and additional environment variables. In these, `{config}` stands
 /// for the path of the first group's configuration, `{directory}` for the path of the host's
-/// directory, and `{host}` for the host's name. If there are many groups, the daemon gets the
-/// directory of their configurations instead.
+/// directory, `{host}` for the host's name, and `{address}` for its own address. If there are many
+/// groups, the daemon gets the directory of their configurations instead.
 #[derive(Clone, Debug)]
 pub struct Program {
     pub(super) path: PathBuf,
@@ -129,6 +129,7 @@ pub(super) fn fill_in(text: &str, place: &Place) -> String {
         .map(|file| file.display().to_string());
     text.replace("{config}", &config.unwrap_or_default())
         .replace("{directory}", &directory)
+        .replace("{address}", &place.address().to_string())
         .replace("{host}", place.namespace().name())
 }
 

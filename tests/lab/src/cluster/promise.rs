@@ -91,6 +91,14 @@ impl Cluster {
         Ok(longest(&overlaps))
     }
 
+    /// Returns for how long, within `window`, more than one living host had the same virtual IP or
+    /// answered for it. Unlike [`breach`](Self::breach), this does not excuse a muted address.
+    pub fn two_holders(&self, window: Range<Instant>) -> Result<Duration, Error> {
+        Ok(self
+            .overlap(window.clone())?
+            .max(self.answering_overlap(window)))
+    }
+
     fn answered(&self, address: IpAddr, window: Range<Instant>) -> Duration {
         measure::overlap(&self.roll_call.answering(address), &self.dead, window)
     }

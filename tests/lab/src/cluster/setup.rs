@@ -114,7 +114,7 @@ impl Setup {
         self
     }
 
-    /// Sets the program that runs beside the daemon on every host: a vip-manager.
+    /// Sets the program that runs beside the daemon on every host: a vip-manager, or Patroni.
     pub fn companion(mut self, program: Program) -> Self {
         self.companion = Some(program);
         self
@@ -279,6 +279,7 @@ impl Setup {
         };
         let place = Place::new(
             namespace,
+            cables[0].address(),
             directory.clone(),
             &self.groups,
             self.store,

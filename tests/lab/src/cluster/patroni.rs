@@ -1,0 +1,230 @@
+//! Applier: Patroni and PostgreSQL on every host of a cluster, whose daemons follow Patroni's leader.
+//!
+//! Patroni is the host's companion, so it dies and boots with the host.
+
+use std::path::Path;
+use std::time::Duration;
+
+use nix::sys::signal::Signal;
+use serde_json::{Value, json};
+
+use super::agent::{TIMEOUT, exchange};
+use super::setup::merge;
+use super::{AGENT_PORT, Cluster, Error, Host, Program, SETTLE_LIMIT, Setup, Store, etcd};
+use crate::observer::Writer;
+use crate::time::{Timeout, until};
+use crate::{chain, parts};
+
+/// Patroni's `ttl`: the shortest that it accepts.
+pub const PATRONI_TTL: Duration = Duration::from_secs(20);
+
+/// Patroni's `loop_wait`. A change of its configuration takes effect within that time.
+const PATRONI_LOOP: Duration = Duration::from_secs(2);
+
+/// The port of Patroni's REST API.
+const PORT: u16 = 8008;
+
+/// How long Patroni may take for a switchover, or to stop.
+const ORDER_LIMIT: Duration = Duration::from_secs(60);
+
+/// How long the address may stay away from the primary of a whole Patroni cluster.
+const RETURN_LIMIT: Duration = Duration::from_secs(20);
+
+/// The time between two looks at Patroni, whose answers cost much of the machine.
+const LOOK: Duration = Duration::from_millis(250);
+
+impl Program {
+    /// Returns the daemon as a follower of Patroni's leader.
+    pub fn follower(path: &Path) -> Self {
+        Self::new(path).args(["follow", "--config={config}"])
+    }
+}
+
+impl Setup {
+    /// Returns a cluster of three hosts with Patroni, in `failsafe_mode`, and with `follower` as their
+    /// daemon. The first call fetches programs, so it must come before the sandbox.
+    pub fn patroni(store: Store, follower: Program) -> Result<Self, parts::Error> {
+        store.program()?;
+        let (patroni, postgres) = (parts::patroni()?, parts::postgres()?);
+        let libraries = postgres.ancestors().nth(4).unwrap_or(&postgres);
+        let libraries = libraries.join("x86_64-linux-gnu");
+        // PostgreSQL refuses to run as root, and a sandbox may have no other user. With a namespace
+        // for it, a killed PostgreSQL leaves no shared memory behind.
+        let patroni = Program::new("unshare")
+            .args(["--map-user=65534", "--map-group=65534", "--ipc"])
+            .args([&*patroni.to_string_lossy(), "{directory}/patroni.yml"])
+            .env("HOME", "{directory}")
+            .env("LD_LIBRARY_PATH", libraries.to_string_lossy());
+        let key = match store {
+            Store::Consul => "service/pg/leader",
+            Store::Etcd => "/service/pg/leader",
+        };
+        Ok(Self::new()
+            .store(store)
+            .key(key)
+            .lockless()
+            .file("patroni.yml", configuration(store, &postgres).to_string())
+            .companion(patroni)
+            .daemon(follower))
+    }
+}
+
+impl Cluster {
+    /// Waits until Patroni has a primary with two replicas, and then until only the primary has the
+    /// address and answers for it. Returns the primary.
+    pub fn settle_on_primary(&self) -> Result<String, Timeout> {
+        self.wait_for_store(SETTLE_LIMIT)?;
+        until("Patroni to be whole", SETTLE_LIMIT, || self.primary())?;
+        until("the address to be on the primary", RETURN_LIMIT, || {
+            let primary = self.primary()?;
+            match self.settle(Duration::ZERO) {
+                Ok(holder) if holder == primary => Ok(primary),
+                Ok(holder) => Err(format!("{primary} is the primary, and {holder} has it")),
+                Err(timeout) => Err(timeout.last),
+            }
+        })
+    }
+
+    /// Asks Patroni for a switchover, and waits until it reports the new leader.
+    pub fn switch_primary(&self, from: &str, to: &str) -> Result<(), Error> {
+        let order = json!({ "leader": from, "candidate": to });
+        order_patroni(self.host(from)?, "POST", "/switchover", &order)
+    }
+
+    /// Changes the configuration that all Patronis share, such as `pause`, and waits until they have
+    /// had the time to read it.
+    pub fn configure_patroni(&self, change: &Value) -> Result<(), Error> {
+        // A store that has just come back may refuse the first attempts.
+        until("Patroni to take a change", ORDER_LIMIT, || {
+            std::thread::sleep(LOOK);
+            order_patroni(&self.hosts[0], "PATCH", "/config", change).map_err(|error| chain(&error))
+        })?;
+        std::thread::sleep(PATRONI_LOOP);
+        Ok(())
+    }
+
+    /// Ends a host's Patroni with a signal, and waits for that. After SIGKILL, PostgreSQL goes on.
+    pub fn end_patroni(&mut self, host: &str, signal: Signal) -> Result<(), Error> {
+        let patroni = self.host(host)?.companion();
+        patroni.stop(signal, ORDER_LIMIT).map(drop)
+    }
+
+    /// Starts a host's Patroni, unless it runs.
+    pub fn start_patroni(&mut self, host: &str) -> Result<(), Error> {
+        self.host(host)?.companion().start()
+    }
+
+    /// Returns the primary, if all other hosts replicate from it, and the store says so as well.
+    /// Before that, Patroni would refuse a switchover.
+    fn primary(&self) -> Result<String, String> {
+        std::thread::sleep(LOOK);
+        let listed = ask_patroni(&self.hosts[0], "/cluster")?;
+        let members = listed["members"].as_array().map_or(&[][..], Vec::as_slice);
+        let leader = members.iter().find(|member| member["role"] == "leader");
+        let leader = leader.ok_or_else(|| format!("no leader in {listed}"))?;
+        let follows = |member: &&Value| {
+            member["state"] == "streaming" && member["timeline"] == leader["timeline"]
+        };
+        let replicas = self.hosts.len() - 1;
+        if members.iter().filter(follows).count() != replicas {
+            return Err(format!("a replica is missing in {listed}"));
+        }
+        let name = leader["name"].as_str().unwrap_or_default();
+        let host = self.host(name).map_err(|error| chain(&error))?;
+        // The store's list may be older than the last fault.
+        let own = ask_patroni(host, "/primary")?;
+        if own["replication"].as_array().map(Vec::len) != Some(replicas) {
+            return Err(format!("a replica is missing in {own}"));
+        }
+        for other in self.others(name) {
+            ask_patroni(other, "/replica")?;
+        }
+        Ok(name.to_owned())
+    }
+}
+
+/// Returns the answer of a host's Patroni, if that has the status 200.
+fn ask_patroni(host: &Host, path: &str) -> Result<Value, String> {
+    let answer = call(host, "GET", path, "", TIMEOUT).map_err(|error| chain(&error))?;
+    serde_json::from_str(&answer).map_err(|error| error.to_string())
+}
+
+fn order_patroni(host: &Host, method: &str, path: &str, body: &Value) -> Result<(), Error> {
+    call(host, method, path, &body.to_string(), ORDER_LIMIT).map(drop)
+}
+
+fn call(
+    host: &Host,
+    method: &str,
+    path: &str,
+    body: &str,
+    limit: Duration,
+) -> Result<String, Error> {
+    let reply = host
+        .namespace()
+        .enter(|| exchange(PORT, method, path, body, limit))?;
+    let answer = match reply {
+        Ok(reply) if reply.status == 200 => return Ok(reply.body),
+        Ok(reply) => format!("{} {}", reply.status, reply.body),
+        Err(error) => error.to_string(),
+    };
+    Err(Error::Patroni {
+        host: host.name().to_owned(),
+        path: path.to_owned(),
+        answer,
+    })
+}
+
+/// Returns Patroni's file, with the placeholders of [`Program`]. JSON is YAML.
+fn configuration(store: Store, postgres: &Path) -> Value {
+    let psql = postgres.with_file_name("psql");
+    let mut configuration = json!({
+        "scope": "pg",
+        "name": "{host}",
+        "watchdog": { "mode": "off" },
+        "restapi": {
+            "listen": format!("0.0.0.0:{PORT}"),
+            "connect_address": format!("{{address}}:{PORT}")
+        },
+        "bootstrap": {
+            "initdb": ["no-sync", { "locale": "C" }, { "wal-segsize": "1" }],
+            "post_bootstrap": format!("'{}' -Xc '{}'", psql.display(), Writer::TABLE),
+            "dcs": {
+                "ttl": PATRONI_TTL.as_secs(),
+                "loop_wait": PATRONI_LOOP.as_secs(),
+                "retry_timeout": 3,
+                "failsafe_mode": true,
+                "postgresql": { "use_pg_rewind": true }
+            }
+        },
+        "postgresql": {
+            "listen": format!("0.0.0.0:{}", Writer::PORT),
+            "connect_address": format!("{{address}}:{}", Writer::PORT),
+            "bin_dir": postgres.parent(),
+            "data_dir": "{directory}/postgres",
+            "pgpass": "{directory}/pgpass",
+            "basebackup": [{ "checkpoint": "fast" }, "no-sync"],
+            "remove_data_directory_on_rewind_failure": true,
+            "authentication": {
+                "superuser": { "username": "postgres" },
+                "replication": { "username": "postgres" }
+            },
+            "pg_hba": ["local all all trust", "host all all all trust", "host replication all all trust"],
+            "parameters": {
+                (Writer::NAME): "{host}",
+                "unix_socket_directories": "{directory}",
+                "shared_buffers": "16MB",
+                "dynamic_shared_memory_type": "mmap",
+                "fsync": "off",
+                // Every write that a replica refuses would be a line.
+                "log_min_messages": "log"
+            }
+        }
+    });
+    let store = match store {
+        Store::Consul => json!({ "consul": { "host": format!("127.0.0.1:{AGENT_PORT}") } }),
+        Store::Etcd => json!({ "etcd3": { "host": format!("127.0.0.1:{}", etcd::PORT) } }),
+    };
+    merge(&mut configuration, store);
+    configuration
+}

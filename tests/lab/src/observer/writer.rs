@@ -1,0 +1,113 @@
+//! Driver: a client that keeps writing to the PostgreSQL at an address, and records who took each write.
+//!
+//! It speaks the protocol itself ("Frontend/Backend Protocol" in PostgreSQL's manual), because to
+//! start `psql` takes longer than what it has to measure.
+
+use std::io::{self, Read, Write};
+use std::net::{IpAddr, SocketAddr, TcpStream};
+use std::time::{Duration, Instant};
+
+use super::probe::intern;
+use super::{Answer, Error};
+use crate::history::History;
+use crate::netns::Namespace;
+use crate::time::Timeout;
+use crate::worker::{Stop, Worker, raise_priority};
+
+/// How long the client waits for a connection, and for an answer, before it connects again.
+const CONNECT_PATIENCE: Duration = Duration::from_millis(20);
+const PATIENCE: Duration = Duration::from_millis(500);
+
+/// Version 3.0 of the protocol, and the user, who needs no password.
+const STARTUP: &[u8] = b"\0\x03\0\0user\0postgres\0\0";
+
+/// A running client. It keeps a connection on which its writes are refused, as a replica does.
+#[derive(Debug)]
+pub struct Writer {
+    writes: History<Answer>,
+    _worker: Worker,
+}
+
+impl Writer {
+    /// The time between two writes, or attempts to connect.
+    pub const INTERVAL: Duration = Duration::from_millis(10);
+    /// PostgreSQL's port.
+    pub(crate) const PORT: u16 = 5432;
+    /// The statement that makes the table for the writes.
+    pub(crate) const TABLE: &str = "create table writes ()";
+    /// The setting in which a server has the name of its host.
+    pub(crate) const NAME: &str = "lab.host";
+
+    /// Starts writing from `client` to `address`.
+    pub fn start(client: &Namespace, address: impl Into<IpAddr>) -> Result<Self, Error> {
+        let address = SocketAddr::new(address.into(), Self::PORT);
+        let writes = History::default();
+        let (client, record) = (client.clone(), writes.clone());
+        let work = move |stop: Stop| drop(client.enter(|| write_until(&stop, address, &record)));
+        let worker = Worker::start("writer", work)
+            .map_err(|cause| Error::Socket("start a thread for", cause))?;
+        Ok(Self {
+            writes,
+            _worker: worker,
+        })
+    }
+
+    /// Returns the first write that `host` has taken after `from`, and waits for it if need be.
+    pub fn wait_for(&self, host: &str, from: Instant, limit: Duration) -> Result<Answer, Timeout> {
+        let what = format!("{host} to take a write");
+        self.writes.wait(&what, limit, |writes| {
+            let new = &writes[writes.partition_point(|write| write.at < from)..];
+            new.iter().find(|write| *write.by == *host).cloned()
+        })
+    }
+}
+
+fn write_until(stop: &Stop, address: SocketAddr, writes: &History<Answer>) {
+    raise_priority();
+    let name = Writer::NAME;
+    let query = format!("insert into writes default values returning current_setting('{name}')\0");
+    let (mut kept, mut names, mut to) = (None, Vec::new(), 0);
+    while stop.pause(Writer::INTERVAL) {
+        let Ok(mut connection) = kept.take().map_or_else(|| connect(address), Ok) else {
+            continue;
+        };
+        let Ok(row) = exchange(&mut connection, b"Q", query.as_bytes()) else {
+            continue;
+        };
+        kept = Some(connection);
+        if let Some(name) = row {
+            let (at, by) = (Instant::now(), intern(&mut names, &name));
+            writes.push(Answer { at, by, to });
+        }
+        to += 1;
+    }
+}
+
+fn connect(address: SocketAddr) -> io::Result<TcpStream> {
+    let mut connection = TcpStream::connect_timeout(&address, CONNECT_PATIENCE)?;
+    connection.set_read_timeout(Some(PATIENCE))?;
+    exchange(&mut connection, b"", STARTUP)?;
+    Ok(connection)
+}
+
+/// Sends a message, and reads until the server is ready for the next. Returns the only column of the
+/// row in its answer, unless there was none, or an error.
+fn exchange(connection: &mut TcpStream, kind: &[u8], body: &[u8]) -> io::Result<Option<String>> {
+    let length = (body.len() as u32 + 4).to_be_bytes();
+    connection.write_all(&[kind, &length, body].concat())?;
+    let mut row = None;
+    loop {
+        let mut head = [0; 5];
+        connection.read_exact(&mut head)?;
+        let [kind, length @ ..] = head;
+        let mut body = vec![0; u32::from_be_bytes(length).saturating_sub(4) as usize];
+        connection.read_exact(&mut body)?;
+        match kind {
+            // The number of columns and the length of the first come before its text.
+            b'D' => row = body.get(6..).map(|it| String::from_utf8_lossy(it).into()),
+            b'E' => row = None,
+            b'Z' => return Ok(row),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,272 @@
+//! Driver: `cargo lab chaos --patroni`: in each round, one fault of a follower meets one of Patroni,
+//! a host or the store.
+
+use std::collections::BTreeMap;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, ensure};
+use nix::sys::signal::Signal;
+use serde_json::json;
+use vip_lab::cluster::{Cluster, Error, PATRONI_TTL, Program, Setup};
+use vip_lab::observer::Writer;
+use vip_lab::random::Random;
+use vip_lab::sandbox;
+
+use super::{Arguments, RESTART, build, clock};
+use crate::logs;
+use crate::screen::Screen;
+use crate::table::{align, milliseconds};
+
+/// How long a write through the address may take once that is on the primary.
+const WRITE_LIMIT: Duration = Duration::from_secs(10);
+
+/// How often a fault hits the primary's host, and not any of the three, in percent.
+const AIMED: u8 = 70;
+
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+enum Fault {
+    FollowerFrozen,
+    FollowerKilled,
+    FollowerKilledAndBack,
+    FollowerRestarted,
+    DatagramsDropped,
+    Switchover,
+    SwitchoverInPause,
+    PatroniFrozen,
+    PatroniKilled,
+    PatroniRestarted,
+    HostCutOff,
+    HostCrashed,
+    KeyDeleted,
+    StoreFrozen,
+    StoreFrozenWithoutFailsafe,
+}
+
+const OF_FOLLOWERS: [Option<Fault>; 8] = [
+    None,
+    None,
+    None,
+    Some(Fault::FollowerFrozen),
+    Some(Fault::FollowerKilled),
+    Some(Fault::FollowerKilledAndBack),
+    Some(Fault::FollowerRestarted),
+    Some(Fault::DatagramsDropped),
+];
+
+/// Switchovers are short, and only they hand the address over, so there are more of them.
+const OF_THE_REST: [Fault; 13] = [
+    Fault::Switchover,
+    Fault::Switchover,
+    Fault::Switchover,
+    Fault::Switchover,
+    Fault::SwitchoverInPause,
+    Fault::PatroniFrozen,
+    Fault::PatroniKilled,
+    Fault::PatroniRestarted,
+    Fault::HostCutOff,
+    Fault::HostCrashed,
+    Fault::KeyDeleted,
+    Fault::StoreFrozen,
+    Fault::StoreFrozenWithoutFailsafe,
+];
+
+/// What the rounds so far have done.
+#[derive(Default)]
+struct Tally {
+    rounds: usize,
+    moves: usize,
+    faults: BTreeMap<Fault, usize>,
+}
+
+/// Enters the sandbox, and runs rounds until the time is up or one fails. Returns whether two hosts
+/// never had the address, the primary took a write through it after each round, and no follower died
+/// by itself.
+pub(crate) fn run(daemon: &std::path::Path, arguments: &Arguments) -> anyhow::Result<bool> {
+    let (screen, store, build) = (Screen::new(), arguments.store, build(daemon)?);
+    let seed = arguments.seed.unwrap_or_else(clock);
+    let setup = Setup::patroni(store, Program::follower(daemon))?.supervised(RESTART);
+    sandbox::enter()?;
+    screen.note(&format!(
+        "seed {seed}: three hosts with {}, Patroni, PostgreSQL and a follower on each",
+        store.server()
+    ));
+    let start = Instant::now();
+    let mut cluster = setup.start().context("the cluster did not start")?;
+    let mut tally = Tally::default();
+    let time = Duration::from_secs(60 * arguments.minutes);
+    let ended = rounds(&mut cluster, Random::new(seed), time, screen, &mut tally);
+    let overlap = cluster.two_holders(start..Instant::now())?;
+    if let Err(error) = &ended {
+        screen.bad(&format!("{error:#}"));
+    }
+    let row = |(fault, times): (&Fault, &usize)| [format!("{fault:?}"), times.to_string()];
+    let mut rows = vec![["fault", "times"].map(str::to_owned)];
+    rows.extend(tally.faults.iter().map(row));
+    screen.table(&align(&rows, 1));
+    let good = ended.is_ok() && overlap.is_zero();
+    if !good {
+        let kept = logs::keep(&cluster, &format!("chaos-patroni-{seed}"))?;
+        screen.plain(&format!("the logs: {}", kept.display()));
+    }
+    let verdict = format!(
+        "build {build} with Patroni on {store}, seed {seed}: {} rounds, {} with a new primary; overlap {}; {}",
+        tally.rounds,
+        tally.moves,
+        milliseconds(overlap),
+        if good { "passed" } else { "failed" }
+    );
+    screen.verdict(good, &verdict);
+    Ok(good)
+}
+
+fn rounds(
+    cluster: &mut Cluster,
+    mut random: Random,
+    time: Duration,
+    screen: Screen,
+    tally: &mut Tally,
+) -> anyhow::Result<()> {
+    let mut primary = cluster.settle_on_primary()?;
+    let writer = Writer::start(cluster.client(), cluster.vip())?;
+    let (mut of_followers, mut of_the_rest) = (Vec::new(), Vec::new());
+    let end = Instant::now() + time;
+    while Instant::now() < end {
+        let first = draw(&mut of_followers, &OF_FOLLOWERS, &mut random);
+        let second = draw(&mut of_the_rest, &OF_THE_REST, &mut random);
+        let start = Instant::now();
+        let mut done = Vec::new();
+        for fault in first.into_iter().chain([second]) {
+            let any = cluster.hosts()[random.below(3) as usize].name();
+            let host = if random.chance(AIMED) { &primary } else { any }.to_owned();
+            screen.fault(&format!("{fault:?}, {host}; the primary is {primary}"));
+            match fault.inject(cluster, &host, &primary) {
+                Ok(()) => *tally.faults.entry(fault).or_default() += 1,
+                // A switchover that Patroni has not confirmed is no failure of a follower.
+                Err(error @ Error::Patroni { .. }) => screen.note(&format!("not counted: {error}")),
+                Err(error) => return Err(error.into()),
+            }
+            done.push((fault, host));
+            sleep(Duration::from_millis(random.below(1500)));
+        }
+        let outlasts_the_key = second.lasts() && random.chance(60);
+        sleep(
+            PATRONI_TTL * u32::from(outlasts_the_key) + Duration::from_millis(random.below(8000)),
+        );
+        // In reverse order, because nothing can be repaired on a host that is down.
+        for (fault, host) in done.iter().rev() {
+            screen.note(&format!("the end of {fault:?}"));
+            fault.repair(cluster, host)?;
+            sleep(Duration::from_millis(random.below(1500)));
+        }
+        let next = cluster.settle_on_primary()?;
+        writer.wait_for(&next, Instant::now(), WRITE_LIMIT)?;
+        tally.rounds += 1;
+        tally.moves += usize::from(next != primary);
+        primary = next;
+        let overlap = cluster.two_holders(start..Instant::now())?;
+        ensure!(
+            overlap.is_zero(),
+            "two hosts had the address for {}",
+            milliseconds(overlap)
+        );
+        for host in cluster.hosts() {
+            ensure!(
+                host.daemon().restarts() == 0,
+                "{}'s follower died by itself",
+                host.name()
+            );
+        }
+        let outage = milliseconds(cluster.outage(start..Instant::now()));
+        screen.good(&format!(
+            "round {}: {primary} takes writes; no answer for {outage}",
+            tally.rounds
+        ));
+    }
+    Ok(())
+}
+
+/// Takes the next card of a shuffled deck, so that each comes up before any comes again.
+fn draw<T: Copy>(deck: &mut Vec<T>, all: &[T], random: &mut Random) -> T {
+    if deck.is_empty() {
+        deck.extend(all);
+        random.shuffle(deck);
+    }
+    deck.swap_remove(0)
+}
+
+impl Fault {
+    /// Returns whether the leader key may expire while this fault lasts.
+    fn lasts(self) -> bool {
+        matches!(
+            self,
+            Self::PatroniFrozen
+                | Self::PatroniKilled
+                | Self::HostCutOff
+                | Self::HostCrashed
+                | Self::StoreFrozen
+                | Self::StoreFrozenWithoutFailsafe
+        )
+    }
+
+    fn inject(self, cluster: &mut Cluster, host: &str, primary: &str) -> Result<(), Error> {
+        match self {
+            Self::FollowerFrozen => cluster.freeze_daemon(host),
+            Self::FollowerKilled => cluster.kill_daemon(host),
+            Self::FollowerKilledAndBack => {
+                cluster.kill_daemon(host)?;
+                cluster.start_daemon(host)
+            }
+            Self::FollowerRestarted => {
+                cluster.stop_daemon(host)?;
+                cluster.start_daemon(host)
+            }
+            Self::DatagramsDropped => cluster.cut_all_heartbeats(host),
+            Self::Switchover => {
+                let replica = cluster.others(primary).find(|it| it.name() != host);
+                cluster.switch_primary(primary, replica.map_or(host, |it| it.name()))
+            }
+            Self::SwitchoverInPause => {
+                cluster.configure_patroni(&json!({ "pause": true }))?;
+                Self::Switchover.inject(cluster, host, primary)
+            }
+            Self::PatroniFrozen => cluster.freeze_companion(host),
+            Self::PatroniKilled => cluster.end_patroni(host, Signal::SIGKILL),
+            Self::PatroniRestarted => {
+                cluster.end_patroni(host, Signal::SIGTERM)?;
+                cluster.start_patroni(host)
+            }
+            Self::HostCutOff => cluster.partition(host),
+            Self::HostCrashed => cluster.crash(host),
+            Self::KeyDeleted => cluster.delete_key(),
+            Self::StoreFrozen => cluster.signal_every_store(Signal::SIGSTOP),
+            Self::StoreFrozenWithoutFailsafe => {
+                cluster.configure_patroni(&json!({ "failsafe_mode": false }))?;
+                cluster.signal_every_store(Signal::SIGSTOP)
+            }
+        }
+    }
+
+    fn repair(self, cluster: &mut Cluster, host: &str) -> Result<(), Error> {
+        match self {
+            Self::FollowerKilledAndBack
+            | Self::FollowerRestarted
+            | Self::Switchover
+            | Self::PatroniRestarted
+            | Self::KeyDeleted => Ok(()),
+            Self::FollowerFrozen => cluster.thaw_daemon(host),
+            Self::FollowerKilled => cluster.start_daemon(host),
+            Self::DatagramsDropped => cluster.heal_heartbeats(),
+            Self::SwitchoverInPause => cluster.configure_patroni(&json!({ "pause": false })),
+            Self::PatroniFrozen => cluster.thaw_companion(host),
+            Self::PatroniKilled => cluster.start_patroni(host),
+            Self::HostCutOff => cluster.reconnect(host),
+            Self::HostCrashed => cluster.reboot(host),
+            Self::StoreFrozen => cluster.signal_every_store(Signal::SIGCONT),
+            Self::StoreFrozenWithoutFailsafe => {
+                cluster.signal_every_store(Signal::SIGCONT)?;
+                cluster.configure_patroni(&json!({ "failsafe_mode": true }))
+            }
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! Driver: does one thing to a cluster with Patroni, repairs it, and measures what clients saw.
+
+use std::fmt;
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::Signal;
+
+use crate::cluster::{Cluster, Error, Host, PATRONI_TTL};
+use crate::drill::CLIENTS;
+use crate::observer::measure::Following;
+use crate::observer::{Answer, Writer};
+use crate::time::until;
+
+/// How long Patroni may take to promote another host.
+const PROMOTION_LIMIT: Duration = Duration::from_secs(90);
+
+/// How long a fault lasts after that. A follower's lock-delay is well within it.
+const HELD: Duration = Duration::from_secs(8);
+
+/// For how long the store is silent: until every key of Patroni would have expired.
+const SILENCE: Duration = PATRONI_TTL.saturating_add(Duration::from_secs(5));
+
+/// What happens to a cluster with Patroni.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Scene {
+    /// An operator asks Patroni for a switchover.
+    Switchover,
+    /// The primary's host loses power.
+    DeadPrimary,
+    /// The primary's host is cut off from the network.
+    CutOffPrimary,
+    /// The primary's follower is suspended, and then there is a switchover.
+    FrozenFollower,
+    /// Every server of the store is suspended.
+    SilentStore,
+}
+
+/// What a scene has cost.
+#[derive(Clone, Copy, Debug)]
+pub struct Cost {
+    /// The longest time without an answer from the address, until all was repaired.
+    pub outage: Duration,
+    /// How long two hosts had the address, until all was repaired.
+    pub overlap: Duration,
+    /// How often the address was removed from a host before the repair.
+    pub removals: usize,
+    /// The time from the new primary's first write until its first write through the address. `None`
+    /// if there was no such write before the repair.
+    pub reached: Option<Duration>,
+    /// How the clients that were connected to the old primary followed before the repair. `None` if
+    /// no other host answered by then.
+    pub clients: Option<Following>,
+}
+
+impl Scene {
+    /// All scenes.
+    pub const ALL: [Self; 5] = [
+        Self::Switchover,
+        Self::DeadPrimary,
+        Self::CutOffPrimary,
+        Self::FrozenFollower,
+        Self::SilentStore,
+    ];
+
+    /// Waits until the cluster is settled, plays the scene, and waits until it is settled again.
+    pub fn play(self, cluster: &mut Cluster) -> Result<Cost, Error> {
+        let old = &cluster.settle_on_primary()?;
+        let through = Writer::start(cluster.client(), cluster.vip())?;
+        through.wait_for(old, Instant::now(), HELD)?;
+        let replicas = cluster.others(old).map(|host| {
+            let writer = Writer::start(cluster.client(), host.address())?;
+            Ok((host.name().to_owned(), writer))
+        });
+        let replicas = replicas.collect::<Result<Vec<_>, Error>>()?;
+        let clients = cluster.connect_clients(CLIENTS, old)?;
+        std::thread::sleep(Cluster::LISTED);
+
+        let start = Instant::now();
+        self.inject(cluster, old)?;
+        let reached = if self == Self::SilentStore {
+            std::thread::sleep(SILENCE);
+            None
+        } else {
+            let first = first_write(&replicas, start)?;
+            let left = || (first.at + HELD).saturating_duration_since(Instant::now());
+            let reached = through.wait_for(&first.by, start, left()).ok();
+            std::thread::sleep(match self {
+                Self::Switchover => Cluster::FOLLOW_LIMIT,
+                Self::DeadPrimary
+                | Self::CutOffPrimary
+                | Self::FrozenFollower
+                | Self::SilentStore => left(),
+            });
+            reached.map(|write| write.at.saturating_duration_since(first.at))
+        };
+        let answer = cluster.wait_for_successor(start, old, Duration::ZERO).ok();
+        let following = answer.map(|answer| cluster.following(&clients, start, old, &answer));
+        let removals = cluster.removals(start..Instant::now())?;
+        drop((through, replicas, clients));
+
+        self.repair(cluster, old)?;
+        cluster.settle_on_primary()?;
+        let window = start..Instant::now();
+        Ok(Cost {
+            outage: cluster.outage(window.clone()),
+            overlap: cluster.two_holders(window)?,
+            removals,
+            reached,
+            clients: following.transpose()?,
+        })
+    }
+
+    fn inject(self, cluster: &mut Cluster, primary: &str) -> Result<(), Error> {
+        let next = cluster.others(primary).next().map_or(primary, Host::name);
+        let next = next.to_owned();
+        match self {
+            Self::Switchover => cluster.switch_primary(primary, &next),
+            Self::DeadPrimary => cluster.crash(primary),
+            Self::CutOffPrimary => cluster.partition(primary),
+            Self::FrozenFollower => {
+                cluster.freeze_daemon(primary)?;
+                cluster.switch_primary(primary, &next)
+            }
+            Self::SilentStore => cluster.signal_every_store(Signal::SIGSTOP),
+        }
+    }
+
+    fn repair(self, cluster: &mut Cluster, old: &str) -> Result<(), Error> {
+        match self {
+            Self::Switchover => Ok(()),
+            Self::DeadPrimary => cluster.reboot(old),
+            Self::CutOffPrimary => cluster.reconnect(old),
+            Self::FrozenFollower => cluster.thaw_daemon(old),
+            Self::SilentStore => cluster.signal_every_store(Signal::SIGCONT),
+        }
+    }
+}
+
+impl fmt::Display for Scene {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.pad(match self {
+            Self::Switchover => "switchover",
+            Self::DeadPrimary => "dead primary",
+            Self::CutOffPrimary => "cut-off primary",
+            Self::FrozenFollower => "frozen follower",
+            Self::SilentStore => "silent store",
+        })
+    }
+}
+
+/// Waits until one of the `replicas` takes a write at its own address.
+fn first_write(replicas: &[(String, Writer)], from: Instant) -> Result<Answer, Error> {
+    let taken =
+        |(name, writer): &(String, Writer)| writer.wait_for(name, from, Duration::ZERO).ok();
+    Ok(until("a new primary", PROMOTION_LIMIT, || {
+        let first = replicas.iter().find_map(taken);
+        first.ok_or_else(|| "no replica takes writes".to_owned())
+    })?)
+}
