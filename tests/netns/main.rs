@@ -20,6 +20,7 @@ mod doctor;
 mod endings;
 mod etcd;
 mod failover;
+mod follow;
 mod groups;
 mod hooks;
 mod managed;
@@ -54,6 +55,7 @@ const LOCK_FLAG: u64 = 3_304_740_253_564_472_344;
 fn main() -> ExitCode {
     let trials = managed::trials()
         .into_iter()
+        .chain(follow::trials())
         .chain(many::trials())
         .chain(adoption::trials())
         .chain(etcd::trials())
@@ -95,6 +97,7 @@ fn main() -> ExitCode {
         Part::VipManager2,
         Part::Promtool,
         Part::Postgres,
+        Part::Patroni,
     ];
     runner::main(&parts, trials)
 }
