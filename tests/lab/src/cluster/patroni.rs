@@ -211,11 +211,12 @@ fn configuration(store: Store, postgres: &Path) -> Value {
             },
             "pg_hba": ["local all all trust", "host all all all trust", "host replication all all trust"],
             "parameters": {
-                (Writer::NAME): "{host}",
                 "unix_socket_directories": "{directory}",
                 "shared_buffers": "16MB",
                 "dynamic_shared_memory_type": "mmap",
                 "fsync": "off",
+                // The lab's PostgreSQL comes without LLVM, and `pg_rewind` would fail for that.
+                "jit": "off",
                 // Every write that a replica refuses would be a line.
                 "log_min_messages": "log"
             }

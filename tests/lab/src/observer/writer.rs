@@ -21,6 +21,10 @@ const PATIENCE: Duration = Duration::from_millis(500);
 /// Version 3.0 of the protocol, and the user, who needs no password.
 const STARTUP: &[u8] = b"\0\x03\0\0user\0postgres\0\0";
 
+/// A write that is answered with the name of the server's host.
+const WRITE: &[u8] =
+    b"insert into writes default values returning pg_read_file('/proc/sys/kernel/hostname')\0";
+
 /// A running client. It keeps a connection on which its writes are refused, as a replica does.
 #[derive(Debug)]
 pub struct Writer {
@@ -35,8 +39,6 @@ impl Writer {
     pub(crate) const PORT: u16 = 5432;
     /// The statement that makes the table for the writes.
     pub(crate) const TABLE: &str = "create table writes ()";
-    /// The setting in which a server has the name of its host.
-    pub(crate) const NAME: &str = "lab.host";
 
     /// Starts writing from `client` to `address`.
     pub fn start(client: &Namespace, address: impl Into<IpAddr>) -> Result<Self, Error> {
@@ -64,19 +66,17 @@ impl Writer {
 
 fn write_until(stop: &Stop, address: SocketAddr, writes: &History<Answer>) {
     raise_priority();
-    let name = Writer::NAME;
-    let query = format!("insert into writes default values returning current_setting('{name}')\0");
     let (mut kept, mut names, mut to) = (None, Vec::new(), 0);
     while stop.pause(Writer::INTERVAL) {
         let Ok(mut connection) = kept.take().map_or_else(|| connect(address), Ok) else {
             continue;
         };
-        let Ok(row) = exchange(&mut connection, b"Q", query.as_bytes()) else {
+        let Ok(row) = exchange(&mut connection, b"Q", WRITE) else {
             continue;
         };
         kept = Some(connection);
         if let Some(name) = row {
-            let (at, by) = (Instant::now(), intern(&mut names, &name));
+            let (at, by) = (Instant::now(), intern(&mut names, name.trim_end()));
             writes.push(Answer { at, by, to });
         }
         to += 1;

@@ -105,10 +105,8 @@ pub(crate) fn run(daemon: &std::path::Path, arguments: &Arguments) -> anyhow::Re
     rows.extend(tally.faults.iter().map(row));
     screen.table(&align(&rows, 1));
     let good = ended.is_ok() && overlap.is_zero();
-    if !good {
-        let kept = logs::keep(&cluster, &format!("chaos-patroni-{seed}"))?;
-        screen.plain(&format!("the logs: {}", kept.display()));
-    }
+    let kept = logs::keep(&cluster, &format!("chaos-patroni-{seed}"))?;
+    screen.plain(&format!("the logs: {}", kept.display()));
     let verdict = format!(
         "build {build} with Patroni on {store}, seed {seed}: {} rounds, {} with a new primary; overlap {}; {}",
         tally.rounds,
