@@ -3,6 +3,7 @@
 //! Values stay text here, so that a wrong duration and a wrong file are reported together.
 
 mod command;
+mod follow;
 mod help;
 pub mod output;
 pub(crate) mod similar;
@@ -18,6 +19,9 @@ use clap::{ArgAction, Args, CommandFactory, FromArgMatches, Parser};
 use secrecy::SecretString;
 
 pub use self::command::Command;
+pub(crate) use self::follow::FOLLOW;
+#[doc(hidden)]
+pub use self::follow::FollowFlags;
 
 /// `EX_USAGE`: the status of a process that was started with flags or a configuration it cannot
 /// use.
@@ -52,6 +56,17 @@ pub struct Cli {
 }
 
 impl Cli {
+    /// Returns whether this is a follower, or a command about one.
+    pub(crate) fn follows(&self) -> bool {
+        let flags = &self.flags.follow;
+        self.command == Some(Command::Follow) || flags.follow || flags.config.is_some()
+    }
+
+    /// Returns whether this starts a daemon.
+    pub fn is_daemon(&self) -> bool {
+        matches!(self.command, None | Some(Command::Follow))
+    }
+
     /// Returns the process that was named behind `reload`.
     pub(crate) fn process(&self) -> Option<u32> {
         self.names.first()?.parse().ok().filter(|pid| *pid > 0)
@@ -69,7 +84,8 @@ impl Cli {
                 | Command::Reload
                 | Command::Doctor
                 | Command::CheckConfig
-                | Command::AclPolicy,
+                | Command::AclPolicy
+                | Command::Follow,
             )
             | None => &[],
         }
@@ -302,7 +318,7 @@ pub struct Flags {
     #[arg(long, help_heading = "Operation")]
     pub json: bool,
 
-    /// For doctor: also show what is fine
+    /// For doctor: also show what is fine. For follow: log more
     #[arg(long, help_heading = "Operation")]
     pub verbose: bool,
 
@@ -438,6 +454,10 @@ pub struct Flags {
     /// error, warn, info, debug or trace [default: info]
     #[arg(long, value_name = "LEVEL", help_heading = "Logging")]
     pub log_level: Option<String>,
+
+    #[doc(hidden)]
+    #[command(flatten)]
+    pub follow: FollowFlags,
 }
 
 /// Reads the arguments, the program's name first.
@@ -493,8 +513,8 @@ fn misplaced(cli: &Cli) -> Option<String> {
     if flags.json && !is(Command::Status) && !is(Command::Doctor) {
         return Some("--json belongs to status and doctor".to_owned());
     }
-    if flags.verbose && !is(Command::Doctor) {
-        return Some("--verbose belongs to doctor".to_owned());
+    if flags.verbose && !is(Command::Doctor) && !cli.follows() {
+        return Some("--verbose belongs to doctor and follow".to_owned());
     }
     if flags.watch && !is(Command::Status) {
         return Some("--watch belongs to status".to_owned());
@@ -518,6 +538,9 @@ fn misplaced(cli: &Cli) -> Option<String> {
         return Some("--open belongs to status".to_owned());
     }
     let has_files = !flags.vip_manager_config.is_empty() || flags.config_dir.is_some();
+    if cli.follows() || flags.follow.first_given().is_some() {
+        return follow::misplaced(cli);
+    }
     if is(Command::Reload) {
         let is_process = cli.process().is_some() && flags.daemon.is_none();
         if has_files || flags.trigger_key.is_some() || !(names.is_empty() || is_process) {
@@ -588,7 +611,8 @@ fn as_in_go(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
         };
         match argument.to_str().filter(|_| !only_values) {
             Some("--version=true") => taken.push("--version".into()),
-            Some("--version=false") => {}
+            Some("--verbose=true") => taken.push("--verbose".into()),
+            Some("--version=false" | "--verbose=false") => {}
             Some(_) | None => taken.push(argument),
         }
     }

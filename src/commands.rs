@@ -27,12 +27,12 @@ use crate::process::privileges;
 /// Why the command has failed, or the daemon has not started. A daemon that has started logs its errors.
 pub fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
     privileges::conceal_memory()?;
-    if cli.command.is_some() {
+    if !cli.is_daemon() {
         crate::daemon::unblock_hangup()?;
     }
     let host_name = typed::host_name()?;
     match cli.command {
-        None => serve::run(cli, host_name),
+        None | Some(Command::Follow) => serve::run(cli, host_name),
         Some(Command::CheckConfig) => print(&check::description(cli, &host_name)?),
         Some(Command::AclPolicy) => print(&check::acl_policy(cli, &host_name)?),
         Some(Command::Reload) => print(&Reload::find(cli)?.run()?),

@@ -15,6 +15,7 @@ mod describe;
 pub mod duration;
 mod file;
 mod files;
+mod follow;
 mod group;
 mod hooks;
 mod layers;
@@ -42,10 +43,14 @@ use std::{fmt, io};
 
 use nix::ifaddrs::getifaddrs;
 use tracing::Level;
+use vip_core::follow::Source;
 use vip_store::access::{Access, StoreKind};
 
+pub(crate) use self::access::patroni::LOCAL_API;
 pub use self::address_options::AddressOptions;
 use self::describe::Lines;
+use self::file::variables::Variables;
+pub(crate) use self::follow::Follow;
 pub use self::hooks::{HookKind, Hooks};
 use self::layers::ConfigLayers;
 pub use self::options::CHOICES;
@@ -109,6 +114,8 @@ pub struct Config {
     /// Settings that can be used, but are probably not what the operator meant.
     pub warnings: Vec<Warning>,
     borrows_token: bool,
+    /// What a follower has beside all this. Its one group holds no lock.
+    pub(crate) follow: Option<Follow>,
     /// The files of the groups, as they were read.
     pub(crate) texts: Arc<Texts>,
     lines: Lines,
@@ -270,7 +277,21 @@ fn load_up_to(
     let mut findings = Findings::default();
     let mut lines = Lines::default();
     let mut texts = Texts::default();
-    let files = files::read(&cli.flags, sources, &mut findings, &mut lines, &mut texts);
+    let (files, variables) = match cli.follows() {
+        true => files::read_for_follower(&cli.flags, sources, &mut findings, &mut texts),
+        false => (
+            files::read(&cli.flags, sources, &mut findings, &mut lines, &mut texts),
+            Variables::new(),
+        ),
+    };
+    let environment = |name: &str| {
+        let own = (sources.environment)(name).filter(|value| !value.is_empty());
+        own.or_else(|| variables.get(name).cloned())
+    };
+    let sources = &Sources {
+        environment: &environment,
+        ..*sources
+    };
     if files.len() > most {
         let groups = files.len();
         let fault = Fault::TooManyGroups { groups, most };
@@ -281,14 +302,26 @@ fn load_up_to(
         sources,
         files: &files,
         store: StoreKind::default(),
+        follows: cli.follows().then_some(Source::Key),
         reads_secrets,
     };
-    layers.store = store::resolve(&layers, &mut findings, &mut lines);
+    if cli.follows() {
+        let (store, source) = store::of_follower(&layers, &mut findings, &mut lines);
+        (layers.store, layers.follows) = (store, Some(source));
+    } else {
+        layers.store = store::resolve(&layers, &mut findings, &mut lines);
+    }
+    let follow = follow::Draft::resolve(&layers, &mut findings, &mut lines);
 
     let process = Process::resolve(&layers, &mut findings, &mut lines);
     let address_options =
         address_options::Draft::resolve(&layers, process.manages(), &mut findings, &mut lines);
-    let peers = peers::resolve(&layers, &mut findings, &mut lines);
+    let peers = peers::resolve(
+        &layers,
+        follow.as_ref().map_or(peers::LISTEN, |it| it.listen),
+        &mut findings,
+        &mut lines,
+    );
     let probe = probe::resolve(&layers, &mut findings, &mut lines);
     let hooks = hooks::resolve(&layers, &mut findings, &mut lines);
     let access = access::resolve(&layers, &mut findings, &mut lines);
@@ -297,16 +330,33 @@ fn load_up_to(
     let groups = group::resolve(&layers, manage_vip, has_address, &mut findings);
     let long_times = relations::check(&process, &groups, probe.as_ref(), &mut findings);
     let long_times = long_times.filter(|_| manage_vip);
+    let follow = follow.and_then(|it| {
+        it.finish(
+            &layers,
+            groups.first(),
+            access.as_ref(),
+            &mut findings,
+            &mut lines,
+        )
+    });
+    let is_routed = follow.as_ref().is_some_and(|it| !it.terms.is_managed);
 
     let groups = groups
         .into_iter()
         .map(|group| group.finish(manage_vip, long_times, &process, &mut lines))
-        .map(|group| group.map(Arc::new));
+        .map(|group| {
+            group
+                .map(|it| if is_routed { it.routed() } else { it })
+                .map(Arc::new)
+        });
     let groups = groups.collect::<Option<Vec<_>>>().map(|mut groups| {
         // The vector would otherwise keep the capacity of the drafts, which were much larger.
         groups.shrink_to_fit();
         groups
     });
+    if let Some(follow) = &follow {
+        follow.describe(&mut lines);
+    }
     let kernel_lease = process.kernel_lease.as_ref().map(|lease| lease.value);
     let check_mode = process.check_mode.as_ref().map(|mode| mode.value);
     let Findings { problems, warnings } = findings.without_repetitions();
@@ -332,13 +382,15 @@ fn load_up_to(
             Some(log),
         ) if problems.is_empty() => Ok(Config {
             borrows_token: access.token_file.is_none()
+                && follow.is_none()
                 && matches!(lines.origin(options::TOKEN.name), Some(Origin::Key { .. })),
             groups,
             directory: files::directory(&cli.flags).map(Path::to_path_buf),
             store: layers.store,
             access,
+            follow,
             check_mode,
-            manage_vip,
+            manage_vip: manage_vip && !is_routed,
             kernel_lease,
             address_options,
             probe: probe.map(|probe| probe.value),
@@ -387,6 +439,9 @@ impl Config {
     /// Returns how messages speak of the store.
     pub(crate) const fn wording(&self) -> &'static Wording {
         match self.store {
+            _ if matches!(&self.follow, Some(it) if matches!(it.terms.source, Source::Patroni)) => {
+                &wording::PATRONI
+            }
             StoreKind::Consul => &wording::CONSUL,
             StoreKind::Etcd => &wording::ETCD,
         }
@@ -400,7 +455,10 @@ impl Config {
     /// Returns whether this host vouches for leaders that the store does not answer, and relies on that
     /// itself. It also needs a machine id.
     pub const fn vouches(&self) -> bool {
-        self.manage_vip && self.address_options.vouches && self.peers.is_some()
+        self.manage_vip
+            && self.follow.is_none()
+            && self.address_options.vouches
+            && self.peers.is_some()
     }
 
     /// Returns the configuration as text: one value per line with its origin, secrets masked,
@@ -435,6 +493,15 @@ impl Group {
     /// Returns the group's name in logs and reports.
     pub fn name(&self) -> &str {
         &self.trigger_key
+    }
+
+    /// Returns the group with addresses that a provider routes, and that are on the interface for good.
+    fn routed(self) -> Self {
+        Self {
+            unmanaged: self.addresses(),
+            vips: Vec::new(),
+            ..self
+        }
     }
 
     /// Returns the group's virtual IPs.

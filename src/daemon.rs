@@ -4,6 +4,7 @@ mod addresses;
 mod common;
 mod control;
 mod descriptors;
+mod follow;
 mod group_runtime;
 mod groups;
 mod host;
@@ -124,6 +125,12 @@ pub enum Error {
     /// order.
     #[error("{0}")]
     NotALock(String),
+    /// A follower has found its address on the interface, and must not take it over, for this reason.
+    #[error("{0}")]
+    NotTakenOver(String),
+    /// The same, because it has not learnt by which addresses Patroni names its members.
+    #[error("{0}")]
+    MembersUnknown(String),
     /// A task ended that must run on, or the kernel's state cannot be read.
     #[error("the election of {0} ended by itself; this is a bug in vip-elector, please report it")]
     Crashed(String),
@@ -147,7 +154,10 @@ pub fn run(config: Config, reread: Reread, logging: Logging) -> Result<(), Error
     }
     let threads = WorkerThreads::start(&config).map_err(Error::Threads)?;
     let repeats = logging.repeats().clone();
-    let ended = runtime.block_on(supervise(config, threads, reread, logging));
+    let ended = match config.follow.clone() {
+        Some(follow) => runtime.block_on(follow::supervise(config, follow, reread, logging)),
+        None => runtime.block_on(supervise(config, threads, reread, logging)),
+    };
     repeats.tell_all();
     // Does not wait for name lookups that are still running.
     runtime.shutdown_background();
@@ -245,7 +255,7 @@ async fn supervise(
         turns: Arc::new(Semaphore::new(common::HANDOVERS)),
     };
     let (reloads, reload_requests) = mpsc::channel(1);
-    if let Some(control) = ControlSocket::open(&common).await {
+    if let Some(control) = ControlSocket::open(&common.directory, &common.disk).await {
         beside.spawn(control.serve(reloads, texts_in_force));
     }
     let (name, failing) = match (config.groups.as_slice(), &config.directory) {
@@ -275,7 +285,8 @@ async fn supervise(
     let reloading = Reloading {
         reread,
         in_force: config,
-        store,
+        prepare: store::access,
+        replace: Box::new(move |access| store.replace_access(access)),
         groups: wanted,
         health,
         hooks: hooks_tx,

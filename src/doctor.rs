@@ -13,6 +13,7 @@ mod deregistration;
 pub(crate) mod election;
 mod etcd;
 mod finding;
+mod follow;
 mod gather;
 pub mod health;
 pub mod host;
@@ -36,6 +37,7 @@ pub use crate::compat::doctor_group as group;
 use crate::config::{Config, ProbeTarget, Problems};
 use crate::daemon::store::{self, AccessError, AdminClient};
 use crate::daemon::{OpenFiles, terms};
+use crate::follow::Source;
 use crate::status::GroupReport;
 
 /// The process id of the daemon that runs for a group, `None` if none runs, or the reason why that
@@ -93,6 +95,25 @@ pub(crate) fn run_with(
         .build()
         .map_err(Error::Runtime)?;
     let client = store?;
+    if let Some(source) = Source::of(config, client.clone()) {
+        let facts = runtime.block_on(gather::follow::look(config, &source));
+        runtime.shutdown_background();
+        let mut findings = Findings::of(None);
+        judge_configuration(config, mistakes, &mut findings);
+        judge_loading(config, facts.daemon.as_ref(), &mut findings);
+        judge_endpoints(config, &mut findings);
+        follow::judge(&facts, &mut findings);
+        let health = gather::health::look(config, &facts.host, user).map_err(Error::Runtime)?;
+        if config.probe.is_some() {
+            health::judge(&health, &mut findings);
+        }
+        return Ok(Report {
+            version: env!("CARGO_PKG_VERSION"),
+            groups: 1,
+            addresses: facts.addresses.len(),
+            findings: findings.done(),
+        });
+    }
     let facts = runtime.block_on(gather::look(config, &client, host_name));
     runtime.shutdown_background();
     let health = gather::health::look(config, &facts.host, user).map_err(Error::Runtime)?;

@@ -417,7 +417,7 @@ async fn next_turn(turn: &mut Option<HandoverPermit>) {
     }
 }
 
-async fn next_report(link: Option<&mut Link>) -> VipReport {
+pub(crate) async fn next_report(link: Option<&mut Link>) -> VipReport {
     let Some(link) = link else {
         return std::future::pending().await;
     };
@@ -431,7 +431,7 @@ async fn next_report(link: Option<&mut Link>) -> VipReport {
     }
 }
 
-async fn next_health(health: &mut watch::Receiver<Health>) -> Health {
+pub(crate) async fn next_health(health: &mut watch::Receiver<Health>) -> Health {
     match health.changed().await {
         Ok(()) => health.borrow_and_update().clone(),
         Err(_) => std::future::pending().await,

@@ -104,6 +104,22 @@ pub(crate) async fn run_for_groups(
     }
 }
 
+/// Publishes the health by the probe alone, for a host that has no place in the store.
+pub(crate) async fn run_probe(
+    group: &str,
+    sources: watch::Receiver<Sources>,
+    sender: watch::Sender<Health>,
+) {
+    let (probed, mut probe) = watch::channel(Health::Unknown);
+    let publishing = async {
+        while probe.changed().await.is_ok() {
+            let health = probe.borrow_and_update().clone();
+            publish(group, None, health, &sender);
+        }
+    };
+    tokio::join!(follow_probes(sources, &probed), publishing);
+}
+
 /// Runs the probe of [`run`] once. A command runs as `user`, a user ID and a group ID, if that is
 /// given, and otherwise as the user of this process.
 pub async fn try_once(probe: &Probe, user: Option<(u32, u32)>) -> ProbeResult {

@@ -122,7 +122,8 @@ pub async fn run(
             let hook = next.role.hook();
             let started = Instant::now();
             // Boxed, because most groups run no command most of the time.
-            let ended = Box::pin(run_one(&about, &next, &command, limit)).await;
+            let environment = environment(&about, &next);
+            let ended = Box::pin(run_one(&about.group, hook, &command, &environment, limit)).await;
             about.runs.count(next.role, ended.is_ok());
             match ended {
                 Ok(()) => {
@@ -165,15 +166,16 @@ async fn passes(state: &mut watch::Receiver<Option<HookState>>) -> bool {
     over.is_ok_and(|over| over.is_ok())
 }
 
-async fn run_one(
-    about: &About,
-    state: &HookState,
+/// Runs one command, and logs what it prints. It is killed after `limit`, or when this is dropped.
+pub(crate) async fn run_one(
+    group: &str,
+    hook: &'static str,
     command: &str,
+    environment: &[(&'static str, String)],
     limit: Duration,
 ) -> Result<(), String> {
-    let environment = environment(about, state);
-    let (mut running, pipe) = Running::start_with(command, &environment).await?;
-    let mut output = Output::new(&about.group, state.role.hook(), pipe);
+    let (mut running, pipe) = Running::start_with(command, environment).await?;
+    let mut output = Output::new(group, hook, pipe);
     let ended = timeout(limit, async {
         tokio::select! {
             status = running.end() => status,

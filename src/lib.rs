@@ -12,6 +12,7 @@ pub mod config;
 pub mod daemon;
 pub mod doctor;
 pub mod driver;
+mod follow;
 pub mod health;
 pub mod hooks;
 pub mod logging;

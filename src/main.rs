@@ -31,10 +31,10 @@ fn main() -> ExitCode {
         }
     };
     commands::run(&cli).unwrap_or_else(|error| {
-        if cli.command.is_none() {
+        if cli.is_daemon() {
             commands::tell_systemd(&format!("{error:#}"));
         }
-        let in_go = cli.command.is_none() && cli.flags.log_format.as_deref() == Some("go");
+        let in_go = cli.is_daemon() && cli.flags.log_format.as_deref() == Some("go");
         let _ = if in_go {
             let lines = logging::cannot_start_in_go(error.as_ref());
             io::stdout().write_all(lines.as_bytes())

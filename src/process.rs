@@ -4,3 +4,4 @@ pub(crate) mod command;
 pub mod crash;
 pub mod orphans;
 pub mod privileges;
+pub(crate) mod reader;

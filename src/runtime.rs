@@ -72,10 +72,14 @@ impl RuntimeDirectory {
     }
 
     fn below(run: &Path) -> Vec<Self> {
-        let instance = format!("{NAME}@");
+        let instances = [format!("{NAME}@"), format!("{NAME}-follow@")];
         let entries = fs::read_dir(run).into_iter().flatten().flatten();
         let mut instances: Vec<PathBuf> = entries
-            .filter(|entry| entry.file_name().to_string_lossy().starts_with(&instance))
+            .filter(|entry| {
+                instances
+                    .iter()
+                    .any(|it| entry.file_name().to_string_lossy().starts_with(it))
+            })
             .take(MAX_INSTANCES)
             .map(|entry| entry.path())
             .collect();

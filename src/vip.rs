@@ -15,6 +15,7 @@ pub(crate) mod probe;
 pub mod reach;
 pub mod route;
 pub mod shared_kernel;
+pub(crate) mod takeover;
 pub mod task;
 pub(crate) mod unmarked;
 

@@ -92,6 +92,13 @@ pub(crate) const ETCD: Wording = Wording {
     ],
 };
 
+/// For a follower that asks Patroni itself.
+pub(crate) const PATRONI: Wording = Wording {
+    name: "patroni",
+    title: "Patroni",
+    ..ETCD
+};
+
 /// For a command that only shows what a daemon reports, because it cannot read the configuration.
 pub(crate) const NEUTRAL: Wording = Wording {
     name: "the store",

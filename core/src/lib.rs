@@ -8,5 +8,7 @@
 extern crate alloc;
 
 pub mod election;
+#[doc(hidden)]
+pub mod follow;
 pub mod sharing;
 pub mod vip;

@@ -86,7 +86,11 @@ pub(crate) fn add_message(index: u32, vip: Vip, lifetime: Lifetime) -> AddressMe
 /// joins no group: it ignores the flag for IPv4, and keeps and shows it (`autojoin`) for IPv6.
 pub(crate) fn refresh_message(index: u32, vip: Vip, lifetime: Lifetime) -> AddressMessage {
     let mut message = add_message(index, vip, lifetime);
-    let joins = AddressFlags::Mcautojoin;
+    let mut joins = AddressFlags::Mcautojoin;
+    // Otherwise the route to its network would get this lifetime, too, although other addresses need that route.
+    if vip.address().is_ipv6() && vip.prefix() < Vip::host(vip.address()).prefix() {
+        joins |= AddressFlags::Noprefixroute;
+    }
     let flags = message.attributes.iter_mut().find_map(|attribute| {
         if let AddressAttribute::Flags(flags) = attribute {
             Some(flags)

@@ -39,6 +39,7 @@ cp -a @tree@/. %{buildroot}/
 /usr/bin/vip-elector
 /usr/lib/systemd/system/vip-elector*
 %dir /etc/vip-elector
+%dir /etc/vip-elector/follow
 %config(noreplace) /etc/vip-elector/vip.yml
 /usr/share/man/man8/vip-elector.8.gz
 /usr/share/bash-completion/completions/vip-elector

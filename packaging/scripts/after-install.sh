@@ -19,8 +19,10 @@ check_of() {
       ExecStart=*)
         program=${line#ExecStart=}
         program=${program%% *}
+        arguments=${line#"ExecStart=$program"}
+        case "$arguments " in ' follow '*) arguments=" --follow${arguments# follow}" ;; esac
         case "$program" in
-          */vip-elector) line="ExecStart=$program check-config${line#"ExecStart=$program"}" ;;
+          */vip-elector) line="ExecStart=$program check-config$arguments" ;;
           *) line='ExecStart=/bin/sh -c "echo its ExecStart= runs another program, which cannot be checked >&2; exit 1"' ;;
         esac
         ;;
@@ -61,7 +63,7 @@ can_start() {
 case "$1 $2" in
   configure\ ?* | [2-9]*)
     for unit in $(systemctl list-units --plain --no-legend --state=active \
-      'vip-elector.service' 'vip-elector@*.service' | cut -d ' ' -f 1); do
+      'vip-elector.service' 'vip-elector@*.service' 'vip-elector-follow@*.service' | cut -d ' ' -f 1); do
       if can_start "$unit"; then
         # A stop would hand the lock to another host. systemd starts another process at once after a kill, and
         # that goes on with the lock; the address stays where it is.

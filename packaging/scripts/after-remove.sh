@@ -6,7 +6,8 @@ set -e
 case "$1" in
   purge | 0)
     rm -f /etc/systemd/system/multi-user.target.wants/vip-elector.service \
-      /etc/systemd/system/multi-user.target.wants/vip-elector@*.service
+      /etc/systemd/system/multi-user.target.wants/vip-elector@*.service \
+      /etc/systemd/system/multi-user.target.wants/vip-elector-follow@*.service
     ;;
 esac
 if [ "$1" = purge ]; then

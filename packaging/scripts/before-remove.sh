@@ -6,7 +6,7 @@ set -e
 case "$1" in
   remove | 0)
     if [ -d /run/systemd/system ]; then
-      systemctl stop 'vip-elector.service' 'vip-elector@*.service' || true
+      systemctl stop 'vip-elector.service' 'vip-elector@*.service' 'vip-elector-follow@*.service' || true
     fi
     ;;
   upgrade)

@@ -32,6 +32,9 @@ pub fn lay_out(release: &Release, daemon: &Path, tree: &Path) -> anyhow::Result<
         fs::Permissions::from_mode(0o755),
     )?;
     put(tree, CONFIGURATION, include_bytes!("../vip.yml"))?;
+    let followers = tree.join("etc/vip-elector/follow");
+    fs::create_dir(&followers).with_context(|| format!("cannot create {}", followers.display()))?;
+    fs::set_permissions(followers, fs::Permissions::from_mode(0o755))?;
     for file in files(&root.join("systemd"))? {
         let text = read(&root.join("systemd").join(&file))?;
         // The units are written for a manual installation, which is below /usr/local.

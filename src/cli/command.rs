@@ -26,6 +26,8 @@ pub enum Command {
     AclPolicy,
     /// Have the daemon read its files again; exits with 1, and says why, if it refuses them
     Reload,
+    /// Keep the address of --config on Patroni's leader, in place of vip-manager
+    Follow,
 }
 
 impl Command {
@@ -46,7 +48,7 @@ impl Command {
             | Self::Rebalance
             | Self::Reload
             | Self::Doctor => true,
-            Self::CheckConfig | Self::AclPolicy => false,
+            Self::CheckConfig | Self::AclPolicy | Self::Follow => false,
         }
     }
 
@@ -55,7 +57,9 @@ impl Command {
         match self {
             Self::Status | Self::Switchover | Self::Failover => usize::MAX,
             Self::Drain | Self::Resume | Self::Reload => 1,
-            Self::Rebalance | Self::CheckConfig | Self::AclPolicy | Self::Doctor => 0,
+            Self::Rebalance | Self::CheckConfig | Self::AclPolicy | Self::Doctor | Self::Follow => {
+                0
+            }
         }
     }
 }

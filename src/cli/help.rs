@@ -9,7 +9,7 @@ use clap::{Arg, ArgAction, Command, ValueEnum};
 const USAGE: &str = "vip-elector [COMMAND [HOST] [GROUP...]] [OPTIONS]";
 
 /// What most hosts need: the flags of `-h`, which fits one screen. All others are in `--help`.
-const BRIEF: [&str; 4] = ["vip_manager_config", "check_id", "health_url", "manage_vip"];
+const BRIEF: [&str; 3] = ["vip_manager_config", "health_url", "manage_vip"];
 
 const BRIEF_END: &str = "\
 Example: vip-elector --vip-manager-config=/etc/vip-manager.yml --check-id=vip-http
@@ -25,6 +25,9 @@ Examples:
 
   On etcd, without a file:
     vip-elector --dcs-type=etcd --ip=192.0.2.10/24 --interface=eth0 --trigger-key=/vip/web
+
+  Beside Patroni, in place of vip-manager and with its file:
+    vip-elector follow --config=/etc/default/vip-manager.yml
 
   Check this host and the store:
     vip-elector doctor --vip-manager-config=/etc/vip-manager.yml --check-id=vip-http --manage-vip
@@ -79,6 +82,7 @@ fn common(command: Command) -> Command {
         .max_term_width(100)
         // clap's own would put each flag's words on a line of their own.
         .disable_help_flag(true)
+        .next_help_heading(None)
         .arg(
             Arg::new("help")
                 .short('h')

@@ -14,6 +14,9 @@ use crate::status::takeover;
 pub(super) fn description(cli: &Cli, host_name: &str) -> anyhow::Result<String> {
     let config = &typed::load(cli, host_name).map_err(point_to_service)?;
     let mut text = config.describe();
+    if cli.follows() {
+        return Ok(text);
+    }
     let files = daemon::OpenFiles::of(config);
     text.push_str(&format!(
         "limits: {} of {} groups, {} of this shell's {} open files, up to {} hosts in a group\n",

@@ -39,6 +39,10 @@ pub(super) fn show_status(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode
 fn carry_out(settings: &Settings, host_name: &str) -> anyhow::Result<ExitCode> {
     let cli = &settings.cli;
     let order = order(cli);
+    if cli.follows() && !matches!(order, OperatorCommand::Status(_)) {
+        let why = "this host follows Patroni, and Patroni chooses the leader: use patronictl";
+        return Err(operate::Error::Refused(why.to_owned()).into());
+    }
     let found = target::find(settings, Purpose::Operate, host_name)?;
     if cli.flags.open {
         operate::open_page(found.map_err(explain)?.config.listen)?;
@@ -58,6 +62,9 @@ fn carry_out(settings: &Settings, host_name: &str) -> anyhow::Result<ExitCode> {
         who: &format!("{}@{host_name}", user.as_deref().unwrap_or("root")),
     };
     let well = match (found, &order) {
+        (Ok(Target { config, .. }), OperatorCommand::Status(wanted)) if cli.follows() => {
+            operate::show_follower(&config, wanted, &place)?
+        }
         (
             Ok(Target {
                 config,
@@ -106,7 +113,8 @@ fn order(cli: &Cli) -> OperatorCommand {
             | Command::CheckConfig
             | Command::AclPolicy
             | Command::Doctor
-            | Command::Reload,
+            | Command::Reload
+            | Command::Follow,
         )
         | None => OperatorCommand::Status(StatusOptions {
             groups,

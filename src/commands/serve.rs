@@ -6,9 +6,9 @@ use std::sync::Arc;
 use anyhow::Context;
 
 use super::typed::{self, load};
-use crate::cli::Cli;
+use crate::cli::{Cli, EXIT_USAGE};
 use crate::config::Config;
-use crate::process::privileges;
+use crate::process::{privileges, reader};
 use crate::systemd::Systemd;
 use crate::{daemon, logging};
 
@@ -20,6 +20,15 @@ pub fn tell_systemd(why: &str) {
 /// Runs the daemon until it ends. Only what fails before the log is set up is returned as an error.
 pub(super) fn run(cli: &Cli, host_name: String) -> anyhow::Result<ExitCode> {
     let config = load(cli, &host_name)?.without_description();
+    let (again, store) = (cli.clone(), config.store.name());
+    let reread = move || Ok(reload(&again, &host_name, store)?.without_description());
+    let reread: daemon::Reread = match cli.follows() {
+        // vip-manager's file names keys that belong to Patroni's user.
+        true => Arc::new(
+            reader::start(reread).context("starting the thread that reads the configuration")?,
+        ),
+        false => Arc::new(reread),
+    };
     privileges::restrict(config.manage_vip)?;
     daemon::set_up_heap(&config);
     let logging = logging::init(&config.log).context(
@@ -34,17 +43,20 @@ pub(super) fn run(cli: &Cli, host_name: String) -> anyhow::Result<ExitCode> {
             "the last arguments are ignored, from a word on that is neither a flag nor a command; take them out"
         );
     }
-    let (again, store) = (cli.clone(), config.store.name());
-    let reread = move || Ok(reload(&again, &host_name, store)?.without_description());
-    let ended = daemon::run(config, Arc::new(reread), logging.clone());
+    let ended = daemon::run(config, reread, logging.clone());
     let code = match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
+            let needs_operator = matches!(error, daemon::Error::NotTakenOver(_));
             let error = anyhow::Error::from(error);
             tell_systemd(&format!("{error:#}"));
             // Once the log is set up, errors are logged and not printed.
             tracing::error!(target: logging::FATAL, "{error:#}");
-            ExitCode::FAILURE
+            if needs_operator {
+                EXIT_USAGE.into()
+            } else {
+                ExitCode::FAILURE
+            }
         }
     };
     logging.settle();
@@ -55,7 +67,7 @@ pub(super) fn run(cli: &Cli, host_name: String) -> anyhow::Result<ExitCode> {
 /// vip-manager also keeps that name. `store` is the one that the process uses.
 fn reload(cli: &Cli, host_name: &str, store: &str) -> anyhow::Result<Config> {
     let mut config = load(cli, host_name);
-    if !config.as_ref().is_ok_and(|it| !it.groups.is_empty()) {
+    if !cli.follows() && !config.as_ref().is_ok_and(|it| !it.groups.is_empty()) {
         // When the last file of a directory is gone, none names the store any more, and it stays.
         let mut same_store = cli.clone();
         same_store.flags.dcs_type = Some(store.to_owned());

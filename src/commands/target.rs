@@ -43,6 +43,7 @@ pub(super) fn find(
     let mut cli = settings.cli.clone();
     let (key, networks) = match purpose {
         Purpose::Examine => (KeyAlone::default(), config::networks()),
+        Purpose::Operate if cli.follows() => (KeyAlone::default(), Vec::new()),
         Purpose::Operate => {
             // These commands hold no address, and the interface may not exist on this host.
             cli.flags.manage_vip = Some("false".to_owned());

@@ -6,11 +6,13 @@
 
 mod endpoint;
 mod etcd;
+pub(super) mod patroni;
 mod tls;
 
 use std::path::{Path, PathBuf};
 
 use secrecy::{ExposeSecret, SecretString};
+use vip_core::follow;
 use vip_store::access::{Access, Endpoint, StoreKind};
 use vip_store::secret::{self, TokenFileError};
 
@@ -34,6 +36,9 @@ pub(super) fn resolve(
     lines: &mut Lines,
 ) -> Option<Access> {
     match layers.store {
+        _ if layers.follows == Some(follow::Source::Patroni) => {
+            patroni::resolve(layers, findings, lines)
+        }
         StoreKind::Consul => consul(layers, findings, lines),
         StoreKind::Etcd => etcd::resolve(layers, findings, lines),
     }
@@ -151,6 +156,10 @@ fn written_token(layers: &ConfigLayers<'_>, findings: &mut Findings) -> Option<S
     }
     if let Some(file) = layers.filled_flag(&TOKEN_FILE) {
         return Some(Source::File(file));
+    }
+    // vip-manager prefers its own token to Consul's variables.
+    if let Some(token) = layers.for_follower("consul-token", findings) {
+        return Some(Source::Value(token));
     }
     if let Some(token) = layers.environment("CONSUL_HTTP_TOKEN") {
         if token_file_differs(layers, &token.value) {

@@ -64,7 +64,15 @@ impl Reader<'_> {
         let wanted = address.as_ref().map(|address| address.value);
         let prefix = match netmask {
             Some(written) => {
-                let meaning = prefix_length(&written.value, wanted);
+                let mut meaning = prefix_length(&written.value, wanted);
+                if let (Some(_), Some(IpAddr::V4(v4)), Ok(..=0 | 33..)) =
+                    (self.layers.follows, wanted, written.value.parse::<i64>())
+                {
+                    let prefix = class_prefix(v4);
+                    self.findings
+                        .warning("netmask", &written, WarningKind::ClassMask { prefix });
+                    meaning = Ok(prefix);
+                }
                 self.findings.accept("netmask", &written, meaning)
             }
             // The default is a host address (/32 or /128). It adds no network route that could
@@ -132,7 +140,7 @@ impl Reader<'_> {
         if (self.layers.sources.interface_exists)(&written.value) {
             return;
         }
-        if self.layers.has_many_groups() {
+        if self.layers.has_many_groups() || self.layers.follows.is_some() {
             self.findings
                 .warning("interface", written, WarningKind::NoInterfaceYet);
         } else {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::duration::Go;
 use super::options::{self, OwnOption};
-use super::{AddressOptions, Config, Group, Session, Vip, announce};
+use super::{AddressOptions, Config, Follow, Group, Session, Vip, announce};
 
 /// A changed setting that cannot be applied without a restart or a new start of the group, and the
 /// reason for that.
@@ -30,6 +30,7 @@ impl Config {
             store,
             access,
             borrows_token: _,
+            follow,
             check_mode,
             manage_vip,
             kernel_lease,
@@ -70,6 +71,11 @@ impl Config {
             let (listen, interval) = (Some(from.listen), Some(from.interval));
             changes.value(&options::PEER_LISTEN, &listen, &Some(to.listen));
             changes.time(&options::PEER_INTERVAL, interval, Some(to.interval));
+        }
+        if let (Some(from), Some(to), [group], [other]) =
+            (follow, &next.follow, &*self.groups, &*next.groups)
+        {
+            changes.follower((from, group), (to, other));
         }
         changes.found
     }
@@ -152,6 +158,32 @@ struct Changes {
 }
 
 impl Changes {
+    /// A follower has one group, which does not start over by itself.
+    fn follower(&mut self, from: (&Follow, &Group), to: (&Follow, &Group)) {
+        let settings = |(follow, group): (&Follow, &Group)| {
+            [
+                (
+                    options::DCS_TYPE.name,
+                    format!("{:?}", follow.terms.source).to_lowercase(),
+                ),
+                ("trigger-key", group.trigger_key.clone()),
+                ("trigger-value", group.trigger_value.clone()),
+                (
+                    "ip",
+                    all(&group.vips).unwrap_or_else(|| format!("{:?}", group.unmanaged)),
+                ),
+                ("interval", Go(follow.terms.interval).to_string()),
+                (
+                    options::LOCK_DELAY.name,
+                    Go(follow.terms.lock_delay).to_string(),
+                ),
+            ]
+        };
+        for ((name, from), (_, to)) in settings(from).into_iter().zip(settings(to)) {
+            self.compare(name, options::ADDRESS, &Some(from), &Some(to));
+        }
+    }
+
     fn address_options(&mut self, from: &AddressOptions, to: &AddressOptions) {
         let AddressOptions {
             ipv6_dad,

@@ -74,6 +74,10 @@ impl Lines {
         }
     }
 
+    pub(super) fn remove(&mut self, name: &str) {
+        self.lines.retain(|line| line.name != name);
+    }
+
     /// Returns the origin of the value with that name, if there is one.
     pub(super) fn origin(&self, name: &str) -> Option<&Origin> {
         let line = self.lines.iter().find(|line| line.name == name);

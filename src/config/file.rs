@@ -3,6 +3,8 @@
 
 mod addresses;
 mod conversion;
+mod toml;
+pub(super) mod variables;
 mod yaml;
 
 use std::collections::BTreeMap;
@@ -12,7 +14,7 @@ use vip_base::encoding::decode;
 
 pub(super) use self::addresses::AddressEntry;
 use self::yaml::{Content, Node};
-use super::options::{ADDR, ADDRESSES, ETCD_ENDPOINTS, OWN_OPTIONS, VIP_MANAGER_CONFIG};
+use super::options::{ADDR, ADDRESSES, CONFIG, ETCD_ENDPOINTS, OWN_OPTIONS, VIP_MANAGER_CONFIG};
 use super::origin::{Origin, Written};
 use super::report::{Fault, Findings, WarningKind};
 use crate::cli::similar::similar;
@@ -36,7 +38,7 @@ pub(super) const SETTINGS: [(&str, &[&str]); 10] = [
     ("interval", &[]),
 ];
 
-/// The settings of vip-manager that are not checked, with their older names. Those for etcd only count on etcd.
+/// The settings of vip-manager that are not checked, with their older names. Those for etcd only count on etcd, and `verbose` for a follower.
 const NOT_OURS: [(&str, &[&str]); 8] = [
     ("retry-after", &["retry_after"]),
     ("retry-num", &["retry_num"]),
@@ -56,7 +58,7 @@ pub(super) struct File {
     pub(super) path: PathBuf,
     settings: BTreeMap<&'static str, Entry>,
     own: BTreeMap<&'static str, Entry>,
-    of_etcd: BTreeMap<&'static str, Entry>,
+    unchecked: BTreeMap<&'static str, Entry>,
     addresses: Vec<AddressEntry>,
     conversions: Vec<Conversion>,
 }
@@ -80,12 +82,23 @@ pub(super) struct Conversion {
 impl File {
     /// Parses the text of `path`. Returns `None` if it is not a mapping. Settings that cannot be
     /// used are reported and left out.
-    pub(super) fn parse(path: &Path, bytes: &[u8], findings: &mut Findings) -> Option<Self> {
+    pub(super) fn parse(
+        path: &Path,
+        bytes: &[u8],
+        follows: bool,
+        findings: &mut Findings,
+    ) -> Option<Self> {
         let mut file = Self::without_settings(path);
-        match top_level(bytes) {
-            Ok(nodes) => nodes.into_iter().for_each(|node| file.take(node, findings)),
+        let is_toml = path
+            .extension()
+            .is_some_and(|it| it.eq_ignore_ascii_case("toml"));
+        match top_level(bytes, follows && is_toml) {
+            Ok(nodes) => nodes
+                .into_iter()
+                .for_each(|node| file.take(node, follows, findings)),
             Err(fault) => {
-                findings.problem_at(VIP_MANAGER_CONFIG.name, &file.origin(), fault);
+                let flag = if follows { CONFIG } else { VIP_MANAGER_CONFIG };
+                findings.problem_at(flag.name, &file.origin(), fault);
                 return None;
             }
         }
@@ -98,7 +111,7 @@ impl File {
             path: path.to_owned(),
             settings: BTreeMap::new(),
             own: BTreeMap::new(),
-            of_etcd: BTreeMap::new(),
+            unchecked: BTreeMap::new(),
             addresses: Vec::new(),
             conversions: Vec::new(),
         }
@@ -113,9 +126,9 @@ impl File {
         self.settings.get(name)
     }
 
-    /// Returns one of vip-manager's settings for etcd, if it is not empty.
-    pub(super) fn of_etcd(&self, name: &str) -> Option<&Entry> {
-        self.of_etcd.get(name)
+    /// Returns one of vip-manager's settings that are not checked, if it is not empty.
+    pub(super) fn unchecked(&self, name: &str) -> Option<&Entry> {
+        self.unchecked.get(name)
     }
 
     /// Returns one of our own options.
@@ -133,14 +146,19 @@ impl File {
         &self.addresses
     }
 
-    fn take(&mut self, node: Node, findings: &mut Findings) {
+    fn take(&mut self, node: Node, follows: bool, findings: &mut Findings) {
         // vip-manager does not distinguish `IP` from `ip`.
         let lower = node.key.to_lowercase();
         if lower == OWN {
             return self.take_own(node, findings);
         }
         let written = self.key(&node, None);
-        if let Some((present, older)) = find(&SETTINGS, &lower) {
+        if follows && lower == "hosting-type" {
+            // vip-manager's own sample file has it, so nearly every file does.
+            if !matches!(&node.content, Content::One(text) if text == "basic") {
+                findings.warning_at(&lower, &written, WarningKind::HostingType);
+            }
+        } else if let Some((present, older)) = find(&SETTINGS, &lower) {
             let new = present.to_owned();
             if lower == "hosting-type" {
                 findings.warning_at(&lower, &written, WarningKind::NeverRead { new });
@@ -182,11 +200,10 @@ impl File {
                 );
             }
             if let Content::One(text) = node.content
-                && present.starts_with("etcd-")
                 && !text.is_empty()
             {
                 let entry = Entry::from_value(Written::new(text, written));
-                self.of_etcd.insert(present, entry);
+                self.unchecked.insert(present, entry);
             }
         } else if lower.replace('_', "-") == OWN {
             findings.problem_at(&node.key, &written, Fault::NotOwn);
@@ -318,11 +335,16 @@ impl Entry {
     }
 }
 
-fn top_level(bytes: &[u8]) -> Result<Vec<Node>, Fault> {
+fn top_level(bytes: &[u8], is_toml: bool) -> Result<Vec<Node>, Fault> {
     let text = decode(bytes).ok_or_else(|| Fault::NotUtf8 {
         line: unreadable_line(bytes),
     })?;
-    let content = yaml::parse(&text).map_err(|fault| cause(&text).unwrap_or(fault))?;
+    let content = if is_toml {
+        toml::parse(&text)
+    } else {
+        yaml::parse(&text)
+    };
+    let content = content.map_err(|fault| cause(&text).unwrap_or(fault))?;
     let found = content.kind();
     match content {
         Content::Mapping(nodes) if nodes.is_empty() => Err(Fault::EmptyFile),

@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use super::Sources;
 use super::describe::Lines;
 use super::file::File;
-use super::options::{CONFIG_DIR, VIP_MANAGER_CONFIG};
+use super::file::variables::{self, Variables};
+use super::options::{CONFIG, CONFIG_DIR, VIP_MANAGER_CONFIG};
 use super::origin::{Origin, Written};
 use super::report::{Fault, Findings, WarningKind};
 use super::texts::Texts;
@@ -14,6 +15,7 @@ use crate::cli::Flags;
 /// Stand for the file of a group that is described by environment variables or by flags alone.
 const ENVIRONMENT: &str = "VIP_*";
 const FLAGS: &str = "the flags";
+const NO_FILE: &str = "the flags and variables, as there is no --config";
 
 /// Reads the files named by flags, in the order of the flags, then those in the directory, sorted
 /// by name.
@@ -48,7 +50,7 @@ pub(super) fn read(
     let read = |(path, origin): (PathBuf, Origin)| match (sources.read)(&path) {
         Ok(bytes) => {
             texts.add(&path, &bytes);
-            File::parse(&path, &bytes, findings)
+            File::parse(&path, &bytes, false, findings)
         }
         Err(error) => {
             let written = Written::new(path.display().to_string(), origin);
@@ -57,6 +59,52 @@ pub(super) fn read(
         }
     };
     paths.into_iter().filter_map(read).collect()
+}
+
+/// Reads the one file of a follower, which needs none. A file of variables has no settings of its own.
+pub(super) fn read_for_follower(
+    flags: &Flags,
+    sources: &Sources<'_>,
+    findings: &mut Findings,
+    texts: &mut Texts,
+) -> (Vec<File>, Variables) {
+    const VARIABLE: &str = "VIP_CONFIG";
+    let typed = flags
+        .follow
+        .config
+        .clone()
+        .map(|path| (path, Origin::Flag(CONFIG.flag)));
+    let variable = || {
+        Some((
+            (sources.environment)(VARIABLE)?.into(),
+            Origin::Environment(VARIABLE.to_owned()),
+        ))
+    };
+    let named = typed
+        .or_else(variable)
+        .filter(|(path, _)| !path.as_os_str().is_empty());
+    let Some((path, origin)) = named else {
+        return (
+            vec![File::without_settings(Path::new(NO_FILE))],
+            Variables::new(),
+        );
+    };
+    let bytes = match (sources.read)(&path) {
+        Ok(bytes) => bytes,
+        Err(error) => {
+            let written = Written::new(path.display().to_string(), origin);
+            findings.problem(CONFIG.name, &written, Fault::Unreadable(error));
+            return (Vec::new(), Variables::new());
+        }
+    };
+    texts.add(&path, &bytes);
+    match variables::parse(&path, &bytes, findings) {
+        Some(variables) => (vec![File::without_settings(&path)], variables),
+        None => (
+            Vec::from_iter(File::parse(&path, &bytes, true, findings)),
+            Variables::new(),
+        ),
+    }
 }
 
 /// Returns the files named on the command line.

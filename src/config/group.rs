@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use vip_core::follow::Source;
 use vip_store::access::StoreKind;
 
 use super::address::{self, WrittenAddress};
@@ -247,7 +248,10 @@ impl Reader<'_> {
     }
 
     fn check_manager_type(&mut self) {
-        let Some(written) = self.written("manager-type") else {
+        let Some(written) = self
+            .written("manager-type")
+            .filter(|_| self.layers.follows.is_none())
+        else {
             return;
         };
         let fault = match written.value.as_str() {
@@ -260,6 +264,14 @@ impl Reader<'_> {
     }
 
     fn key(&mut self) -> Option<Sourced<String>> {
+        if self.layers.follows == Some(Source::Patroni) {
+            let written = self
+                .written("trigger-key")
+                .unwrap_or_else(|| Written::default("/leader".to_owned()));
+            return self
+                .findings
+                .accept("trigger-key", &written, path(&written.value));
+        }
         let example = "trigger-key: service/db/leader";
         let Some(written) = self.written("trigger-key") else {
             self.missing("trigger-key", example);
@@ -274,6 +286,16 @@ impl Reader<'_> {
 
     fn value(&mut self) -> Option<Sourced<String>> {
         let compared = self.written("trigger-value");
+        if self.layers.follows == Some(Source::Patroni) {
+            let written = compared.unwrap_or_else(|| Written::default("200".to_owned()));
+            let status = written
+                .value
+                .parse()
+                .ok()
+                .filter(|it: &u16| (100..600).contains(it));
+            let status = status.map(|it| it.to_string()).ok_or(Fault::HttpStatus);
+            return self.findings.accept("trigger-value", &written, status);
+        }
         let typed = filled_flag(HOSTNAME.flag, self.layers.flags.hostname.as_ref());
         if let (Some(typed), Some(compared)) = (&typed, &compared)
             && typed.value != compared.value
@@ -299,7 +321,7 @@ impl Reader<'_> {
     /// enough.
     fn host_name(&mut self) -> Option<Sourced<String>> {
         let full = self.layers.sources.host_name;
-        let name = match self.manage_vip {
+        let name = match self.manage_vip && self.layers.follows.is_none() {
             true => full.split('.').next().unwrap_or_default(),
             false => full,
         };
@@ -350,6 +372,15 @@ fn trigger_key(text: &str, store: StoreKind, example: &'static str) -> Result<St
         })
     } else {
         Ok(key.to_owned())
+    }
+}
+
+/// Checks the path of a health check of Patroni's, which may have a query.
+fn path(text: &str) -> Result<String, Fault> {
+    match text.chars().find(|c| !c.is_ascii_graphic() || *c == '#') {
+        _ if is_placeholder(text) => Err(Fault::Template),
+        Some(found) => Err(Fault::KeyCharacter { found }),
+        None => Ok(format!("/{}", text.trim_start_matches('/'))),
     }
 }
 

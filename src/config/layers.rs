@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use secrecy::{ExposeSecret, SecretString};
+use vip_core::follow::Source;
 use vip_store::access::StoreKind;
 
 use super::file::{Entry, File, SETTINGS};
@@ -19,6 +20,8 @@ pub(super) struct ConfigLayers<'a> {
     pub(super) files: &'a [File],
     /// The store, which decides which options and variables count.
     pub(super) store: StoreKind,
+    /// Where a follower learns who leads; `None` for an elector.
+    pub(super) follows: Option<Source>,
     /// Whether the token or the password is needed. If not, its file need not exist.
     pub(super) reads_secrets: bool,
 }
@@ -83,13 +86,35 @@ impl<'a> ConfigLayers<'a> {
         };
         let (flag, text) = match setting {
             "ip" => ("--ip", address),
-            "netmask" => ("--ip", prefix),
+            "netmask" if prefix.is_some() => ("--ip", prefix),
             "dcs-type" => return filled_flag(DCS_TYPE.flag, self.flags.dcs_type.as_ref()),
             "interface" => ("--interface", self.flags.interface.as_deref()),
             "trigger-key" => ("--trigger-key", self.flags.trigger_key.as_deref()),
-            _ => return None,
+            _ => {
+                return self
+                    .flags
+                    .follow
+                    .setting(setting)
+                    .and_then(|(flag, text)| filled_flag(flag, Some(&text)));
+            }
         };
         text.map(|text| Written::new(text.to_owned(), Origin::Flag(flag)))
+    }
+
+    /// Returns a setting of vip-manager's that only a follower uses: from its variable, else from the file.
+    pub(super) fn for_follower(
+        &self,
+        setting: &'static str,
+        findings: &mut Findings,
+    ) -> Option<Written> {
+        self.follows?;
+        let in_file = || {
+            self.files
+                .iter()
+                .find_map(|it| it.unchecked(setting).or(it.setting(setting)))
+        };
+        self.vip_environment(setting, findings)
+            .or_else(|| in_file()?.single_value())
     }
 
     /// Returns the value of the flag or of vip-manager's environment variable for one of its settings.

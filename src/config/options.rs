@@ -17,7 +17,7 @@ use super::{CheckMode, KernelLease, LogFormat, MetricsDetail};
 // Why a reload cannot change an option.
 pub(super) const LOCATION: &str = "the sessions and the keys are there";
 const SESSION: &str = "the session was made with it";
-const ADDRESS: &str = "the address is held by it";
+pub(super) const ADDRESS: &str = "the address is held by it";
 const OTHERS: &str = "the other hosts were told of it";
 pub(super) const ELECTION: &str = "the election was begun with it";
 
@@ -88,8 +88,13 @@ option_table! {
     ON_LEADER = "on-leader" in on_leader, Applies;
     ON_STANDBY = "on-standby" in on_standby, Applies;
     PARTITION = "partition" in partition, NeedsRestart(LOCATION);
+    PATRONI_CA_FILE = "patroni-ca-file", Applies;
+    PATRONI_CERT_FILE = "patroni-cert-file", Applies;
+    PATRONI_KEY_FILE = "patroni-key-file", Applies;
+    PATRONI_URL = "patroni-url", Applies;
     PEER_INTERVAL = "peer-interval" in peer_interval, NeedsRestart(OTHERS);
     PEER_LISTEN = "peer-listen" in peer_listen, NeedsRestart(OTHERS);
+    PEER_SECRET_FILE = "peer-secret-file", Applies;
     PEER_WATCH = "peer-watch" in peer_watch, NeedsRestart(OTHERS), bool { "on" => true, "off" => false };
     PREEMPT = "preempt" in preempt, RestartsGroup(ELECTION);
     PREEMPT_DELAY = "preempt-delay" in preempt_delay, RestartsGroup(ELECTION);
@@ -108,6 +113,7 @@ option_table! {
 }
 
 // The flags that have no key in the `vip-elector:` mapping.
+pub(super) const CONFIG: FlagOnly = FlagOnly::new("--config");
 pub(super) const CONFIG_DIR: FlagOnly = FlagOnly::new("--config-dir");
 pub(super) const DCS_TYPE: FlagOnly = FlagOnly::new("--dcs-type");
 pub(super) const ETCD_PASSWORD: FlagOnly = FlagOnly::new("--etcd-password");

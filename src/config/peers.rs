@@ -18,7 +18,7 @@ pub struct Peers {
     pub interval: Duration,
 }
 
-const LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 8547);
+pub(super) const LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 8547);
 const INTERVAL: Duration = Duration::from_millis(50);
 const LEAST_INTERVAL: Duration = Duration::from_millis(10);
 const MAX_INTERVAL: Duration = Duration::from_secs(10);
@@ -26,12 +26,13 @@ const MAX_INTERVAL: Duration = Duration::from_secs(10);
 /// Returns `None` if watching is turned off, or if a problem was reported.
 pub(super) fn resolve(
     layers: &ConfigLayers<'_>,
+    default: SocketAddr,
     findings: &mut Findings,
     lines: &mut Lines,
 ) -> Option<Peers> {
     let mut resolver = Resolver { layers, findings };
     let watch = resolver.choice(&PEER_WATCH, true);
-    let listen = resolver.option(&PEER_LISTEN, LISTEN, listen_address);
+    let listen = resolver.option(&PEER_LISTEN, default, listen_address);
     let interval = resolver.option(
         &PEER_INTERVAL,
         Time::default(INTERVAL),

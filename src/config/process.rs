@@ -36,7 +36,11 @@ impl Process {
         lines: &mut Lines,
     ) -> Self {
         let mut resolver = Resolver { layers, findings };
-        let manage_vip = resolver.option(&MANAGE_VIP, layers.flags.ip.is_some(), boolean);
+        let manage_vip = resolver.option(
+            &MANAGE_VIP,
+            layers.flags.ip.is_some() || layers.follows.is_some(),
+            boolean,
+        );
         let check_mode = match layers.store {
             StoreKind::Consul => resolver.choice(&CHECK_MODE, CheckMode::Session),
             // The option has been refused already.
@@ -55,7 +59,17 @@ impl Process {
         }
         let metrics = resolver.choice(&METRICS, MetricsDetail::Groups);
         let format = resolver.choice(&LOG_FORMAT, LogFormat::Auto);
-        let level = resolver.choice(&LOG_LEVEL, Level::INFO);
+        let verbose = layers.for_follower("verbose", resolver.findings);
+        let is_verbose = verbose.is_some_and(|it| boolean(&it.value).unwrap_or_default())
+            || layers.follows.is_some() && layers.flags.verbose;
+        let level = resolver.choice(
+            &LOG_LEVEL,
+            if is_verbose {
+                Level::DEBUG
+            } else {
+                Level::INFO
+            },
+        );
 
         lines.add(MANAGE_VIP.name, manage_vip.as_ref(), bool::to_string);
         if manage_vip.as_ref().is_some_and(|managed| managed.value) {

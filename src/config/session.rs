@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use vip_core::election::lease::{DIRECT_LOCK_DELAY, MAX_LOCK_DELAY};
+use vip_core::follow;
 
 use super::describe::Lines;
 use super::duration::Go;
@@ -65,7 +66,10 @@ impl SessionOptions {
     ) -> Self {
         let mut resolver = Resolver { layers, findings };
         let removal_time = interval.map(|it| (it + LOCK_DELAY_BEYOND_INTERVAL).min(MAX_LOCK_DELAY));
-        let lock_delay = removal_time.unwrap_or(LOCK_DELAY_MANAGED);
+        let lock_delay = removal_time.unwrap_or(match layers.follows {
+            Some(_) => follow::LOCK_DELAY,
+            None => LOCK_DELAY_MANAGED,
+        });
         let terms = Self {
             removal_time,
             check_id: resolver.text(&CHECK_ID),

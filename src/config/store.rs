@@ -1,6 +1,7 @@
 //! Pure: which store holds the locks, and the options that only the other one has.
 
 use secrecy::SecretString;
+use vip_core::follow::Source;
 use vip_store::access::StoreKind;
 
 use super::describe::Lines;
@@ -48,6 +49,27 @@ pub(super) fn resolve(
             StoreKind::Consul
         }
     }
+}
+
+/// Returns the same for a follower, and where it learns who leads. Patroni's API is reached with the settings for etcd, as
+/// in vip-manager. The settings of the other store are ignored there, too.
+pub(super) fn of_follower(
+    layers: &ConfigLayers<'_>,
+    findings: &mut Findings,
+    lines: &mut Lines,
+) -> (StoreKind, Source) {
+    let written = layers.for_follower(DCS_TYPE.name, findings);
+    let written = written.unwrap_or_else(|| Written::default("etcd".to_owned()));
+    let (name, meaning) = match (written.value.as_str(), kind(&written.value)) {
+        ("patroni", _) => ("patroni", (StoreKind::Etcd, Source::Patroni)),
+        (_, Ok(store)) => (store.name(), (store, Source::Key)),
+        (_, Err(_)) => {
+            findings.problem(DCS_TYPE.name, &written, Fault::FollowedType);
+            return (StoreKind::Etcd, Source::Key);
+        }
+    };
+    lines.add(DCS_TYPE.name, Some(&written), |_| name.to_owned());
+    meaning
 }
 
 fn kind(text: &str) -> Result<StoreKind, Fault> {
@@ -151,9 +173,9 @@ fn refuse_etcds(layers: &ConfigLayers<'_>, findings: &mut Findings) {
 }
 
 /// The name of an option, and each place where it is set. The values are left out, because some are secrets.
-type Places = (&'static str, Vec<Origin>);
+pub(super) type Places = (&'static str, Vec<Origin>);
 
-fn set<T>(layers: &ConfigLayers<'_>, option: &OwnOption<T>) -> Places {
+pub(super) fn set<T>(layers: &ConfigLayers<'_>, option: &OwnOption<T>) -> Places {
     let flag = layers.flag(option).filter(|it| !it.value.is_empty());
     let in_file = |file: &File| file.own(option.name)?.single_value();
     let all = flag

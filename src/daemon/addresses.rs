@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use vip_core::election::peer::GroupId;
 use vip_core::election::target::VipOrder;
 
 use super::Error;
@@ -13,7 +14,6 @@ use crate::clients;
 use crate::config::Group;
 use crate::driver::Link;
 use crate::peers::socket::Listeners;
-use crate::peers::wire::group_id;
 use crate::runtime::RuntimeDirectory;
 use crate::runtime::address::AddressFile;
 use crate::status::snapshot::Snapshot;
@@ -25,6 +25,8 @@ use crate::vip::task;
 /// The addresses of one group, before their task runs.
 pub(super) struct GroupAddresses {
     pub(super) group: Arc<Group>,
+    /// What the lists of its clients call the group.
+    pub(super) id: GroupId,
     /// `None` if this daemon does not manage the addresses. Then no task runs.
     pub(super) kernel: Option<Arc<SharedKernel>>,
     pub(super) directory: RuntimeDirectory,
@@ -49,6 +51,7 @@ impl GroupAddresses {
     ) -> (RunningAddresses, Option<Link>) {
         let Self {
             group,
+            id,
             kernel,
             directory,
             reservation,
@@ -60,7 +63,7 @@ impl GroupAddresses {
             let (reports, reports_seen) = watch::channel(None);
             if let Some(clients) = &shared.clients {
                 let of_group = clients::Group {
-                    id: group_id(&name),
+                    id,
                     listeners,
                     snapshot: snapshot_tx.subscribe(),
                 };

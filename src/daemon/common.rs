@@ -24,6 +24,7 @@ use super::{Error, setup};
 use crate::config::{Config, Group, Hooks};
 use crate::health::GroupChecks;
 use crate::logging::code;
+use crate::peers::wire::group_id;
 use crate::runtime::RuntimeDirectory;
 use crate::runtime::disk::Disk;
 use crate::runtime::secret::SecretFile;
@@ -152,6 +153,7 @@ impl ProcessContext {
         Ok(GroupRuntime {
             addresses: GroupAddresses {
                 group: Arc::clone(&plan.configured),
+                id: group_id(plan.configured.name()),
                 kernel: self.kernel.clone(),
                 directory: self.directory.clone(),
                 reservation,

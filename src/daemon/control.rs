@@ -12,10 +12,11 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
-use super::common::ProcessContext;
 use super::reload::ReloadRequest;
 use crate::config::Texts;
+use crate::runtime::RuntimeDirectory;
 use crate::runtime::control::{self, ControlPath, FILES, RELOAD};
+use crate::runtime::disk::Disk;
 
 /// How many connections are served at once. Others wait in the kernel.
 const CONNECTIONS: usize = 8;
@@ -37,16 +38,16 @@ pub(super) struct ControlSocket {
 
 impl ControlSocket {
     /// Creates the socket. If that fails, the daemon goes on without.
-    pub(super) async fn open(common: &ProcessContext) -> Option<Self> {
-        let directory = common.directory.clone();
-        let bound = common.disk.run(move || control::listen(&directory)).await?;
+    pub(super) async fn open(directory: &RuntimeDirectory, disk: &Disk) -> Option<Self> {
+        let place = directory.clone();
+        let bound = disk.run(move || control::listen(&place)).await?;
         let opened = bound.and_then(|(listener, _path)| {
             let listener = UnixListener::from_std(listener)?;
             Ok(Self { listener, _path })
         });
         let opened = opened.inspect_err(|error| {
             warn!(
-                directory = %common.directory.path().display(),
+                directory = %directory.path().display(),
                 %error,
                 "creating the control socket failed, so who asks for a reload may not learn how it has ended; make \
                  the directory writable, or set RUNTIME_DIRECTORY"

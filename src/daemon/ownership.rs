@@ -12,9 +12,10 @@ use vip_base::error_chain::Chain;
 
 use super::Error;
 use super::common::ProcessContext;
+use crate::runtime::RuntimeDirectory;
 use crate::runtime::lock::{self, GroupLock};
 use crate::runtime::session::LastRecord;
-use crate::status::socket::SocketPath;
+use crate::status::socket::{SocketPath, StatusSocket};
 
 /// A group's lock and socket in the runtime directory. They are given up when this is dropped.
 pub(super) struct Ownership {
@@ -35,18 +36,27 @@ impl Ownership {
         let (shared, name, runtime) = (Arc::clone(common), group.to_owned(), Handle::current());
         let taking = common.disk.run(move || {
             let _runtime = runtime.enter();
-            let lock = take_lock(&shared, &name)?;
-            let read = |_| Box::new(LastRecord::read(&shared.directory, &name));
-            Ok(Self {
-                _socket: lock.as_ref().and_then(|_| socket(&shared, &name)),
-                first_record: lock.as_ref().map(read),
-                lock,
-            })
+            Self::take(&shared.directory, &shared.socket, &name)
         });
         let name = group.to_owned();
         taking
             .map(|taken| taken.unwrap_or(Err(Error::Crashed(name))))
             .boxed()
+    }
+
+    /// Takes a group on this thread, which may have to wait for the disk.
+    pub(super) fn take(
+        directory: &RuntimeDirectory,
+        status: &StatusSocket,
+        group: &str,
+    ) -> Result<Self, Error> {
+        let lock = take_lock(directory, group)?;
+        let read = |_| Box::new(LastRecord::read(directory, group));
+        Ok(Self {
+            _socket: lock.as_ref().and_then(|_| socket(directory, status, group)),
+            first_record: lock.as_ref().map(read),
+            lock,
+        })
     }
 
     /// Returns whether no other process of this host can run for the group.
@@ -70,8 +80,8 @@ impl Ownership {
     }
 }
 
-fn take_lock(common: &ProcessContext, group: &str) -> Result<Option<GroupLock>, Error> {
-    match GroupLock::take(&common.directory, group) {
+fn take_lock(directory: &RuntimeDirectory, group: &str) -> Result<Option<GroupLock>, Error> {
+    match GroupLock::take(directory, group) {
         Ok(lock) => Ok(Some(lock)),
         Err(taken @ lock::Error::Taken { .. }) => Err(Error::AlreadyRunning(taken)),
         Err(error @ lock::Error::Unusable { .. }) => {
@@ -87,9 +97,13 @@ fn take_lock(common: &ProcessContext, group: &str) -> Result<Option<GroupLock>, 
     }
 }
 
-fn socket(common: &ProcessContext, group: &str) -> Option<Arc<SocketPath>> {
-    let path = common.directory.socket(group);
-    let added = common.socket.answer_at(&path);
+fn socket(
+    directory: &RuntimeDirectory,
+    status: &StatusSocket,
+    group: &str,
+) -> Option<Arc<SocketPath>> {
+    let path = directory.socket(group);
+    let added = status.answer_at(&path);
     added
         .inspect_err(|error| {
             warn!(

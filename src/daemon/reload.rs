@@ -14,10 +14,9 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tracing::{error, info, warn};
 use vip_base::calendar::rfc3339;
 use vip_base::error_chain::Chain;
-use vip_store::connection::Connection;
 
 use super::descriptors::OpenFiles;
-use super::store::{self, AccessError, StoreAccess, StoreConnection};
+use super::store::AccessError;
 use crate::config::{Config, Group, Hooks, MetricsDetail, Texts};
 use crate::health;
 use crate::logging::{Logging, TRANSITION};
@@ -30,11 +29,13 @@ pub type Reread = Arc<dyn Fn() -> Result<Config, Box<dyn Error + Send + Sync>> +
 /// Asks for a reload, and is told the reasons if that is refused.
 pub(super) type ReloadRequest = oneshot::Sender<Result<(), Vec<String>>>;
 
-/// What a reload reads and changes.
-pub(super) struct Reloading {
+/// What a reload reads and changes. `A` is the access to the store, ready for use.
+pub(super) struct Reloading<A> {
     pub(super) reread: Reread,
     pub(super) in_force: Config,
-    pub(super) store: StoreConnection,
+    /// May block.
+    pub(super) prepare: fn(&Config) -> Result<A, AccessError>,
+    pub(super) replace: Box<dyn Fn(A) + Send + Sync>,
     pub(super) groups: watch::Sender<Vec<Arc<Group>>>,
     pub(super) health: watch::Sender<health::Sources>,
     pub(super) hooks: watch::Sender<Hooks>,
@@ -48,7 +49,7 @@ pub(super) struct Reloading {
     pub(super) refused: watch::Sender<Option<RefusedReload>>,
 }
 
-impl Reloading {
+impl<A: Send + 'static> Reloading<A> {
     /// Reloads at every signal and request, one after the other, for ever. If it is aborted at any point, one
     /// configuration is in force as a whole.
     pub(super) async fn run(
@@ -64,9 +65,9 @@ impl Reloading {
             };
             info!("reading the configuration again");
             self.systemd.reloading();
-            let reread = Arc::clone(&self.reread);
+            let (reread, prepare) = (Arc::clone(&self.reread), self.prepare);
             // On another thread, because a disk may be slow and a lease cannot wait.
-            let reading = tokio::task::spawn_blocking(move || read(&reread));
+            let reading = tokio::task::spawn_blocking(move || read(&reread, prepare));
             let outcome = match reading.await {
                 Ok(Ok((config, access))) => self.put_into_force(config, access),
                 Ok(Err(refused)) => Err(refused.lines()),
@@ -82,7 +83,7 @@ impl Reloading {
         }
     }
 
-    fn put_into_force(&mut self, config: Config, access: StoreAccess) -> Result<(), Vec<String>> {
+    fn put_into_force(&mut self, config: Config, access: A) -> Result<(), Vec<String>> {
         let changes = self.in_force.restart_for(&config);
         if !changes.is_empty() {
             let changes = changes.into_iter();
@@ -93,7 +94,7 @@ impl Reloading {
             return Err(vec![too_few.to_string()]);
         }
         self.logging.change(&config.log);
-        self.store.replace_access(access);
+        (self.replace)(access);
         self.groups.send_replace(config.groups.clone());
         self.health.send_replace(health::Sources::of(&config));
         self.hooks.send_replace(config.hooks.clone());
@@ -148,8 +149,11 @@ impl Refused {
     }
 }
 
-fn read(reread: &Reread) -> Result<(Config, StoreAccess), Refused> {
+fn read<A>(
+    reread: &Reread,
+    prepare: fn(&Config) -> Result<A, AccessError>,
+) -> Result<(Config, A), Refused> {
     let config = reread().map_err(Refused::Problems)?;
-    let access = store::access(&config).map_err(Refused::Access)?;
+    let access = prepare(&config).map_err(Refused::Access)?;
     Ok((config, access))
 }

@@ -8,6 +8,7 @@ use vip_store::consul::{self, BuildError, ConsulConnection};
 use vip_store::etcd::{self, EtcdConnection};
 
 use crate::config::Config;
+use crate::follow::Source;
 
 /// The connection to the store that the configuration names.
 pub(super) type StoreConnection = AnyConnection;
@@ -41,6 +42,11 @@ pub(super) fn connect(
 /// Returns a client for a command, which takes part in no election.
 pub(crate) fn client(config: &Config) -> Result<AdminClient, AccessError> {
     client_on(config, None)
+}
+
+/// Returns where a follower learns who leads.
+pub(crate) fn source(config: &Config) -> Result<Source, AccessError> {
+    Source::of(config, client(config)?).ok_or(BuildError::NoEndpoint)
 }
 
 fn client_on(config: &Config, thread: Option<RuntimeThread>) -> Result<AdminClient, AccessError> {

@@ -5,6 +5,7 @@
 //! each of them in turn.
 
 pub(super) mod etcd;
+mod follow;
 
 use vip_store::access::StoreKind;
 use vip_store::consul::LIVENESS_SERVICE;
@@ -17,6 +18,9 @@ use crate::config::{CheckMode, Config};
 /// `consul acl policy create -rules -` reads. It contains only the rules that are needed, each
 /// below a comment with its purpose. For etcd, it is the commands that make a role.
 pub fn policy(config: &Config) -> String {
+    if let (Some(follow), Some(group)) = (&config.follow, config.groups.first()) {
+        return follow::rights(config.store, follow.terms.source, &group.trigger_key);
+    }
     if config.store == StoreKind::Etcd {
         return etcd::role(config);
     }

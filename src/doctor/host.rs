@@ -97,6 +97,15 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
     judge_clock(facts, findings);
 }
 
+/// Adds those that concern a follower, apart from its rivals and its port.
+pub(super) fn judge_follower(facts: &Facts, findings: &mut Findings) {
+    judge_daemons(facts, findings);
+    if facts.manage_vip {
+        judge_capabilities(facts, findings);
+    }
+    judge_clock(facts, findings);
+}
+
 fn judge_daemons(facts: &Facts, findings: &mut Findings) {
     let mut all_seen = true;
     for (group, daemon) in &facts.daemons {

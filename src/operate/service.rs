@@ -9,7 +9,11 @@ use crate::cli;
 const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,Result,StatusText,ExecStart";
 
 /// The units of our packages.
-const UNITS: [&str; 2] = ["vip-elector.service", "vip-elector@*.service"];
+const UNITS: [&str; 3] = [
+    "vip-elector.service",
+    "vip-elector@*.service",
+    "vip-elector-follow@*.service",
+];
 
 /// Returns why no daemon runs on this host, and what to do, as far as systemd knows it.
 pub fn why_none_runs() -> String {

@@ -226,6 +226,7 @@ fn names_a_group(cli: &Cli) -> bool {
         .chain(&flags.config_dir)
         .any(is_named);
     has_file
+        || cli.follows()
         || flags.trigger_key.is_some()
         || flags.daemon.is_none() && ["VIP_TRIGGER_KEY", "VIP_KEY"].into_iter().any(is_set)
 }
@@ -287,10 +288,17 @@ impl Startup {
     fn with(&self, typed: &[OsString]) -> Option<Cli> {
         let own = cli::parse(self.arguments.iter().cloned()).ok()?;
         let flags = self.arguments.len().checked_sub(own.ignored)?;
-        let flags = self.arguments[..flags].iter();
-        let all = flags.chain(typed.iter().skip(1)).cloned();
-        let mut cli = cli::parse(all).ok()?;
-        let files = cli.flags.vip_manager_config.iter_mut();
+        let mut all = self.arguments[..flags].to_vec();
+        if own.follows() {
+            // The typed command takes the place of the daemon's.
+            *all.iter_mut().skip(1).find(|word| *word == "follow")? = cli::FOLLOW.into();
+        }
+        let mut cli = cli::parse(all.into_iter().chain(typed.iter().skip(1).cloned())).ok()?;
+        let files = cli
+            .flags
+            .vip_manager_config
+            .iter_mut()
+            .chain(&mut cli.flags.follow.config);
         for path in files.chain(&mut cli.flags.config_dir) {
             *path = self.directory.join(&path);
         }

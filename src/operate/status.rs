@@ -147,7 +147,7 @@ impl<S: Admin> Operator<'_, S> {
             };
             if known != shown {
                 let first = shown.is_empty() || *json;
-                if !write(&self.redrawn(&text, first))? {
+                if !write(&redrawn(self.place, &text, first))? {
                     return Ok(led);
                 }
                 shown = known;
@@ -188,16 +188,16 @@ impl<S: Admin> Operator<'_, S> {
         });
         (views.collect(), HostDrains::default())
     }
+}
 
-    /// Returns the text to print for an update. On a terminal, it replaces the one before;
-    /// elsewhere, it follows it.
-    fn redrawn(&self, text: &str, first: bool) -> String {
-        match (self.place.terminal, first) {
-            // ECMA-48: move to the first line and clear the screen.
-            (true, _) => format!("\x1b[H\x1b[2J{text}"),
-            (false, true) => text.to_owned(),
-            (false, false) => format!("\n{text}"),
-        }
+/// Returns the text to print for an update. On a terminal, it replaces the one before;
+/// elsewhere, it follows it.
+pub(super) fn redrawn(place: &CommandContext<'_>, text: &str, first: bool) -> String {
+    match (place.terminal, first) {
+        // ECMA-48: move to the first line and clear the screen.
+        (true, _) => format!("\x1b[H\x1b[2J{text}"),
+        (false, true) => text.to_owned(),
+        (false, false) => format!("\n{text}"),
     }
 }
 
@@ -218,7 +218,7 @@ fn daemons_alone(survey: &Survey, layout: Layout) -> String {
 }
 
 /// Returns the groups as JSON. With `--watch`, each document is one line.
-fn written(survey: &Survey, watch: bool) -> String {
+pub(super) fn written(survey: &Survey, watch: bool) -> String {
     let text = match watch {
         true => serde_json::to_string(survey),
         false => serde_json::to_string_pretty(survey),

@@ -327,7 +327,7 @@ fn colour_of(host: &HostView) -> Option<Colour> {
     }
 }
 
-fn past(daemon: &GroupReport, layout: Layout) -> String {
+pub(super) fn past(daemon: &GroupReport, layout: Layout) -> String {
     let mut text = String::new();
     let skipped = daemon.transitions.len().saturating_sub(TRANSITIONS);
     for (number, transition) in daemon.transitions.iter().skip(skipped).enumerate() {

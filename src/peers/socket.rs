@@ -430,7 +430,7 @@ impl PeerSocket {
         self.send(contact.address, &bytes);
     }
 
-    fn send(&self, to: SocketAddr, bytes: &[u8]) {
+    pub(crate) fn send(&self, to: SocketAddr, bytes: &[u8]) {
         let there = self.carriers.as_ref();
         let has_carrier = there.is_none_or(|Carriers(there)| there(to.ip()));
         let Some((socket, listen)) = self.bound.get().filter(|_| has_carrier) else {

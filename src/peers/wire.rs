@@ -17,7 +17,7 @@
 
 pub mod inquiry;
 pub mod list;
-mod uuid;
+pub(crate) mod uuid;
 pub mod vouch;
 
 use std::fmt;

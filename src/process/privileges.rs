@@ -139,9 +139,19 @@ pub(crate) fn drop_thread_capabilities() {
 /// Leaves the calling thread only `CAP_NET_ADMIN`, which it needs to change nftables. A failure is only
 /// logged.
 pub(crate) fn keep_net_admin() {
+    keep_only(Capability::CAP_NET_ADMIN);
+}
+
+/// Leaves the calling thread only the capability to read the files of other users, if it has that.
+pub(super) fn keep_reading() {
+    log_failure(forbid_new());
+    keep_only(Capability::CAP_DAC_READ_SEARCH);
+}
+
+fn keep_only(wanted: Capability) {
     let keep = || {
         let mut kept = caps::read(None, CapSet::Permitted)?;
-        kept.retain(|capability| *capability == Capability::CAP_NET_ADMIN);
+        kept.retain(|capability| *capability == wanted);
         caps::set(None, CapSet::Effective, &kept)?;
         caps::set(None, CapSet::Permitted, &kept)?;
         Ok(())

@@ -137,7 +137,16 @@ impl Hosts {
         read: &GroupRead,
         why: impl Fn(&str) -> Option<String>,
     ) {
-        let entries = entries(read);
+        self.record(at, entries(read), why);
+    }
+
+    /// Records what each host is, apart from leading. Those that are left out could not lead.
+    pub(super) fn record(
+        &mut self,
+        at: SystemTime,
+        entries: BTreeMap<&str, Part>,
+        why: impl Fn(&str) -> Option<String>,
+    ) {
         for host in &mut self.hosts {
             host.entry = entries.get(&*host.name).copied().unwrap_or(Part::Out);
         }

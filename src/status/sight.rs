@@ -1,5 +1,6 @@
 //! Pure: what this host sees of the others in a group: who leads, and who could.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -10,7 +11,7 @@ use vip_core::election::voters::ListNumber;
 
 #[doc(hidden)]
 pub use crate::compat::renamed::status_sight::*;
-use crate::status::hosts::Hosts;
+use crate::status::hosts::{Hosts, Part};
 
 /// What is seen of the hosts of a group. Copies share the hosts.
 #[derive(Clone, Debug, Default)]
@@ -39,6 +40,25 @@ impl ObservedHosts {
             Some((_, since)) => (since.to_string(), false),
             None => (rfc3339(host.since), host.already),
         })
+    }
+
+    /// Records what a follower sees: who leads, and what the members are.
+    pub(super) fn follow(
+        &mut self,
+        at: SystemTime,
+        leader: Option<&str>,
+        members: &BTreeMap<String, Part>,
+    ) {
+        let hosts = Arc::make_mut(&mut self.hosts);
+        hosts.record(
+            at,
+            members
+                .iter()
+                .map(|(name, part)| (&**name, *part))
+                .collect(),
+            |_| None,
+        );
+        hosts.lead(at, leader, true, |_| None);
     }
 
     /// Notes the state of the lock, before the election knows it.

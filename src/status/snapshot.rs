@@ -4,6 +4,7 @@
 //! The driver is the only writer. A reader must borrow a snapshot only for as long as it takes to
 //! copy what it needs, because the driver waits meanwhile.
 
+mod follow;
 mod report;
 
 use std::collections::VecDeque;
@@ -23,10 +24,11 @@ use vip_core::election::target::VipReport;
 use vip_core::election::time::Timestamp;
 use vip_store::reason::NotLeadingReason;
 
+pub(crate) use self::follow::Following;
 #[doc(hidden)]
 pub use crate::compat::renamed::status_snapshot::*;
 use crate::config::Vip;
-use crate::status::change::{self, Change};
+use crate::status::change::{self, Cause, Change};
 use crate::status::counters::{AddressCounters, Counters, HookRuns, Timed};
 use crate::status::sight::ObservedHosts;
 use crate::status::takeover::{self, Obstacles, Takeover};
@@ -98,6 +100,8 @@ pub struct Snapshot {
     unanswered_since: SystemTime,
     /// Why this daemon takes no part in the group at present, if that is so.
     failed: Option<String>,
+    /// Why a follower does not have the address. The reasons of an election do not fit it.
+    why_not: Option<String>,
 }
 
 /// The longest time that the driver's loop waits, unless hundreds of groups share the process.
@@ -142,6 +146,7 @@ impl Snapshot {
             on_voters_since: at,
             unanswered_since: at,
             failed: None,
+            why_not: None,
         }
     }
 
@@ -259,7 +264,7 @@ impl Snapshot {
         self.counters.overwrites += overwrites;
         let mut news = said.moved || differ(&before, &self.status);
         if role != self.role {
-            self.change(at, role, &before);
+            self.change(at, role, change::why(&before, &self.status));
         }
         if self.stands_on_voters() && !stands_on_voters(&before) {
             self.on_voters_since = at;
@@ -314,8 +319,7 @@ impl Snapshot {
         true
     }
 
-    fn change(&mut self, at: SystemTime, to: Role, before: &Status) {
-        let (cause, reason) = change::why(before, &self.status);
+    fn change(&mut self, at: SystemTime, to: Role, (cause, reason): (Cause, String)) {
         let from = std::mem::replace(&mut self.role, to);
         self.since = at;
         *self.counters.transitions.entry((to, cause)).or_default() += 1;
@@ -395,13 +399,20 @@ impl Snapshot {
     /// Returns why this host does not lead, as a sentence.
     pub fn why(&self) -> Option<String> {
         let reason = || self.reason().map(|why| why.to_string());
-        self.failed.clone().or_else(reason)
+        self.failed
+            .clone()
+            .or_else(|| self.why_not.clone())
+            .or_else(reason)
     }
 
     /// Returns why this host could not lead, as a sentence; `None` where another host simply leads.
     pub(super) fn obstacle(&self) -> Option<String> {
         let reason = || self.reason().filter(NotLeading::is_an_obstacle);
-        let said = |why: NotLeading<'_>| why.for_other_hosts().unwrap_or_else(|| why.to_string());
+        let said = |why: NotLeading<'_>| {
+            why.for_other_hosts()
+                .or_else(|| self.why())
+                .unwrap_or_default()
+        };
         self.failed.clone().or_else(|| reason().map(said))
     }
 

@@ -68,7 +68,7 @@ pub(crate) const fn name_setting(obstacle: ShortLeaseObstacle) -> &'static str {
 
 /// Says for `check-config` how soon a dead leader is replaced. `None` if no address is managed.
 pub fn outlook(config: &Config) -> Option<String> {
-    if !config.manage_vip || config.groups.is_empty() {
+    if !config.manage_vip || config.groups.is_empty() || config.follow.is_some() {
         return None;
     }
     let obstacle = |group: &Arc<Group>| match config.vouches() {

@@ -17,6 +17,7 @@ use crate::admin::{
 use crate::connection::{
     BindingSettings, Connection, GuardedStore, HostDrains, ProvenLock, Published,
 };
+use crate::follow::{Key, Reader};
 use crate::reason::ListedHosts;
 use crate::{Outcome, Store, consul, etcd};
 
@@ -130,6 +131,16 @@ impl<C: Connection, E: Connection> Connection for Any<C, E> {
         // Boxed, or the program would have the code of each task once for each store.
         let work: BoxFuture<'static, ()> = Box::pin(work);
         either!(self, it => it.spawn(work));
+    }
+}
+
+impl<C: Reader, E: Reader> Reader for Any<C, E> {
+    pass_on! {
+        prove_key(key: &str, timeout: Duration) -> Result<Option<Key>, Failure>;
+        watch_key(key: &str, index: u64, timeout: Duration) -> Result<u64, Failure>;
+        read_key(key: &str, timeout: Duration) -> Result<Option<Key>, Failure>;
+        read_below(prefix: &str, timeout: Duration) -> Result<Vec<Key>, Failure>;
+        follow_token_file() -> ();
     }
 }
 

@@ -17,6 +17,7 @@ mod connection;
 mod endpoint;
 mod error;
 mod exchange;
+mod follow;
 pub mod head_start;
 pub mod kv;
 pub mod lock;

@@ -11,6 +11,7 @@ pub mod changes;
 mod client;
 mod connection;
 mod error;
+mod follow;
 mod group;
 mod keys;
 mod leases;

@@ -24,9 +24,13 @@ pub mod entries;
 #[doc(hidden)]
 pub mod etcd;
 mod folder;
+#[doc(hidden)]
+pub mod follow;
 pub mod hub;
 pub mod names;
 mod owner;
+#[doc(hidden)]
+pub mod patroni;
 pub mod reason;
 pub mod secret;
 pub mod session_name;

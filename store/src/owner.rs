@@ -26,15 +26,15 @@ impl Owner {
                 format!(
                     "'{key}' seems to be Patroni's leader key, because `initialize` and `config` are beside it"
                 ),
-                "let vip-manager follow that key without vip-elector, or give vip-elector a trigger-key of its own and \
-                 --health-url=http://127.0.0.1:8008/primary",
+                "to keep the address on Patroni's leader, run `vip-elector follow --config FILE` instead; to elect, use a \
+                 trigger-key of its own",
             ),
             Self::Session(name) => (
                 format!(
                     "'{key}' seems to belong to another program that elects by it, as Patroni does: session '{name}' holds \
                      it without the lock flag"
                 ),
-                "let vip-manager follow that key without vip-elector, or give vip-elector a trigger-key of its own",
+                "if that is Patroni, run `vip-elector follow --config FILE` instead; to elect, use a trigger-key of its own",
             ),
         }
     }

@@ -80,6 +80,18 @@ pub fn cut(line: &str, most: usize) -> String {
     }
 }
 
+/// Returns the innermost cause of an error, which says the most.
+pub(crate) fn innermost(mut error: &(dyn std::error::Error + 'static)) -> String {
+    loop {
+        // `source` skips the error that an `io::Error` wraps.
+        let wrapped = error.downcast_ref().and_then(std::io::Error::get_ref);
+        match wrapped.map(|it| it as _).or(error.source()) {
+            Some(cause) => error = cause,
+            None => return shorten(error.to_string().as_bytes()),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -18,19 +18,38 @@ pub(crate) enum Unusable {
 }
 
 pub(crate) fn with_tls(
+    builder: reqwest::ClientBuilder,
+    tls: &Tls,
+) -> Result<reqwest::ClientBuilder, Unusable> {
+    match roots(tls)? {
+        roots if roots.is_empty() => with_identity(builder, tls),
+        roots => with_identity(builder.tls_certs_only(roots), tls),
+    }
+}
+
+/// Does the same, and trusts the system's CAs beside the configured ones.
+pub(crate) fn with_tls_and_system(
+    builder: reqwest::ClientBuilder,
+    tls: &Tls,
+) -> Result<reqwest::ClientBuilder, Unusable> {
+    with_identity(builder.tls_certs_merge(roots(tls)?), tls)
+}
+
+fn roots(tls: &Tls) -> Result<Vec<Certificate>, Unusable> {
+    let mut roots = Vec::new();
+    for pem in &tls.roots {
+        roots.extend(Certificate::from_pem_bundle(pem).map_err(Unusable::Roots)?);
+    }
+    match roots.is_empty() && !tls.roots.is_empty() {
+        true => Err(Unusable::NoRoots),
+        false => Ok(roots),
+    }
+}
+
+fn with_identity(
     mut builder: reqwest::ClientBuilder,
     tls: &Tls,
 ) -> Result<reqwest::ClientBuilder, Unusable> {
-    if !tls.roots.is_empty() {
-        let mut roots = Vec::new();
-        for pem in &tls.roots {
-            roots.extend(Certificate::from_pem_bundle(pem).map_err(Unusable::Roots)?);
-        }
-        if roots.is_empty() {
-            return Err(Unusable::NoRoots);
-        }
-        builder = builder.tls_certs_only(roots);
-    }
     if let Some(identity) = &tls.identity {
         let key = identity.key.expose_secret().as_bytes();
         // The vector has its full size from the beginning: if it had to grow, the old copy of the

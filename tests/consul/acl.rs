@@ -28,7 +28,34 @@ pub(crate) fn trials() -> Vec<Trial> {
             printed_policy_is_enough,
         ),
         trial("each_missing_rule_is_named", each_missing_rule_is_named),
+        trial(
+            "a_follower_needs_only_to_read",
+            a_follower_needs_only_to_read,
+        ),
     ]
+}
+
+async fn a_follower_needs_only_to_read() {
+    let (agent, root) = acl_agent();
+    let policy = policy(&Site::follower(KEY, "db1"));
+    assert!(!policy.contains("write"), "{policy}");
+    create_policy_as_documented(&root, &agent, &policy);
+    let token = token_of(&agent, &root, "vip-elector");
+    let choose = |name: &str| agent.ask_as(&root, "PUT", &format!("kv/{KEY}"), name);
+    let site = || {
+        Site::follower(KEY, "db1")
+            .flag("follow")
+            .more(&format!("dcs-endpoints: {}\n", agent.url()))
+    };
+    choose("db1");
+    site().start().says(LACKS, 1);
+    let site = site().more(&format!("consul-token: {token}\n"));
+    let daemon = site.start();
+    daemon.says("takes the address", 1);
+    choose("db2");
+    daemon.says("db2 leads", 1);
+    let said = daemon.stop();
+    assert!(!said.contains(&token) && !said.contains(LACKS), "{said}");
 }
 
 async fn printed_policy_is_enough() {

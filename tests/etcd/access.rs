@@ -25,14 +25,22 @@ pub(crate) fn trials() -> Vec<Trial> {
             "each_thing_that_is_missing_is_named",
             each_thing_that_is_missing_is_named,
         ),
+        on_both(
+            "a_follower_needs_only_to_read",
+            a_follower_needs_only_to_read,
+        ),
     ];
     trials.into_iter().flatten().collect()
 }
 
 /// Starts an etcd with the user `vip-elector`, who has the role that `acl-policy` prints, and the user `nobody`.
 fn secured(part: Part) -> Member {
+    secured_for(part, &Site::new(KEY, "web1"))
+}
+
+fn secured_for(part: Part, site: &Site) -> Member {
     let mut member = Member::with_tls(part, &[]);
-    let (_, role) = run(&member.site("web1"), &["acl-policy"]);
+    let (_, role) = run(site, &["acl-policy"]);
     let script = format!("etcdctl() {{ \"$ETCDCTL\" \"$@\"; }}\n{role}");
     let mut shell = Command::new("sh");
     shell
@@ -144,4 +152,27 @@ fn each_thing_that_is_missing_is_named(part: Part) {
         }
         site.start().says(named, 1);
     }
+}
+
+fn a_follower_needs_only_to_read(part: Part) {
+    let key = "/service/pg/leader";
+    let member = secured_for(part, &Site::follower(key, "db1"));
+    let role = member.ctl(&["role", "get", "vip-elector"]);
+    assert!(role.trim_end().ends_with("KV Write:"), "{role}");
+    member.ctl(&["put", "/service/pg/members/db2", "{}"]);
+    member.ctl(&["put", key, "db1"]);
+    let site = Site::follower(key, "db1").flag("follow").more(&format!(
+        "dcs-endpoints: {}\netcd-user: vip-elector\netcd-password: {PASSWORD}\netcd-ca-file: {PKI}/ca.pem\n\
+         etcd-cert-file: {PKI}/client.pem\netcd-key-file: {PKI}/key.pem\n",
+        member.url
+    ));
+    let daemon = site.start();
+    daemon.says("takes the address", 1);
+    member.ctl(&["put", key, "db2"]);
+    daemon.says("db2 leads", 1);
+    let said = daemon.stop();
+    assert!(
+        !said.contains("sesame") && !said.contains("cannot tell"),
+        "{said}"
+    );
 }

@@ -10,6 +10,7 @@ mod drop_in;
 mod duration;
 mod endpoints;
 mod etcd;
+mod follow;
 mod groups;
 mod judge;
 mod pem;

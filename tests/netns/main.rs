@@ -20,6 +20,7 @@ mod doctor;
 mod endings;
 mod etcd;
 mod failover;
+mod follower;
 mod groups;
 mod hooks;
 mod managed;
@@ -87,6 +88,7 @@ fn main() -> ExitCode {
         .chain(reload::trials())
         .chain(groups::trials())
         .chain(companion::trials())
+        .chain(follower::trials())
         .collect();
     let parts = [
         Part::Consul,

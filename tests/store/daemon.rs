@@ -44,6 +44,17 @@ impl Site {
             .variable("RUNTIME_DIRECTORY", &run)
     }
 
+    /// Returns a host with the file of a follower, whose daemon needs the flag `follow`. It has Hetzner's type, because that needs
+    /// no capability, and no credentials, so that nothing is routed.
+    pub(crate) fn follower(key: &str, value: &str) -> Self {
+        let mut site = Self::new(key, value)
+            .more("ip: 192.0.2.10\nnetmask: 32\ninterface: lo\nmanager-type: hetzner\n")
+            .variable("HETZNER_CREDENTIALS", "/not/there")
+            .variable("HETZNER_URL", "http://127.0.0.1:1");
+        site.arguments[0] = site.arguments[0].replace("--vip-manager-config", "--config");
+        site
+    }
+
     /// Returns a host without a daemon, which knows only the trigger key of the group.
     pub(crate) fn elsewhere(key: &str) -> Self {
         let site = Self {

@@ -1,4 +1,4 @@
-//! The two hosts of docs/recipes.md, with a real systemd and a Consul agent, and a client.
+//! The two hosts of the manual's recipes, with a real systemd and a Consul agent, and a client.
 
 use std::error::Error;
 use std::fs;
@@ -17,9 +17,9 @@ use crate::site::{LIMIT, Outcome};
 
 /// The addresses of the page.
 const CLIENT: Ipv4Addr = Ipv4Addr::new(192, 168, 227, 1);
-const HOSTS: [(&str, Ipv4Addr); 2] = [
-    ("web1", Ipv4Addr::new(192, 168, 227, 11)),
-    ("web2", Ipv4Addr::new(192, 168, 227, 12)),
+const HOSTS: [Ipv4Addr; 2] = [
+    Ipv4Addr::new(192, 168, 227, 11),
+    Ipv4Addr::new(192, 168, 227, 12),
 ];
 pub(crate) const VIP: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 168, 227, 200));
 
@@ -33,6 +33,9 @@ const SUDO: &str = "sudo() {
 
 /// The hosts of the page, and a client that is their gateway and runs the Consul server.
 pub(crate) struct Hosts {
+    /// The page of the manual, and the names that it gives the hosts.
+    pub(crate) page: &'static str,
+    pub(crate) names: [&'static str; 2],
     pub(crate) machines: Vec<Machine>,
     pub(crate) client: Namespace,
     _consul: Process,
@@ -41,7 +44,10 @@ pub(crate) struct Hosts {
 
 impl Hosts {
     /// Boots the hosts, and starts Consul.
-    pub(crate) fn boot() -> Result<Self, Box<dyn Error>> {
+    pub(crate) fn boot(
+        page: &'static str,
+        names: [&'static str; 2],
+    ) -> Result<Self, Box<dyn Error>> {
         let (consul, vip_manager) = (parts::consul()?, parts::vip_manager()?);
         let programs: [(&Path, &str); 3] = [
             (Path::new(DAEMON), "vip-elector"),
@@ -58,7 +64,7 @@ impl Hosts {
         let log = Path::new("/run/consul.log");
         let server = Process::start(server, &Log::default(), log)?;
         let mut machines = Vec::new();
-        for (name, address) in HOSTS {
+        for (name, address) in names.into_iter().zip(HOSTS) {
             let machine = Machine::boot(name, &programs)?;
             switch.plug(machine.network(), address)?;
             let gateway = CLIENT.to_string();
@@ -69,13 +75,19 @@ impl Hosts {
             machines.push(machine);
         }
         let hosts = Self {
+            page,
+            names,
             machines,
             client,
             _consul: server,
             _switch: switch,
         };
         hosts.everywhere("systemctl daemon-reload; systemctl start consul")?;
-        hosts.shows("web1", "consul catalog nodes", "... web1 ... web2 ...")?;
+        hosts.shows(
+            names[0],
+            "consul catalog nodes",
+            &format!("... {} ...", names.join(" ... ")),
+        )?;
         Ok(hosts)
     }
 
@@ -104,7 +116,7 @@ impl Hosts {
 
     /// Runs a script on both hosts, one after the other.
     pub(crate) fn everywhere(&self, script: &str) -> Outcome {
-        for (host, _) in HOSTS {
+        for host in self.names {
             self.run(host, script)?;
         }
         Ok(())
@@ -127,12 +139,12 @@ impl Hosts {
 
     /// Returns the last lines of each host's journal.
     pub(crate) fn journals(&self) -> String {
-        let journal = |(host, _): &(&str, _)| {
+        let journal = |host: &&str| {
             let lines = "journalctl --no-pager --lines=60 --output=short-precise";
             let said = self.run(host, lines);
             said.unwrap_or_else(|error| error.to_string())
         };
-        HOSTS.iter().map(journal).collect()
+        self.names.iter().map(journal).collect()
     }
 }
 
@@ -140,7 +152,11 @@ impl Hosts {
 /// configuration and users of the programs that the real machine has.
 fn install(machine: &Machine, name: &str, address: Ipv4Addr) -> Outcome {
     let units = Path::new(env!("CARGO_MANIFEST_DIR")).join("systemd");
-    for unit in ["vip-elector.service", "vip-elector@.service"] {
+    for unit in [
+        "vip-elector.service",
+        "vip-elector@.service",
+        "vip-elector-follow@.service",
+    ] {
         let text = fs::read_to_string(units.join(unit))?;
         machine.write(&format!("/etc/systemd/system/{unit}"), &text)?;
     }
@@ -176,13 +192,13 @@ fn install(machine: &Machine, name: &str, address: Ipv4Addr) -> Outcome {
 
 /// The rest of the installation. In a container, the settings of its own network are read-only at
 /// first.
-const FURNISH: &str = "mkdir -p /usr/share/doc/vip-elector /etc/sysctl.d
+const FURNISH: &str = "mkdir -p /usr/share/doc/vip-elector /etc/sysctl.d /etc/vip-elector/follow
 ln -s /opt/systemd /usr/share/doc/vip-elector/examples
 mkdir -p /var/lib/haproxy/dev /var/lib/nginx /var/log/nginx
 mount --bind /proc/sys/net /proc/sys/net
 mount -o remount,bind,rw /proc/sys/net";
 
-fn copy(from: &Path, into: &Path) -> Outcome {
+pub(crate) fn copy(from: &Path, into: &Path) -> Outcome {
     let copied = Command::new("cp").arg("-r").args([from, into]).status()?;
     copied
         .success()

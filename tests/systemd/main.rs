@@ -6,6 +6,7 @@
 mod companion;
 mod hosts;
 mod journal;
+mod patroni;
 mod recipes;
 mod service;
 mod site;
@@ -30,6 +31,10 @@ fn main() -> ExitCode {
         .chain(template::trials())
         .chain(companion::trials())
         .chain(recipes::trials())
+        .chain(patroni::trials())
         .collect();
-    runner::main(&[Part::Nspawn, Part::Consul, Part::VipManager], trials)
+    runner::main(
+        &[Part::Nspawn, Part::Consul, Part::VipManager, Part::Patroni],
+        trials,
+    )
 }

@@ -136,10 +136,20 @@ systemctl start postgresql";
 /// Creates a test that runs on hosts of its own. If the program that it `needs` is not installed,
 /// the test is listed as ignored, with the reason as its kind.
 fn trial(name: &str, needs: Option<&str>, test: fn(&Hosts) -> Outcome) -> Trial {
+    let test = move |hosts: &Hosts| hosts.follow("Before you begin").and_then(|()| test(hosts));
+    trial_of(("recipes.md", ["web1", "web2"]), name, needs, test)
+}
+
+/// Does the same for any page and its hosts.
+pub(crate) fn trial_of(
+    (page, names): (&'static str, [&'static str; 2]),
+    name: &str,
+    needs: Option<&str>,
+    test: impl FnOnce(&Hosts) -> Outcome + Send + 'static,
+) -> Trial {
     let run = move || {
-        let hosts = Hosts::boot()?;
-        let followed = hosts.follow("Before you begin").and_then(|()| test(&hosts));
-        followed.map_err(|error| format!("{error}\n\n{}", hosts.journals()))?;
+        let hosts = Hosts::boot(page, names)?;
+        test(&hosts).map_err(|error| format!("{error}\n\n{}", hosts.journals()))?;
         Ok(())
     };
     let trial = Trial::test(name, run);
@@ -152,8 +162,12 @@ fn trial(name: &str, needs: Option<&str>, test: fn(&Hosts) -> Outcome) -> Trial 
 }
 
 impl Hosts {
-    /// Follows a recipe during which web1 keeps the address, and clients their connections.
+    /// Follows a recipe during which the first host keeps the address, and clients their connections.
     fn stay_connected(&self, recipe: &str) -> Outcome {
+        self.stay_connected_during(|| self.follow(recipe))
+    }
+
+    pub(crate) fn stay_connected_during(&self, change: impl FnOnce() -> Outcome) -> Outcome {
         let networks: Vec<_> = self
             .machines
             .iter()
@@ -163,14 +177,14 @@ impl Hosts {
         let greeters = networks.iter().map(Greeter::start);
         let _greeters = greeters.collect::<Result<Vec<_>, _>>()?;
         let clients = Clients::start(&self.client, VIP, 5)?;
-        clients.wait_for("web1", LIMIT)?;
+        clients.wait_for(self.names[0], LIMIT)?;
         let connected = clients.contacts();
-        self.follow(recipe)?;
+        change()?;
         assert_eq!(clients.contacts(), connected);
         let events = addresses.events()?;
         let elsewhere = events
             .iter()
-            .find(|event| event.address == VIP && &*event.host != "web1");
+            .find(|event| event.address == VIP && &*event.host != self.names[0]);
         assert_eq!(elsewhere, None);
         Ok(())
     }
@@ -229,8 +243,10 @@ impl Hosts {
     }
 
     /// Runs every block of a section of the page.
-    fn follow(&self, section: &str) -> Outcome {
-        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/recipes.md");
+    pub(crate) fn follow(&self, section: &str) -> Outcome {
+        let page = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("docs")
+            .join(self.page);
         let page = fs::read_to_string(page)?;
         let begin = format!("\n## {section}\n");
         let (_, text) = page
@@ -250,6 +266,11 @@ impl Hosts {
     fn script(&self, script: &str) -> Outcome {
         match script.lines().next() {
             Some("# on both hosts") => self.everywhere(script),
+            Some("# on each host") => self
+                .names
+                .iter()
+                .rev()
+                .try_for_each(|it| self.run(it, script).map(drop)),
             Some("# on web1") => self.run("web1", script).map(drop),
             Some("# on web2") => self.run("web2", script).map(drop),
             _ => Err(format!("the first line does not say where this runs:\n{script}").into()),

@@ -118,6 +118,22 @@ fn etcd_endpoint(text: &str) -> Result<Endpoint, &'static str> {
     Ok(Endpoint::Http(url))
 }
 
+/// Parses where Patroni's API begins.
+pub(super) fn of_patroni(
+    setting: &str,
+    written: &Written,
+    findings: &mut Findings,
+) -> Option<Sourced<Url>> {
+    let (scheme, rest) = written.value.split_once("://").unwrap_or_default();
+    let is_plain = matches!(scheme, "http" | "https") && !rest.contains(['@', '?', '#']);
+    let url = http(scheme, rest).ok().filter(|_| is_plain);
+    if url.is_none() {
+        // The text may hold a secret, so it is not quoted.
+        findings.problem_at(setting, &written.origin, Fault::PatroniUrl);
+    }
+    url.map(|url| written.with_value(url))
+}
+
 /// Formats an endpoint for the operator.
 pub(super) fn show(endpoint: &Endpoint) -> String {
     match endpoint {
@@ -146,7 +162,7 @@ fn written(layers: &ConfigLayers<'_>, findings: &mut Findings) -> (Entry, Reader
     (Entry::from_value(address), Reader::ConsulsClient)
 }
 
-fn split(written: &Written) -> Vec<Written> {
+pub(super) fn split(written: &Written) -> Vec<Written> {
     let parts = written
         .value
         .split(',')

@@ -29,7 +29,9 @@ pub(super) fn resolve(
     }
     let http_auth = login(layers, findings, lines);
     let tls = tls::resolve(layers, findings, lines);
-    warn_of_vip_managers(layers, findings, lines);
+    if layers.follows.is_none() {
+        warn_of_vip_managers(layers, findings, lines);
+    }
 
     let endpoints: Vec<_> = endpoints.into_iter().map(|it| it.value).collect();
     if !endpoints.iter().any(speaks_tls) {
@@ -53,6 +55,7 @@ fn login(
     lines: &mut Lines,
 ) -> Option<SecretString> {
     let user = secret_flag(ETCD_USER.flag, layers.flags.etcd_user.as_ref())
+        .or_else(|| layers.for_follower(ETCD_USER.name, findings))
         .or_else(|| layers.environment("ETCDCTL_USER"))
         .or_else(|| layers.in_files(&ETCD_USER, findings));
     let source = written_password(layers, user.as_ref(), findings);
@@ -110,6 +113,11 @@ fn written_password(
         .map(Source::Value)
         .or_else(|| layers.filled_flag(file).map(Source::File))
         .or_else(|| behind_user(|it| matches!(it, Origin::Flag(_))))
+        .or_else(|| {
+            layers
+                .for_follower(ETCD_PASSWORD.name, findings)
+                .map(Source::Value)
+        })
         .or_else(|| layers.environment("ETCDCTL_PASSWORD").map(Source::Value))
         .or_else(|| behind_user(|it| matches!(it, Origin::Environment(_))))
         .or_else(|| layers.in_files(file, findings).map(Source::File))
@@ -143,7 +151,7 @@ fn warn_of_vip_managers(layers: &ConfigLayers<'_>, findings: &mut Findings, line
         ("etcd-key-file", ETCD_CERT_FILE.name, PAIR),
     ] {
         let variable = layers.vip_environment(setting, findings);
-        let in_file = || layers.files.iter().find_map(|file| file.of_etcd(setting));
+        let in_file = || layers.files.iter().find_map(|file| file.unchecked(setting));
         let origin = variable.map(|it| it.origin);
         let origin = origin.or_else(|| Some(in_file()?.origin.clone()));
         if let Some(origin) = origin.filter(|_| lines.origin(ours).is_none()) {

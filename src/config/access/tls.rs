@@ -134,18 +134,25 @@ fn roots(layers: &ConfigLayers<'_>, findings: &mut Findings, lines: &mut Lines) 
         ),
     };
     match trusted {
-        Some(Trusted::File(file)) => {
-            lines.add(name, Some(&file), Clone::clone);
-            let pem = read(layers, &file).and_then(pem::certificates);
-            let pem = findings.accept(name, &file, pem);
-            pem.map(|pem| pem.value).into_iter().collect()
-        }
+        Some(Trusted::File(file)) => file_roots(layers, name, &file, findings, lines),
         Some(Trusted::Directory(directory)) => {
             lines.add(CA_PATH.name, Some(&directory), Clone::clone);
             directory_roots(layers, &directory, findings)
         }
         None => Vec::new(),
     }
+}
+
+pub(super) fn file_roots(
+    layers: &ConfigLayers<'_>,
+    name: &'static str,
+    file: &Written,
+    findings: &mut Findings,
+    lines: &mut Lines,
+) -> Vec<Vec<u8>> {
+    lines.add(name, Some(file), Clone::clone);
+    let pem = read(layers, file).and_then(pem::certificates);
+    Vec::from_iter(findings.accept(name, file, pem).map(|pem| pem.value))
 }
 
 /// Returns where the trusted CAs are. On the same level, a file wins over a directory, as in
@@ -165,12 +172,13 @@ fn etcd_ca(layers: &ConfigLayers<'_>, findings: &mut Findings) -> Option<Written
     let name = ETCD_CA_FILE.name;
     layers
         .filled_flag(&ETCD_CA_FILE)
+        .or_else(|| layers.for_follower(name, findings))
         .or_else(|| layers.environment("ETCDCTL_CACERT"))
         .or_else(|| layers.vip_environment(name, findings))
         .or_else(|| layers.in_files(&ETCD_CA_FILE, findings))
         .or_else(|| layers.credential(credentials::ETCD_CA))
         .or_else(|| {
-            let entry = layers.common_entry(name, |file| file.of_etcd(name), findings);
+            let entry = layers.common_entry(name, |file| file.unchecked(name), findings);
             entry?.single_value()
         })
 }
@@ -222,9 +230,18 @@ fn identity(
     lines: &mut Lines,
 ) -> Option<Identity> {
     let [of_certificate, of_key] = places(layers.store);
-    let certificate =
-        layers.with_variable(&of_certificate.option, of_certificate.variable, findings);
-    let key = layers.with_variable(&of_key.option, of_key.variable, findings);
+    let [certificate, key] = [&of_certificate, &of_key].map(
+        |Place {
+             option, variable, ..
+         }| {
+            let is_vip_managers =
+                layers.store == StoreKind::Etcd && layers.filled_flag(option).is_none();
+            let theirs = is_vip_managers.then(|| layers.for_follower(option.name, findings));
+            theirs
+                .flatten()
+                .or_else(|| layers.with_variable(option, variable, findings))
+        },
+    );
     // The credentials only apply if neither file is set: a certificate from one source does not fit
     // a key from another.
     let (certificate, key) = match (certificate, key) {
@@ -234,34 +251,46 @@ fn identity(
         ),
         written => written,
     };
-    lines.add(
-        of_certificate.option.name,
-        certificate.as_ref(),
-        Clone::clone,
-    );
-    lines.add(of_key.option.name, key.as_ref(), Clone::clone);
+    let of_certificate = (of_certificate.option.name, of_certificate.both, certificate);
+    pair(
+        layers,
+        [of_certificate, (of_key.option.name, of_key.both, key)],
+        findings,
+        lines,
+    )
+}
+
+/// Reads a client certificate and its key. Each comes with its option, with how a message names that, and with its file.
+pub(super) fn pair(
+    layers: &ConfigLayers<'_>,
+    files: [(&'static str, &'static str, Option<Written>); 2],
+    findings: &mut Findings,
+    lines: &mut Lines,
+) -> Option<Identity> {
+    let [
+        (certificate_option, certificate_named, certificate),
+        (key_option, key_named, key),
+    ] = files;
+    lines.add(certificate_option, certificate.as_ref(), Clone::clone);
+    lines.add(key_option, key.as_ref(), Clone::clone);
     match (&certificate, &key) {
         (Some(certificate), None) => {
-            let missing = of_key.both;
-            findings.problem(
-                of_certificate.option.name,
-                certificate,
-                Fault::Partner { missing },
-            );
+            let missing = key_named;
+            findings.problem(certificate_option, certificate, Fault::Partner { missing });
         }
         (None, Some(key)) => {
-            let missing = of_certificate.both;
-            findings.problem(of_key.option.name, key, Fault::Partner { missing });
+            let missing = certificate_named;
+            findings.problem(key_option, key, Fault::Partner { missing });
         }
         (Some(_), Some(_)) | (None, None) => {}
     }
     let chain = certificate.as_ref().and_then(|file| {
         let pem = read(layers, file).and_then(pem::certificates);
-        findings.accept(of_certificate.option.name, file, pem)
+        findings.accept(certificate_option, file, pem)
     });
     let secret = key.as_ref().and_then(|file| {
         let pem = read(layers, file).and_then(pem::private_key);
-        findings.accept(of_key.option.name, file, pem)
+        findings.accept(key_option, file, pem)
     });
     let (chain, secret) = chain.zip(secret)?;
     let identity = Identity {
@@ -270,7 +299,7 @@ fn identity(
     };
     let (certificate, key) = certificate.zip(key)?;
     let pair = pem::belong_together(&identity, &key.value);
-    findings.accept(of_certificate.option.name, &certificate, pair)?;
+    findings.accept(certificate_option, &certificate, pair)?;
     Some(identity)
 }
 

@@ -140,4 +140,18 @@ pub enum WarningKind {
         "is vip-manager's, which only reads, and is not used; if etcd asks for it, give vip-elector {instead}"
     )]
     VipManagers { instead: &'static str },
+    #[error("has no effect, as in vip-manager; for a failover IP, write `manager-type: hetzner`")]
+    HostingType,
+    #[error("is not known, and means basic, as in vip-manager; write basic or hetzner")]
+    ManagerType,
+    #[error(
+        "means /{prefix}, the mask of the address's class, as in vip-manager; write the prefix length"
+    )]
+    ClassMask { prefix: u8 },
+    #[error(
+        "is ignored, because only this host's own Patroni can say whether it leads; leave it out"
+    )]
+    OtherPatroni,
+    #[error("can match on several hosts: the first of them by name gets the address")]
+    SeveralMatch,
 }

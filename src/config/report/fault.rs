@@ -110,7 +110,7 @@ pub enum Fault {
     Missing { example: &'static str },
     #[error(
         "is not supported: hosts are elected through Consul or etcd, and a vip-manager that follows something else would \
-         not hear of it; write consul or etcd"
+         not hear of it; write consul or etcd, or follow Patroni's leader with `vip-elector follow --config FILE`"
     )]
     DcsType,
     #[error(
@@ -328,6 +328,32 @@ pub enum Fault {
     EtcdUser,
     #[error("is no host name; write one that etcd's certificate carries, like etcd.example.net")]
     EtcdServerName,
+
+    // Followers.
+    #[error("is not TOML: {reason}")]
+    NotToml { reason: String },
+    #[error("has a line {line} that is not NAME=VALUE, with any quotes closed; mend it")]
+    NotAVariable { line: usize },
+    #[error(
+        "is not supported: write etcd or consul, or else `dcs-type: patroni`, which works whatever store Patroni uses"
+    )]
+    FollowedType,
+    #[error("must be an HTTP status, such as 200, because dcs-type is patroni")]
+    HttpStatus,
+    #[error(
+        "is no address of Patroni's API; write one like http://127.0.0.1:8008, without a user or a query"
+    )]
+    PatroniUrl,
+    #[error(
+        "belongs to an election, and Patroni chooses the leader: leave it out, and use patronictl"
+    )]
+    OfElection,
+    #[error("belongs to `vip-elector follow`; leave it out")]
+    OfFollower,
+    #[error(
+        "is shorter than {least} bytes; fill it with `head -c 32 /dev/urandom | base64`, the same on all hosts"
+    )]
+    ShortSecret { least: usize },
 }
 
 impl Fault {

@@ -42,7 +42,7 @@ impl Need {
     }
 }
 
-fn grant(flag: &str, right: &str, key: &str) -> String {
+pub(super) fn grant(flag: &str, right: &str, key: &str) -> String {
     let key = shell_word(key);
     format!("etcdctl role grant-permission {flag}-- vip-elector {right} {key}")
 }

@@ -132,7 +132,7 @@ pub(super) fn look(config: &Config) -> Facts {
 /// Returns what keeps a dead leader from being replaced at once. The kernel is only asked whether it
 /// would make the fence.
 fn takeover(config: &Config) -> Option<Takeover> {
-    if !config.manage_vip || config.address_options.is_witness {
+    if !config.manage_vip || config.address_options.is_witness || config.follow.is_some() {
         return None;
     }
     let mut groups = config.groups.iter();
@@ -197,7 +197,8 @@ impl SeenProcess {
     /// `status`.
     fn is_daemon(&self) -> bool {
         let mut words = self.arguments.iter().skip(1);
-        self.shown.name == "vip-elector" && words.all(|word| word.starts_with('-') || is_path(word))
+        self.shown.name == "vip-elector"
+            && words.all(|word| word.starts_with('-') || is_path(word) || word == "follow")
     }
 
     fn reads<'a>(&self, mut files: impl Iterator<Item = &'a PathBuf>) -> bool {

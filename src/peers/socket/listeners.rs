@@ -33,7 +33,7 @@ struct ListenerState {
 }
 
 impl Listeners {
-    pub(super) fn of(post: PeerSocket) -> Self {
+    pub(crate) fn of(post: PeerSocket) -> Self {
         let inside = Arc::default();
         Self {
             socket: post,
@@ -48,6 +48,19 @@ impl Listeners {
             inside.leader = Some(leader.clone());
         }
         inside.hosts.insert((contact.address, contact.secret), now);
+    }
+
+    /// Replaces all hosts, for a sender that keeps track of them itself.
+    pub(crate) fn replace(
+        &self,
+        now: Timestamp,
+        sender: &SessionId,
+        hosts: impl Iterator<Item = Contact>,
+    ) {
+        *lock(&self.inside) = ListenerState {
+            leader: Some(sender.clone()),
+            hosts: hosts.map(|it| ((it.address, it.secret), now)).collect(),
+        };
     }
 
     /// Returns the last session that led here, and the hosts that have recently received its

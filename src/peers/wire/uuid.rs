@@ -2,7 +2,7 @@
 //! it.
 
 /// The length in bytes, without hyphens.
-pub(super) const LENGTH: usize = 16;
+pub(crate) const LENGTH: usize = 16;
 
 /// The text has a hyphen before each of these bytes.
 const HYPHENS: [usize; 4] = [4, 6, 8, 10];
@@ -23,7 +23,7 @@ pub(super) fn parse(text: &str) -> Option<[u8; LENGTH]> {
 }
 
 /// Returns the text for these bytes.
-pub(super) fn format(bytes: [u8; LENGTH]) -> String {
+pub(crate) fn format(bytes: [u8; LENGTH]) -> String {
     let mut text = String::with_capacity(TEXT);
     for (place, byte) in bytes.into_iter().enumerate() {
         if HYPHENS.contains(&place) {

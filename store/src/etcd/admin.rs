@@ -99,7 +99,9 @@ impl Admin for Client {
     }
 
     async fn read_host_drains(&self, timeout: Duration) -> Result<BTreeMap<String, Note>, Failure> {
-        let found = self.read(&Keys::Below(HOST_DRAINS), timeout).await?;
+        let found = self
+            .read(&Keys::Below(HOST_DRAINS.to_owned()), timeout)
+            .await?;
         Ok(Note::of_host_drains(&found.into_entries()))
     }
 

@@ -64,7 +64,7 @@ impl Connection for EtcdConnection {
         wait: Duration,
         timeout: Duration,
     ) -> Result<HostDrains, Failure> {
-        let drains = Keys::Below(HOST_DRAINS);
+        let drains = Keys::Below(HOST_DRAINS.to_owned());
         let found = self.client.watch(&drains, index, 0, wait, timeout).await?;
         let hosts = found
             .keys

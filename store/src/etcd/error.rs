@@ -1,11 +1,8 @@
 //! Pure: what a failed request to etcd means, and what to do about it.
 
-use std::error::Error as StdError;
-use std::io;
-
 use vip_core::election::call::{Failure, FailureKind};
 
-use crate::text::{cut, printable, shorten};
+use crate::text::{cut, innermost, printable, shorten};
 
 /// The maximum length of a message, in characters.
 const MAX_MESSAGE: usize = 1000;
@@ -163,17 +160,6 @@ fn advised(said: String, advice: &str) -> String {
     match advice {
         "" => said,
         _ => format!("{said}; {advice}"),
-    }
-}
-
-fn innermost(mut error: &(dyn StdError + 'static)) -> String {
-    loop {
-        // `source` skips the error that an `io::Error` wraps.
-        let wrapped = error.downcast_ref().and_then(io::Error::get_ref);
-        match wrapped.map(|it| it as _).or(error.source()) {
-            Some(cause) => error = cause,
-            None => return shorten(error.to_string().as_bytes()),
-        }
     }
 }
 

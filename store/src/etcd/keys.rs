@@ -59,7 +59,7 @@ impl Client {
     /// Does the same as an entry of raft's log. Before 3.4.42, 3.5.28 and 3.6.9, a member that was paused may answer a linearizable
     /// read with an old state (<https://github.com/etcd-io/etcd/issues/20418>), and a lease must not begin with that. etcd
     /// logs every transaction that has anything but reads, also in a branch that is never taken.
-    async fn prove_together(
+    pub(super) async fn prove_together(
         &self,
         sets: &[Keys],
         timeout: Duration,

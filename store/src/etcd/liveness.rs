@@ -184,7 +184,7 @@ impl Liveness {
 impl Client {
     /// Lists what the daemons say about themselves. etcd has no names for hosts, so each node is called by its trigger value.
     pub(super) async fn daemons(&self, timeout: Duration) -> Result<Vec<Instance>, Failure> {
-        let found = self.read(&Keys::Below(DAEMONS), timeout).await?;
+        let found = self.read(&Keys::Below(DAEMONS.to_owned()), timeout).await?;
         let line = |text: String, most| cut(&printable(&text), most);
         let daemons = found.keys.into_iter().filter_map(|key| {
             let place = key.key.strip_prefix(DAEMONS)?;

@@ -16,7 +16,7 @@ pub(super) enum Keys {
     /// The others below it.
     Entries(String),
     /// All with this prefix, which ends with a slash.
-    Below(&'static str),
+    Below(String),
     One(String),
 }
 

@@ -22,8 +22,8 @@ fn every_option_with_a_few_words_has_them_in_the_completions() {
     let mut seen = 0;
     for flag in command().get_arguments() {
         let is_switch = |names: &[clap::builder::Str]| names.iter().any(|name| name == "BOOL");
-        // Those of commands are no options of the daemon, and a file has these three itself.
-        let others = [Some("Operation"), Some("Instead of a file")];
+        // Those of commands are no options of the daemon, and a file has the others itself.
+        let others = ["Operation", "Instead of a file", "Following Patroni"].map(Some);
         let is_option = !others.contains(&flag.get_help_heading());
         let is_option = is_option && flag.get_action().takes_values();
         let Some(long) = flag.get_long().filter(|_| is_option) else {

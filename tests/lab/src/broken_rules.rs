@@ -7,7 +7,7 @@ use std::ops::Range;
 use vip_core::election::rules::Rule;
 use vip_sim::sweep::sweep;
 use vip_sim::world::{CountedViolations, RunOptions, why_never_noticed};
-use vip_sim::{StoreKind, many};
+use vip_sim::{StoreKind, follow, many};
 
 /// The seeds that are searched for each rule.
 const SEEDS: Range<u64> = 0..20_000;
@@ -50,6 +50,21 @@ pub(crate) fn print(store: StoreKind, several: bool) -> io::Result<bool> {
             line.unwrap_or_else(|| "not noticed".to_owned())
         )?;
         out.flush()?;
+    }
+    Ok(all)
+}
+
+/// Prints the table of a follower's rules. Returns whether every broken rule was noticed.
+pub(crate) fn print_of_follower() -> io::Result<bool> {
+    let mut out = io::stdout().lock();
+    let mut all = true;
+    writeln!(out, "{:<58} {:>11}", "rule broken", "schedules")?;
+    for rule in vip_core::follow::Rule::ALL {
+        let swept = sweep(SEEDS, follow::RunOptions { broken: Some(rule) }, 1);
+        let first = swept.failures.first().map(|it| (it.seed + 1).to_string());
+        all &= first.is_some();
+        let first = first.as_deref().unwrap_or("not noticed");
+        writeln!(out, "{:<58} {first:>11}", rule.text())?;
     }
     Ok(all)
 }

@@ -1,6 +1,7 @@
 //! Applier: `cargo lab simulate`: runs any number of simulations, or prints one of them line by
 //! line.
 
+use std::fmt::Debug;
 use std::io::{self, Write};
 use std::time::Instant;
 
@@ -11,7 +12,7 @@ use vip_sim::shrink::shrink;
 use vip_sim::simulation::Simulation;
 use vip_sim::sweep::{Failed, Swept, sweep};
 use vip_sim::trace::Trace;
-use vip_sim::{StoreKind, many, world};
+use vip_sim::{StoreKind, follow, many, world};
 
 use crate::broken_rules;
 
@@ -44,6 +45,9 @@ pub(crate) struct Arguments {
     /// Simulate several groups in one process on each host
     #[arg(long)]
     many: bool,
+    /// Simulate `vip-elector follow` beside Patroni
+    #[arg(long, conflicts_with_all = ["store", "many", "looks_ahead"])]
+    follow: bool,
     /// Let each process look at the lock some time before its group runs, as one with many groups does
     #[arg(long, conflicts_with = "many")]
     looks_ahead: bool,
@@ -51,8 +55,8 @@ pub(crate) struct Arguments {
     #[arg(long, requires = "seed")]
     trace: bool,
     /// Break a safety rule, by name, to check that the simulation detects it
-    #[arg(long = "break", value_name = "RULE", value_parser = rule)]
-    broken: Option<Rule>,
+    #[arg(long = "break", value_name = "RULE")]
+    broken: Option<String>,
     /// Break each rule in turn, and print how soon that is noticed (some minutes)
     #[arg(long, conflicts_with_all = ["seed", "broken"])]
     rules: bool,
@@ -60,7 +64,15 @@ pub(crate) struct Arguments {
 
 /// Runs the simulations and prints the results. Returns whether the safety guarantee held.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
-    if let Some(rule) = arguments.broken
+    if arguments.follow {
+        let broken = broken(arguments, &vip_core::follow::Rule::ALL)?;
+        return match arguments.rules {
+            true => Ok(broken_rules::print_of_follower()?),
+            false => simulate(arguments, follow::RunOptions { broken }),
+        };
+    }
+    let broken = broken(arguments, &[&Rule::ALL[..], &Rule::SHARED[..]].concat())?;
+    if let Some(rule) = broken
         && Rule::SHARED.contains(&rule) != arguments.many
     {
         bail!(
@@ -76,7 +88,6 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     if arguments.rules {
         return Ok(broken_rules::print(store, arguments.many)?);
     }
-    let broken = arguments.broken;
     if arguments.many {
         return simulate(arguments, many::RunOptions { store, broken });
     }
@@ -150,12 +161,13 @@ fn store(name: &str) -> Result<StoreKind, String> {
     store.ok_or_else(|| "consul or etcd".to_owned())
 }
 
-fn rule(name: &str) -> Result<Rule, String> {
-    let mut rules = Rule::ALL.into_iter().chain(Rule::SHARED);
-    let rule = rules.find(|rule| format!("{rule:?}") == name);
-    rule.ok_or_else(|| {
-        let rules = Rule::ALL.into_iter().chain(Rule::SHARED);
-        let names: Vec<String> = rules.map(|rule| format!("{rule:?}")).collect();
-        format!("one of {}", names.join(", "))
-    })
+/// Returns the one of these rules that is to be broken.
+fn broken<R: Copy + Debug>(arguments: &Arguments, rules: &[R]) -> anyhow::Result<Option<R>> {
+    let Some(name) = &arguments.broken else {
+        return Ok(None);
+    };
+    match rules.iter().find(|rule| format!("{rule:?}") == *name) {
+        Some(rule) => Ok(Some(*rule)),
+        None => bail!("--break={name}: write one of {rules:?}"),
+    }
 }

@@ -16,6 +16,7 @@ pub mod change;
 pub mod clock;
 pub mod etcd;
 pub mod fault;
+pub mod follow;
 pub mod group;
 pub mod invariants;
 pub mod kernel;

@@ -14,6 +14,7 @@ use vip_sim::tally::Tally;
 use vip_sim::trace::Trace;
 
 mod etcd;
+mod follow;
 mod sharing;
 mod simulation;
 

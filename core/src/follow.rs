@@ -1,0 +1,30 @@
+//! Pure: decides when this host has the address of a leader that Patroni has chosen.
+//!
+//! # The argument
+//!
+//! Let D be the lock-delay. A *proof* is a read that shows this host as the leader. The right to have the address is a
+//! [`Lease`](crate::election::lease::Lease), which ends less than D after the last proof was sent, and by then the kernel has
+//! removed the address. At most one host has a lease:
+//!
+//! - A lease is **made** only by a wait: the key has named this host for all of D, because a proof that was sent D after the
+//!   answer to another one shows the same index. No other host's read has prolonged a lease during that time, so every older
+//!   lease has ended.
+//! - A lease is **prolonged** only while it lasts: by a proof, by a read that shows no leader, or by the word of every other
+//!   member's Patroni that it does not lead. None of these happens during another host's wait.
+//! - A lease is **handed over** only while it lasts, after the address is off, and to one question. It then counts from a proof
+//!   that the asker had before it asked, so that no third host's wait fits in between.
+//! - A lease is **inherited** from this host's last process if the kernel still has its address after a proof.
+//!
+//! docs/safety.md says where this ends.
+
+mod machine;
+pub mod patroni;
+mod rules;
+mod terms;
+#[cfg(test)]
+mod tests;
+
+pub use self::machine::{Action, Asker, Event, Machine, Position};
+pub use self::patroni::Seen;
+pub use self::rules::Rule;
+pub use self::terms::{LEAST_LOCK_DELAY, LOCK_DELAY, Source, Terms};

@@ -1,0 +1,136 @@
+//! Pure: the wait of a new leader, after which no other host has a lease.
+//!
+//! Two things prolong another host's lease: a read of the key, and a 503 of this host's Patroni. The wait is a time in which
+//! neither can have happened, so each must be seen before it and after it.
+
+use core::time::Duration;
+
+use crate::election::time::Timestamp;
+use crate::follow::patroni::Answer;
+use crate::follow::rules::Rule;
+use crate::follow::terms::{Source, Terms};
+
+#[derive(Debug)]
+pub(super) struct Wait {
+    index: u64,
+    /// When the first proof was sent. A lease that is handed over counts from then.
+    pub(super) proven: Timestamp,
+    key: Span,
+    patroni: Patroni,
+    pub(super) question: u128,
+    pub(super) ask_at: Timestamp,
+}
+
+/// A time in which something was so: from the first answer that has shown it to the last request that has.
+#[derive(Clone, Copy, Debug)]
+struct Span {
+    from: Timestamp,
+    to: Timestamp,
+}
+
+/// What this host's Patroni says.
+#[derive(Clone, Copy, Debug)]
+enum Patroni {
+    /// It is the source of the proofs.
+    NotAsked,
+    /// It says 503, or has not been asked yet.
+    Denies,
+    /// It answers with this status, or not at all. When that changes, it may have said 503 in between.
+    Agrees(Option<u16>, Span),
+}
+
+impl Wait {
+    /// Begins with a proof that was sent at `sent`, and answered at `now`.
+    pub(super) fn new(
+        terms: &Terms,
+        now: Timestamp,
+        sent: Timestamp,
+        index: u64,
+        question: u128,
+    ) -> Self {
+        let asks = terms.source == Source::Key && terms.keeps(Rule::WaitNeedsOwnPatroni);
+        Self {
+            index,
+            proven: sent,
+            key: Span {
+                from: if terms.keeps(Rule::WaitCountsFromAnswer) {
+                    now
+                } else {
+                    sent
+                },
+                to: sent,
+            },
+            patroni: if asks {
+                Patroni::Denies
+            } else {
+                Patroni::NotAsked
+            },
+            question,
+            ask_at: now,
+        }
+    }
+
+    /// Records another proof. Returns `false` if the wait has to begin anew.
+    pub(super) fn goes_on_with(
+        &mut self,
+        terms: &Terms,
+        now: Timestamp,
+        sent: Timestamp,
+        index: u64,
+    ) -> bool {
+        self.key.to = if terms.keeps(Rule::WaitEndsWithLaterProof) {
+            sent
+        } else {
+            now
+        };
+        self.index == index || !terms.keeps(Rule::WaitNeedsSameIndex)
+    }
+
+    pub(super) const fn needs_own_patroni(&self) -> bool {
+        !matches!(self.patroni, Patroni::NotAsked)
+    }
+
+    pub(super) fn hear_own_patroni(
+        &mut self,
+        now: Timestamp,
+        sent: Timestamp,
+        answer: Option<Answer>,
+    ) {
+        let status = answer.map(|it| it.status);
+        self.patroni = match self.patroni {
+            Patroni::NotAsked => Patroni::NotAsked,
+            _ if sent < self.proven || answer.is_some_and(|it| it.says_no()) => Patroni::Denies,
+            Patroni::Agrees(last, span) if last == status => {
+                Patroni::Agrees(status, Span { to: sent, ..span })
+            }
+            Patroni::Agrees(..) | Patroni::Denies => Patroni::Agrees(
+                status,
+                Span {
+                    from: now,
+                    to: sent,
+                },
+            ),
+        };
+    }
+
+    /// Returns when a wait of this length ends at the earliest; `None` while it does not run.
+    pub(super) fn end(&self, length: Duration) -> Option<Timestamp> {
+        Some(self.span()?.from + length)
+    }
+
+    /// Returns when the proof was sent with which the wait is over, if it is.
+    pub(super) fn is_over(&self, length: Duration) -> Option<Timestamp> {
+        (self.end(length)? <= self.span()?.to).then_some(self.key.to)
+    }
+
+    fn span(&self) -> Option<Span> {
+        match self.patroni {
+            Patroni::NotAsked => Some(self.key),
+            Patroni::Denies => None,
+            Patroni::Agrees(_, span) => Some(Span {
+                from: span.from.max(self.key.from),
+                to: span.to.min(self.key.to),
+            }),
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! Pure: the settings of a follower, and the times that follow from them.
+
+use core::time::Duration;
+
+use super::rules::Rule;
+use crate::election::lease::LeaseTerms;
+
+/// The lock-delay where none was chosen. The address then outlasts 2.3 s without a proof, and etcd needs up to 1.9 s for a
+/// new leader.
+pub const LOCK_DELAY: Duration = Duration::from_secs(4);
+
+/// The shortest lock-delay. With it, the kernel removes the address in time by itself, so a follower needs no fence.
+pub const LEAST_LOCK_DELAY: Duration = Duration::from_secs(3);
+
+/// Where a follower learns who leads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// Patroni's leader key in Consul or etcd. A watch says when it changes.
+    Key,
+    /// The REST API of this host's Patroni.
+    Patroni,
+}
+
+/// The settings of a follower.
+#[derive(Clone, Copy, Debug)]
+pub struct Terms {
+    pub source: Source,
+    pub lock_delay: Duration,
+    /// vip-manager's `interval`. It can only make reads more frequent.
+    pub interval: Duration,
+    /// Whether the address is put on an interface. If not, a provider routes it to one host, and nothing is waited for.
+    pub is_managed: bool,
+    /// The daemon breaks none.
+    pub broken: Option<Rule>,
+}
+
+impl Terms {
+    /// Returns the terms that leases are made from.
+    pub const fn of_lease(&self) -> LeaseTerms {
+        LeaseTerms::managed(self.lock_delay, self.lock_delay)
+    }
+
+    /// Returns how long to wait for an answer. A later one would leave the kernel no whole second.
+    pub fn timeout(&self) -> Duration {
+        self.of_lease().longest_answer().min(Duration::from_secs(2))
+    }
+
+    /// Returns the time between two reads of a host that has a lease or waits for one.
+    pub(super) fn often(&self) -> Duration {
+        self.at_most(250)
+    }
+
+    /// Returns the same for a standby. `is_alert` says whether a holder has just given the address up.
+    pub(super) fn seldom(&self, is_alert: bool) -> Duration {
+        self.at_most(match (self.source, is_alert) {
+            (Source::Key, _) => 2000,
+            (Source::Patroni, false) => 500,
+            (Source::Patroni, true) => 50,
+        })
+    }
+
+    /// Returns how many reads may be under way. Patroni answers with five threads, and its members need them, too.
+    pub(super) const fn open_reads(&self) -> u32 {
+        match self.source {
+            Source::Key => 8,
+            Source::Patroni => 2,
+        }
+    }
+
+    pub(super) fn keeps(&self, rule: Rule) -> bool {
+        self.broken != Some(rule)
+    }
+
+    fn at_most(&self, milliseconds: u64) -> Duration {
+        let longest = Duration::from_millis(milliseconds);
+        self.interval.clamp(Duration::from_millis(50), longest)
+    }
+}

@@ -1,0 +1,236 @@
+//! Tests of a follower, one situation each. The simulation in `tests/sim` mixes them.
+
+use core::time::Duration;
+
+use super::patroni::Answer;
+use super::*;
+use crate::election::target::VipTarget;
+use crate::election::time::Timestamp;
+
+const OWN: Seen = Seen::Own { index: 7 };
+
+/// A follower whose kernel does at once what it is told.
+struct Bench {
+    machine: Machine,
+    now: Timestamp,
+    actions: Vec<Action>,
+}
+
+fn says(status: u16, is_primary: bool) -> Option<Answer> {
+    Some(Answer {
+        status,
+        is_primary,
+        ..Answer::default()
+    })
+}
+
+fn asker(question: u128) -> Asker {
+    let address = "192.0.2.2:8547".parse().unwrap();
+    Asker { address, question }
+}
+
+impl Bench {
+    fn new(source: Source) -> Self {
+        let terms = Terms {
+            source,
+            lock_delay: LOCK_DELAY,
+            interval: Duration::MAX,
+            is_managed: true,
+            broken: None,
+        };
+        Self {
+            machine: Machine::new(terms, 0),
+            now: Timestamp::from_boot(Duration::from_secs(100)),
+            actions: Vec::new(),
+        }
+    }
+
+    fn holder(source: Source) -> Self {
+        let mut bench = Self::new(source);
+        bench.run(4500, Some(OWN), says(200, true));
+        assert!(bench.holds());
+        bench
+    }
+
+    fn step(&mut self, event: Event) {
+        self.actions.extend(self.machine.step(self.now, event));
+        let (version, held) = (self.machine.vip_order().version, self.holds());
+        self.actions
+            .extend(self.machine.step(self.now, Event::Vip { version, held }));
+    }
+
+    /// Lets so many milliseconds pass, with these answers of the source and of this host's Patroni every 250 ms.
+    fn run(&mut self, milliseconds: u64, seen: Option<Seen>, answer: Option<Answer>) {
+        for _ in 0..milliseconds / 250 {
+            self.now = self.now + Duration::from_millis(250);
+            let (sent, seen) = (self.now, seen.clone());
+            self.step(Event::Read { sent, seen });
+            self.step(Event::Patroni { sent, answer });
+        }
+    }
+
+    fn holds(&self) -> bool {
+        matches!(self.machine.vip_order().target, VipTarget::HeldUntil(_))
+    }
+
+    fn given(&self) -> Vec<u128> {
+        let given = |action: &Action| {
+            if let Action::Give(to) = action {
+                Some(to.question)
+            } else {
+                None
+            }
+        };
+        self.actions.iter().filter_map(given).collect()
+    }
+}
+
+#[test]
+fn a_new_leader_waits_for_the_lock_delay_and_a_handover_ends_that() {
+    let mut bench = Bench::new(Source::Key);
+    bench.run(4000, Some(OWN), says(200, true));
+    assert!(!bench.holds());
+    bench.run(250, Some(OWN), says(200, true));
+    assert!(bench.holds());
+
+    let mut bench = Bench::new(Source::Key);
+    bench.run(250, Some(OWN), says(503, false));
+    assert!(bench.actions.contains(&Action::Ask(1)));
+    bench.step(Event::Given(2));
+    assert!(!bench.holds());
+    bench.step(Event::Given(1));
+    assert!(bench.holds());
+}
+
+/// Another host may have heard a 503 after this one has last asked.
+#[test]
+fn a_wait_ends_only_when_its_own_patroni_has_agreed_after_it() {
+    let mut bench = Bench::new(Source::Key);
+    bench.run(4000, Some(OWN), says(200, true));
+    bench.run(250, Some(OWN), says(503, false));
+    assert!(!bench.holds());
+}
+
+/// A Patroni that starts says 503 for a moment, which may fall between two questions.
+#[test]
+fn a_wait_begins_anew_when_its_own_patroni_is_back() {
+    let mut bench = Bench::new(Source::Key);
+    bench.run(3000, Some(OWN), None);
+    bench.run(4000, Some(OWN), says(200, true));
+    assert!(!bench.holds());
+    bench.run(250, Some(OWN), says(200, true));
+    assert!(bench.holds());
+}
+
+#[test]
+fn without_patronis_api_the_key_alone_counts() {
+    let mut bench = Bench::new(Source::Key);
+    bench.run(4250, Some(OWN), None);
+    assert!(bench.holds());
+}
+
+#[test]
+fn without_a_key_the_address_stays_on_a_primary_and_returns_without_a_wait() {
+    let mut bench = Bench::holder(Source::Key);
+    bench.run(20_000, Some(Seen::Vacant), says(503, true));
+    assert!(bench.holds());
+    bench.run(20_000, Some(Seen::Vacant), says(503, false));
+    assert!(!bench.holds());
+    bench.run(250, Some(Seen::Own { index: 8 }), says(200, true));
+    assert!(bench.holds());
+}
+
+#[test]
+fn a_stopped_patroni_costs_the_address_with_its_key_unless_in_pause() {
+    for is_paused in [false, true] {
+        let mut bench = Bench::holder(Source::Key);
+        bench.step(Event::Paused(is_paused));
+        bench.run(10_000, Some(OWN), None);
+        assert!(bench.holds());
+        bench.run(10_000, Some(Seen::Vacant), None);
+        assert_eq!(bench.holds(), is_paused);
+    }
+}
+
+#[test]
+fn a_leader_gives_nothing_and_one_that_was_replaced_gives_once() {
+    let mut bench = Bench::holder(Source::Key);
+    bench.step(Event::Asked(asker(1)));
+    bench.run(250, Some(OWN), says(200, true));
+    bench.run(250, Some(Seen::Other(None)), says(503, false));
+    assert_eq!(bench.given(), []);
+    for question in [2, 3, 2] {
+        bench.step(Event::Asked(asker(question)));
+    }
+    assert_eq!(bench.given(), [2, 2]);
+}
+
+/// Another replica may have begun its wait meanwhile.
+#[test]
+fn a_lease_that_has_seen_another_leader_does_not_come_back() {
+    let mut bench = Bench::holder(Source::Patroni);
+    bench.run(250, Some(Seen::Other(None)), None);
+    bench.run(4000, Some(OWN), None);
+    assert!(!bench.holds());
+}
+
+#[test]
+fn a_process_that_is_stopped_between_two_leaders_stays_to_hand_over() {
+    let mut bench = Bench::holder(Source::Key);
+    bench.step(Event::Stop);
+    assert_eq!(
+        (bench.holds(), bench.machine.position(bench.now)),
+        (false, Position::Stopped)
+    );
+
+    let mut bench = Bench::holder(Source::Key);
+    bench.run(250, Some(Seen::Vacant), says(503, true));
+    bench.step(Event::Stop);
+    assert_eq!(
+        (bench.holds(), bench.machine.position(bench.now)),
+        (false, Position::Standby)
+    );
+    bench.step(Event::Asked(asker(1)));
+    assert_eq!(
+        (bench.given(), bench.machine.position(bench.now)),
+        (vec![1], Position::Stopped)
+    );
+}
+
+#[test]
+fn a_probe_takes_the_address_off_and_never_puts_it_on() {
+    let mut bench = Bench::holder(Source::Key);
+    bench.step(Event::Fit(false));
+    assert!(!bench.holds());
+    bench.run(250, Some(Seen::Other(None)), None);
+    bench.step(Event::Fit(true));
+    assert!(!bench.holds());
+}
+
+#[test]
+fn a_patroni_in_pause_proves_nothing_without_its_store() {
+    let answer = Answer {
+        status: 200,
+        is_paused: true,
+        ..Answer::default()
+    };
+    assert_eq!(answer.seen(), Some(Seen::Own { index: 0 }));
+    assert_eq!(
+        Answer {
+            is_unlocked: true,
+            ..answer
+        }
+        .seen(),
+        None
+    );
+}
+
+#[test]
+fn at_most_two_reads_wait_for_a_patroni_that_hangs() {
+    let mut bench = Bench::new(Source::Patroni);
+    for _ in 0..100 {
+        bench.now = bench.now + Duration::from_millis(100);
+        bench.step(Event::Notice);
+    }
+    assert_eq!(bench.actions, [Action::Read, Action::Read]);
+}

@@ -1,0 +1,56 @@
+//! Pure: parses TOML into the same tree as YAML.
+
+use toml::Spanned;
+use toml::de::{DeTable, DeValue};
+
+use super::super::report::Fault;
+use super::yaml::{Content, Node};
+
+/// Parses one document. The error names the line, but quotes no value, which could be a token.
+pub(super) fn parse(text: &str) -> Result<Content, Fault> {
+    let table = DeTable::parse(text).map_err(|error| {
+        let line = line_at(text, error.span().unwrap_or_default().start);
+        let reason = format!("line {line}: {}", error.message());
+        Fault::NotToml { reason }
+    })?;
+    Ok(mapping(text, table.get_ref()))
+}
+
+fn mapping(text: &str, table: &DeTable<'_>) -> Content {
+    let nodes = table.iter().map(|(key, value)| Node {
+        key: key.get_ref().to_string(),
+        line: line_at(text, key.span().start),
+        content: content(text, value),
+        plain: false,
+    });
+    let mut nodes = Vec::from_iter(nodes);
+    nodes.sort_by_key(|node| node.line);
+    Content::Mapping(nodes)
+}
+
+fn content(text: &str, value: &Spanned<DeValue<'_>>) -> Content {
+    match value.get_ref() {
+        DeValue::String(string) => Content::One(string.to_string()),
+        DeValue::Integer(number) => Content::One(number.to_string()),
+        DeValue::Float(_) | DeValue::Boolean(_) | DeValue::Datetime(_) => {
+            Content::One(text.get(value.span()).unwrap_or_default().to_owned())
+        }
+        DeValue::Array(items) => {
+            let items = items.iter();
+            Content::List(
+                items
+                    .map(|it| (line_at(text, it.span().start), content(text, it)))
+                    .collect(),
+            )
+        }
+        DeValue::Table(table) => mapping(text, table),
+    }
+}
+
+fn line_at(text: &str, offset: usize) -> u64 {
+    text.bytes()
+        .take(offset)
+        .map(|byte| u64::from(byte == b'\n'))
+        .sum::<u64>()
+        + 1
+}

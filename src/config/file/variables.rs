@@ -1,0 +1,85 @@
+//! Pure: parses a file of `NAME=VALUE` lines, such as the environment file of vip-manager's unit.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use vip_base::encoding::decode;
+
+use super::super::options::CONFIG;
+use super::super::origin::Origin;
+use super::super::report::{Fault, Findings};
+
+/// Values by the name of their variable.
+pub(in crate::config) type Variables = BTreeMap<String, String>;
+
+/// Returns the variables of a file; `None` if its first line of content sets none.
+pub(in crate::config) fn parse(
+    path: &Path,
+    bytes: &[u8],
+    findings: &mut Findings,
+) -> Option<Variables> {
+    let text = decode(bytes)?;
+    let lines = text.lines().map(str::trim).zip(1..);
+    let mut lines = lines
+        .filter(|(line, _)| !line.is_empty() && !line.starts_with(['#', ';']))
+        .peekable();
+    let is_toml = path
+        .extension()
+        .is_some_and(|it| it.eq_ignore_ascii_case("toml"));
+    split(lines.peek().filter(|_| !is_toml)?.0)?;
+    let mut variables = Variables::new();
+    for (text, line) in lines {
+        match split(text).and_then(|(name, rest)| Some((name, value(rest)?))) {
+            Some((name, value)) => drop(variables.insert(variable(name), value)),
+            None => findings.problem_at(
+                CONFIG.name,
+                &Origin::File(path.to_owned()),
+                Fault::NotAVariable { line },
+            ),
+        }
+    }
+    Some(variables)
+}
+
+fn split(line: &str) -> Option<(&str, &str)> {
+    let (name, rest) = line
+        .strip_prefix("export ")
+        .unwrap_or(line)
+        .split_once('=')?;
+    let name = name.trim();
+    let is_name = name
+        .chars()
+        .all(|c| c.is_ascii_alphanumeric() || "_-".contains(c));
+    (is_name && !name.is_empty()).then_some((name, rest.trim()))
+}
+
+/// In a file that ends in `.env`, vip-manager takes the names for its keys.
+fn variable(name: &str) -> String {
+    let name = name.replace('-', "_").to_uppercase();
+    let is_whole = ["VIP_", "ETCDCTL_", "CONSUL_"]
+        .iter()
+        .any(|it| name.starts_with(it));
+    match is_whole && name != "CONSUL_TOKEN" {
+        true => name,
+        false => format!("VIP_{name}"),
+    }
+}
+
+fn value(text: &str) -> Option<String> {
+    let mut letters = text.chars();
+    let Some(quote) = letters.next().filter(|first| "\"'".contains(*first)) else {
+        return Some(text.split(" #").next()?.trim_end().to_owned());
+    };
+    let mut value = String::new();
+    loop {
+        match letters.next()? {
+            letter if letter == quote => break,
+            '\\' if quote == '"' && letters.as_str().starts_with(['"', '\\', '$', '`']) => {
+                value.extend(letters.next())
+            }
+            letter => value.push(letter),
+        }
+    }
+    let rest = letters.as_str().trim_start();
+    (rest.is_empty() || rest.starts_with('#')).then_some(value)
+}

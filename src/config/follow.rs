@@ -1,0 +1,261 @@
+//! Pure: the settings that only a follower has, and those of an election, which it refuses.
+
+use std::net::{Ipv6Addr, SocketAddr};
+use std::path::Path;
+use std::time::Duration;
+
+use secrecy::SecretString;
+use url::Url;
+use vip_core::follow::{LEAST_LOCK_DELAY, Source, Terms};
+use vip_store::access::{Access, Endpoint, Tls};
+
+use super::access::patroni;
+use super::describe::Lines;
+use super::duration::Go;
+use super::layers::ConfigLayers;
+use super::options::{self, LOCK_DELAY, PEER_SECRET_FILE};
+use super::origin::{Origin, Sourced, Written};
+use super::report::{Fault, Findings, WarningKind};
+use super::store::{Places, set};
+use super::{group, peers};
+
+/// The paths at which only Patroni's leader answers 200.
+const OF_THE_LEADER: [&str; 7] = [
+    "/",
+    "/leader",
+    "/master",
+    "/primary",
+    "/read-write",
+    "/standby-leader",
+    "/standby_leader",
+];
+
+/// The least length of the secret, in bytes.
+const LEAST_SECRET: usize = 16;
+
+/// The options of an election.
+const OF_ELECTION: [&str; 15] = [
+    options::CHECK_ID.name,
+    options::CHECK_MODE.name,
+    options::GIVE_UP_WHEN_UNREACHABLE.name,
+    options::KERNEL_LEASE.name,
+    options::LIVENESS_TTL.name,
+    options::MANAGE_VIP.name,
+    options::PEER_INTERVAL.name,
+    options::PREEMPT.name,
+    options::PREEMPT_DELAY.name,
+    options::PRIORITY.name,
+    options::SERVICE_PORT.name,
+    options::SPREAD.name,
+    options::TTL.name,
+    options::VOUCH.name,
+    options::WITNESS.name,
+];
+
+/// What a follower has beside the settings of its group.
+#[derive(Clone, Debug)]
+pub(crate) struct Follow {
+    pub(crate) terms: Terms,
+    /// Whether several members can answer as the trigger value says, as replicas do.
+    pub(crate) is_for_replicas: bool,
+    /// Where the API of this host's Patroni begins, if that is set.
+    pub(crate) patroni_url: Option<Url>,
+    pub(crate) patroni_tls: Tls,
+    /// What the datagrams between followers are signed with.
+    pub(crate) secret: Option<SecretString>,
+    lock_delay_origin: Origin,
+}
+
+/// The settings that do not depend on others.
+pub(super) struct Draft {
+    source: Source,
+    interval: Duration,
+    is_managed: bool,
+    is_for_replicas: bool,
+    /// The default of `peer-listen`.
+    pub(super) listen: SocketAddr,
+}
+
+impl Draft {
+    /// Returns `None` for an elector.
+    pub(super) fn resolve(
+        layers: &ConfigLayers<'_>,
+        findings: &mut Findings,
+        lines: &mut Lines,
+    ) -> Option<Self> {
+        let Some(source) = layers.follows else {
+            refuse(of_follower(layers), || Fault::OfFollower, findings);
+            return None;
+        };
+        refuse(of_election(layers), || Fault::OfElection, findings);
+        let manager = layers.for_follower("manager-type", findings);
+        lines.add("manager-type", manager.as_ref(), Clone::clone);
+        let is_hetzner = manager.as_ref().is_some_and(|it| it.value == "hetzner");
+        if let Some(other) = manager.filter(|it| !is_hetzner && it.value != "basic") {
+            findings.warning("manager-type", &other, WarningKind::ManagerType);
+        }
+        let interval = layers
+            .for_follower("interval", findings)
+            .and_then(|written| {
+                let interval = written.value.parse().map(Duration::from_millis);
+                findings.accept("interval", &written, interval.map_err(|_| Fault::Interval))
+            });
+        lines.add("interval", interval.as_ref(), |it| Go(*it).to_string());
+        let is_for_replicas = source == Source::Patroni && is_for_replicas(layers, findings);
+        let mut listen = peers::LISTEN;
+        // The follower of an address for replicas runs beside that of the primary's.
+        listen.set_port(listen.port() + u16::from(is_for_replicas));
+        if layers
+            .for_follower("ip", findings)
+            .is_some_and(|ip| ip.value.contains(':'))
+        {
+            listen.set_ip(Ipv6Addr::UNSPECIFIED.into());
+        }
+        Some(Self {
+            source,
+            listen,
+            interval: interval.map_or(Duration::MAX, |it| it.value),
+            is_managed: !is_hetzner,
+            is_for_replicas,
+        })
+    }
+
+    /// Returns `None` only if a problem was reported.
+    pub(super) fn finish(
+        self,
+        layers: &ConfigLayers<'_>,
+        group: Option<&group::Draft>,
+        access: Option<&Access>,
+        findings: &mut Findings,
+        lines: &mut Lines,
+    ) -> Option<Follow> {
+        let of_store = access.cloned().unwrap_or_else(|| Access::plain(Vec::new()));
+        let url = patroni::url(layers, findings, lines);
+        let patroni_tls = patroni::with_own_files(of_store.tls, layers, findings, lines);
+        let secret = secret(layers, findings, lines);
+        let lock_delay = group?.terms.lock_delay.as_ref()?;
+        if lock_delay.value.duration < LEAST_LOCK_DELAY {
+            let written = lock_delay.with_value(lock_delay.value.text.clone());
+            findings.problem(
+                LOCK_DELAY.name,
+                &written,
+                Fault::OutOfRange { range: "3s to 60s" },
+            );
+        }
+        Some(Follow {
+            terms: Terms {
+                source: self.source,
+                lock_delay: lock_delay.value.duration,
+                interval: self.interval,
+                is_managed: self.is_managed,
+                broken: None,
+            },
+            is_for_replicas: self.is_for_replicas,
+            patroni_url: match (self.source, of_store.endpoints.first()) {
+                (Source::Patroni, Some(Endpoint::Http(api))) => url.or(Some(api.clone())),
+                (_, _) => url,
+            },
+            patroni_tls,
+            secret,
+            lock_delay_origin: lock_delay.origin.clone(),
+        })
+    }
+}
+
+impl Follow {
+    /// Takes out the lines about an election.
+    pub(super) fn describe(&self, lines: &mut Lines) {
+        for name in OF_ELECTION.into_iter().chain([LOCK_DELAY.name]) {
+            lines.remove(name);
+        }
+        let lock_delay = Sourced::new(self.terms.lock_delay, self.lock_delay_origin.clone());
+        lines.add_to_group(LOCK_DELAY.name, Some(&lock_delay), |it| Go(*it).to_string());
+    }
+}
+
+fn is_for_replicas(layers: &ConfigLayers<'_>, findings: &mut Findings) -> bool {
+    let [path, status] =
+        ["trigger-key", "trigger-value"].map(|it| layers.for_follower(it, findings));
+    let is_leaders = |path: &Written| {
+        let path = path.value.split('?').next().unwrap_or_default();
+        OF_THE_LEADER
+            .iter()
+            .any(|it| it.trim_matches('/') == path.trim_matches('/'))
+    };
+    let path = path
+        .filter(|it| !is_leaders(it))
+        .map(|it| ("trigger-key", it));
+    let status = status.filter(|it| it.value.parse().is_ok_and(|status: u16| status != 200));
+    let Some((name, written)) = path.or(status.map(|it| ("trigger-value", it))) else {
+        return false;
+    };
+    findings.warning(name, &written, WarningKind::SeveralMatch);
+    true
+}
+
+fn secret(
+    layers: &ConfigLayers<'_>,
+    findings: &mut Findings,
+    lines: &mut Lines,
+) -> Option<SecretString> {
+    let file = layers.in_files(&PEER_SECRET_FILE, findings)?;
+    lines.add(PEER_SECRET_FILE.name, Some(&file), Clone::clone);
+    let bytes = (layers.sources.read)(Path::new(&file.value)).map_err(Fault::Unreadable);
+    let secret = bytes.and_then(|bytes| match str::from_utf8(&bytes).map(str::trim) {
+        Ok(text) if text.len() >= LEAST_SECRET => Ok(text.into()),
+        Ok(_) => Err(Fault::ShortSecret {
+            least: LEAST_SECRET,
+        }),
+        Err(_) => Err(Fault::NotText),
+    });
+    Some(findings.accept(PEER_SECRET_FILE.name, &file, secret)?.value)
+}
+
+fn refuse(
+    options: impl IntoIterator<Item = Places>,
+    fault: impl Fn() -> Fault,
+    findings: &mut Findings,
+) {
+    for (name, origins) in options {
+        for origin in origins {
+            findings.problem_at(name, &origin, fault());
+        }
+    }
+}
+
+fn of_election(layers: &ConfigLayers<'_>) -> [Places; OF_ELECTION.len()] {
+    // A follower always manages its address, so it may be told to.
+    let is_implied = layers.flags.manage_vip.as_deref() == Some("true");
+    [
+        set(layers, &options::CHECK_ID),
+        set(layers, &options::CHECK_MODE),
+        set(layers, &options::GIVE_UP_WHEN_UNREACHABLE),
+        set(layers, &options::KERNEL_LEASE),
+        set(layers, &options::LIVENESS_TTL),
+        if is_implied {
+            Places::default()
+        } else {
+            set(layers, &options::MANAGE_VIP)
+        },
+        set(layers, &options::PEER_INTERVAL),
+        set(layers, &options::PREEMPT),
+        set(layers, &options::PREEMPT_DELAY),
+        set(layers, &options::PRIORITY),
+        set(layers, &options::SERVICE_PORT),
+        set(layers, &options::SPREAD),
+        set(layers, &options::TTL),
+        set(layers, &options::VOUCH),
+        set(layers, &options::WITNESS),
+    ]
+}
+
+fn of_follower(layers: &ConfigLayers<'_>) -> [Places; 5] {
+    let all = [
+        options::PATRONI_CA_FILE,
+        options::PATRONI_CERT_FILE,
+        options::PATRONI_KEY_FILE,
+        options::PATRONI_URL,
+        PEER_SECRET_FILE,
+    ];
+    all.map(|option| set(layers, &option))
+}

@@ -1,0 +1,319 @@
+//! Wires the parts of a follower together, and shuts them down in order.
+
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use futures_util::future::select_all;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
+use vip_base::clock::{self, BootClock};
+use vip_core::election::health::Health;
+use vip_core::follow::Machine;
+
+use super::addresses::GroupAddresses;
+use super::control::ControlSocket;
+use super::ownership::Ownership;
+use super::reload::{Reloading, Reread};
+use super::reservations::AddressReservations;
+use super::{CLIENTS_TIMEOUT, Error, Signals, presence, setup, store, unblock_hangup};
+use crate::config::{Config, Follow, Group, KernelLease, Vip};
+use crate::follow::peers::Peers;
+use crate::follow::{self, Cluster, driver, hetzner, wire};
+use crate::health;
+use crate::hooks::{self, FirstReport};
+use crate::logging::{Logging, code};
+use crate::peers::own;
+use crate::runtime::RuntimeDirectory;
+use crate::runtime::disk::Disk;
+use crate::status::board::{Board, GroupSnapshots};
+use crate::status::snapshot::{About, Snapshot};
+use crate::status::socket::StatusSocket;
+use crate::status::takeover::Obstacles;
+use crate::status::{Role, serve};
+use crate::systemd::{Notification, Systemd};
+use crate::vip::shared_kernel::SharedKernel;
+use crate::vip::takeover;
+
+/// The pause after each look for an address to take over. Another program may add it again and again.
+const TAKEOVER_PAUSE: Duration = Duration::from_millis(10);
+
+/// Runs until a signal stops the follower.
+pub(super) async fn supervise(
+    mut config: Config,
+    follow: Follow,
+    reread: Reread,
+    logging: Logging,
+) -> Result<(), Error> {
+    let mut signals = Signals::open().map_err(setup("signal handlers"))?;
+    let hangup = signal(SignalKind::hangup()).map_err(setup("signal handlers"))?;
+    unblock_hangup().map_err(|errno| setup("signal handlers")(errno.into()))?;
+    let systemd = Systemd::find(|name| std::env::var_os(name));
+    let directory = RuntimeDirectory::of(RuntimeDirectory::variable().as_deref());
+    let no_group = || Error::Crashed("a follower".to_owned());
+    let group = config.groups.first().cloned().ok_or_else(no_group)?;
+    let (name, lock_delay) = (group.name().to_owned(), follow.terms.lock_delay);
+    let clock = BootClock::open().map_err(setup("a timer"))?;
+    let (snapshot_tx, mut snapshot) = watch::channel(first_snapshot(&group, &follow));
+    let (metrics, metrics_detail) = watch::channel(config.metrics);
+    let (refused, refused_reload) = watch::channel(None);
+    let (_snapshots_tx, snapshots) = watch::channel(GroupSnapshots {
+        present: vec![snapshot.clone()],
+        gone: Arc::default(),
+    });
+    let board =
+        Board::new(SystemTime::now(), metrics_detail, snapshots).with_reloads(refused_reload);
+
+    // Background tasks. They end with this function, or before.
+    let mut beside = JoinSet::new();
+    let _ownership = Ownership::take(&directory, &StatusSocket::new(board.clone()), &name)?;
+    let mut reservation = AddressReservations::new().wait(&group.addresses()).await;
+    if let Some(presence) = presence() {
+        beside.spawn(Arc::clone(&presence).answer());
+        reservation.hold(&presence, &group, &config.access).await?;
+    }
+    let source = Arc::new(store::source(&config)?);
+    let (cluster_tx, cluster) = watch::channel(Arc::new(source.first_cluster()));
+    let (source_tx, sources) = watch::channel(Arc::clone(&source));
+    let (hint, refresh) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
+    beside.spawn(follow::keep_looking(
+        sources.clone(),
+        cluster_tx,
+        Arc::clone(&hint),
+        Arc::clone(&refresh),
+    ));
+    info!(name: code::GROUP_STARTED, group = name, value = group.trigger_value, ?lock_delay, "following Patroni");
+
+    // The kernel removes the address in time by itself, so no fence is opened.
+    let open = || SharedKernel::open(config.address_options, KernelLease::Off, clock.clone());
+    let kernel = config
+        .manage_vip
+        .then(open)
+        .transpose()
+        .map_err(Error::Netlink)?
+        .map(Arc::new);
+    let clients = kernel.as_ref().and_then(|kernel| kernel.clients.clone());
+    match &kernel {
+        Some(kernel) => {
+            take_over_first(kernel, &group, cluster.clone(), lock_delay).await?;
+            beside.spawn(keep_taking_over(
+                Arc::clone(kernel),
+                Arc::clone(&group),
+                cluster.clone(),
+                lock_delay,
+            ));
+        }
+        None => drop(beside.spawn(hetzner::run(group.unmanaged.clone(), snapshot.clone()))),
+    }
+    let id = wire::id_of(group.addresses());
+    let (listen, hello) = (config.peers.filter(|_| config.manage_vip), random()?);
+    let peers = listen.map(|it| Peers::new(it.listen, id, &source, hello, clients.clone()));
+    if let Some(peers) = &peers
+        && let Err(error) = peers.bind().await
+    {
+        warn!(
+            error,
+            "followers cannot hear one another here, going on without: every move takes a lock-delay; free the port, which is \
+             tried again every second, or set peer-listen on all hosts"
+        );
+    }
+
+    let (hooks_tx, hooks) = watch::channel(config.hooks.clone());
+    let mut hooked = JoinSet::new();
+    hooked.spawn(hooks::tell(
+        hooks,
+        snapshot.clone(),
+        FirstReport::TheBeginning,
+    ));
+    let (health_tx, health) = watch::channel(Health::Unknown);
+    let (probe, probes) = watch::channel(health::Sources::of(&config));
+    beside.spawn(async move { health::run_probe(&name, probes, health_tx).await });
+    let (texts, texts_in_force) = watch::channel(std::mem::take(&mut config.texts));
+    let (reloads, reload_requests) = mpsc::channel(1);
+    let disk = Disk::start().map_err(Error::Threads)?;
+    if let Some(control) = ControlSocket::open(&directory, &disk).await {
+        beside.spawn(control.serve(reloads, texts_in_force));
+    }
+    let (listen, listened) = watch::channel(config.listen);
+    beside.spawn(serve::serve_tcp(listened, board.clone()));
+    beside.spawn(logging.repeats().clone().run());
+    beside.spawn(systemd.clone().show(board.clone()));
+    beside.spawn(systemd.clone().feed(board));
+    let reloading = Reloading {
+        reread,
+        in_force: config,
+        prepare: store::source,
+        replace: Box::new(move |source| drop(source_tx.send_replace(Arc::new(source)))),
+        groups: watch::Sender::default(),
+        health: probe,
+        hooks: hooks_tx,
+        spread: watch::Sender::default(),
+        listen,
+        metrics,
+        texts,
+        logging,
+        systemd: systemd.clone(),
+        refused,
+    };
+    beside.spawn(reloading.run(hangup, reload_requests));
+    let ready = systemd.clone();
+    beside.spawn(async move {
+        let _ = timeout(lock_delay, snapshot.wait_for(|it| it.role != Role::Joining)).await;
+        ready.tell(&Notification::Ready);
+    });
+
+    let machine = Machine::new(follow.terms, random()?);
+    let addresses = GroupAddresses {
+        group,
+        id,
+        kernel,
+        directory,
+        reservation,
+    };
+    let (addresses, link) = addresses.start(
+        machine.vip_order(),
+        peers.as_ref().map(Peers::listeners),
+        &snapshot_tx,
+    );
+    let (stop_tx, stop) = oneshot::channel();
+    let world = driver::Environment {
+        source: sources,
+        cluster,
+        hint,
+        refresh,
+        peers,
+        link,
+        health,
+        clock,
+        stop,
+        snapshot_tx,
+    };
+    let mut running = Box::pin(addresses.serve(driver::run(machine, world)));
+    let signal = tokio::select! {
+        ended = &mut running => return ended.and(Err(no_group())),
+        signal = signals.next() => signal,
+    };
+    info!(name: code::STOPPING, signal, "stopping");
+    systemd.tell(&Notification::Stopping);
+    let _ = stop_tx.send(());
+    running.await?;
+    if let Some(clients) = clients {
+        let _ = timeout(CLIENTS_TIMEOUT, clients.finish()).await;
+    }
+    // The address is off by now. Each hook has its own timeout.
+    tokio::select! {
+        _ = hooked.join_next() => {}
+        signal = signals.next() => warn!(signal, "told twice to stop, left before the last hook was done; run its command by hand"),
+    }
+    Ok(())
+}
+
+fn first_snapshot(group: &Group, follow: &Follow) -> Snapshot {
+    let about = About {
+        group: group.name().to_owned(),
+        value: match follow.terms.source {
+            vip_core::follow::Source::Key => group.trigger_value.clone(),
+            vip_core::follow::Source::Patroni => nix::unistd::gethostname()
+                .unwrap_or_default()
+                .to_string_lossy()
+                .into_owned(),
+        },
+        priority: 0,
+        terms: follow.terms.of_lease(),
+        vips: group.vips.clone(),
+        address_counters: Arc::default(),
+        hooks: Arc::default(),
+        obstacles: Obstacles {
+            setting: Some("Patroni chooses the next leader"),
+            ..Obstacles::default()
+        },
+    };
+    Snapshot::new(about, SystemTime::now(), clock::now())
+}
+
+fn random() -> Result<u128, Error> {
+    let secret =
+        own::fresh_secret().map_err(|it| setup("a random number")(io::Error::other(it)))?;
+    Ok(u128::from_ne_bytes(
+        secret.0.first_chunk().copied().unwrap_or_default(),
+    ))
+}
+
+/// Takes over what is on the interfaces at the start: all addresses, or none.
+async fn take_over_first(
+    kernel: &SharedKernel,
+    group: &Group,
+    mut cluster: watch::Receiver<Arc<Cluster>>,
+    lock_delay: Duration,
+) -> Result<(), Error> {
+    for vip in &group.vips {
+        if !takeover::is_needed(&kernel.netlink, vip).await {
+            continue;
+        }
+        let _ = timeout(lock_delay, cluster.wait_for(|it| it.is_settled)).await;
+        let known = Arc::clone(&cluster.borrow());
+        let named = known.named_addresses();
+        let found = kernel
+            .netlink
+            .look(|tables| takeover::find(tables, vip, &named))
+            .await;
+        found
+            .map_err(Error::Netlink)?
+            .map_err(Error::NotTakenOver)?;
+        if !known.is_settled {
+            return Err(Error::MembersUnknown(format!(
+                "{vip} is there already, and is left as it is until it is known that Patroni names no member by it: {}",
+                known.unlisted.as_deref().unwrap_or("no answer in time")
+            )));
+        }
+    }
+    let named = cluster.borrow().named_addresses();
+    for vip in &group.vips {
+        take_over(kernel, group, vip, &named, lock_delay)
+            .await
+            .map_err(Error::NotTakenOver)?;
+    }
+    Ok(())
+}
+
+/// Does the same whenever a vip-manager that still runs adds an address. One that is not taken over blocks this host, and
+/// the VIP task says so.
+async fn keep_taking_over(
+    kernel: Arc<SharedKernel>,
+    group: Arc<Group>,
+    mut cluster: watch::Receiver<Arc<Cluster>>,
+    lock_delay: Duration,
+) {
+    let changes = group
+        .vips
+        .iter()
+        .map(|vip| kernel.netlink.changes(&vip.interface, vip.address));
+    let mut changes = Vec::from_iter(changes);
+    while let Ok(named) = cluster
+        .wait_for(|it| it.is_settled)
+        .await
+        .map(|it| it.named_addresses())
+    {
+        for vip in &group.vips {
+            let _ = take_over(&kernel, &group, vip, &named, lock_delay).await;
+        }
+        sleep(TAKEOVER_PAUSE).await;
+        let _ = select_all(changes.iter_mut().map(|it| Box::pin(it.next()))).await;
+    }
+}
+
+async fn take_over(
+    kernel: &SharedKernel,
+    group: &Group,
+    vip: &Vip,
+    named: &[std::net::IpAddr],
+    lifetime: Duration,
+) -> Result<(), String> {
+    if takeover::take_over(&kernel.netlink, vip, named, lifetime).await? {
+        info!(group = group.name(), address = %vip.address, "took over the address that another program has added");
+    }
+    Ok(())
+}

@@ -1,0 +1,38 @@
+//! Pure: the rights that a follower needs. It only reads.
+
+use vip_core::follow::Source;
+use vip_store::access::StoreKind;
+use vip_store::consul::rule::Rule;
+
+use super::etcd::grant;
+
+const BESIDE: &str =
+    "Patroni's members and settings. Without them, the follower asks this host's Patroni.";
+
+pub(super) fn rights(store: StoreKind, source: Source, key: &str) -> String {
+    let prefix = key
+        .strip_suffix("/leader")
+        .map(|prefix| format!("{prefix}/"));
+    let (head, leader, beside) = match (source, store) {
+        (Source::Patroni, _) => {
+            return "# With dcs-type: patroni, a follower does not use the store.\n".to_owned();
+        }
+        (Source::Key, StoreKind::Consul) => (
+            "#   vip-elector acl-policy ... | consul acl policy create -name vip-elector -rules -\n",
+            Rule::read("key", key).to_string(),
+            prefix.map(|prefix| Rule::read("key_prefix", prefix).to_string()),
+        ),
+        (Source::Key, StoreKind::Etcd) => (
+            "#   vip-elector acl-policy ... | sh\n\
+             #   etcdctl user add vip-elector && etcdctl user grant-role vip-elector vip-elector\n\n\
+             etcdctl role add vip-elector\n",
+            grant("", "read", key),
+            prefix.map(|prefix| grant("--prefix ", "read", &prefix)),
+        ),
+    };
+    let beside = beside.map(|rule| format!("\n# {BESIDE}\n{rule}\n"));
+    let beside = beside.unwrap_or_default();
+    format!(
+        "# What a follower needs for this configuration, on every host:\n#\n{head}\n# The leader's name.\n{leader}\n{beside}"
+    )
+}

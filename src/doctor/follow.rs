@@ -1,0 +1,182 @@
+//! Pure: judges a follower: whether it learns who leads, reaches Patroni, and hears the other followers.
+
+use std::time::Duration;
+
+use vip_core::follow::{Seen, Source};
+
+use super::report::Findings;
+use super::{AS_ROOT, address, host};
+use crate::config::{Follow, Vip};
+use crate::follow::{Cluster, NOT_IN_V3};
+use crate::status::GroupReport;
+
+pub(super) struct Facts {
+    pub(super) follow: Follow,
+    /// What one read has shown, and how long it took.
+    pub(super) seen: Result<Seen, String>,
+    pub(super) took: Duration,
+    pub(super) cluster: Cluster,
+    pub(super) daemon: Option<GroupReport>,
+    pub(super) host: host::Facts,
+    pub(super) addresses: Vec<AddressFacts>,
+}
+
+pub(super) enum AddressFacts {
+    /// Another program has added it, and the follower would take it over.
+    TakenOver(Vip),
+    /// It would not, for this reason.
+    Guarded(String),
+    Usual(Result<Box<address::Facts>, String>),
+}
+
+pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
+    judge_leader(facts, findings);
+    judge_patroni(facts, findings);
+    host::judge_follower(&facts.host, findings);
+    judge_peers(facts, findings);
+    for host::Process { name, pid, .. } in facts.host.rivals.iter().filter(|it| it.is_here) {
+        let remedy = match name.as_str() {
+            "vip-manager" => {
+                "once the follower runs: systemctl disable --now vip-manager. Until then, two hosts can have the address"
+            }
+            _ => "see that it does not move the same address",
+        };
+        findings.warning("rivals", format!("{name} runs here, process {pid}"), remedy);
+    }
+    for address in &facts.addresses {
+        match address {
+            AddressFacts::TakenOver(vip) => findings.ok(
+                "address",
+                format!("{vip} is another program's, and the follower takes it over"),
+            ),
+            AddressFacts::Guarded(why) => findings.problem(
+                "address",
+                why,
+                "do one of the two: until then, the follower does not start",
+            ),
+            AddressFacts::Usual(Ok(facts)) => address::judge(facts, findings),
+            AddressFacts::Usual(Err(why)) => findings.unknown("address", why, AS_ROOT),
+        }
+    }
+}
+
+fn judge_leader(facts: &Facts, findings: &mut Findings) {
+    let leader = match &facts.seen {
+        Err(why) => {
+            return findings.problem(
+                "leader",
+                why,
+                "mend that: until then, this host does not get the address",
+            );
+        }
+        Ok(Seen::Vacant) if facts.cluster.is_elsewhere() => {
+            return findings.problem(
+                "leader",
+                "Patroni has a leader, but its keys are not in the store",
+                NOT_IN_V3,
+            );
+        }
+        Ok(Seen::Vacant | Seen::Unlocked { .. }) => {
+            return findings.problem(
+                "leader",
+                "nobody leads",
+                "see patronictl list; if that shows a leader, check trigger-key",
+            );
+        }
+        Ok(Seen::Own { .. }) => "this host",
+        Ok(Seen::Other(name)) => name.as_deref().unwrap_or("not this host"),
+    };
+    findings.ok(
+        "leader",
+        format!(
+            "the address is for {leader}, as a read of {} ms has shown",
+            facts.took.as_millis()
+        ),
+    );
+    let Follow {
+        terms,
+        is_for_replicas,
+        ..
+    } = &facts.follow;
+    if terms.source == Source::Patroni && terms.is_managed && !is_for_replicas {
+        findings.warning(
+            "leader",
+            "only this host's Patroni is asked: if two Patronis say that they lead, both hosts have the address",
+            "if Patroni uses Consul or etcd3, name that store and its leader key in the file",
+        );
+    }
+}
+
+fn judge_patroni(facts: &Facts, findings: &mut Findings) {
+    const LOST: &str = "without it, the primary loses the address while the store is silent";
+    let cluster = &facts.cluster;
+    match (&cluster.own, cluster.other_name()) {
+        (None, _) => {
+            let what = "trigger-key does not end in /leader, so Patroni is not asked, and every move takes a lock-delay";
+            return findings.warning("patroni", what, format!("set patroni-url: {LOST}"));
+        }
+        (Some(Err(why)), _) => findings.warning(
+            "patroni",
+            why,
+            format!("start Patroni, or set patroni-url: {LOST}"),
+        ),
+        (_, Some(name)) => findings.problem(
+            "patroni",
+            format!("this host's Patroni is called {name}"),
+            "write that as trigger-value",
+        ),
+        (Some(Ok(own)), None) => findings.ok(
+            "patroni",
+            format!("this host's Patroni answers, with the scope {}", own.scope),
+        ),
+    }
+    let members: Vec<_> = cluster.members.keys().map(String::as_str).collect();
+    match &cluster.unlisted {
+        Some(why) => findings.warning(
+            "members",
+            why,
+            "mend that: without the members, every move takes a lock-delay",
+        ),
+        None if cluster.has_us() => findings.ok("members", members.join(", ")),
+        None => findings.warning(
+            "members",
+            format!(
+                "this host is none of Patroni's members ({})",
+                members.join(", ")
+            ),
+            "start Patroni here, or write its name as trigger-value",
+        ),
+    }
+}
+
+fn judge_peers(facts: &Facts, findings: &mut Findings) {
+    let Some((listen, is_bound)) = facts
+        .host
+        .heartbeats
+        .filter(|_| facts.follow.terms.is_managed)
+    else {
+        return;
+    };
+    let (port, cost) = (
+        listen.port(),
+        "a move takes a lock-delay, and connected clients are not told",
+    );
+    match &facts.daemon {
+        _ if is_bound == Some(true) && facts.host.daemon_has_port == Some(false) => findings.warning(
+            "followers",
+            format!("another program has UDP {listen}: {cost}"),
+            "free the port (ss -ulnp shows who has it), or set peer-listen on all hosts",
+        ),
+        Some(daemon) if !daemon.silent_hosts.is_empty() => findings.warning(
+            "followers",
+            format!("no follower answers on {}: {cost}", daemon.silent_hosts.join(", ")),
+            format!("start one there with the same ip and peer-secret-file, and let UDP {port} through, both ways"),
+        ),
+        Some(_) => findings.ok("followers", format!("none is silent on UDP {port}")),
+        None => findings.unknown(
+            "followers",
+            format!("whether UDP {port} is open between the hosts shows only while the followers run"),
+            "look again when they have run for 5 s",
+        ),
+    }
+}

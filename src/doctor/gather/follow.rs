@@ -1,0 +1,71 @@
+//! Applier: collects the facts about a follower, and changes nothing.
+
+use std::time::Instant;
+
+use vip_core::follow::Seen;
+
+use super::{address, host};
+use crate::config::Config;
+use crate::doctor::follow::{AddressFacts, Facts};
+use crate::follow::Source;
+use crate::operate::ask_daemon;
+use crate::runtime::RuntimeDirectory;
+use crate::vip::takeover;
+
+pub(in crate::doctor) async fn look(config: &Config, source: &Source) -> Facts {
+    let (host, netlink) = (host::look(config), address::open());
+    let directories = RuntimeDirectory::all(RuntimeDirectory::variable().as_deref());
+    let cluster = source.cluster().await;
+    let asked_at = Instant::now();
+    let seen = source.read(&cluster).await.map_err(|it| it.message);
+    let took = asked_at.elapsed();
+    let (mut daemon, mut addresses) = (None, Vec::new());
+    for (group, (_, process)) in config.groups.iter().zip(&host.daemons) {
+        daemon = ask_daemon(&directories, group.name());
+        let leader = match &seen {
+            Ok(Seen::Own { .. }) if daemon.is_some() => {
+                Some((cluster.name.clone().unwrap_or_default(), true))
+            }
+            Ok(Seen::Other(name)) => name
+                .clone()
+                .or(cluster.leader.clone())
+                .map(|it| (it, false)),
+            Ok(Seen::Own { .. } | Seen::Vacant | Seen::Unlocked { .. }) | Err(_) => None,
+        };
+        for vip in &group.vips {
+            let named = cluster.named_addresses();
+            let found = match &netlink {
+                Ok(netlink) => netlink
+                    .look(|it| takeover::find(it, vip, &named))
+                    .await
+                    .ok(),
+                Err(_) => None,
+            };
+            addresses.push(match found {
+                Some(Ok(Some(_))) => AddressFacts::TakenOver(vip.clone()),
+                Some(Err(why)) => AddressFacts::Guarded(why),
+                Some(Ok(None)) | None => {
+                    let facts = address::look(
+                        &netlink,
+                        group,
+                        vip,
+                        process.clone(),
+                        leader.clone(),
+                        None,
+                        false,
+                    );
+                    AddressFacts::Usual(facts.await.map(Box::new))
+                }
+            });
+        }
+    }
+    Facts {
+        follow: source.settings().clone(),
+        seen,
+        took,
+        cluster,
+        daemon,
+        host,
+        addresses,
+    }
+}

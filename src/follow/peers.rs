@@ -1,0 +1,201 @@
+//! Driver: the datagrams between the followers of one address. Without them, a switchover only takes longer.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use secrecy::ExposeSecret;
+use tokio::time::sleep;
+use vip_base::error_chain::Chain;
+use vip_core::election::candidate::Contact;
+use vip_core::election::peer::GroupId;
+use vip_core::election::session::SessionId;
+use vip_core::election::time::Timestamp;
+use vip_core::follow::{Asker, Event};
+
+use super::cluster::{Cluster, Member};
+use super::source::Source;
+use super::wire::{Codec, Datagram, Kind};
+use crate::clients::Clients;
+use crate::peers::socket::{Listeners, PeerSocket};
+use crate::peers::wire::{Key, list, uuid};
+
+/// The time between two hellos, and after which a follower that has sent none counts as silent.
+pub(super) const HELLO_INTERVAL: Duration = Duration::from_secs(1);
+const SILENCE: Duration = Duration::from_secs(4);
+
+/// This follower's socket, and what it has heard of the others.
+pub(crate) struct Peers {
+    socket: PeerSocket,
+    port: u16,
+    addresses: GroupId,
+    codec: Codec,
+    lock_delay: Duration,
+    /// The number of this process's hellos.
+    hello: u128,
+    /// The last hello of each member.
+    heard: BTreeMap<String, Heard>,
+    listeners: Listeners,
+    clients: Option<Clients>,
+}
+
+struct Heard {
+    at: Timestamp,
+    contact: Contact,
+    lock_delay: Duration,
+}
+
+/// What a datagram means.
+pub(super) enum News {
+    Event(Event),
+    /// A follower that is no member yet, as far as this host knows.
+    Stranger,
+    Nothing,
+}
+
+impl Peers {
+    /// Returns a socket that is opened when it is first listened to. Nobody must be able to guess `random`.
+    pub(crate) fn new(
+        listen: SocketAddr,
+        addresses: GroupId,
+        source: &Source,
+        random: u128,
+        clients: Option<Clients>,
+    ) -> Self {
+        let socket = PeerSocket::unbound(listen);
+        Self {
+            listeners: Listeners::of(socket.clone()),
+            socket,
+            port: listen.port(),
+            addresses,
+            codec: codec(addresses, source),
+            lock_delay: source.settings().terms.lock_delay,
+            hello: random,
+            heard: BTreeMap::new(),
+            clients,
+        }
+    }
+
+    /// Opens the socket, unless it is open.
+    pub(crate) async fn bind(&self) -> Result<(), String> {
+        let bound = self.socket.try_to_bind().await;
+        bound.map(drop).map_err(|error| Chain(&error).to_string())
+    }
+
+    /// Returns the followers that are told which clients this host has.
+    pub(crate) fn listeners(&self) -> Listeners {
+        self.listeners.clone()
+    }
+
+    pub(super) fn use_secret_of(&mut self, source: &Source) {
+        self.codec = codec(self.addresses, source);
+    }
+
+    /// Waits for a datagram, and returns its length and its sender. Cancel safe.
+    pub(super) async fn receive(&self, buffer: &mut [u8]) -> (usize, SocketAddr) {
+        loop {
+            if let Ok(socket) = self.socket.try_to_bind().await
+                && let Ok((length, from)) = socket.recv_from(buffer).await
+            {
+                return (length, (from.ip().to_canonical(), from.port()).into());
+            }
+            sleep(HELLO_INTERVAL).await;
+        }
+    }
+
+    pub(super) fn hear(
+        &mut self,
+        now: Timestamp,
+        cluster: &Cluster,
+        bytes: &[u8],
+        from: SocketAddr,
+    ) -> News {
+        if let (Some(part), Some(clients)) = (list::Unverified::parse(bytes), &self.clients)
+            && let Some(part) = part.open(&Key::new(&self.codec.secret_for(self.hello)))
+        {
+            clients.heard(part);
+        }
+        let Some(Datagram {
+            kind,
+            number,
+            lock_delay,
+        }) = self.codec.read(bytes)
+        else {
+            return News::Nothing;
+        };
+        News::Event(match kind {
+            Kind::Question => Event::Asked(Asker {
+                address: from,
+                question: number,
+            }),
+            Kind::Yours => Event::Given(number),
+            Kind::Notice => Event::Notice,
+            Kind::Hello if number == self.hello => return News::Nothing,
+            Kind::Hello => {
+                // Only members learn who the clients are.
+                let is_at = |it: &Member| {
+                    it.addresses.contains(&from.ip()) || it.database.contains(&from.ip())
+                };
+                let Some((name, _)) = cluster.others().find(|(_, member)| is_at(member)) else {
+                    return News::Stranger;
+                };
+                let contact = Contact {
+                    address: from,
+                    secret: self.codec.secret_for(number),
+                };
+                self.heard.insert(
+                    name.clone(),
+                    Heard {
+                        at: now,
+                        contact,
+                        lock_delay,
+                    },
+                );
+                let longest = self.heard.values().map(|it| it.lock_delay).max();
+                Event::LockDelay(longest.unwrap_or_default())
+            }
+        })
+    }
+
+    pub(super) fn greet(&mut self, now: Timestamp, cluster: &Cluster) {
+        self.send_to_all(cluster, Kind::Hello, self.hello);
+        // A member that has gone may still have a lease for a while.
+        let is_kept = |name: &String, it: &mut Heard| {
+            cluster.members.contains_key(name) || now.since(it.at) < SILENCE + it.lock_delay
+        };
+        self.heard.retain(is_kept);
+        let sender = SessionId::new(uuid::format(self.hello.to_be_bytes()));
+        let hosts = self.heard.values().filter(|it| now.since(it.at) < SILENCE);
+        self.listeners
+            .replace(now, &sender, hosts.map(|it| it.contact));
+    }
+
+    pub(super) fn hears(&self, now: Timestamp, member: &str) -> bool {
+        self.heard
+            .get(member)
+            .is_some_and(|it| now.since(it.at) < SILENCE)
+    }
+
+    pub(super) fn send_to_all(&self, cluster: &Cluster, kind: Kind, number: u128) {
+        for address in cluster.others().flat_map(|(_, member)| &member.addresses) {
+            self.send((*address, self.port).into(), kind, number);
+        }
+    }
+
+    pub(super) fn send(&self, to: SocketAddr, kind: Kind, number: u128) {
+        let lock_delay = self.lock_delay;
+        self.socket.send(
+            to,
+            &self.codec.write(&Datagram {
+                kind,
+                number,
+                lock_delay,
+            }),
+        );
+    }
+}
+
+fn codec(addresses: GroupId, source: &Source) -> Codec {
+    let secret = source.secret().map(ExposeSecret::expose_secret);
+    Codec::new(addresses, secret.unwrap_or_default().as_bytes())
+}

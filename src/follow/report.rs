@@ -1,0 +1,297 @@
+//! A follower's status and its log. The log has each change once.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tracing::{info, warn};
+use vip_core::election::call::Failure;
+use vip_core::election::health::Health;
+use vip_core::election::session::SessionId;
+use vip_core::election::status::{
+    Ending, Holder, LockDelay, Outcome, Phase, Status, StoreOperation, StoreProblem, VoterSupport,
+};
+use vip_core::election::target::VipReport;
+use vip_core::election::time::Timestamp;
+use vip_core::follow::{Asker, Machine, Position, Seen, Source};
+
+use super::cluster::{Cluster, NOT_IN_V3};
+use super::peers::Peers;
+use crate::logging::{REPEATED, TRANSITION};
+use crate::status::change::Cause;
+use crate::status::hosts::Part;
+use crate::status::snapshot::{About, Following};
+use crate::wording;
+
+/// How long after the start the others have had time to answer, and Patroni to start.
+const SETTLING: Duration = Duration::from_secs(5);
+
+pub(super) struct Reporter {
+    group: String,
+    /// This host's name until Patroni has said it.
+    name: String,
+    pub(super) address: Option<VipReport>,
+    pub(super) health: Health,
+    /// When the newest read that has ended was sent, and why it has failed.
+    read: Option<(Timestamp, Option<Failure>)>,
+    started_at: Option<Timestamp>,
+    logged: Logged,
+}
+
+/// What the log has last said.
+#[derive(Default)]
+struct Logged {
+    why: String,
+    holds: bool,
+    on_word: bool,
+    given_to: Option<Asker>,
+    lack: Option<&'static str>,
+    silent: Vec<String>,
+}
+
+impl Reporter {
+    pub(super) fn new(about: &About) -> Self {
+        Self {
+            group: about.group.clone(),
+            name: about.value.clone(),
+            address: None,
+            health: Health::Unknown,
+            read: None,
+            started_at: None,
+            logged: Logged::default(),
+        }
+    }
+
+    pub(super) fn read_ended(&mut self, sent: Timestamp, failure: Option<Failure>) {
+        if self.read.as_ref().is_some_and(|(newest, _)| *newest > sent) {
+            return;
+        }
+        let (group, store) = (&self.group, wording::store().name);
+        match (self.failure().map(|it| it.kind), &failure) {
+            (before, Some(Failure { kind, message })) if before != Some(*kind) => {
+                warn!(
+                    group,
+                    error = message,
+                    "cannot tell who leads, trying again"
+                );
+            }
+            (Some(_), None) => info!(target: REPEATED, group, "{store} answers again"),
+            (_, _) => {}
+        }
+        self.read = Some((sent, failure));
+    }
+
+    pub(super) fn gave_to(&mut self, asker: Asker) {
+        if self.logged.given_to.replace(asker) != Some(asker) {
+            info!(group = self.group, to = %asker.address.ip(), "the address is off, and handed over");
+        }
+    }
+
+    /// Returns the follower's state, and logs what has changed.
+    pub(super) fn report(
+        &mut self,
+        now: Timestamp,
+        machine: &Machine,
+        cluster: &Cluster,
+        peers: Option<&Peers>,
+    ) -> Following {
+        let (position, seen) = (machine.position(now), machine.seen());
+        let name = cluster.name.as_ref().unwrap_or(&self.name).clone();
+        let leader = match seen {
+            Some(Seen::Other(leader)) => leader
+                .as_ref()
+                .or(cluster.leader.as_ref().filter(|it| **it != name)),
+            Some(Seen::Own { .. } | Seen::Vacant | Seen::Unlocked { .. }) | None => None,
+        };
+        let holder = leader.map(|name| Holder {
+            session: SessionId::new(name.clone()),
+            value: name.clone(),
+        });
+        let blocker = self.address.as_ref().and_then(|it| it.blocker.clone());
+        let is_fit = blocker.is_none() && !matches!(self.health, Health::Bad(_));
+        let is_settled = now.since(*self.started_at.get_or_insert(now)) >= SETTLING;
+        let is_silent = |member: &str| is_settled && peers.is_some_and(|it| !it.hears(now, member));
+        let others = || cluster.others().map(|(name, _)| name);
+        let part = |is_ready| if is_ready { Part::Ready } else { Part::Out };
+        let mut members: BTreeMap<_, _> = others()
+            .map(|it| (it.clone(), part(!is_silent(it))))
+            .collect();
+        members.insert(name.clone(), part(is_fit));
+        let why = self.why(position, seen, holder.as_ref());
+        let status = Status {
+            phase: match position {
+                Position::Holding { lease, .. } if is_fit => Phase::Leading(lease),
+                Position::Stopped => Phase::Stopped(Outcome::Stopped),
+                _ if self.read.is_none() => Phase::Joining,
+                Position::Holding { .. } | Position::Standby | Position::Waiting(_) => {
+                    Phase::Standby
+                }
+            },
+            ending: match (&holder, &self.health) {
+                _ if position == Position::Stopped => Some(Ending::Stopping),
+                (_, Health::Bad(why)) => Some(Ending::Unhealthy(why.clone())),
+                (holder, _) => holder.clone().map(Ending::TakenBy),
+            },
+            holder,
+            blocker,
+            lock_delay: match position {
+                Position::Waiting(until) => until.map(LockDelay::Until),
+                Position::Standby | Position::Holding { .. } | Position::Stopped => None,
+            },
+            trouble: self.failure().map(|failure| StoreProblem {
+                doing: StoreOperation::Reading,
+                kind: failure.kind,
+                message: failure.message.clone(),
+            }),
+            health: self.health.clone(),
+            candidate: is_fit,
+            backing: matches!(position, Position::Holding { on_word: true, .. }).then(|| {
+                VoterSupport::Voters {
+                    hosts: others().cloned().collect(),
+                    needed: true,
+                }
+            }),
+            silent_hosts: others().filter(|it| is_silent(it)).cloned().collect(),
+            ..Status::default()
+        };
+        self.log(&status, &why);
+        if is_settled {
+            self.log_cluster(cluster, &status.silent_hosts);
+        }
+        Following {
+            status,
+            name,
+            why,
+            term: match seen {
+                // Patroni's API has no number that only rises.
+                Some(Seen::Own { index }) if machine.terms().source == Source::Key => *index,
+                Some(_) | None => 0,
+            },
+            held: self.address.as_ref().is_some_and(|it| it.held),
+            replaced: matches!(seen, Some(Seen::Other(_))),
+            members,
+        }
+    }
+
+    fn failure(&self) -> Option<&Failure> {
+        self.read.as_ref()?.1.as_ref()
+    }
+
+    fn why(
+        &self,
+        position: Position,
+        seen: Option<&Seen>,
+        holder: Option<&Holder>,
+    ) -> (Cause, String) {
+        let blocker = self.address.as_ref().and_then(|it| it.blocker.as_ref());
+        let obstacle = match (blocker, &self.health, self.failure(), position) {
+            (_, _, _, Position::Stopped) => None,
+            (Some(blocker), ..) => Some((
+                Cause::Blocked,
+                format!("the address cannot be held here: {blocker}"),
+            )),
+            (_, Health::Bad(why), ..) => {
+                Some((Cause::Unhealthy, format!("this host is not healthy: {why}")))
+            }
+            (_, _, _, Position::Holding { .. }) => None,
+            (_, _, Some(failure), _) => Some((Cause::LeaseExpired, failure.message.clone())),
+            (..) => holder.map(|it| (Cause::Taken, format!("{} leads", it.value))),
+        };
+        let (cause, why) = match (position, seen) {
+            (Position::Stopped, _) => (Cause::Stopping, "it was stopped"),
+            (Position::Holding { .. }, _) => (Cause::Acquired, "Patroni has chosen this host"),
+            (Position::Waiting(None), _) => (
+                Cause::Joined,
+                "the key names this host, and its Patroni has not said so yet",
+            ),
+            (Position::Waiting(Some(_)), _) => (
+                Cause::Joined,
+                "Patroni has chosen this host, which waits until no other one can have the address",
+            ),
+            (_, Some(Seen::Other(_))) => (Cause::Taken, "Patroni has not chosen this host"),
+            (_, Some(Seen::Vacant)) => {
+                (Cause::KeyDeleted, "nobody leads: Patroni's key is missing")
+            }
+            (_, Some(Seen::Unlocked { .. })) => {
+                (Cause::Unlocked, "this host's Patroni knows of no leader")
+            }
+            (_, Some(Seen::Own { .. })) => (
+                Cause::LeaseExpired,
+                "no proof that this host leads has come in time",
+            ),
+            (_, None) => (Cause::Joined, "it is not known yet who leads"),
+        };
+        obstacle.unwrap_or_else(|| (cause, why.to_owned()))
+    }
+
+    fn log(&mut self, status: &Status, (cause, reason): &(Cause, String)) {
+        let (group, logged) = (&self.group, &mut self.logged);
+        let holds = matches!(status.phase, Phase::Leading(_));
+        match (std::mem::replace(&mut logged.holds, holds), holds) {
+            (false, true) => {
+                info!(target: TRANSITION, group, "Patroni has chosen this host, which takes the address")
+            }
+            (true, false) if matches!(cause, Cause::LeaseExpired | Cause::Blocked) => {
+                warn!(target: TRANSITION, group, reason, "this host gives the address up");
+            }
+            (true, false) => {
+                info!(target: TRANSITION, group, reason, "this host gives the address up")
+            }
+            (false, false)
+                if logged.why != *reason
+                    && status.trouble.is_none()
+                    && status.phase == Phase::Standby =>
+            {
+                info!(group, reason, "standing by");
+            }
+            (_, _) => {}
+        }
+        logged.why.clone_from(reason);
+        let on_word = status.backing.is_some();
+        if !std::mem::replace(&mut logged.on_word, on_word) && on_word {
+            warn!(
+                group,
+                "this host keeps the address without the store, because every other member says that it does not lead"
+            );
+        }
+    }
+
+    fn log_cluster(&mut self, cluster: &Cluster, silent: &[String]) {
+        let (group, logged) = (&self.group, &mut self.logged);
+        let (lack, error) = match &cluster.own {
+            None => (
+                Some(
+                    "the trigger key is not Patroni's, so every move takes a lock-delay, and a silent store costs the address",
+                ),
+                "",
+            ),
+            Some(Err(error)) => (
+                Some(
+                    "this host's Patroni does not answer; until it does, a silent store costs the address",
+                ),
+                &**error,
+            ),
+            Some(Ok(_)) if cluster.is_elsewhere() => (
+                Some("Patroni has a leader, but its keys are not in the store"),
+                NOT_IN_V3,
+            ),
+            Some(Ok(_)) => (None, ""),
+        };
+        if let Some(lack) = lack.filter(|_| logged.lack != lack) {
+            warn!(
+                group,
+                error = Some(error).filter(|it| !it.is_empty()),
+                "{lack}"
+            );
+        }
+        logged.lack = lack;
+        for member in silent.iter().filter(|it| !logged.silent.contains(it)) {
+            warn!(
+                group,
+                member,
+                "no follower answers on this member, so a move between it and this host takes a lock-delay; start one there, and \
+                 let UDP of peer-listen through"
+            );
+        }
+        logged.silent = silent.to_vec();
+    }
+}

@@ -1,0 +1,246 @@
+//! Driver: asks the store and Patroni who leads.
+
+mod members;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{join, join_all};
+use secrecy::SecretString;
+use tokio::sync::{Notify, watch};
+use tokio::time::sleep;
+use url::Url;
+use vip_base::clock;
+use vip_core::election::call::{Failure, FailureKind};
+use vip_core::follow::patroni::Answer;
+use vip_core::follow::{self, Seen};
+use vip_store::any::AnyAdmin;
+use vip_store::consul::WATCH_TIMEOUT;
+use vip_store::follow::Reader;
+use vip_store::patroni::Api;
+use vip_store::patroni::documents::{self, Status};
+
+use super::cluster::{Cluster, Member};
+use crate::config::{Config, Follow};
+
+/// The pause after a watch that has ended, and after one that has failed.
+const WATCH_PAUSE: Duration = Duration::from_millis(5);
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// Where a follower learns who leads. A reload replaces it.
+pub(crate) struct Source {
+    /// `None` where only Patroni is asked.
+    store: Option<AnyAdmin>,
+    api: Api,
+    follow: Follow,
+    key: String,
+    value: String,
+}
+
+impl Source {
+    /// Prepares the clients without connecting. Returns `None` for an elector. May block.
+    pub(crate) fn of(config: &Config, store: AnyAdmin) -> Option<Self> {
+        let (follow, group) = (config.follow.clone()?, config.groups.first()?);
+        Some(Self {
+            store: (follow.terms.source == follow::Source::Key).then_some(store),
+            api: Api::new(&follow.patroni_tls),
+            follow,
+            key: group.trigger_key.clone(),
+            value: group.trigger_value.clone(),
+        })
+    }
+
+    pub(crate) const fn settings(&self) -> &Follow {
+        &self.follow
+    }
+
+    pub(super) const fn secret(&self) -> Option<&SecretString> {
+        self.follow.secret.as_ref()
+    }
+
+    /// Reads who leads.
+    pub(crate) async fn read(&self, cluster: &Cluster) -> Result<Seen, Failure> {
+        let Some(store) = &self.store else {
+            let own = self.ask(cluster.own_api.as_ref(), &self.key).await?;
+            return match self.follow.is_for_replicas {
+                true => self.first_that_matches(cluster, &own).await,
+                false => own.answer.seen().ok_or_else(|| self.unclear(&own.answer)),
+            };
+        };
+        let key = store.prove_key(&self.key, self.timeout()).await?;
+        match (
+            key.filter(|key| !key.value.is_empty()),
+            cluster.other_name(),
+        ) {
+            (None, _) => Ok(Seen::Vacant),
+            (Some(key), _) if key.value != self.value.as_bytes() => {
+                Ok(Seen::Other(Some(documents::name(&key.value))))
+            }
+            (Some(key), None) => Ok(Seen::Own { index: key.index }),
+            (Some(_), Some(name)) => Err(Failure {
+                kind: FailureKind::Refused,
+                message: format!(
+                    "trigger-value is {}, but this host's Patroni is called {name}; write that name",
+                    self.value
+                ),
+            }),
+        }
+    }
+
+    /// Asks this host's Patroni whether it leads.
+    pub(super) async fn ask_own(&self, cluster: &Cluster) -> Option<Answer> {
+        Some(
+            self.ask(cluster.own_api.as_ref(), "/leader")
+                .await
+                .ok()?
+                .answer,
+        )
+    }
+
+    /// Asks every member the same. Returns this host's answer, and those of the others.
+    pub(super) async fn ask_members(
+        &self,
+        cluster: &Cluster,
+    ) -> (Option<Answer>, Vec<Option<Answer>>) {
+        if self.follow.is_for_replicas || !cluster.has_us() || cluster.other_name().is_some() {
+            return (None, Vec::new());
+        }
+        let others = cluster.others().map(|it| async move {
+            Some(self.ask_member(cluster, it, "/leader").await.ok()?.answer)
+        });
+        join(self.ask_own(cluster), join_all(others)).await
+    }
+
+    /// Gives an address for replicas to the first member by name that answers as the trigger value says.
+    async fn first_that_matches(&self, cluster: &Cluster, own: &Status) -> Result<Seen, Failure> {
+        let matches = |status: &Status| status.answer.status.to_string() == self.value;
+        if !matches(own) {
+            return Ok(Seen::Other(None));
+        }
+        // A replica that is cut off says that it is one. Only a list from the store shows that the others still count on it.
+        let is_recent = |at| clock::now().since(at) < self.follow.terms.lock_delay / 2;
+        if !cluster.has_us() || !cluster.listed_at.is_some_and(is_recent) {
+            return Err(unavailable("Patroni has not listed this host as a member lately; see that it reaches its store".to_owned()));
+        }
+        let earlier = || {
+            cluster
+                .others()
+                .filter(|(name, _)| Some(*name) < cluster.name.as_ref())
+        };
+        let answers = join_all(earlier().map(|it| self.ask_member(cluster, it, &self.key))).await;
+        let mut silent = None;
+        for ((name, _), answer) in earlier().zip(answers) {
+            match answer {
+                Ok(status) if matches(&status) => return Ok(Seen::Other(Some(name.clone()))),
+                Ok(_) => {}
+                Err(failure) => silent = Some(failure),
+            }
+        }
+        silent.map_or(
+            Ok(Seen::Own {
+                index: own.answer.run,
+            }),
+            Err,
+        )
+    }
+
+    /// An answer counts for a member only if it is that member's own.
+    async fn ask_member(
+        &self,
+        cluster: &Cluster,
+        (name, member): (&String, &Member),
+        path: &str,
+    ) -> Result<Status, Failure> {
+        let status = self.ask(member.api.as_ref(), path).await?;
+        let is_same_scope = cluster
+            .own_status()
+            .is_none_or(|own| own.scope == status.scope);
+        match is_same_scope && status.name.as_ref().is_none_or(|said| said == name) {
+            true => Ok(status),
+            false => Err(unavailable(format!(
+                "another Patroni answers in place of {name}; check its restapi.connect_address"
+            ))),
+        }
+    }
+
+    async fn ask(&self, api: Option<&Url>, path: &str) -> Result<Status, Failure> {
+        let api = api.ok_or_else(|| {
+            unavailable("it is not known where Patroni's API is; set patroni-url".to_owned())
+        })?;
+        let status = self.api.status(api, path, self.timeout()).await?;
+        let is_in = |prefix| format!("/{prefix}/").contains(&format!("/{}/", status.scope));
+        match self.prefix().is_none_or(is_in) {
+            true => Ok(status),
+            false => Err(unavailable(format!(
+                "the Patroni at {api} has the scope {}, which is not in trigger-key; check that, or set patroni-url",
+                status.scope
+            ))),
+        }
+    }
+
+    fn unclear(&self, answer: &Answer) -> Failure {
+        unavailable(match answer.says_yes() {
+            true => {
+                "Patroni is in pause and knows of no leader, so every primary says that it leads"
+                    .to_owned()
+            }
+            false => format!(
+                "Patroni answers {} with HTTP {}; check trigger-key",
+                self.key, answer.status
+            ),
+        })
+    }
+
+    /// Returns the folder of Patroni's keys, if the trigger key is one of them.
+    fn prefix(&self) -> Option<&str> {
+        self.store.as_ref().and(self.key.strip_suffix("/leader"))
+    }
+
+    fn timeout(&self) -> Duration {
+        self.follow.terms.timeout()
+    }
+
+    /// Calls `changed` whenever the key may have changed, for as long as it is polled.
+    async fn watch(&self, changed: impl Fn()) {
+        let Some(store) = &self.store else {
+            return std::future::pending().await;
+        };
+        let watching = async {
+            let mut index = 0;
+            loop {
+                let next = store
+                    .watch_key(&self.key, index, WATCH_TIMEOUT)
+                    .await
+                    .unwrap_or_default();
+                if std::mem::replace(&mut index, next) != next && next != 0 {
+                    changed();
+                }
+                sleep(if next == 0 { RETRY_PAUSE } else { WATCH_PAUSE }).await;
+            }
+        };
+        join(watching, store.follow_token_file()).await.1
+    }
+}
+
+/// Watches the key and follows the members with the newest source, for as long as it is polled. It notifies `hint` when the
+/// key may have changed, and looks for members early when `refresh` is notified.
+pub(crate) async fn keep_looking(
+    mut sources: watch::Receiver<Arc<Source>>,
+    cluster: watch::Sender<Arc<Cluster>>,
+    hint: Arc<Notify>,
+    refresh: Arc<Notify>,
+) {
+    loop {
+        let source = Arc::clone(&sources.borrow_and_update());
+        tokio::select! {
+            () = source.watch(|| hint.notify_one()) => {}
+            () = source.follow_members(&cluster, &refresh) => {}
+            Ok(()) = sources.changed() => {}
+        }
+    }
+}
+
+const fn unavailable(message: String) -> Failure {
+    let kind = FailureKind::Unavailable;
+    Failure { kind, message }
+}

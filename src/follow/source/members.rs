@@ -1,0 +1,215 @@
+//! Driver: finds Patroni's members, and which of them this host is.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{join, join_all, join3};
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
+use url::Url;
+use vip_base::clock;
+use vip_core::election::call::{Failure, FailureKind};
+use vip_core::election::time::Timestamp;
+use vip_store::any::AnyAdmin;
+use vip_store::follow::{Key, Reader};
+use vip_store::patroni::documents::{self, Members, Settings};
+
+use super::Source;
+use crate::config::LOCAL_API;
+use crate::follow::cluster::{Cluster, Member};
+use crate::peers::own::has_address;
+
+/// The time between two looks: at least, in the store, and at `/cluster`, which makes Patroni ask the store.
+const LEAST_PAUSE: Duration = Duration::from_millis(500);
+const STORE_PAUSE: Duration = Duration::from_secs(5);
+const CLUSTER_PAUSE: Duration = Duration::from_secs(30);
+
+/// How long a daemon waits for `/cluster`. To give up earlier and ask again would take another of Patroni's threads.
+const CLUSTER_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How many members are known at most.
+const MAX_MEMBERS: usize = 64;
+
+impl Source {
+    /// Returns what is known before anybody has been asked.
+    pub(crate) fn first_cluster(&self) -> Cluster {
+        Cluster {
+            name: self.store.as_ref().map(|_| self.value.clone()),
+            own_api: self.own_api(&Cluster::default()),
+            ..Cluster::default()
+        }
+    }
+
+    /// Looks once, for a command.
+    pub(crate) async fn cluster(&self) -> Cluster {
+        let (cluster, _) = watch::channel(Arc::new(self.first_cluster()));
+        self.look(&cluster, self.timeout()).await;
+        Cluster::clone(&cluster.borrow())
+    }
+
+    /// Keeps `cluster` up to date for as long as it is polled.
+    pub(super) async fn follow_members(
+        &self,
+        cluster: &watch::Sender<Arc<Cluster>>,
+        refresh: &Notify,
+    ) {
+        loop {
+            let pause = self.look(cluster, CLUSTER_TIMEOUT).await;
+            sleep(LEAST_PAUSE).await;
+            if !self.follow.is_for_replicas && cluster.borrow().has_us() {
+                let _ = timeout(pause, refresh.notified()).await;
+            } else {
+                sleep(LEAST_PAUSE).await;
+            }
+        }
+    }
+
+    /// Publishes what it finds step by step, because `/cluster` may take long. Returns the pause until the next look.
+    async fn look(&self, published: &watch::Sender<Arc<Cluster>>, patience: Duration) -> Duration {
+        let mut cluster = Cluster::clone(&published.borrow());
+        let is_listed = match (&self.store, self.prefix()) {
+            (Some(store), Some(prefix)) => self.list_in_store(store, prefix, &mut cluster).await,
+            (_, _) => false,
+        };
+        cluster.is_settled |= self.store.is_some() && self.prefix().is_none();
+        cluster.own_api = self.own_api(&cluster);
+        if let Some(api) = &cluster.own_api {
+            let own = self.ask(Some(api), "/leader").await;
+            cluster.own = Some(own.map_err(|failure| failure.message));
+        }
+        published.send_replace(Arc::new(cluster.clone()));
+        let Some(api) = cluster.own_api.clone().filter(|_| !is_listed) else {
+            return STORE_PAUSE;
+        };
+        let asked_at = clock::now();
+        let listed = match cluster.own.clone() {
+            Some(Err(why)) => Err(why),
+            Some(Ok(_)) | None => self
+                .api
+                .cluster(&api, patience)
+                .await
+                .map_err(|it| it.message),
+        };
+        cluster.unlisted = listed.as_ref().err().cloned();
+        if let Ok(listed) = listed {
+            (cluster.leader, cluster.settings.pause) = (listed.leader, listed.is_paused);
+            self.record(listed.members, asked_at, &mut cluster).await;
+        }
+        if self.store.is_none() {
+            cluster.name = own_name(&cluster, &api).or(cluster.name);
+        }
+        let pause = if cluster.unlisted.is_some() {
+            STORE_PAUSE
+        } else {
+            CLUSTER_PAUSE
+        };
+        published.send_replace(Arc::new(cluster));
+        pause
+    }
+
+    /// Returns `false` if the store does not allow it.
+    async fn list_in_store(&self, store: &AnyAdmin, prefix: &str, cluster: &mut Cluster) -> bool {
+        let [members, failsafe, config] =
+            ["members/", "failsafe", "config"].map(|it| format!("{prefix}/{it}"));
+        let (asked_at, timeout) = (clock::now(), self.timeout());
+        let (keys, failsafe, config) = join3(
+            store.read_below(&members, timeout),
+            store.read_key(&failsafe, timeout),
+            store.read_key(&config, timeout),
+        )
+        .await;
+        let value = |key: Result<Option<Key>, Failure>| {
+            Ok::<_, Failure>(key?.map(|it| it.value).unwrap_or_default())
+        };
+        let (keys, failsafe, config) =
+            match (|| Ok::<_, Failure>((keys?, value(failsafe)?, value(config)?)))() {
+                Ok(all) => all,
+                Err(failure) => {
+                    let is_denied = failure.kind == FailureKind::Denied;
+                    cluster.is_settled |= is_denied;
+                    cluster.unlisted = Some(failure.message);
+                    return !is_denied;
+                }
+            };
+        cluster.settings = Settings::parse(&config);
+        // Patroni leaves that key as it is when the mode is turned off.
+        let mut all = match cluster.settings.failsafe_mode {
+            true => documents::failsafe(&failsafe),
+            false => Members::new(),
+        };
+        for key in keys {
+            let name = key.name.strip_prefix(&members).unwrap_or(&key.name);
+            all.insert(
+                documents::name(name.as_bytes()),
+                documents::member(&key.value),
+            );
+        }
+        cluster.unlisted = None;
+        self.record(all, asked_at, cluster).await;
+        true
+    }
+
+    async fn record(&self, members: Members, asked_at: Timestamp, cluster: &mut Cluster) {
+        if members.len() > MAX_MEMBERS {
+            cluster.unlisted = Some(format!("Patroni has more than {MAX_MEMBERS} members"));
+            // A part of the list must not pass for all of it.
+            return cluster.members.clear();
+        }
+        let addresses = async |host: Option<&str>| match host {
+            Some(host) => self.api.addresses(host, self.timeout()).await,
+            None => Vec::new(),
+        };
+        let members =
+            members
+                .into_iter()
+                .map(async |(name, documents::Member { api, database })| {
+                    let of_api = addresses(api.as_ref().and_then(Url::host_str));
+                    let (addresses, database) = join(of_api, addresses(database.as_deref())).await;
+                    (
+                        name,
+                        Member {
+                            api,
+                            addresses,
+                            database,
+                        },
+                    )
+                });
+        cluster.members = join_all(members).await.into_iter().collect();
+        (cluster.listed_at, cluster.is_settled) = (Some(asked_at), true);
+    }
+
+    fn own_api(&self, cluster: &Cluster) -> Option<Url> {
+        let listed = cluster.members.get(&self.value).filter(|it| is_here(it));
+        let usual = || self.prefix().and(LOCAL_API.parse().ok());
+        // A member's key goes while its Patroni has no store.
+        let known = || listed.map_or(cluster.own_api.clone(), |it| it.api.clone());
+        self.follow
+            .patroni_url
+            .clone()
+            .or_else(known)
+            .or_else(usual)
+    }
+}
+
+/// Patroni before 3.2 does not say its name.
+fn own_name(cluster: &Cluster, api: &Url) -> Option<String> {
+    let has_port = |member: &Member| {
+        member
+            .api
+            .as_ref()
+            .is_some_and(|it| it.port() == api.port())
+    };
+    let found = cluster
+        .members
+        .iter()
+        .find(|(_, it)| is_here(it) && has_port(it));
+    cluster
+        .own_status()?
+        .name
+        .clone()
+        .or(found.map(|(name, _)| name.clone()))
+}
+
+fn is_here(member: &Member) -> bool {
+    member.addresses.iter().any(|address| has_address(*address))
+}

@@ -1,0 +1,185 @@
+//! Driver: `status` for a follower: who leads, and what this host's daemon makes of it.
+
+use std::fmt::Write;
+use std::thread::sleep;
+
+use vip_core::election::call::Failure;
+use vip_core::follow::Seen;
+
+use super::layout::Layout;
+use super::status::{StatusOptions, layout, redrawn, written};
+use super::table::{past, refused_reloads};
+use super::text::{one_line, sentence};
+use super::view::{GroupView, HostRole, HostView, Lock, Survey};
+use super::{CommandContext, Error, PACE, alone, local, write};
+use crate::cli::style::Colour;
+use crate::config::{Config, Group};
+use crate::daemon::store;
+use crate::follow::{Cluster, NOT_IN_V3};
+use crate::runtime::RuntimeDirectory;
+use crate::status::{GroupReport, Role};
+
+/// Prints the state. Returns whether Patroni has a leader and, if that is this host, whether it has the address.
+pub(crate) fn show_follower(
+    config: &Config,
+    wanted: &StatusOptions,
+    place: &CommandContext<'_>,
+) -> Result<bool, Error> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    let runtime = runtime.map_err(|source| Error::Io {
+        what: "preparing the runtime",
+        source,
+    })?;
+    let source = store::source(config)?;
+    let directories = RuntimeDirectory::all(RuntimeDirectory::variable().as_deref());
+    let (mut shown, mut is_well) = (String::new(), false);
+    for group in config.groups.iter().cycle() {
+        let cluster = runtime.block_on(source.cluster());
+        let seen = runtime.block_on(source.read(&cluster));
+        let mut view = view(
+            group,
+            &cluster,
+            &seen,
+            local::report(&directories, group.name()),
+        );
+        if source.settings().is_for_replicas {
+            view.leader = view.leader.filter(|_| seen != Ok(Seen::Other(None)));
+            view.remarks.push(
+                "this address is for replicas: it is on the first member by name that matches"
+                    .to_owned(),
+            );
+        }
+        let waits = view
+            .here()
+            .is_some_and(|it| it.role == HostRole::Leader && !it.fit);
+        is_well = (view.leader.is_some() || seen == Ok(Seen::Other(None))) && !waits;
+        let known = text(&view, place.style.into());
+        let layout = layout(place, wanted.wide);
+        let text = match wanted.json {
+            true => written(&Survey { groups: vec![view] }, wanted.watch),
+            false => layout.fit(&layout.with_ages(&text(&view, layout))),
+        };
+        if !wanted.watch {
+            write(&text)?;
+            break;
+        }
+        if known != shown && !write(&redrawn(place, &text, shown.is_empty() || wanted.json))? {
+            break;
+        }
+        shown = known;
+        sleep(5 * PACE);
+    }
+    runtime.shutdown_background();
+    Ok(is_well)
+}
+
+fn view(
+    group: &Group,
+    cluster: &Cluster,
+    seen: &Result<Seen, Failure>,
+    daemon: Option<GroupReport>,
+) -> GroupView {
+    let mut view = alone::view(group.name(), "", daemon);
+    let daemon = view.daemon.as_ref();
+    (view.lock, view.leader) = match seen {
+        Ok(Seen::Own { .. }) => (
+            Lock::Held,
+            cluster.name.clone().or(daemon.map(|it| it.value.clone())),
+        ),
+        Ok(Seen::Other(leader)) => (Lock::Held, leader.clone().or(cluster.leader.clone())),
+        Ok(Seen::Vacant | Seen::Unlocked { .. }) => (Lock::Missing, None),
+        Err(_) => (Lock::Unknown, view.leader.clone()),
+    };
+    let mut names: Vec<_> = cluster.members.keys().chain(&cluster.name).collect();
+    names.extend(daemon.iter().flat_map(|it| &it.hosts));
+    names.sort();
+    names.dedup();
+    let hosts = names.into_iter().map(|name| {
+        let (here, leads) = (
+            Some(name) == cluster.name.as_ref(),
+            Some(name) == view.leader.as_ref(),
+        );
+        let (fit, health) = match daemon {
+            None if here => (false, "no follower runs"),
+            None => (false, "not known"),
+            Some(it) if here && it.role == Role::Leader => (true, "has the address"),
+            Some(it) if here && (leads || !it.candidate) => {
+                (false, it.why.as_deref().unwrap_or_default())
+            }
+            Some(_) if here => (true, "ready"),
+            Some(it) if it.silent_hosts.contains(name) => (
+                false,
+                "does not answer: start it, and let UDP of peer-listen through",
+            ),
+            Some(_) => (true, "answers"),
+        };
+        HostView {
+            host: name.clone(),
+            role: if leads {
+                HostRole::Leader
+            } else {
+                HostRole::Standby
+            },
+            since: None,
+            node: None,
+            priority: None,
+            fit,
+            health: sentence(health),
+            drained: false,
+            here,
+        }
+    });
+    let on_word = daemon.is_some_and(|it| it.on_voters_since.is_some());
+    let remarks = [
+        on_word.then(|| "the address stays without the store, because every other member says that it does not lead".to_owned()),
+        cluster.is_elsewhere().then(|| format!("Patroni has a leader, but its keys are not in the store: {NOT_IN_V3}")),
+        cluster.other_name().map(|name| format!("this host's Patroni is called {name}: write that as trigger-value")),
+        daemon.and_then(|it| Some(it.conflict.as_ref()?.words(&it.group).0)),
+    ];
+    GroupView {
+        addresses: [group.addresses(), group.unmanaged.clone()].concat(),
+        hosts: hosts.collect(),
+        remarks: remarks.into_iter().flatten().collect(),
+        unseen: Vec::from_iter(seen.as_ref().err().map(|it| it.message.clone())),
+        ..view
+    }
+}
+
+fn text(view: &GroupView, layout: Layout) -> String {
+    let addresses: Vec<_> = view.addresses.iter().map(ToString::to_string).collect();
+    let leader = match (&view.leader, view.lock) {
+        (Some(leader), _) => format!("follows {}", one_line(leader)),
+        (None, Lock::Missing) => "is on no host: Patroni has no leader".to_owned(),
+        (None, Lock::Held) => "is not for this host".to_owned(),
+        (None, _) => "follows a leader that is not known".to_owned(),
+    };
+    let group = layout.style.paint(Colour::Bold, &one_line(&view.group));
+    let mut text = format!("{group}  {} {leader}\n\n", addresses.join(", "));
+    let name = |it: &HostView| one_line(&it.host) + if it.here { " (this host)" } else { "" };
+    let width = view
+        .hosts
+        .iter()
+        .map(|it| name(it).chars().count())
+        .fold("MEMBER".len(), usize::max);
+    let _ = writeln!(text, "  {:width$}  {:7}  FOLLOWER", "MEMBER", "ROLE");
+    for host in &view.hosts {
+        let _ = writeln!(
+            text,
+            "  {:width$}  {:7}  {}",
+            name(host),
+            host.role.name(),
+            host.health
+        );
+    }
+    for line in view.unseen.iter().chain(&view.remarks) {
+        let _ = write!(text, "\n  {}\n", sentence(line));
+    }
+    text += &view
+        .daemon
+        .as_ref()
+        .map(|it| past(it, layout))
+        .unwrap_or_default();
+    text + &refused_reloads(std::slice::from_ref(view), layout)
+}

@@ -1,0 +1,55 @@
+//! Pure: the state of a follower in the form of an election's, so that hooks, metrics and the page work for both.
+
+use std::collections::BTreeMap;
+use std::time::SystemTime;
+
+use vip_core::election::status::Status;
+use vip_core::election::time::Timestamp;
+
+use super::{Snapshot, differ, role, stands_on_voters};
+use crate::status::Role;
+use crate::status::change::Cause;
+use crate::status::hosts::Part;
+
+/// What a follower says of itself.
+pub(crate) struct Following {
+    pub(crate) status: Status,
+    /// This host's name in Patroni.
+    pub(crate) name: String,
+    /// Why this host has the address, or does not.
+    pub(crate) why: (Cause, String),
+    pub(crate) term: u64,
+    pub(crate) held: bool,
+    /// Whether another host leads.
+    pub(crate) replaced: bool,
+    /// The members; those whose followers answer are ready.
+    pub(crate) members: BTreeMap<String, Part>,
+}
+
+impl Snapshot {
+    /// Records a run of the follower's loop. Returns whether anything has changed except that a lease was prolonged.
+    pub(crate) fn follow(&mut self, at: SystemTime, now: Timestamp, state: Following) -> bool {
+        let before = std::mem::replace(&mut self.status, state.status);
+        let role = role(&self.status.phase);
+        let why_not = (role != Role::Leader).then(|| state.why.1.clone());
+        let is_news =
+            differ(&before, &self.status) || state.held != self.held || why_not != self.why_not;
+        if why_not != self.why_not {
+            (self.why_not, self.why_since) = (why_not, at);
+        }
+        if role != self.role {
+            self.term = (role == Role::Leader).then_some(state.term);
+            self.change(at, role, state.why);
+        }
+        if self.stands_on_voters() && !stands_on_voters(&before) {
+            self.on_voters_since = at;
+        }
+        (self.held, self.replaced, self.loop_ran_at) = (state.held, state.replaced, now);
+        self.about.value = state.name;
+        let ready = state.members.values().filter(|part| **part == Part::Ready);
+        self.candidates = (!state.members.is_empty()).then(|| ready.count());
+        let leader = self.leader().map(str::to_owned);
+        self.sight.follow(at, leader.as_deref(), &state.members);
+        is_news
+    }
+}

@@ -1,0 +1,119 @@
+//! Applier: makes an address that vip-manager has added a follower's own, without taking it off.
+//!
+//! The address gets a lifetime and our mark in place. From then on the VIP task prolongs or removes it like any other. An
+//! elector never does this. A follower must, because vip-manager leaves its address behind when it is stopped.
+
+use std::iter;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use vip_base::error_chain::Chain;
+use vip_netlink::{Address, Lifetime, Link, Netlink, Tables, is_covered};
+
+use crate::config::Vip;
+
+/// Returns the interface on which somebody else's copy of the address can be taken over, if there is such a copy. `named`
+/// are the addresses by which Patroni names its members.
+///
+/// # Errors
+///
+/// Why the copy may be the host's own address, and what to do by hand.
+pub(crate) fn find(tables: &Tables, vip: &Vip, named: &[IpAddr]) -> Result<Option<Link>, String> {
+    let Some(link) = tables.link(&vip.interface) else {
+        return Ok(None);
+    };
+    // Before Linux 6.4, an address that was taken over keeps no mark. One that a killed follower has left expires in seconds.
+    let is_foreign =
+        |copy: &&Address| !copy.is_ours() && tables.leased_at(link.index, copy).is_none();
+    let mut found = None;
+    for copy in tables.at(link.index, vip.address).filter(is_foreign) {
+        let Some(why) = guard(tables, link, vip, copy, named) else {
+            found = Some(link.clone());
+            continue;
+        };
+        let (address, prefix, interface) = (copy.address, copy.prefix, &link.name);
+        return Err(format!(
+            "{address}/{prefix} is on {interface} already, and is not taken over, because {why}. If it is this host's own address, \
+             correct ip in the file. If not, stop what adds it, remove it with `ip address del {address}/{prefix} dev {interface}`, \
+             and start again: it would stay here when another host leads"
+        ));
+    }
+    Ok(found)
+}
+
+fn guard(
+    tables: &Tables,
+    link: &Link,
+    vip: &Vip,
+    copy: &Address,
+    named: &[IpAddr],
+) -> Option<String> {
+    let is_of_host = |other: &&Address| {
+        let is_automatic = match other.address {
+            IpAddr::V4(v4) => v4.is_link_local(),
+            IpAddr::V6(v6) => v6.is_unicast_link_local(),
+        };
+        other.address != copy.address
+            && other.address.is_ipv4() == copy.address.is_ipv4()
+            && !is_automatic
+            && !other.is_ours()
+    };
+    let is_older = |other: &Address| {
+        other
+            .created
+            .zip(copy.created)
+            .is_some_and(|(other, copy)| other < copy)
+    };
+    let others = || tables.addresses(link.index).filter(is_of_host);
+    // The kernel removes the other IPv4 addresses of a network together with its first one.
+    let is_beside = |other: &&Address| {
+        other.prefix == copy.prefix && is_covered(other.address, iter::once(copy))
+    };
+    let beside = || others().filter(is_beside).filter(|it| it.address.is_ipv4());
+    if named.contains(&copy.address) {
+        Some("Patroni names a member by it".to_owned())
+    } else if copy.valid.is_some() {
+        Some("somebody else has given it a lifetime, as DHCP does".to_owned())
+    } else if let Some(own) = beside().next().filter(|_| !beside().any(is_older)) {
+        Some(format!(
+            "it is the first address of its network there, and the kernel would remove {} with it unless \
+             net.ipv4.conf.{}.promote_secondaries is 1",
+            own.address, link.name
+        ))
+    } else if !others().any(is_older) {
+        Some("it is the only or the first address of that interface".to_owned())
+    } else {
+        (copy.prefix != vip.prefix).then(|| format!("netmask is {} in the file", vip.prefix))
+    }
+}
+
+/// Returns whether there is a copy that is somebody else's.
+pub(crate) async fn is_needed(netlink: &Netlink, vip: &Vip) -> bool {
+    let found = netlink.look(|tables| find(tables, vip, &[])).await;
+    found.is_ok_and(|found| found != Ok(None))
+}
+
+/// Takes the address over if there is one, for `lifetime`. Returns whether it did.
+///
+/// # Errors
+///
+/// As for [`find`], or what the kernel has said.
+pub(crate) async fn take_over(
+    netlink: &Netlink,
+    vip: &Vip,
+    named: &[IpAddr],
+    lifetime: Duration,
+) -> Result<bool, String> {
+    let failed = |error| format!("taking over {vip}: {}", Chain(&error));
+    let found = netlink.look(|tables| find(tables, vip, named)).await;
+    let wanted =
+        vip_netlink::Vip::new(vip.address, vip.prefix).zip(Lifetime::seconds(lifetime.as_secs()));
+    let Some((link, (address, lifetime))) = found.map_err(failed)??.zip(wanted) else {
+        return Ok(false);
+    };
+    match netlink.refresh(&link, address, lifetime) {
+        Ok(()) => Ok(true),
+        Err(vip_netlink::Error::NotThere { .. }) => Ok(false),
+        Err(error) => Err(failed(error)),
+    }
+}

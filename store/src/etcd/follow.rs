@@ -1,0 +1,48 @@
+//! Driver: etcd as a follower's [`Reader`].
+
+use std::time::Duration;
+
+use vip_core::election::call::Failure;
+
+use super::client::Client;
+use super::seen::Keys;
+use super::txn::KeyValue;
+use super::watch::WATCH_WAIT;
+use crate::follow::{Key, Reader};
+
+impl Reader for Client {
+    async fn prove_key(&self, key: &str, timeout: Duration) -> Result<Option<Key>, Failure> {
+        let found = self
+            .prove_together(&[Keys::One(key.to_owned())], timeout)
+            .await?;
+        Ok(found.into_iter().flat_map(|it| it.keys).next().map(named))
+    }
+
+    async fn watch_key(&self, key: &str, index: u64, timeout: Duration) -> Result<u64, Failure> {
+        let key = Keys::One(key.to_owned());
+        Ok(self.watch(&key, index, 0, WATCH_WAIT, timeout).await?.index)
+    }
+
+    async fn read_key(&self, key: &str, timeout: Duration) -> Result<Option<Key>, Failure> {
+        let found = self.read(&Keys::One(key.to_owned()), timeout).await?;
+        Ok(found.keys.into_iter().next().map(named))
+    }
+
+    async fn read_below(&self, prefix: &str, timeout: Duration) -> Result<Vec<Key>, Failure> {
+        let found = self.read(&Keys::Below(prefix.to_owned()), timeout).await?;
+        Ok(found.keys.into_iter().map(named).collect())
+    }
+
+    /// A password is read at the start, and at each reload.
+    async fn follow_token_file(&self) {
+        std::future::pending().await
+    }
+}
+
+fn named(key: KeyValue) -> Key {
+    Key {
+        name: key.key,
+        value: key.value,
+        index: key.changed,
+    }
+}

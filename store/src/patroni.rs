@@ -1,0 +1,163 @@
+//! Driver: a client of Patroni's REST API (<https://patroni.readthedocs.io/en/latest/rest_api.html>). It only reads, and
+//! sends no password or token.
+
+pub mod documents;
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use reqwest::dns::{Name, Resolve, Resolving};
+use reqwest::redirect;
+use url::Url;
+use vip_base::lock::lock;
+use vip_core::election::call::{Failure, FailureKind};
+
+use self::documents::{Cluster, Status};
+use crate::access::Tls;
+use crate::names::NamedHost;
+use crate::text::innermost;
+use crate::tls::with_tls_and_system;
+
+/// The longest answer that is read, in bytes.
+const MAX_ANSWER: usize = 1 << 20;
+
+/// How many names of hosts are remembered.
+const MAX_NAMES: usize = 256;
+
+/// Remembers where the members are. A name server may be lost together with the store.
+#[derive(Clone, Default)]
+struct Names(Arc<Mutex<BTreeMap<String, NamedHost>>>);
+
+impl Resolve for Names {
+    fn resolve(&self, name: Name) -> Resolving {
+        let mut known = lock(&self.0);
+        if known.len() > MAX_NAMES {
+            known.clear();
+        }
+        let host = known.entry(name.as_str().to_owned());
+        host.or_insert_with_key(|name| NamedHost::of(name))
+            .resolve(name)
+    }
+}
+
+/// Asks any member's Patroni.
+#[derive(Clone)]
+pub struct Api {
+    names: Names,
+    plain: Result<reqwest::Client, String>,
+    /// A host without any CA still has the other one.
+    secure: Result<reqwest::Client, String>,
+}
+
+impl Api {
+    /// Prepares the client without connecting. Reads the system's trust store.
+    pub fn new(tls: &Tls) -> Self {
+        // An error only means that a provider is installed already.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let names = Names::default();
+        let builder = || {
+            reqwest::Client::builder()
+                .user_agent(concat!("vip-elector/", env!("CARGO_PKG_VERSION")))
+                .redirect(redirect::Policy::none())
+                .no_proxy()
+                .http1_only()
+                .dns_resolver(names.clone())
+                .tcp_nodelay(true)
+        };
+        let build = |builder: reqwest::ClientBuilder| builder.build().map_err(|it| innermost(&it));
+        let secure = with_tls_and_system(builder(), tls);
+        let secure = secure.map_err(|_| "its certificates cannot be read as PEM".to_owned());
+        Self {
+            plain: build(builder().tls_certs_only([])),
+            secure: secure.and_then(build),
+            names,
+        }
+    }
+
+    /// Returns the addresses of a host, which may be written as one; none if they are not found in time.
+    pub async fn addresses(&self, host: &str, timeout: Duration) -> Vec<IpAddr> {
+        if let Ok(address) = host.trim_matches(['[', ']']).parse() {
+            return vec![address];
+        }
+        let Ok(name) = host.parse() else {
+            return Vec::new();
+        };
+        let found = tokio::time::timeout(timeout, self.names.resolve(name)).await;
+        found
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|it| it.ip())
+            .collect()
+    }
+
+    /// Asks for a health check, such as `/leader`. `base` is where the API begins.
+    pub async fn status(
+        &self,
+        base: &Url,
+        path: &str,
+        timeout: Duration,
+    ) -> Result<Status, Failure> {
+        self.get(base, path, timeout, Status::parse).await
+    }
+
+    /// Asks for the members. The answer may come from a cache, and takes one of Patroni's threads while the store is silent.
+    pub async fn cluster(&self, base: &Url, timeout: Duration) -> Result<Cluster, Failure> {
+        let parse = |status, body: &[u8]| Cluster::parse(body).filter(|_| status == 200);
+        self.get(base, "/cluster", timeout, parse).await
+    }
+
+    async fn get<T>(
+        &self,
+        base: &Url,
+        path: &str,
+        timeout: Duration,
+        parse: impl FnOnce(u16, &[u8]) -> Option<T>,
+    ) -> Result<T, Failure> {
+        let url = format!("{}{path}", base.as_str().trim_end_matches('/'));
+        let late = |_| format!("no answer within {} ms", timeout.as_millis());
+        let answer = tokio::time::timeout(timeout, self.fetch(base, &url)).await;
+        let answer = answer.map_err(late).flatten().and_then(|(status, body)| {
+            parse(status, &body)
+                .ok_or_else(|| format!("the answer (HTTP {status}) is not Patroni's"))
+        });
+        answer.map_err(|why| Failure {
+            kind: FailureKind::Unavailable,
+            message: format!("cannot ask Patroni at {url}: {why}{}", advice(&why)),
+        })
+    }
+
+    async fn fetch(&self, base: &Url, url: &str) -> Result<(u16, Vec<u8>), String> {
+        let client = if base.scheme() == "https" {
+            &self.secure
+        } else {
+            &self.plain
+        };
+        let sent = client.as_ref()?.get(url).send().await;
+        let mut response = sent.map_err(|error| innermost(&error))?;
+        let mut body = Vec::new();
+        // Patroni ends an answer by closing the connection, and does not tell TLS so. JSON shows whether it is whole.
+        while let Ok(Some(chunk)) = response.chunk().await {
+            body.extend_from_slice(&chunk);
+            if body.len() > MAX_ANSWER {
+                return Err("the answer is too long".to_owned());
+            }
+        }
+        Ok((response.status().as_u16(), body))
+    }
+}
+
+fn advice(why: &str) -> &'static str {
+    let has = |words: &[&str]| words.iter().any(|it| why.contains(it));
+    if has(&["UnknownIssuer", "BadSignature"]) {
+        "; name the CA of its certificate with patroni-ca-file"
+    } else if has(&["CertificateRequired", "UnknownCA"]) {
+        "; give a client certificate that it trusts with patroni-cert-file and patroni-key-file"
+    } else if has(&["InvalidContentType", "handshake eof"]) {
+        "; if it does not speak TLS, write http://"
+    } else {
+        ""
+    }
+}

@@ -1,0 +1,217 @@
+//! Pure: the JSON that Patroni answers with, and keeps in the store.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use serde::Deserialize;
+use url::Url;
+use vip_core::follow::patroni::Answer;
+
+use crate::text::{cut, printable};
+
+/// The longest name that is kept, in characters.
+const MAX_NAME: usize = 256;
+
+/// An answer to a health check.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Status {
+    pub answer: Answer,
+    pub scope: String,
+    /// Patroni says it from 3.2 on.
+    pub name: Option<String>,
+}
+
+/// The members of a cluster by name.
+pub type Members = BTreeMap<String, Member>;
+
+/// Where a member is reached, as far as that can be used.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Member {
+    /// Where its API begins.
+    pub api: Option<Url>,
+    /// The host of its PostgreSQL.
+    pub database: Option<String>,
+}
+
+/// An answer to `/cluster`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Cluster {
+    pub members: Members,
+    pub leader: Option<String>,
+    pub is_paused: bool,
+}
+
+/// The key `config`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct Settings {
+    #[serde(deserialize_with = "boolean")]
+    pub pause: bool,
+    #[serde(deserialize_with = "boolean")]
+    pub failsafe_mode: bool,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Written {
+    name: String,
+    role: String,
+    api_url: String,
+    conn_url: String,
+    host: Option<String>,
+}
+
+impl Written {
+    fn member(&self) -> Member {
+        let of_url = || Some(Url::parse(&self.conn_url).ok()?.host_str()?.to_owned());
+        Member {
+            api: api(&self.api_url),
+            database: self.host.clone().or_else(of_url),
+        }
+    }
+}
+
+impl Status {
+    pub fn parse(status: u16, body: &[u8]) -> Option<Self> {
+        #[derive(Deserialize)]
+        struct Patroni {
+            scope: String,
+            name: Option<String>,
+        }
+        #[derive(Deserialize)]
+        struct Body {
+            patroni: Patroni,
+            state: Option<String>,
+            role: Option<String>,
+            pause: Option<bool>,
+            cluster_unlocked: Option<bool>,
+            postmaster_start_time: Option<String>,
+        }
+        let body: Body = serde_json::from_slice(body).ok()?;
+        let mut run = DefaultHasher::new();
+        body.postmaster_start_time.hash(&mut run);
+        let is_running = body.state.as_deref() == Some("running");
+        Some(Self {
+            answer: Answer {
+                status,
+                is_primary: is_running && body.role.as_deref().is_some_and(leads),
+                is_paused: body.pause.unwrap_or_default(),
+                is_unlocked: body.cluster_unlocked.unwrap_or_default(),
+                run: run.finish(),
+            },
+            scope: name(body.patroni.scope.as_bytes()),
+            name: body.patroni.name.map(|it| name(it.as_bytes())),
+        })
+    }
+}
+
+impl Cluster {
+    pub fn parse(body: &[u8]) -> Option<Self> {
+        #[derive(Deserialize)]
+        struct Body {
+            members: Vec<Written>,
+            pause: Option<bool>,
+        }
+        let Body { members, pause } = serde_json::from_slice(body).ok()?;
+        let named = |member: &Written| name(member.name.as_bytes());
+        Some(Self {
+            leader: members.iter().find(|it| leads(&it.role)).map(named),
+            members: members.iter().map(|it| (named(it), it.member())).collect(),
+            is_paused: pause.unwrap_or_default(),
+        })
+    }
+}
+
+impl Settings {
+    pub fn parse(value: &[u8]) -> Self {
+        serde_json::from_slice(value).unwrap_or_default()
+    }
+}
+
+/// Reads a key below `members/`.
+pub fn member(value: &[u8]) -> Member {
+    serde_json::from_slice::<Written>(value)
+        .unwrap_or_default()
+        .member()
+}
+
+/// Reads the key `failsafe`.
+pub fn failsafe(value: &[u8]) -> Members {
+    let members: BTreeMap<String, String> = serde_json::from_slice(value).unwrap_or_default();
+    let member = |url: &str| Member {
+        api: api(url),
+        database: None,
+    };
+    members
+        .iter()
+        .map(|(it, url)| (name(it.as_bytes()), member(url)))
+        .collect()
+}
+
+/// Returns a name from outside as one line of bounded length.
+pub fn name(bytes: &[u8]) -> String {
+    cut(&printable(&String::from_utf8_lossy(bytes)), MAX_NAME)
+}
+
+fn leads(role: &str) -> bool {
+    matches!(role, "leader" | "master" | "primary" | "standby_leader")
+}
+
+fn api(api_url: &str) -> Option<Url> {
+    let url = Url::parse(api_url.strip_suffix("/patroni")?).ok()?;
+    let is_plain = url.username().is_empty() && url.password().is_none() && url.query().is_none();
+    (is_plain && matches!(url.scheme(), "http" | "https")).then_some(url)
+}
+
+/// Patroni also takes words and numbers for these.
+fn boolean<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
+    let value = serde_json::Value::deserialize(deserializer)?.to_string();
+    let word = value.trim_matches('"').to_ascii_lowercase();
+    Ok(matches!(word.as_str(), "true" | "on" | "yes" | "1"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_answer_that_names_a_scope_is_patronis() {
+        assert_eq!(
+            Status::parse(503, b"<html>no server is available</html>"),
+            None
+        );
+        assert_eq!(Status::parse(200, br#"{"state": "running"}"#), None);
+        let stopped = br#"{"state": "stopped", "role": "master", "patroni": {"scope": "pg"}}"#;
+        let status = Status::parse(503, stopped).unwrap();
+        assert_eq!((status.answer.is_primary, status.name), (false, None));
+    }
+
+    #[test]
+    fn a_promotion_keeps_the_run_and_a_restart_does_not() {
+        let run = |role: &str, start: &str| {
+            let body = format!(
+                r#"{{"role": "{role}", "postmaster_start_time": "{start}", "patroni": {{"scope": "pg"}}}}"#
+            );
+            Status::parse(200, body.as_bytes()).unwrap().answer.run
+        };
+        assert_eq!(run("replica", "10:00"), run("primary", "10:00"));
+        assert_ne!(run("primary", "10:00"), run("primary", "10:01"));
+    }
+
+    /// Such a member gives no word, and so must stay on the list.
+    #[test]
+    fn a_member_without_a_usable_api_is_still_one() {
+        let members = failsafe(br#"{"a": "https://a:8008/patroni", "b": "ftp://b/patroni", "c": "http://u:p@c/patroni"}"#);
+        let urls: Vec<_> = members
+            .values()
+            .map(|it| it.api.as_ref().map(Url::as_str))
+            .collect();
+        assert_eq!(urls, [Some("https://a:8008/"), None, None]);
+    }
+
+    #[test]
+    fn settings_take_patronis_words() {
+        let settings = Settings::parse(br#"{"ttl": 30, "failsafe_mode": "on", "pause": null}"#);
+        assert_eq!((settings.failsafe_mode, settings.pause), (true, false));
+    }
+}

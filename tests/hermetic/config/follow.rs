@@ -1,0 +1,183 @@
+//! Tests of a follower's configuration: vip-manager's files, flags and variables in the shapes that they come in.
+
+use super::{Host, PEM_CA, PEM_CERTIFICATE, PEM_KEY, warnings};
+
+const ADDRESS: &str = "ip: 10.9.0.5\nnetmask: 24\ninterface: bond0\n";
+
+fn follower(name: &str, text: &str) -> Host {
+    let host = Host::new().named("pg-a.example.org").argument("follow");
+    host.file(name, text).argument(format!("--config={name}"))
+}
+
+fn with_keys(keys: &str) -> Host {
+    follower("/etc/pg.yml", &format!("{ADDRESS}{keys}"))
+}
+
+/// Returns the settings in force, without their origins.
+fn settings(host: &Host) -> Vec<String> {
+    let described = host.good().describe().to_string();
+    let value = |line: &str| line.split("  #").next().unwrap().trim().to_owned();
+    described.lines().map(value).collect()
+}
+
+#[track_caller]
+fn assert_has(host: &Host, expected: &[&str]) {
+    let settings = settings(host);
+    for line in expected {
+        assert!(
+            settings.contains(&(*line).to_owned()),
+            "{line} in {settings:#?}"
+        );
+    }
+}
+
+#[test]
+fn every_form_says_the_same() {
+    let pairs = [
+        ("ip", "10.9.0.5"),
+        ("netmask", "24"),
+        ("interface", "bond0"),
+        ("dcs-type", "consul"),
+        ("dcs-endpoints", "http://10.9.0.1:8500"),
+        ("trigger-key", "/db/main/leader"),
+        ("trigger-value", "007"),
+        ("retry-num", "2"),
+    ];
+    let variable = |key: &str| format!("VIP_{}", key.to_uppercase().replace('-', "_"));
+    let lines =
+        |line: &dyn Fn(&str, &str) -> String| pairs.map(|(key, value)| line(key, value)).concat();
+    let json = lines(&|key, value| format!(",\"{key}\": \"{value}\""));
+    let bare = || Host::new().argument("follow");
+    let forms = [
+        follower(
+            "/pg.yaml",
+            &lines(&|key, value| format!("{}: '{value}'\r\n", key.to_uppercase())),
+        ),
+        follower("/pg.json", &format!("{{{}}}", &json[1..])),
+        follower(
+            "/pg.toml",
+            &lines(&|key, value| format!("{key} = \"{value}\"\n")),
+        ),
+        // The unit reads NAME.yml, which may be a link to any of them.
+        follower(
+            "/pg.yml",
+            &lines(&|key, value| format!("{key} = \"{value}\"\n")),
+        ),
+        follower(
+            "/pg.yml",
+            &lines(&|key, value| format!("# a comment\n{}=\"{value}\"\n", variable(key))),
+        ),
+        pairs.iter().fold(bare(), |host, (key, value)| {
+            host.variable(&variable(key), value)
+        }),
+        pairs.iter().fold(bare(), |host, (key, value)| {
+            host.argument(format!("--{key}={value}"))
+        }),
+    ];
+    let yaml = follower("/pg.yml", &lines(&|key, value| format!("{key}: {value}\n")));
+    assert_has(
+        &yaml,
+        &[
+            "trigger-key: db/main/leader",
+            "trigger-value: 007",
+            "lock-delay: 4s",
+        ],
+    );
+    for (number, form) in forms.iter().enumerate() {
+        assert_eq!(settings(form), settings(&yaml), "form {number}");
+        assert_eq!(warnings(&form.good()), "", "form {number}");
+    }
+}
+
+#[test]
+fn the_defaults_are_vip_managers() {
+    let etcd = [
+        "dcs-type: etcd",
+        "etcd-endpoints: http://127.0.0.1:2379",
+        "trigger-value: pg-a.example.org",
+    ];
+    assert_has(&with_keys("trigger-key: /db/main/leader\n"), &etcd);
+    let patroni = [
+        "dcs-endpoints: http://127.0.0.1:8008",
+        "trigger-key: /leader",
+        "trigger-value: 200",
+    ];
+    assert_has(&with_keys("dcs-type: patroni\n"), &patroni);
+}
+
+#[test]
+fn a_flag_wins_over_a_variable_and_that_over_the_file() {
+    let host = with_keys("trigger-key: /db/main/leader\ntrigger-value: file\n");
+    let host = host.variable("VIP_TRIGGER_VALUE", "");
+    assert_has(&host, &["trigger-value: file"]);
+    let host = host.variable("VIP_TRIGGER_VALUE", "variable");
+    assert_has(&host, &["trigger-value: variable"]);
+    assert_has(
+        &host.argument("--trigger-value=flag"),
+        &["trigger-value: flag"],
+    );
+}
+
+#[test]
+fn older_names_work_and_are_told_their_successors() {
+    let text = "ip: 172.20.0.5\nmask: 0\niface: bond1\ntype: consul\nkey: /db/main/leader\nhost: old\ntrigger-value: new\n";
+    let host = follower("/etc/pg.yml", text);
+    assert_has(
+        &host,
+        &[
+            "netmask: 16",
+            "interface: bond1",
+            "dcs-type: consul",
+            "trigger-value: new",
+        ],
+    );
+    let said = warnings(&host.good());
+    for words in [
+        "write netmask",
+        "write interface",
+        "write dcs-type",
+        "write trigger-key",
+        "the address's class",
+    ] {
+        assert!(said.contains(words), "{words} in {said}");
+    }
+}
+
+#[test]
+fn the_keys_of_etcd_serve_both_sources_and_no_secret_is_shown() {
+    let keys = "etcd-ca-file: /ca\netcd-cert-file: /cert\netcd-key-file: /key\netcd-user: reader\netcd-password: 00420042\n";
+    for source in ["trigger-key: /db/main/leader\n", "dcs-type: patroni\n"] {
+        let host = with_keys(&format!(
+            "{source}dcs-endpoints: https://10.9.0.1:9000\n{keys}"
+        ));
+        assert!(host.refusal().contains("etcd-ca-file \"/ca\""), "{source}");
+        let host = host
+            .file("/ca", PEM_CA)
+            .file("/cert", PEM_CERTIFICATE)
+            .file("/key", PEM_KEY);
+        let shown = settings(&host).join("\n");
+        assert!(
+            shown.contains("/cert") && !shown.contains("0042"),
+            "{shown}"
+        );
+    }
+}
+
+#[test]
+fn everything_that_is_wrong_is_said_at_once() {
+    let text = "ip: 10.9.0.5\nnetmask: 255.255.0.0\ninterface: bond0\ndcs-type: patroni\ntrigger-value: pg-a\ninterval: soon\n\
+                vip-elector:\n  preempt: true\n  lock-delay: 1s\n  peer-secret-file: /secret\n";
+    insta::assert_snapshot!(
+        follower("/etc/pg.yml", text)
+            .file("/secret", "short")
+            .refusal()
+    );
+}
+
+#[test]
+fn what_is_not_patronis_way_is_told_what_to_use() {
+    let said = with_keys("dcs-type: zookeeper\ntrigger-key: /db/main/leader\n").refusal();
+    assert!(said.contains("dcs-type: patroni"), "{said}");
+    let said = Host::minimal("vip-elector:\n  patroni-url: http://127.0.0.1:8008\n").refusal();
+    assert!(said.contains("follow"), "{said}");
+}

@@ -1,0 +1,310 @@
+//! Tests of one follower with a real kernel, whose key the test writes in place of Patroni: which addresses it takes over,
+//! and Hetzner.
+
+use std::error::Error;
+use std::fs;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{IpAddr, TcpListener, TcpStream};
+use std::sync::mpsc;
+use std::time::Duration;
+
+use libtest_mimic::Trial;
+use nix::sys::signal::Signal;
+use vip_lab::cluster::{Cluster, Host};
+use vip_lab::observer::{Addresses, Change};
+use vip_lab::process::{Log, Process};
+
+use crate::DAEMON;
+use crate::alone::{Daemon, LIMIT, Test, ends_with, run, shown, until_up};
+
+type Tried = Result<(), Box<dyn Error>>;
+
+const VIP: &str = "10.77.0.200";
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let tests: [(&str, Test); 6] = [
+        (
+            "a_follower_leaves_what_may_be_the_hosts_own_address",
+            guards,
+        ),
+        (
+            "a_follower_takes_the_address_over_without_a_gap",
+            taken_over,
+        ),
+        ("a_follower_removes_what_was_left_on_a_replica", left_behind),
+        (
+            "a_follower_keeps_the_route_of_the_hosts_ipv6_network",
+            route_kept,
+        ),
+        ("a_follower_that_is_killed_and_started_goes_on", inherited),
+        (
+            "a_follower_asks_hetzner_until_it_routes_the_address_here",
+            hetzner,
+        ),
+    ];
+    let trial = |(name, test): (&str, Test)| Trial::test(name, move || run(test));
+    tests.into_iter().map(trial).collect()
+}
+
+fn choose(host: &Host, leader: &str) -> Tried {
+    host.agent().put("/v1/kv/service/pg/leader", leader)?;
+    Ok(())
+}
+
+/// Starts a follower. `variables` come after those that all tests have.
+fn follow(host: &Host, variables: &[(&str, &str)]) -> Result<Daemon, Box<dyn Error>> {
+    let mut command = host.command(DAEMON);
+    command.arg("follow").envs([
+        ("VIP_IP", VIP),
+        ("VIP_NETMASK", "24"),
+        ("VIP_INTERFACE", "eth0"),
+        ("VIP_DCS_TYPE", "consul"),
+        ("VIP_TRIGGER_KEY", "/service/pg/leader"),
+        ("VIP_TRIGGER_VALUE", "web1"),
+    ]);
+    command.envs(variables.iter().copied());
+    let log = Log::default();
+    let process = Process::start(command, &log, &host.directory().join("daemon.log"))?;
+    Ok(Daemon { process, log })
+}
+
+/// Runs commands of ip(8), which are separated by semicolons.
+fn ip(host: &Host, commands: &str) -> Result<String, Box<dyn Error>> {
+    let run = |command: &str| {
+        host.namespace()
+            .ip(&Vec::from_iter(command.split_whitespace()))
+    };
+    Ok(commands.split(';').map(run).collect::<Result<_, _>>()?)
+}
+
+fn removals(addresses: &Addresses) -> Result<usize, Box<dyn Error>> {
+    let (vip, events) = (VIP.parse::<IpAddr>()?, addresses.events()?);
+    Ok(events
+        .iter()
+        .filter(|it| it.address == vip && it.change == Change::Gone)
+        .count())
+}
+
+fn guards(_: &Cluster, host: &Host) -> Tried {
+    choose(host, "web2")?;
+    let member = r#"{"conn_url": "postgres://10.88.0.7:5432/postgres"}"#;
+    host.agent().put("/v1/kv/service/pg/members/web1", member)?;
+    // The kernel stamps an address in hundredths of a second.
+    let later = |command: &str| {
+        std::thread::sleep(Duration::from_millis(30));
+        ip(host, &format!("address add {command} dev lan0"))
+    };
+    for (address, there, why) in [
+        (
+            "10.88.0.5",
+            &["10.88.0.5/24"][..],
+            "the only or the first address",
+        ),
+        (
+            "10.88.0.5",
+            &["10.88.0.5/24", "10.99.0.1/24"],
+            "the only or the first address",
+        ),
+        (
+            "10.88.0.5",
+            &["10.99.0.1/24", "10.88.0.5/24", "10.88.0.1/24"],
+            "promote_secondaries",
+        ),
+        (
+            "10.88.0.5",
+            &[
+                "10.88.0.1/24",
+                "10.88.0.5/24 valid_lft 900 preferred_lft 900",
+            ],
+            "a lifetime",
+        ),
+        (
+            "10.88.0.5",
+            &["10.88.0.1/24", "10.88.0.5/25"],
+            "netmask is 24",
+        ),
+        (
+            "10.88.0.7",
+            &["10.88.0.1/24", "10.88.0.7/24"],
+            "Patroni names a member by it",
+        ),
+    ] {
+        ip(
+            host,
+            "link add lan0 type veth peer name lan1; link set lan1 up; link set lan0 up",
+        )?;
+        for address in there {
+            later(address)?;
+        }
+        let addresses = || {
+            ip(
+                host,
+                "-4 -brief address show lan0; -4 -brief address show lan0 permanent",
+            )
+        };
+        let words = |text: String| {
+            Vec::from_iter(text.split_whitespace().filter(|it| it.contains('/'))).join(" ")
+        };
+        let before = words(addresses()?);
+        let mut daemon = follow(host, &[("VIP_IP", address), ("VIP_INTERFACE", "lan0")])?;
+        ends_with(&mut daemon, 64)?;
+        let said = daemon.log.wait_for(why, 0, LIMIT)?.text;
+        assert!(
+            said.contains(&format!("ip address del {address}/")),
+            "{said}"
+        );
+        assert_eq!(words(addresses()?), before, "{why}");
+        ip(host, "link del lan0")?;
+    }
+    Ok(())
+}
+
+fn taken_over(_: &Cluster, host: &Host) -> Tried {
+    choose(host, "web1")?;
+    ip(host, &format!("address add {VIP}/24 dev eth0"))?;
+    let addresses = Addresses::watch(std::slice::from_ref(host.namespace()))?;
+    let daemon = follow(host, &[])?;
+    daemon.log.wait_for("takes the address", 0, LIMIT)?;
+    // Longer than any lifetime that it has been given so far.
+    std::thread::sleep(Duration::from_secs(6));
+    assert_eq!(removals(&addresses)?, 0, "{}", daemon.log.tail(20));
+    assert!(!shown(host)?.concat().contains("forever"));
+    // The kernel now removes it, which it would not have done for vip-manager.
+    daemon.process.signal(Signal::SIGSTOP)?;
+    until_up(host, false)
+}
+
+fn left_behind(_: &Cluster, host: &Host) -> Tried {
+    choose(host, "web2")?;
+    let _daemon = {
+        ip(host, &format!("address add {VIP}/24 dev eth0"))?;
+        follow(host, &[])?
+    };
+    until_up(host, false)?;
+    // A vip-manager that still runs may add it at any time.
+    ip(host, &format!("address add {VIP}/24 dev eth0"))?;
+    until_up(host, false)
+}
+
+fn route_kept(_: &Cluster, host: &Host) -> Tried {
+    choose(host, "web1")?;
+    ip(host, "address add fd77::1/64 dev eth0 nodad")?;
+    std::thread::sleep(Duration::from_millis(30));
+    ip(host, "address add fd77::200/64 dev eth0 nodad")?;
+    let route = ip(host, "-6 route show fd77::/64")?;
+    let mut daemon = follow(host, &[("VIP_IP", "fd77::200"), ("VIP_NETMASK", "64")])?;
+    daemon.log.wait_for("takes the address", 0, LIMIT)?;
+    assert_eq!(ip(host, "-6 route show fd77::/64")?, route);
+    daemon.process.signal(Signal::SIGTERM)?;
+    ends_with(&mut daemon, 0)?;
+    assert!(!ip(host, "-6 address show eth0")?.contains("fd77::200"));
+    assert_eq!(ip(host, "-6 route show fd77::/64")?, route);
+    Ok(())
+}
+
+fn inherited(_: &Cluster, host: &Host) -> Tried {
+    choose(host, "web1")?;
+    let lock_delay = host.directory().join("follow.yml");
+    // With the default, a busy machine might not start the next process in time.
+    fs::write(&lock_delay, "vip-elector:\n  lock-delay: 8s\n")?;
+    let variables = [("VIP_CONFIG", &*lock_delay.to_string_lossy())];
+    let mut first = follow(host, &variables)?;
+    until_up(host, true)?;
+    let addresses = Addresses::watch(std::slice::from_ref(host.namespace()))?;
+    first.process.signal(Signal::SIGKILL)?;
+    let _ = first.process.wait(LIMIT)?;
+    let second = follow(host, &variables)?;
+    second.log.wait_for("takes the address", 0, LIMIT)?;
+    assert_eq!(removals(&addresses)?, 0, "{}", second.log.tail(20));
+    Ok(())
+}
+
+fn hetzner(_: &Cluster, host: &Host) -> Tried {
+    let routed_to = |server: &str| {
+        format!(r#"{{"failover": {{"ip": "{VIP}", "active_server_ip": "{server}"}}}}"#)
+    };
+    let error = |code: &str| format!(r#"{{"error": {{"code": "{code}", "message": "no"}}}}"#);
+    let own = host.address().to_string();
+    let answers = [
+        (401, 0, error("UNAUTHORIZED")),
+        (200, 0, routed_to("10.77.0.99")),
+        (409, 0, error("FAILOVER_LOCKED")),
+        (200, 0, routed_to("10.77.0.99")),
+        (200, 5, routed_to(&own)),
+        (200, 0, routed_to(&own)),
+    ];
+    let listener = host
+        .namespace()
+        .enter(|| TcpListener::bind("127.0.0.1:8099"))??;
+    let (heard, requests) = mpsc::channel();
+    std::thread::spawn(move || -> std::io::Result<()> {
+        for (status, seconds, body) in answers {
+            let (mut client, _) = listener.accept()?;
+            let _ = heard.send(request(&client)?);
+            std::thread::sleep(Duration::from_secs(seconds));
+            write!(client, "HTTP/1.0 {status} Whatever\r\n\r\n{body}")?;
+        }
+        Ok(())
+    });
+    let credentials = host.directory().join("hetzner");
+    fs::write(&credentials, "user=\"#ws+a\"\npass=\"s3\\cret $x\"\n")?;
+    ip(
+        host,
+        &format!("route replace default via 10.77.0.254; address add {VIP}/32 dev eth0"),
+    )?;
+    choose(host, "web2")?;
+    let mut daemon = follow(
+        host,
+        &[
+            ("VIP_MANAGER_TYPE", "hetzner"),
+            ("HETZNER_URL", "http://127.0.0.1:8099"),
+            ("HETZNER_CREDENTIALS", &credentials.to_string_lossy()),
+        ],
+    )?;
+    daemon.log.wait_for("web2 leads", 0, LIMIT)?;
+    assert_eq!(requests.try_recv().ok(), None);
+    choose(host, "web1")?;
+    for words in [
+        "UNAUTHORIZED",
+        "FAILOVER_LOCKED",
+        "Hetzner routes the address to this host",
+    ] {
+        daemon.log.wait_for(words, 0, LIMIT)?;
+    }
+    let requests = Vec::from_iter(requests.try_iter());
+    let methods = Vec::from_iter(
+        requests
+            .iter()
+            .filter_map(|it| it.split(&format!(" /failover/{VIP} ")).next()),
+    );
+    assert_eq!(methods, ["GET", "GET", "POST", "GET", "POST", "GET"]);
+    assert!(
+        requests[4].ends_with(&format!("active_server_ip={own}")),
+        "{requests:?}"
+    );
+    assert!(
+        requests
+            .iter()
+            .all(|it| it.contains("Basic I3dzK2E6czNcY3JldCAkeA==")),
+        "{requests:?}"
+    );
+    daemon.process.signal(Signal::SIGTERM)?;
+    ends_with(&mut daemon, 0)?;
+    assert!(!daemon.log.tail(usize::MAX).contains("cret"));
+    assert!(
+        shown(host)?.concat().contains("forever"),
+        "every host keeps the address"
+    );
+    Ok(())
+}
+
+/// Reads an HTTP request.
+fn request(client: &TcpStream) -> std::io::Result<String> {
+    let (mut reader, mut text) = (BufReader::new(client), String::new());
+    while reader.read_line(&mut text)? > 2 {}
+    let length = text
+        .lines()
+        .find_map(|it| it.strip_prefix("Content-Length: ")?.parse().ok());
+    reader.take(length.unwrap_or(0)).read_to_string(&mut text)?;
+    Ok(text)
+}

@@ -1,0 +1,46 @@
+//! Tests of followers beside a model of Patroni: two hosts never have a lease at once, and a broken rule is noticed.
+//!
+//! `cargo lab simulate --follow` runs more schedules.
+
+use vip_core::follow::Rule;
+use vip_sim::follow::{Fault, RunOptions};
+use vip_sim::sweep::sweep;
+
+use crate::{assert_no_violation, assert_repeatable, assert_seen};
+
+#[test]
+fn no_two_followers_ever_have_a_lease() {
+    let tally = assert_no_violation(0..1_500, RunOptions::default());
+    let others = [
+        ("leases after a wait", 1_500),
+        ("leases handed over", 1_500),
+        ("leases inherited", 30),
+        ("leases prolonged by the members' word", 1_000),
+        ("addresses ended by the kernel", 200),
+    ];
+    assert_seen(&tally, (&Fault::ALL.map(|(_, name)| name), 200), &others);
+}
+
+/// The rules whose break is noticed only after many schedules, and where the search for them begins.
+/// `cargo lab simulate --follow --rules` prints the first schedule for each.
+const NOTICED_LATE: [(Rule, u64); 0] = [];
+
+#[test]
+fn every_rule_of_a_follower_is_caught_when_it_is_broken() {
+    let is_missed = |rule: &Rule| {
+        let begin = NOTICED_LATE
+            .iter()
+            .find(|it| it.0 == *rule)
+            .map_or(0, |it| it.1);
+        let broken = Some(*rule);
+        sweep(begin..begin + 5_000, RunOptions { broken }, 1)
+            .failures
+            .is_empty()
+    };
+    assert_eq!(Vec::from_iter(Rule::ALL.into_iter().filter(is_missed)), []);
+}
+
+#[test]
+fn a_seed_plays_the_same_twice() {
+    assert_repeatable([1, 7, 4711], RunOptions::default());
+}
