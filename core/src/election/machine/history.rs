@@ -15,6 +15,7 @@ use alloc::collections::VecDeque;
 use super::times::WAIT_EXTRA;
 use super::{CALL_TIMEOUT, MachineContext};
 use crate::election::call::Call;
+use crate::election::candidate::GroupRead;
 use crate::election::lease::MAX_LOCK_DELAY;
 use crate::election::lock::{COUNTS_AGAIN, FORCED, LockRead, LockState, VACANT};
 use crate::election::rules::Rule;
@@ -49,6 +50,8 @@ pub(super) struct History {
     restored: Option<Restored>,
     /// The number of the list of voters that guarded the lock in that newest state.
     guarded_by: Option<ListNumber>,
+    /// The highest index that a read of the group has had, and the list of voters that it has shown.
+    newest_list: (u64, Option<ListNumber>),
     /// The list of voters beside which the last leader was seen to hold the lock.
     held_beside: Option<ListNumber>,
     /// The index of the lock then.
@@ -106,6 +109,13 @@ impl History {
         }
         remember(&mut self.highest, shown);
         shown.changed
+    }
+
+    /// Records the list of voters in a read of the group, unless the store has gone back in time.
+    pub(super) fn note_list(&mut self, read: &GroupRead) {
+        if read.index >= self.newest_list.0 {
+            self.newest_list = (read.index, read.voters.as_ref().map(|it| it.voters.number));
+        }
     }
 
     /// Returns whether another session holds the key than before, and somebody wrote over it. Consul
@@ -402,7 +412,9 @@ impl MachineContext {
             // A holder was seen, and its lock-delay may be any. The restored Consul does not know it.
             wait = wait.max(MAX_LOCK_DELAY + WAIT_EXTRA);
         }
-        let list = self.history.guarded_by;
+        // A leader that puts an overwritten key back takes the guard off, and relies on its list until its next proof.
+        let (_, unguarded) = core::mem::take(&mut self.history.newest_list);
+        let list = self.history.guarded_by.or(unguarded);
         // That list may itself come from an earlier restore, which this host has not noticed.
         let is_unlisted =
             list.is_some_and(|list| !self.was_voter_on(list)) || self.was_led_without_us();

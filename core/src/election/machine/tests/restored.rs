@@ -1,11 +1,12 @@
 //! Tests with a Consul that was restored from a snapshot.
 
 use super::takeover::{options, others, ours};
+use super::vouching::{NUMBER, all, guarded, show_voters, vouching};
 use super::*;
 use crate::election::candidate::Candidate;
 use crate::election::lease::MAX_LOCK_DELAY;
 use crate::election::lock::COUNTS_AGAIN;
-use crate::election::voters::MachineId;
+use crate::election::voters::{MachineId, UNLISTED_WAIT};
 
 /// A standby that has waited out an abandoned lock at index 6, and then seen another host get the
 /// lock at 9.
@@ -248,6 +249,30 @@ fn after_everything_was_lost_a_planned_move_needs_no_wait() {
     let released = created_anew(released(5));
     bench.answer("Watch {", Ok(Answer::Lock(released)));
     assert!(bench.asks("Acquire"));
+}
+
+/// The leader has put back a key that somebody wrote over, which takes the guard off. Its list stays, unless it deletes that.
+#[test]
+fn a_list_counts_without_its_guard_when_everything_is_lost() {
+    for (is_deleted, wait) in [(false, UNLISTED_WAIT), (true, D)] {
+        let mut bench = Bench::with(vouching(), all());
+        bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(D))));
+        show_voters(&mut bench, 20, NUMBER, &[("web2", 2), ("web3", 3)]);
+        bench.answer("Watch {", Ok(Answer::Lock(guarded(20, "theirs", NUMBER))));
+        bench.answer("Watch {", Ok(Answer::Lock(held(22, "theirs"))));
+        if is_deleted {
+            bench.answer_group(22, all(), None);
+        }
+        for _ in 0..2 {
+            bench.pass(ms(300));
+            bench.answer_group(2, all(), None);
+        }
+        restored(&mut bench, created_anew(abandoned(3)));
+        bench.pass(wait - ms(100));
+        assert!(!bench.asks("Acquire"), "{is_deleted}");
+        bench.pass(ms(700));
+        assert!(bench.asks("Acquire"), "{is_deleted}");
+    }
 }
 
 fn again(read: LockRead) -> LockRead {
