@@ -46,6 +46,13 @@ impl Vouching {
         !self.is_vacant && !self.over.contains(leader) && !is_suspended
     }
 
+    /// Records that a session asks. If no leader may go on, this one stays refused until it is seen to hold the lock.
+    pub(super) fn hear(&mut self, leader: &SessionId) {
+        if self.is_vacant {
+            remember(&mut self.over, leader.clone());
+        }
+    }
+
     /// Vouches for nobody until another state of the lock is seen.
     pub(super) fn refuse(&mut self) {
         self.is_vacant = true;

@@ -20,6 +20,7 @@ impl MachineContext {
         loyalty: Duration,
     ) {
         self.vouching.suspended.take_if(|(_, until)| now >= *until);
+        self.vouching.hear(leader);
         if !self.vouching.is_for(leader) {
             return;
         }

@@ -7,6 +7,7 @@ use super::vouching::{
 };
 use super::*;
 use crate::election::candidate::GroupRead;
+use crate::election::lock::VACANT;
 use crate::election::pacing::Pacing;
 use crate::election::peer::Message;
 use crate::election::rules::Rule;
@@ -159,6 +160,8 @@ fn nobody_is_vouched_for_after_a_restore_has_given_the_lock_back_to_this_host() 
     let list = listing(7, NUMBER, &BOTH, D);
     bench.answer("WatchGroup", Ok(Answer::Group(list)));
     bench.answer("Watch {", Ok(Answer::Lock(held(3, "ours"))));
+    // The first read was under way before the watch was answered, and so proves nothing.
+    bench.answer_read(held(3, "ours"));
     bench.answer_read(held(3, "ours"));
     assert!(!bench.leads());
     assert!(!vouches_for_theirs(&mut bench));
@@ -171,6 +174,24 @@ fn nobody_is_vouched_for_after_the_key_was_seen_missing() {
     bench.answer_read(missing(9));
     bench.answer("MarkAbandoned", Err(failure(FailureKind::Unavailable)));
     assert!(!vouches_for_theirs(&mut bench));
+}
+
+/// The leader may have stood on this host before it was started again, and has never been seen in the lock.
+#[test]
+fn who_was_refused_beside_a_vacant_lock_is_refused_beside_the_next_holder() {
+    for (holder, vouches) in [("next", false), ("theirs", true)] {
+        let mut bench = Bench::of(Params {
+            options: vouching(),
+            ..params(LeaseTerms::managed(D, T))
+        });
+        bench.off();
+        bench.answer_read(left(8, VACANT, None));
+        assert!(!vouches_for_theirs(&mut bench));
+        bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("ours"))));
+        bench.answer_read(held(9, holder));
+        bench.pass(ms(100));
+        assert_eq!(vouches_for_theirs(&mut bench), vouches, "{holder}");
+    }
 }
 
 #[test]
