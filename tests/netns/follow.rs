@@ -1,6 +1,7 @@
 //! Tests of `vip-elector follow` with a real Patroni and PostgreSQL on each host.
 
 use std::error::Error;
+use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -8,7 +9,10 @@ use libtest_mimic::{Failed, Trial};
 use vip_lab::chain;
 use vip_lab::cluster::{Cluster, Program, Setup, Store};
 use vip_lab::drill::CLIENTS;
+use vip_lab::observer::{Addresses, Change};
+use vip_lab::process::{Log, Process};
 use vip_lab::scene::Scene;
+use vip_lab::time::until;
 
 use crate::DAEMON;
 
@@ -26,6 +30,11 @@ pub(crate) fn trials() -> Vec<Trial> {
         })
     };
     vec![
+        trial(
+            "an_address_for_replicas_is_on_the_first_of_them",
+            Store::Consul,
+            replica,
+        ),
         trial(
             "patronis_primary_keeps_the_address_while_the_store_is_frozen",
             Store::Etcd,
@@ -67,6 +76,64 @@ fn kept(cluster: &mut Cluster) -> Tried {
         (cost.removals, cost.overlap),
         (0, Duration::ZERO),
         "{cost:?}"
+    );
+    Ok(())
+}
+
+fn replica(cluster: &mut Cluster) -> Tried {
+    let primary = cluster.settle_on_primary()?;
+    let hosts = ["web1", "web2", "web3"].map(|name| cluster.host(name));
+    let hosts = hosts.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let addresses = Addresses::watch(&Vec::from_iter(
+        hosts.iter().map(|it| it.namespace().clone()),
+    ))?;
+    let address: IpAddr = "10.77.0.201".parse()?;
+    let followers = hosts.iter().map(|host| {
+        let mut command = host.command(DAEMON);
+        command.args(["follow", "--dcs-type=patroni", "--trigger-key=/replica"]);
+        command.args([
+            &format!("--ip={address}"),
+            "--netmask=24",
+            "--interface=eth0",
+        ]);
+        Process::start(
+            command,
+            &Log::default(),
+            &host.directory().join("replica.log"),
+        )
+    });
+    let _followers = followers.collect::<Result<Vec<_>, _>>()?;
+    let settled_beside = |primary: &str| {
+        let first = hosts
+            .iter()
+            .map(|it| it.name())
+            .find(|it| *it != primary)
+            .unwrap_or_default();
+        until(
+            &format!("only {first} to have it"),
+            Duration::from_secs(60),
+            || match &addresses.holders(address)[..] {
+                [only] if **only == *first => Ok(first),
+                others => Err(format!("{others:?}")),
+            },
+        )
+    };
+    let first = settled_beside(&primary)?;
+    cluster.switch_primary(&primary, first)?;
+    settled_beside(first)?;
+    // Every address is gone before the next one appears.
+    let changes = addresses
+        .events()?
+        .into_iter()
+        .filter(|it| it.address == address);
+    let mut changes = Vec::from_iter(changes);
+    changes.sort_by_key(|it| it.at);
+    let appears = changes.iter().map(|it| it.change == Change::Appeared);
+    assert!(
+        appears
+            .zip([true, false].into_iter().cycle())
+            .all(|(is, should)| is == should),
+        "{changes:?}"
     );
     Ok(())
 }

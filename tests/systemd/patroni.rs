@@ -78,7 +78,7 @@ postgresql:
   basebackup: [{checkpoint: fast}, no-sync]
   authentication: {superuser: {username: postgres}, replication: {username: postgres}}
   pg_hba: [local all all trust, host all all all trust, host replication all all trust]
-  parameters: {cluster_name: $HOSTNAME, unix_socket_directories: /tmp, shared_buffers: 16MB, fsync: 'off'}
+  parameters: {test.host: $HOSTNAME, unix_socket_directories: /tmp, shared_buffers: 16MB, fsync: 'off'}
 EOF
 cat >/etc/systemd/system/patroni.service <<EOF
 [Service]
@@ -116,7 +116,7 @@ fn writes_to(hosts: &Hosts, host: &str) -> Outcome {
         "host=192.168.227.200 user=postgres connect_timeout=2 target_session_attrs=read-write";
     hosts.shows(
         "client",
-        &format!("psql '{server}' -XAtc 'select pg_read_file($$/etc/hostname$$)'"),
+        &format!("psql '{server}' -XAtc 'show test.host'"),
         host,
     )
 }
