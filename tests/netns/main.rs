@@ -21,6 +21,7 @@ mod endings;
 mod etcd;
 mod failover;
 mod follow;
+mod follower;
 mod groups;
 mod hooks;
 mod managed;
@@ -89,6 +90,7 @@ fn main() -> ExitCode {
         .chain(reload::trials())
         .chain(groups::trials())
         .chain(companion::trials())
+        .chain(follower::trials())
         .collect();
     let parts = [
         Part::Consul,
