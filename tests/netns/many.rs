@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use libtest_mimic::{Failed, Trial};
 use nix::sys::signal::Signal;
 use vip_lab::chaos::{self, Fault, Kind, Target};
-use vip_lab::cluster::{Cluster, Group, LOCAL_URL, Program, SETTLE_LIMIT, Setup, Trouble};
+use vip_lab::cluster::{Cluster, Group, LOCAL_URL, Program, SETTLE_LIMIT, Setup, Store, Trouble};
 use vip_lab::exodus::{self, Ending};
 use vip_lab::observer::AddressEvent;
 use vip_lab::time::until;
@@ -29,7 +29,10 @@ const REST: Duration = Duration::from_secs(3);
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
         Trial::test("many_groups_bear_what_goes_wrong", || {
-            borne().map_err(|error| Failed::from(error.to_string()))
+            borne(Store::Consul).map_err(|error| Failed::from(error.to_string()))
+        }),
+        Trial::test("on_etcd_many_groups_bear_what_goes_wrong", || {
+            borne(Store::Etcd).map_err(|error| Failed::from(error.to_string()))
         }),
         Trial::test("a_group_comes_and_goes_and_the_others_lose_nothing", || {
             reloaded().map_err(|error| Failed::from(error.to_string()))
@@ -106,7 +109,7 @@ fn restarted_with_more() -> Result<(), Box<dyn Error>> {
 }
 
 /// A small version of `cargo lab chaos --groups 200`.
-fn borne() -> Result<(), Box<dyn Error>> {
+fn borne(store: Store) -> Result<(), Box<dyn Error>> {
     let faults = [
         (Kind::KillSupervised, Target::Leader),
         (Kind::SessionDestroyed, Target::Leader),
@@ -117,7 +120,7 @@ fn borne() -> Result<(), Box<dyn Error>> {
         format!("--health-url={LOCAL_URL}"),
         "--health-interval=100ms".to_owned(),
     ]);
-    let setup = Setup::new().groups(12).daemon(program);
+    let setup = Setup::new().store(store).groups(12).daemon(program);
     let setup = setup.supervised(Duration::from_millis(200));
     Ok(setup.run(|cluster, _| {
         let start = Instant::now();

@@ -34,7 +34,13 @@ fn main() -> ExitCode {
         .chain(patroni::trials())
         .collect();
     runner::main(
-        &[Part::Nspawn, Part::Consul, Part::VipManager, Part::Patroni],
+        &[
+            Part::Nspawn,
+            Part::Consul,
+            Part::Etcd,
+            Part::VipManager,
+            Part::Patroni,
+        ],
         trials,
     )
 }

@@ -3,6 +3,7 @@
 
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
+use vip_lab::parts;
 
 use crate::site::{KEY, Outcome, Site, UNIT, VIP, trial};
 
@@ -16,7 +17,46 @@ pub(crate) fn trials() -> Vec<Trial> {
             "the_units_do_without_the_group_of_calls_that_systemd_237_lacks",
             without_the_group,
         ),
+        trial("the_drop_in_for_etcd_brings_its_certificates", on_etcd),
     ]
+}
+
+fn on_etcd(site: &Site) -> Outcome {
+    std::fs::copy(parts::etcd()?, site.machine().path("/opt/etcd"))?;
+    for (name, text) in [
+        ("etcd-ca.pem", include_str!("../pki/ca.pem")),
+        ("etcd-cert.pem", include_str!("../pki/client.pem")),
+        ("etcd-key.pem", include_str!("../pki/key.pem")),
+        ("etcd-password", "sesame"),
+        ("server.pem", include_str!("../pki/server.pem")),
+    ] {
+        site.write(&format!("/etc/vip-elector/{name}"), text)?;
+    }
+    site.write(
+        "/etc/systemd/system/etcd.service",
+        "[Service]\nWorkingDirectory=/etc/vip-elector\nExecStart=/opt/etcd --data-dir=/run/etcd --client-cert-auth \
+         --trusted-ca-file=etcd-ca.pem --cert-file=server.pem --key-file=etcd-key.pem \
+         --listen-client-urls=https://127.0.0.1:2379 --advertise-client-urls=https://127.0.0.1:2379\n",
+    )?;
+    site.write(
+        "/etc/vip-manager.yml",
+        &format!(
+            "ip: {VIP}\nnetmask: 24\ninterface: vip0\ntrigger-key: /{KEY}\ndcs-type: etcd\ndcs-endpoints: [127.0.0.1]\n\
+             vip-elector: {{etcd-user: vip-elector}}\n"
+        ),
+    )?;
+    let drop_in = "vip-elector.service.d/etcd.conf";
+    site.install(drop_in, drop_in)?;
+    let script = format!(
+        "chmod 600 /etc/vip-elector/*; sed -i s/^#Load/Load/ /etc/systemd/system/{drop_in}"
+    );
+    site.run(&["sh", "-ec", &script])?;
+    site.hold_the_address(UNIT)?;
+    site.systemctl(&["start", "etcd", UNIT])?;
+    site.wait_for_address(VIP, true)?;
+    site.systemctl(&["reload", UNIT])?;
+    assert!(site.run(&["vip-elector", "status"])?.contains("leads"));
+    Ok(())
 }
 
 fn without_the_group(site: &Site) -> Outcome {

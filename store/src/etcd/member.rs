@@ -1,7 +1,7 @@
 //! Driver: gRPC calls to one member of etcd. They all share one connection.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use http::HeaderMap;
@@ -9,6 +9,7 @@ use http_body_util::BodyExt;
 use prost::Message;
 use reqwest::header::{CONTENT_TYPE, HeaderValue, TE};
 use reqwest::{Body, redirect};
+use tokio::time::Instant;
 use url::Url;
 
 use super::error::{Cause, Error, Speaks};
@@ -59,6 +60,8 @@ pub const OTHER_CLUSTER: &str =
 
 pub(super) struct Member {
     pub(super) label: String,
+    /// When it has last answered a transaction, which it cannot do without a majority.
+    pub(super) answered_at: Mutex<Option<Instant>>,
     base: Url,
     http: reqwest::Client,
     cluster: Cluster,
@@ -116,6 +119,7 @@ impl Member {
         })?;
         Ok(Self {
             label,
+            answered_at: Mutex::default(),
             base,
             http,
             cluster,

@@ -12,7 +12,7 @@ use futures_util::{FutureExt, StreamExt};
 use reqwest::header::HeaderValue;
 use secrecy::{ExposeSecret, SecretString};
 use tokio::sync::watch;
-use tokio::time::{sleep, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use vip_base::lock::lock;
 
 use super::error::{Cause, Error};
@@ -21,8 +21,8 @@ use super::wire;
 use crate::access::Access;
 use crate::deadline::Deadline;
 
-/// How long a member has a question to itself before the next one is asked, too. The member of a dead leader's host must
-/// not hold up the takeover.
+/// How long a member may be silent before the next one is asked, too. The member of a dead leader's host must not hold up the
+/// takeover. One that answers other requests is only busy: asking all members would add to their load just then.
 const HEAD_START: Duration = Duration::from_millis(50);
 
 /// How long it may take to get a token. etcd needs up to 0.4 s to check a password, on an idle machine.
@@ -101,7 +101,13 @@ impl Transport {
         body: &[u8],
         deadline: Deadline,
     ) -> Result<Reply, Error> {
-        let call = |member| self.call(member, method, body);
+        let call = |member| async move {
+            let reply = self.call(member, method, body).await?;
+            if method == wire::TXN {
+                *lock(&member.answered_at) = Some(Instant::now());
+            }
+            Ok(reply)
+        };
         match route {
             Route::Any { skipped } => self.ask(skipped, deadline, call).await,
             Route::Once => self.send(deadline, call).await,
@@ -118,10 +124,10 @@ impl Transport {
     ) -> Result<T, Error> {
         let mut unasked = self.in_order(skipped);
         let (mut under_way, mut failed) = (FuturesUnordered::new(), Vec::new());
-        let mut is_first = true;
+        let mut last = None;
         loop {
             if let Some((number, member)) = unasked.next() {
-                let was_first = std::mem::take(&mut is_first);
+                let was_first = last.replace(member).is_none();
                 under_way.push(ask(member).map(move |result| (number, was_first, result)));
             }
             tokio::select! {
@@ -137,7 +143,7 @@ impl Transport {
                     None => return Err(self.unanswered(&failed, None)),
                 },
                 () = sleep_until(deadline.at) => return Err(self.unanswered(&failed, Some(deadline))),
-                () = sleep(HEAD_START), if unasked.len() > 0 => {}
+                () = silence_of(last), if unasked.len() > 0 => {}
             }
         }
     }
@@ -255,6 +261,15 @@ impl Transport {
     }
 }
 
+/// Waits until a member that was just asked has answered nothing for the head start.
+async fn silence_of(member: Option<&Member>) {
+    sleep(HEAD_START).await;
+    let silent_at = || Some((*lock(&member?.answered_at))? + HEAD_START);
+    while let Some(at) = silent_at().filter(|at| *at > Instant::now()) {
+        sleep_until(at).await;
+    }
+}
+
 fn silence(deadline: Deadline) -> String {
     format!("no answer within {} ms", deadline.given.as_millis())
 }
@@ -309,5 +324,23 @@ mod tests {
             assert_eq!(past_first(false, first).await, Some('2'), "{first:?}");
         }
         assert_eq!(past_first(false, Some(Cause::Denied)).await, None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_member_that_answers_others_is_not_passed_over() {
+        for (busy_for, expected) in [(10, '1'), (3, '2')] {
+            let (transport, deadline) = (three_members(), Deadline::within(Duration::from_secs(2)));
+            let call = async |member: &Member| {
+                let digit = member.label.chars().last().unwrap();
+                for turn in (0..10).filter(|_| digit == '1') {
+                    sleep(HEAD_START / 2).await;
+                    if turn < busy_for {
+                        *lock(&member.answered_at) = Some(Instant::now());
+                    }
+                }
+                Ok(digit)
+            };
+            assert_eq!(transport.ask(0, deadline, call).await.ok(), Some(expected));
+        }
     }
 }
