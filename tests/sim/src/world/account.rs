@@ -125,7 +125,10 @@ impl World<'_> {
             }
             (Call::Depose(_), true) if ended => {
                 self.tally.saw("deposes");
-                self.count_depose();
+                match self.has_missed_end_of_entry(request) {
+                    true => self.tally.saw("deposes behind a stranded watch"),
+                    false => self.count_depose(),
+                }
             }
             (
                 Call::Change(Change::TakeOver {

@@ -46,6 +46,22 @@ impl World<'_> {
         }
     }
 
+    /// Returns whether the sender of a request has lost its candidate entry, and still waits for that news at a member from
+    /// which it has turned away. It then expects heartbeats that no leader sends. The client of etcd ends a watch when it turns
+    /// away. Here the watch stays, so that the election must be safe with older news than it really has.
+    pub(super) fn has_missed_end_of_entry(&self, request: &Request) -> bool {
+        let host = &self.hosts[request.host];
+        let is_stranded = |watch: &Rc<Request>| {
+            matches!(watch.call, Call::WatchGroup { .. })
+                && watch.via != host.member
+                && !self.network.joined(request.host, watch.via)
+        };
+        let entry = entries::candidate_key(KEY, &request.plan.identity.value());
+        let process = host.process.as_ref().filter(|_| self.is_etcd());
+        process.is_some_and(|it| it.pending.values().any(is_stranded))
+            && !self.cluster.newest().has_key(&entry)
+    }
+
     /// Returns the answer to a request if the client of etcd gives it by itself.
     pub(super) fn own_answer(&self, request: &Request) -> Option<Answer> {
         match request.call {
