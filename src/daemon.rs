@@ -128,9 +128,9 @@ pub enum Error {
     /// A follower has found its address on the interface, and must not take it over, for this reason.
     #[error("{0}")]
     NotTakenOver(String),
-    /// The same, because it has not learnt by which addresses Patroni names its members.
+    /// The same, because it has not learnt who leads, or by which addresses Patroni names its members.
     #[error("{0}")]
-    MembersUnknown(String),
+    LeaderUnknown(String),
     /// A task ended that must run on, or the kernel's state cannot be read.
     #[error("the election of {0} ended by itself; this is a bug in vip-elector, please report it")]
     Crashed(String),

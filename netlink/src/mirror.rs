@@ -187,6 +187,11 @@ impl Mirror {
         }
     }
 
+    /// Records that an address is ours.
+    pub(crate) fn claim(&self, place: AddressKey) {
+        self.lock().tables.claim(place);
+    }
+
     /// Keeps the tables up to date while nobody looks, and wakes the readers that a change
     /// concerns.
     ///

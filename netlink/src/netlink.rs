@@ -84,6 +84,11 @@ impl Netlink {
         self.mirror.glance(read)
     }
 
+    /// Regards an address that has no mark as ours from now on, and changes nothing in the kernel.
+    pub fn claim(&self, link: &Link, vip: Vip) {
+        self.mirror.claim(AddressKey::exact(link.index, vip));
+    }
+
     /// Looks up an interface by its name or by an alternative name; returns `None` if there is
     /// none.
     ///

@@ -60,6 +60,8 @@ pub(crate) struct Follow {
     pub(crate) is_for_replicas: bool,
     /// Where the API of this host's Patroni begins, if that is set.
     pub(crate) patroni_url: Option<Url>,
+    /// Whether that is only an endpoint, which may have been copied from another host.
+    pub(crate) is_endpoint: bool,
     pub(crate) patroni_tls: Tls,
     /// What the datagrams between followers are signed with.
     pub(crate) secret: Option<SecretString>,
@@ -151,6 +153,7 @@ impl Draft {
                 broken: None,
             },
             is_for_replicas: self.is_for_replicas,
+            is_endpoint: self.source == Source::Patroni && url.is_none(),
             patroni_url: match (self.source, of_store.endpoints.first()) {
                 (Source::Patroni, Some(Endpoint::Http(api))) => url.or(Some(api.clone())),
                 (_, _) => url,

@@ -1,28 +1,30 @@
 //! Wires the parts of a follower together, and shuts them down in order.
 
+mod takeover;
+
 use std::io;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
-use futures_util::future::select_all;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tracing::{info, warn};
 use vip_base::clock::{self, BootClock};
 use vip_core::election::health::Health;
 use vip_core::follow::Machine;
 
+use self::takeover::Takeover;
 use super::addresses::GroupAddresses;
 use super::control::ControlSocket;
 use super::ownership::Ownership;
 use super::reload::{Reloading, Reread};
 use super::reservations::AddressReservations;
 use super::{CLIENTS_TIMEOUT, Error, Signals, presence, setup, store, unblock_hangup};
-use crate::config::{Config, Follow, Group, KernelLease, Vip};
+use crate::config::{Config, Follow, Group, KernelLease};
 use crate::follow::peers::Peers;
-use crate::follow::{self, Cluster, driver, hetzner, wire};
+use crate::follow::{self, driver, hetzner, wire};
 use crate::health;
 use crate::hooks::{self, FirstReport};
 use crate::logging::{Logging, code};
@@ -36,10 +38,6 @@ use crate::status::takeover::Obstacles;
 use crate::status::{Role, serve};
 use crate::systemd::{Notification, Systemd};
 use crate::vip::shared_kernel::SharedKernel;
-use crate::vip::takeover;
-
-/// The pause after each look for an address to take over. Another program may add it again and again.
-const TAKEOVER_PAUSE: Duration = Duration::from_millis(10);
 
 /// Runs until a signal stops the follower.
 pub(super) async fn supervise(
@@ -98,13 +96,15 @@ pub(super) async fn supervise(
     let clients = kernel.as_ref().and_then(|kernel| kernel.clients.clone());
     match &kernel {
         Some(kernel) => {
-            take_over_first(kernel, &group, cluster.clone(), lock_delay).await?;
-            beside.spawn(keep_taking_over(
-                Arc::clone(kernel),
-                Arc::clone(&group),
-                cluster.clone(),
-                lock_delay,
-            ));
+            let takeover = Takeover {
+                kernel: Arc::clone(kernel),
+                group: Arc::clone(&group),
+                source: sources.clone(),
+                cluster: cluster.clone(),
+                lifetime: lock_delay,
+            };
+            takeover.first().await?;
+            beside.spawn(takeover.go_on());
         }
         None => drop(beside.spawn(hetzner::run(group.unmanaged.clone(), snapshot.clone()))),
     }
@@ -240,80 +240,4 @@ fn random() -> Result<u128, Error> {
     Ok(u128::from_ne_bytes(
         secret.0.first_chunk().copied().unwrap_or_default(),
     ))
-}
-
-/// Takes over what is on the interfaces at the start: all addresses, or none.
-async fn take_over_first(
-    kernel: &SharedKernel,
-    group: &Group,
-    mut cluster: watch::Receiver<Arc<Cluster>>,
-    lock_delay: Duration,
-) -> Result<(), Error> {
-    for vip in &group.vips {
-        if !takeover::is_needed(&kernel.netlink, vip).await {
-            continue;
-        }
-        let _ = timeout(lock_delay, cluster.wait_for(|it| it.is_settled)).await;
-        let known = Arc::clone(&cluster.borrow());
-        let named = known.named_addresses();
-        let found = kernel
-            .netlink
-            .look(|tables| takeover::find(tables, vip, &named))
-            .await;
-        found
-            .map_err(Error::Netlink)?
-            .map_err(Error::NotTakenOver)?;
-        if !known.is_settled {
-            return Err(Error::MembersUnknown(format!(
-                "{vip} is there already, and is left as it is until it is known that Patroni names no member by it: {}",
-                known.unlisted.as_deref().unwrap_or("no answer in time")
-            )));
-        }
-    }
-    let named = cluster.borrow().named_addresses();
-    for vip in &group.vips {
-        take_over(kernel, group, vip, &named, lock_delay)
-            .await
-            .map_err(Error::NotTakenOver)?;
-    }
-    Ok(())
-}
-
-/// Does the same whenever a vip-manager that still runs adds an address. One that is not taken over blocks this host, and
-/// the VIP task says so.
-async fn keep_taking_over(
-    kernel: Arc<SharedKernel>,
-    group: Arc<Group>,
-    mut cluster: watch::Receiver<Arc<Cluster>>,
-    lock_delay: Duration,
-) {
-    let changes = group
-        .vips
-        .iter()
-        .map(|vip| kernel.netlink.changes(&vip.interface, vip.address));
-    let mut changes = Vec::from_iter(changes);
-    while let Ok(named) = cluster
-        .wait_for(|it| it.is_settled)
-        .await
-        .map(|it| it.named_addresses())
-    {
-        for vip in &group.vips {
-            let _ = take_over(&kernel, &group, vip, &named, lock_delay).await;
-        }
-        sleep(TAKEOVER_PAUSE).await;
-        let _ = select_all(changes.iter_mut().map(|it| Box::pin(it.next()))).await;
-    }
-}
-
-async fn take_over(
-    kernel: &SharedKernel,
-    group: &Group,
-    vip: &Vip,
-    named: &[std::net::IpAddr],
-    lifetime: Duration,
-) -> Result<(), String> {
-    if takeover::take_over(&kernel.netlink, vip, named, lifetime).await? {
-        info!(group = group.name(), address = %vip.address, "took over the address that another program has added");
-    }
-    Ok(())
 }

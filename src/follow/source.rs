@@ -2,6 +2,7 @@
 
 mod members;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,8 +21,9 @@ use vip_store::follow::Reader;
 use vip_store::patroni::Api;
 use vip_store::patroni::documents::{self, Status};
 
-use super::cluster::{Cluster, Member};
+use super::cluster::{Cluster, Member, NOT_IN_V3};
 use crate::config::{Config, Follow};
+use crate::peers::own::has_address;
 
 /// The pause after a watch that has ended, and after one that has failed.
 const WATCH_PAUSE: Duration = Duration::from_millis(5);
@@ -61,6 +63,7 @@ impl Source {
     /// Reads who leads.
     pub(crate) async fn read(&self, cluster: &Cluster) -> Result<Seen, Failure> {
         let Some(store) = &self.store else {
+            self.check_endpoint().await?;
             let own = self.ask(cluster.own_api.as_ref(), &self.key).await?;
             return match self.follow.is_for_replicas {
                 true => self.first_that_matches(cluster, &own).await,
@@ -76,15 +79,56 @@ impl Source {
             (Some(key), _) if key.value != self.value.as_bytes() => {
                 Ok(Seen::Other(Some(documents::name(&key.value))))
             }
-            (Some(key), None) => Ok(Seen::Own { index: key.index }),
-            (Some(_), Some(name)) => Err(Failure {
-                kind: FailureKind::Refused,
-                message: format!(
-                    "trigger-value is {}, but this host's Patroni is called {name}; write that name",
-                    self.value
-                ),
-            }),
+            (Some(key), None) => {
+                // Where this host's Patroni answers, its 503 keeps a host with a copied file from the address.
+                let member = cluster
+                    .members
+                    .get(&self.value)
+                    .filter(|_| cluster.own_status().is_none());
+                match member.and_then(|it| elsewhere(&it.addresses)) {
+                    None => Ok(Seen::Own { index: key.index }),
+                    Some(address) => Err(refused(format!(
+                        "trigger-value is {}, and that member is at {address}, which is not this host; write this host's name, or name \
+                         its Patroni with patroni-url",
+                        self.value
+                    ))),
+                }
+            }
+            (Some(_), Some(name)) => Err(refused(format!(
+                "trigger-value is {}, but this host's Patroni is called {name}; write that name",
+                self.value
+            ))),
         }
+    }
+
+    /// Fails unless it is known who leads.
+    pub(crate) async fn check_leader(&self, cluster: &Cluster) -> Result<(), String> {
+        match self.read(cluster).await.map_err(|it| it.message)? {
+            Seen::Own { .. } | Seen::Other(_) => Ok(()),
+            Seen::Vacant if cluster.is_elsewhere() => Err(NOT_IN_V3.to_owned()),
+            Seen::Vacant => Err(
+                "the leader key is missing; check trigger-key, and that Patroni runs".to_owned(),
+            ),
+            Seen::Unlocked { .. } => Err("this host's Patroni knows of no leader".to_owned()),
+        }
+    }
+
+    /// Hosts that all ask one Patroni would all take its answer for their own.
+    async fn check_endpoint(&self) -> Result<(), Failure> {
+        let endpoint = self
+            .follow
+            .patroni_url
+            .as_ref()
+            .filter(|_| self.follow.is_endpoint);
+        let Some(host) = endpoint.and_then(Url::host_str) else {
+            return Ok(());
+        };
+        elsewhere(&self.api.addresses(host, self.timeout()).await).map_or(Ok(()), |address| {
+            Err(refused(format!(
+                "dcs-endpoints names the Patroni at {address}, which is not this host; name this host's. If it is this host's, as \
+                 in a container, write its URL as patroni-url below `vip-elector:`"
+            )))
+        })
     }
 
     /// Asks this host's Patroni whether it leads.
@@ -238,6 +282,17 @@ pub(crate) async fn keep_looking(
             Ok(()) = sources.changed() => {}
         }
     }
+}
+
+/// Returns one of the addresses if none of them is this host's.
+fn elsewhere(addresses: &[IpAddr]) -> Option<&IpAddr> {
+    let is_here = |it: &IpAddr| it.is_loopback() || it.is_unspecified() || has_address(*it);
+    addresses.first().filter(|_| !addresses.iter().any(is_here))
+}
+
+const fn refused(message: String) -> Failure {
+    let kind = FailureKind::Refused;
+    Failure { kind, message }
 }
 
 const fn unavailable(message: String) -> Failure {

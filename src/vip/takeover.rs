@@ -22,12 +22,15 @@ pub(crate) fn find(tables: &Tables, vip: &Vip, named: &[IpAddr]) -> Result<Optio
     let Some(link) = tables.link(&vip.interface) else {
         return Ok(None);
     };
-    // Before Linux 6.4, an address that was taken over keeps no mark. One that a killed follower has left expires in seconds.
+    // One with a lifetime of seconds is for `claim_leftover`.
     let is_foreign =
         |copy: &&Address| !copy.is_ours() && tables.leased_at(link.index, copy).is_none();
     let mut found = None;
     for copy in tables.at(link.index, vip.address).filter(is_foreign) {
-        let Some(why) = guard(tables, link, vip, copy, named) else {
+        let lifetime = copy
+            .valid
+            .map(|_| "somebody else has given it a lifetime, as DHCP does".to_owned());
+        let Some(why) = lifetime.or_else(|| guard(tables, link, vip, copy, named)) else {
             found = Some(link.clone());
             continue;
         };
@@ -72,8 +75,6 @@ fn guard(
     let beside = || others().filter(is_beside).filter(|it| it.address.is_ipv4());
     if named.contains(&copy.address) {
         Some("Patroni names a member by it".to_owned())
-    } else if copy.valid.is_some() {
-        Some("somebody else has given it a lifetime, as DHCP does".to_owned())
     } else if let Some(own) = beside().next().filter(|_| !beside().any(is_older)) {
         Some(format!(
             "it is the first address of its network there, and the kernel would remove {} with it unless \
@@ -84,6 +85,27 @@ fn guard(
         Some("it is the only or the first address of that interface".to_owned())
     } else {
         (copy.prefix != vip.prefix).then(|| format!("netmask is {} in the file", vip.prefix))
+    }
+}
+
+/// Goes on with an address that the last follower on this host has taken over. Before Linux 6.4, that keeps no mark, and is known
+/// by its lifetime of seconds. The lifetime stays as it is, so that the address does not outlast that follower's lease.
+pub(crate) async fn claim_leftover(netlink: &Netlink, vip: &Vip) {
+    let found = netlink.look(|tables| {
+        let link = tables.link(&vip.interface)?;
+        let is_left = |copy: &Address| {
+            tables.leased_at(link.index, copy).is_some()
+                && guard(tables, link, vip, copy, &[]).is_none()
+        };
+        tables
+            .at(link.index, vip.address)
+            .any(is_left)
+            .then(|| link.clone())
+    });
+    if let (Ok(Some(link)), Some(address)) =
+        (found.await, vip_netlink::Vip::new(vip.address, vip.prefix))
+    {
+        netlink.claim(&link, address);
     }
 }
 

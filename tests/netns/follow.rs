@@ -9,7 +9,7 @@ use libtest_mimic::{Failed, Trial};
 use vip_lab::chain;
 use vip_lab::cluster::{Cluster, Program, Setup, Store};
 use vip_lab::drill::CLIENTS;
-use vip_lab::observer::{Addresses, Change};
+use vip_lab::observer::Change;
 use vip_lab::process::{Log, Process};
 use vip_lab::scene::Scene;
 use vip_lab::time::until;
@@ -84,9 +84,7 @@ fn replica(cluster: &mut Cluster) -> Tried {
     let primary = cluster.settle_on_primary()?;
     let hosts = ["web1", "web2", "web3"].map(|name| cluster.host(name));
     let hosts = hosts.into_iter().collect::<Result<Vec<_>, _>>()?;
-    let addresses = Addresses::watch(&Vec::from_iter(
-        hosts.iter().map(|it| it.namespace().clone()),
-    ))?;
+    let addresses = cluster.addresses();
     let address: IpAddr = "10.77.0.201".parse()?;
     let followers = hosts.iter().map(|host| {
         let mut command = host.command(DAEMON);

@@ -22,7 +22,19 @@ type Tried = Result<(), Box<dyn Error>>;
 const VIP: &str = "10.77.0.200";
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let tests: [(&str, Test); 6] = [
+    let tests: [(&str, Test); 9] = [
+        (
+            "a_follower_that_cannot_tell_who_leads_leaves_the_address_alone",
+            unknown,
+        ),
+        (
+            "a_follower_with_the_file_of_another_host_takes_nothing",
+            copied,
+        ),
+        (
+            "a_follower_goes_on_with_an_address_that_has_kept_no_mark",
+            unmarked,
+        ),
         (
             "a_follower_leaves_what_may_be_the_hosts_own_address",
             guards,
@@ -159,15 +171,14 @@ fn guards(_: &Cluster, host: &Host) -> Tried {
     Ok(())
 }
 
-fn taken_over(_: &Cluster, host: &Host) -> Tried {
+fn taken_over(cluster: &Cluster, host: &Host) -> Tried {
     choose(host, "web1")?;
     ip(host, &format!("address add {VIP}/24 dev eth0"))?;
-    let addresses = Addresses::watch(std::slice::from_ref(host.namespace()))?;
     let daemon = follow(host, &[])?;
     daemon.log.wait_for("takes the address", 0, LIMIT)?;
     // Longer than any lifetime that it has been given so far.
     std::thread::sleep(Duration::from_secs(6));
-    assert_eq!(removals(&addresses)?, 0, "{}", daemon.log.tail(20));
+    assert_eq!(removals(cluster.addresses())?, 0, "{}", daemon.log.tail(20));
     assert!(!shown(host)?.concat().contains("forever"));
     // The kernel now removes it, which it would not have done for vip-manager.
     daemon.process.signal(Signal::SIGSTOP)?;
@@ -176,14 +187,66 @@ fn taken_over(_: &Cluster, host: &Host) -> Tried {
 
 fn left_behind(_: &Cluster, host: &Host) -> Tried {
     choose(host, "web2")?;
-    let _daemon = {
-        ip(host, &format!("address add {VIP}/24 dev eth0"))?;
-        follow(host, &[])?
-    };
+    ip(host, &format!("address add {VIP}/24 dev eth0"))?;
+    let _daemon = follow(host, &[])?;
     until_up(host, false)?;
     // A vip-manager that still runs may add it at any time.
     ip(host, &format!("address add {VIP}/24 dev eth0"))?;
     until_up(host, false)
+}
+
+/// vip-manager still runs then, and may well know better.
+fn unknown(cluster: &Cluster, host: &Host) -> Tried {
+    ip(host, &format!("address add {VIP}/24 dev eth0"))?;
+    let mut daemon = follow(host, &[])?;
+    ends_with(&mut daemon, 1)?;
+    daemon.log.wait_for("is left as it is", 0, LIMIT)?;
+    assert!(shown(host)?.concat().contains("forever"));
+
+    ip(host, &format!("address del {VIP}/24 dev eth0"))?;
+    let daemon = follow(host, &[])?;
+    daemon.log.wait_for("nobody leads", 0, LIMIT)?;
+    ip(host, &format!("address add {VIP}/24 dev eth0"))?;
+    std::thread::sleep(Duration::from_secs(1));
+    assert_eq!(removals(cluster.addresses())?, 1);
+    choose(host, "web2")?;
+    until_up(host, false)
+}
+
+fn copied(_: &Cluster, host: &Host) -> Tried {
+    choose(host, "web2")?;
+    let member = r#"{"api_url": "http://10.77.0.99:8008/patroni"}"#;
+    host.agent().put("/v1/kv/service/pg/members/web2", member)?;
+    let of_key = [("VIP_TRIGGER_VALUE", "web2")];
+    let of_patroni = [
+        ("VIP_DCS_TYPE", "patroni"),
+        ("VIP_DCS_ENDPOINTS", "http://10.77.0.99:8008"),
+        ("VIP_TRIGGER_KEY", "/leader"),
+        ("VIP_TRIGGER_VALUE", "200"),
+    ];
+    for variables in [&of_key[..], &of_patroni] {
+        let daemon = follow(host, variables)?;
+        daemon
+            .log
+            .wait_for("10.77.0.99, which is not this host", 0, LIMIT)?;
+        // Longer than the wait.
+        std::thread::sleep(Duration::from_secs(5));
+        assert_eq!(shown(host)?, [""; 0], "{}", daemon.log.tail(20));
+    }
+    Ok(())
+}
+
+/// Before Linux 6.4, this is what a killed follower leaves of an address that it has taken over.
+fn unmarked(cluster: &Cluster, host: &Host) -> Tried {
+    choose(host, "web1")?;
+    ip(
+        host,
+        &format!("address add {VIP}/24 dev eth0 valid_lft 3 preferred_lft 3"),
+    )?;
+    let daemon = follow(host, &[])?;
+    daemon.log.wait_for("takes the address", 0, LIMIT)?;
+    assert_eq!(removals(cluster.addresses())?, 0, "{}", daemon.log.tail(20));
+    Ok(())
 }
 
 fn route_kept(_: &Cluster, host: &Host) -> Tried {
@@ -202,7 +265,7 @@ fn route_kept(_: &Cluster, host: &Host) -> Tried {
     Ok(())
 }
 
-fn inherited(_: &Cluster, host: &Host) -> Tried {
+fn inherited(cluster: &Cluster, host: &Host) -> Tried {
     choose(host, "web1")?;
     let lock_delay = host.directory().join("follow.yml");
     // With the default, a busy machine might not start the next process in time.
@@ -210,12 +273,11 @@ fn inherited(_: &Cluster, host: &Host) -> Tried {
     let variables = [("VIP_CONFIG", &*lock_delay.to_string_lossy())];
     let mut first = follow(host, &variables)?;
     until_up(host, true)?;
-    let addresses = Addresses::watch(std::slice::from_ref(host.namespace()))?;
     first.process.signal(Signal::SIGKILL)?;
     let _ = first.process.wait(LIMIT)?;
     let second = follow(host, &variables)?;
     second.log.wait_for("takes the address", 0, LIMIT)?;
-    assert_eq!(removals(&addresses)?, 0, "{}", second.log.tail(20));
+    assert_eq!(removals(cluster.addresses())?, 0, "{}", second.log.tail(20));
     Ok(())
 }
 

@@ -122,6 +122,18 @@ fn a_wait_begins_anew_when_its_own_patroni_is_back() {
     assert!(bench.holds());
 }
 
+/// Another member may have had an address for replicas meanwhile, and no index shows that.
+#[test]
+fn a_time_without_patronis_answers_is_no_part_of_a_wait() {
+    let mut bench = Bench::new(Source::Patroni);
+    bench.run(250, Some(OWN), None);
+    bench.run(5000, None, None);
+    bench.run(4000, Some(OWN), None);
+    assert!(!bench.holds());
+    bench.run(250, Some(OWN), None);
+    assert!(bench.holds());
+}
+
 #[test]
 fn without_patronis_api_the_key_alone_counts() {
     let mut bench = Bench::new(Source::Key);

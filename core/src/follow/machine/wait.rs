@@ -78,12 +78,14 @@ impl Wait {
         sent: Timestamp,
         index: u64,
     ) -> bool {
+        // Patroni's answers have no index that shows what was between two of them.
+        let has_gap = terms.source == Source::Patroni && self.key.to + terms.timeout() < sent;
         self.key.to = if terms.keeps(Rule::WaitEndsWithLaterProof) {
             sent
         } else {
             now
         };
-        self.index == index || !terms.keeps(Rule::WaitNeedsSameIndex)
+        self.index == index && !has_gap || !terms.keeps(Rule::WaitNeedsSameIndex)
     }
 
     pub(super) const fn needs_own_patroni(&self) -> bool {

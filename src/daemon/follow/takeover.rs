@@ -1,0 +1,129 @@
+//! Driver: decides when a follower takes over an address that vip-manager has added.
+//!
+//! It does so only while it can tell who leads. A follower that cannot would take a working address off the primary.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::select_all;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tracing::info;
+
+use crate::config::{Group, Vip};
+use crate::daemon::Error;
+use crate::follow::{Cluster, Source};
+use crate::vip::shared_kernel::SharedKernel;
+use crate::vip::takeover;
+
+/// The pause after each look for an address. Another program may add it again and again.
+const LOOK_PAUSE: Duration = Duration::from_millis(10);
+
+/// The pause while it is not known who leads.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+pub(super) struct Takeover {
+    pub(super) kernel: Arc<SharedKernel>,
+    pub(super) group: Arc<Group>,
+    pub(super) source: watch::Receiver<Arc<Source>>,
+    pub(super) cluster: watch::Receiver<Arc<Cluster>>,
+    /// The lifetime that an address gets.
+    pub(super) lifetime: Duration,
+}
+
+impl Takeover {
+    /// Takes over what is on the interfaces at the start: all addresses, or none.
+    pub(super) async fn first(&self) -> Result<(), Error> {
+        let netlink = &self.kernel.netlink;
+        for vip in &self.group.vips {
+            takeover::claim_leftover(netlink, vip).await;
+        }
+        let Some(there) = self.needed().await else {
+            return Ok(());
+        };
+        let _ = timeout(
+            self.lifetime,
+            self.cluster.clone().wait_for(|it| it.is_settled),
+        )
+        .await;
+        let (known, named) = (self.check().await, self.named());
+        for vip in &self.group.vips {
+            let found = netlink
+                .look(|tables| takeover::find(tables, vip, &named))
+                .await;
+            found
+                .map_err(Error::Netlink)?
+                .map_err(Error::NotTakenOver)?;
+        }
+        known.map_err(|why| {
+            Error::LeaderUnknown(format!("{there} is there already, and is left as it is until Patroni's leader and members are known: {why}"))
+        })?;
+        for vip in &self.group.vips {
+            self.take_over(vip).await.map_err(Error::NotTakenOver)?;
+        }
+        Ok(())
+    }
+
+    /// Does the same whenever a vip-manager that still runs adds an address. One that is not taken over blocks this host, and
+    /// the VIP task says so.
+    pub(super) async fn go_on(self) {
+        let changes = self
+            .group
+            .vips
+            .iter()
+            .map(|vip| self.kernel.netlink.changes(&vip.interface, vip.address));
+        let mut changes = Vec::from_iter(changes);
+        loop {
+            if self.needed().await.is_some() {
+                if self.check().await.is_err() {
+                    sleep(RETRY_PAUSE).await;
+                    continue;
+                }
+                for vip in &self.group.vips {
+                    let _ = self.take_over(vip).await;
+                }
+            }
+            sleep(LOOK_PAUSE).await;
+            let _ = select_all(changes.iter_mut().map(|it| Box::pin(it.next()))).await;
+        }
+    }
+
+    /// Returns an address of which somebody else has a copy here.
+    async fn needed(&self) -> Option<&Vip> {
+        for vip in &self.group.vips {
+            if takeover::is_needed(&self.kernel.netlink, vip).await {
+                return Some(vip);
+            }
+        }
+        None
+    }
+
+    /// Fails unless the leader and the members are known.
+    async fn check(&self) -> Result<(), String> {
+        let (source, cluster) = (
+            Arc::clone(&self.source.borrow()),
+            Arc::clone(&self.cluster.borrow()),
+        );
+        source.check_leader(&cluster).await?;
+        match cluster.is_settled {
+            true => Ok(()),
+            false => Err(cluster
+                .unlisted
+                .as_deref()
+                .unwrap_or("no answer in time")
+                .to_owned()),
+        }
+    }
+
+    fn named(&self) -> Vec<IpAddr> {
+        self.cluster.borrow().named_addresses()
+    }
+
+    async fn take_over(&self, vip: &Vip) -> Result<(), String> {
+        if takeover::take_over(&self.kernel.netlink, vip, &self.named(), self.lifetime).await? {
+            info!(group = self.group.name(), address = %vip.address, "took over the address that another program has added");
+        }
+        Ok(())
+    }
+}
