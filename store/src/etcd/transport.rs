@@ -161,8 +161,14 @@ impl Transport {
                 Ok(result) => return result,
                 Err(_) => Error::new(Cause::Unanswered, silence(deadline)),
             };
-            self.prefer((number + 1) % self.members().len());
             let was_sent = error.cause != Cause::Unreached;
+            // Every watch begins anew when another member is preferred. So a call that had no time left must not cause that, nor
+            // a member that is only busy.
+            let answered_at = *lock(&member.answered_at);
+            let is_busy = answered_at.is_some_and(|at| at.elapsed() < HEAD_START);
+            if !was_sent || deadline.given >= HEAD_START && !is_busy {
+                self.prefer((number + 1) % self.members().len());
+            }
             failed.push((number, error));
             if was_sent {
                 break;
@@ -324,6 +330,16 @@ mod tests {
             assert_eq!(past_first(false, first).await, Some('2'), "{first:?}");
         }
         assert_eq!(past_first(false, Some(Cause::Denied)).await, None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_change_without_time_says_nothing_about_its_member() {
+        let transport = three_members();
+        let sent = transport.send(Deadline::within(Duration::ZERO), |_| {
+            pending::<Result<(), Error>>()
+        });
+        assert!(sent.await.is_err());
+        assert_eq!(*transport.preferred().borrow(), 0);
     }
 
     #[tokio::test(start_paused = true)]
