@@ -246,3 +246,16 @@ fn at_most_two_reads_wait_for_a_patroni_that_hangs() {
     }
     assert_eq!(bench.actions, [Action::Read, Action::Read]);
 }
+
+/// The answer shows a moment just before it has arrived, and until then another host may have prolonged its lease.
+#[test]
+fn a_wait_begins_when_a_late_answer_has_arrived() {
+    let mut bench = Bench::new(Source::Patroni);
+    let (sent, seen) = (bench.now, Some(OWN));
+    bench.now = bench.now + Duration::from_secs(1);
+    bench.step(Event::Read { sent, seen });
+    bench.run(3750, Some(OWN), None);
+    assert!(!bench.holds());
+    bench.run(250, Some(OWN), None);
+    assert!(bench.holds());
+}

@@ -15,7 +15,7 @@ fn with_keys(keys: &str) -> Host {
 
 /// Returns the settings in force, without their origins.
 fn settings(host: &Host) -> Vec<String> {
-    let described = host.good().describe().to_string();
+    let described = host.good().describe();
     let value = |line: &str| line.split("  #").next().unwrap().trim().to_owned();
     described.lines().map(value).collect()
 }

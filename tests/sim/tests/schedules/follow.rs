@@ -22,8 +22,13 @@ fn no_two_followers_ever_have_a_lease() {
 }
 
 /// The rules whose break is noticed only after many schedules, and where the search for them begins.
-/// `cargo lab simulate --follow --rules` prints the first schedule for each.
-const NOTICED_LATE: [(Rule, u64); 0] = [];
+/// `cargo lab simulate --follow --rules --seeds 40000` prints the first schedule for each.
+const NOTICED_LATE: [(Rule, u64); 4] = [
+    (Rule::LeaseCountsFromRequest, 2_000),
+    (Rule::WaitCountsFromAnswer, 31_300),
+    (Rule::WaitEndsWithLaterProof, 4_100),
+    (Rule::AnswerRepeatsQuestion, 2_600),
+];
 
 #[test]
 fn every_rule_of_a_follower_is_caught_when_it_is_broken() {

@@ -183,7 +183,7 @@ impl World<'_> {
         let host = request.host;
         let (event, to) = match request.action {
             Action::Read | Action::AskPatroni | Action::AskMembers => {
-                let at = self.now + self.latency(host);
+                let at = self.now + self.stall(host).unwrap_or_else(|| self.latency(host));
                 return self
                     .agenda
                     .push(at.min(request.times_out), Event::Arrive(request));
@@ -215,6 +215,14 @@ impl World<'_> {
                 );
             }
         }
+    }
+
+    /// In some schedules, slow requests are held and arrive together, so that none overtakes another.
+    fn stall(&self, host: usize) -> Option<Duration> {
+        const PERIOD: u64 = 1500;
+        let stalls = self.has(host, Fault::SlowRequests) && self.schedule.seed.is_multiple_of(2);
+        let phase = (self.now.as_millis() as u64 + 500 * host as u64) % PERIOD;
+        stalls.then(|| Duration::from_millis(PERIOD - phase))
     }
 
     fn latency(&mut self, host: usize) -> Duration {
