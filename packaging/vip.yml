@@ -2,13 +2,12 @@
 # For another virtual IP, copy it to NAME.yml, for the service vip-elector@NAME. Give the copy a trigger-key and a
 # peer-listen port (default 8547) of its own.
 #
-# Fill in the four lines below, remove manage-vip if vip-manager moves the address, and start the service:
+# Fill in ip, interface, trigger-key and a health check, and start the service:
 #
 #   systemctl enable --now vip-elector@vip
 
-# The virtual IP, its network's prefix length, and the interface that it goes to.
-#ip: 192.168.227.200
-#netmask: 24
+# The virtual IP with its network's prefix length, and the interface that it goes to.
+#ip: 192.168.227.200/24
 #interface: eth0
 
 # The key in the store that the hosts compete for. Do not create it.
@@ -22,8 +21,10 @@ dcs-endpoints:
 vip-elector:
   # Hold the address, without vip-manager.
   manage-vip: true
-  # A check in Consul that must pass for a host to lead: vip-guard.hcl, among the examples.
-  #check-id: vip-http
-  # On either store: a URL that must answer for a host to lead.
+  # A host leads only while all of these pass. Without any, it keeps the address even if its service stops.
+  #health-unit: haproxy
+  #health-port: 443
   #health-url: http://127.0.0.1/
+  # A check in Consul: vip-guard.hcl, among the examples.
+  #check-id: vip-http
   log-level: info

@@ -15,13 +15,13 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{ArgAction, Args, CommandFactory, FromArgMatches, Parser};
+use clap::{ArgAction, Args, CommandFactory, FromArgMatches, Parser, ValueEnum};
 use secrecy::SecretString;
 
 pub use self::command::Command;
-pub(crate) use self::follow::FOLLOW;
 #[doc(hidden)]
 pub use self::follow::FollowFlags;
+pub(crate) use self::follow::{FOLLOW, FOLLOWER_FILES};
 
 /// `EX_USAGE`: the status of a process that was started with flags or a configuration it cannot
 /// use.
@@ -43,7 +43,7 @@ pub struct Cli {
     // A word among the flags and no clap subcommand: flags before and after it count alike.
     #[arg(index = 1, value_enum, value_name = "COMMAND", hide = true)]
     pub command: Option<Command>,
-    /// What the command is about: the host of switchover, drain or resume, by its trigger value, or the
+    /// What the command is about: the host of switchover, drain, resume or retire, by its trigger value, or the
     /// groups of status or failover
     #[arg(index = 2, value_name = "NAME", hide = true)]
     pub names: Vec<String>,
@@ -59,7 +59,17 @@ impl Cli {
     /// Returns whether this is a follower, or a command about one.
     pub(crate) fn follows(&self) -> bool {
         let flags = &self.flags.follow;
-        self.command == Some(Command::Follow) || flags.follow || flags.config.is_some()
+        self.command == Some(Command::Follow) || flags.follow
+    }
+
+    /// Adds configuration files. To a command, one in the folder of the followers' unit is a follower's.
+    pub(crate) fn add_files(&mut self, files: Vec<PathBuf>) {
+        let follows = files.iter().any(|file| file.starts_with(FOLLOWER_FILES));
+        self.flags.follow.follow |= follows;
+        match self.follows() {
+            true => self.flags.follow.config.extend(files),
+            false => self.flags.vip_manager_config.extend(files),
+        }
     }
 
     /// Returns whether this starts a daemon.
@@ -80,6 +90,7 @@ impl Cli {
             Some(
                 Command::Drain
                 | Command::Resume
+                | Command::Retire
                 | Command::Rebalance
                 | Command::Reload
                 | Command::Doctor
@@ -95,7 +106,7 @@ impl Cli {
 /// Every flag.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Flags {
-    /// Configuration file, which vip-manager can share; repeatable
+    /// The same as --config, by the Go vip-elector's name
     #[arg(long, value_name = "FILE", action = ArgAction::Append)]
     pub vip_manager_config: Vec<PathBuf>,
 
@@ -216,7 +227,7 @@ pub struct Flags {
     )]
     pub give_up_when_unreachable: Option<String>,
 
-    /// The candidate with the highest priority leads next; -1000 to 1000 [default: 0]
+    /// The standby with the highest priority leads next; -1000 to 1000 [default: 0]
     #[arg(
         long,
         value_name = "NUMBER",
@@ -225,7 +236,7 @@ pub struct Flags {
     )]
     pub priority: Option<String>,
 
-    /// Hand the lock to a candidate of higher priority, even while this host is healthy
+    /// Hand over to a standby of higher priority, even while this host is healthy
     #[arg(
         long,
         value_name = "BOOL",
@@ -237,7 +248,7 @@ pub struct Flags {
     )]
     pub preempt: Option<String>,
 
-    /// How long that candidate must have been ready before [default: 60s]
+    /// How long that host must have been a standby before [default: 60s]
     #[arg(long, value_name = "DURATION", help_heading = "Election")]
     pub preempt_delay: Option<String>,
 
@@ -252,6 +263,18 @@ pub struct Flags {
         help_heading = "Election"
     )]
     pub spread: Option<String>,
+
+    /// Only lead while this systemd unit runs; several with commas
+    #[arg(long, value_name = "UNIT", help_heading = "Health")]
+    pub health_unit: Option<String>,
+
+    /// Only lead while this TCP port accepts: PORT on 127.0.0.1, or ADDR:PORT; several with commas
+    #[arg(long, value_name = "PORT", help_heading = "Health")]
+    pub health_port: Option<String>,
+
+    /// Only lead while this interface is up and has a carrier; several with commas
+    #[arg(long, value_name = "NAME", help_heading = "Health")]
+    pub health_interface: Option<String>,
 
     /// Only lead while this http:// or https:// URL answers with 2xx
     #[arg(long, value_name = "URL", help_heading = "Health")]
@@ -281,6 +304,10 @@ pub struct Flags {
     #[arg(long, value_name = "COMMAND", help_heading = "Hooks")]
     pub on_leader: Option<String>,
 
+    /// Command to run each time that the address has been added, also after something has removed it
+    #[arg(long, value_name = "COMMAND", help_heading = "Hooks")]
+    pub on_address: Option<String>,
+
     /// Command to run when it no longer leads, or when another host leads
     #[arg(long, value_name = "COMMAND", help_heading = "Hooks")]
     pub on_standby: Option<String>,
@@ -292,6 +319,18 @@ pub struct Flags {
     /// Timeout of each hook, after which it is killed [default: 10s]
     #[arg(long, value_name = "DURATION", help_heading = "Hooks")]
     pub hook_timeout: Option<String>,
+
+    /// Give up no privileges, so that hooks and the health command have all that this process has
+    #[arg(
+        long,
+        value_name = "BOOL",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        hide_possible_values = true,
+        help_heading = "Hooks"
+    )]
+    pub keep_privileges: Option<String>,
 
     /// How soon the store misses a killed or frozen daemon; 0s: only after --ttl [default: 3s]
     #[arg(long, value_name = "DURATION", help_heading = "Failure detection")]
@@ -470,14 +509,20 @@ pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli, clap:
 }
 
 fn parse_all(arguments: &[OsString]) -> Result<Cli, clap::Error> {
-    let mut command = if arguments.iter().any(|argument| argument == "-h") {
-        help::brief(Cli::command())
-    } else {
-        command()
+    let has = |word: &str| arguments.iter().skip(1).any(|argument| argument == word);
+    let mut commands = Command::value_variants().iter();
+    let mut command = match commands.find(|it| has(&it.name()) && (has("-h") || has("--help"))) {
+        Some(asked) => help::of_command(Cli::command(), *asked),
+        None if has("-h") => help::brief(Cli::command()),
+        None => command(),
     };
     let mut matches = command.try_get_matches_from_mut(arguments)?;
     let mut cli =
         Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))?;
+    if !cli.follows() {
+        let files = std::mem::take(&mut cli.flags.follow.config);
+        cli.add_files(files);
+    }
     let mut named = BTreeSet::new();
     let files = &mut cli.flags.vip_manager_config;
     files.retain(|file| named.insert(file.clone()));
@@ -503,6 +548,9 @@ fn misplaced(cli: &Cli) -> Option<String> {
     let max_names = command.map_or(0, Command::max_names);
     if let Some(name) = names.get(max_names) {
         return Some(format!("'{name}' is not expected here"));
+    }
+    if is(Command::Retire) && names.is_empty() {
+        return Some("name the host that is gone: vip-elector retire HOST".to_owned());
     }
     if flags.to.is_some() && !is(Command::Switchover) {
         return Some("--to belongs to switchover".to_owned());
@@ -554,8 +602,7 @@ fn misplaced(cli: &Cli) -> Option<String> {
         ("--interface", &flags.interface),
     ];
     if has_files && let Some((flag, _)) = of_group.iter().find(|(_, typed)| typed.is_some()) {
-        let why =
-            format!("{flag} is for where there is no --vip-manager-config and no --config-dir");
+        let why = format!("{flag} is for where there is no configuration file");
         return Some(why);
     }
     let typed = of_group.iter().filter(|(_, typed)| typed.is_some());

@@ -38,16 +38,14 @@ pub fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         Some(Command::Reload) => print(&Reload::find(cli)?.run()?),
         Some(Command::Doctor) => examine::run(cli, &host_name),
         Some(Command::Status) if !(cli.flags.json || cli.flags.watch || cli.flags.open) => {
-            operator::show_status(cli, &host_name)
+            operator::run_for_each(cli, &host_name)
         }
-        Some(
-            Command::Status
-            | Command::Switchover
-            | Command::Failover
-            | Command::Drain
-            | Command::Resume
-            | Command::Rebalance,
-        ) => operator::run(cli, &host_name),
+        Some(Command::Drain | Command::Resume | Command::Retire) => {
+            operator::run_for_each(cli, &host_name)
+        }
+        Some(Command::Status | Command::Switchover | Command::Failover | Command::Rebalance) => {
+            operator::run(cli, &host_name)
+        }
     }
 }
 

@@ -27,6 +27,7 @@ mod process;
 mod relations;
 mod report;
 mod resolver;
+mod route;
 mod scale;
 mod session;
 mod short_lease;
@@ -44,6 +45,7 @@ use std::{fmt, io};
 use nix::ifaddrs::getifaddrs;
 use tracing::Level;
 use vip_core::follow::Source;
+use vip_netlink::Route;
 use vip_store::access::{Access, StoreKind};
 
 pub(crate) use self::access::patroni::LOCAL_API;
@@ -114,6 +116,8 @@ pub struct Config {
     /// Settings that can be used, but are probably not what the operator meant.
     pub warnings: Vec<Warning>,
     borrows_token: bool,
+    /// Whether the process gives up no privileges, so that its commands have them.
+    pub(crate) keeps_privileges: bool,
     /// What a follower has beside all this. Its one group holds no lock.
     pub(crate) follow: Option<Follow>,
     /// The files of the groups, as they were read.
@@ -134,6 +138,8 @@ pub struct Group {
     /// The virtual IPs, which always move together. Empty exactly if [`Config::manage_vip`] is off.
     /// The first one is the address that vip-manager's own settings describe.
     pub vips: Vec<Vip>,
+    /// The routes that come and go with the virtual IPs, each with the address that it belongs to.
+    pub routes: Vec<(IpAddr, Route)>,
     /// The addresses that the file names if somebody else manages them.
     pub unmanaged: Vec<IpAddr>,
     /// How long vip-manager may need to take the address off after the key has changed; `None` with
@@ -324,6 +330,7 @@ fn load_up_to(
     );
     let probe = probe::resolve(&layers, &mut findings, &mut lines);
     let hooks = hooks::resolve(&layers, &mut findings, &mut lines);
+    let keeps_privileges = hooks::keeps_privileges(&layers, &mut findings, &mut lines);
     let access = access::resolve(&layers, &mut findings, &mut lines);
     let manage_vip = process.manages();
     let has_address = manage_vip && !address_options.is_witness();
@@ -395,6 +402,7 @@ fn load_up_to(
             address_options,
             probe: probe.map(|probe| probe.value),
             hooks,
+            keeps_privileges,
             peers,
             spread: process.spread.is_some_and(|spread| spread.value),
             listen: process.listen.and_then(|listen| listen.value),
@@ -480,6 +488,17 @@ impl Config {
         }
     }
 
+    /// Returns whether nothing tells this host that its service has stopped, although it may lead.
+    pub(crate) fn lacks_health_check(&self) -> bool {
+        // A directory may be empty yet.
+        let has_check =
+            self.groups.is_empty() || self.groups.iter().any(|it| it.session.check_id.is_some());
+        self.probe.is_none()
+            && !has_check
+            && self.follow.is_none()
+            && !self.address_options.is_witness
+    }
+
     /// Returns the check that all groups share; `None` if there is no such check.
     pub fn common_check(&self) -> Option<&str> {
         let mut checks = self.groups.iter().map(|group| &group.session.check_id);
@@ -500,6 +519,7 @@ impl Group {
         Self {
             unmanaged: self.addresses(),
             vips: Vec::new(),
+            routes: Vec::new(),
             ..self
         }
     }

@@ -4,6 +4,7 @@ mod addresses;
 mod common;
 mod control;
 mod descriptors;
+mod enrol;
 mod follow;
 mod group_runtime;
 mod groups;
@@ -187,7 +188,7 @@ async fn supervise(
     }
     OpenFiles::of(&config).check()?;
     descriptors::raise();
-    let is_judged = is_judged(&config);
+    let lacks_health_check = config.lacks_health_check();
     let systemd = Systemd::find(|name| std::env::var_os(name));
     let variable = RuntimeDirectory::variable();
     let directory = RuntimeDirectory::of(variable.as_deref());
@@ -271,6 +272,9 @@ async fn supervise(
     groups.take(&config.groups).await?;
     if network.is_some() {
         beside.spawn(threads::trim_heap());
+    } else {
+        // A large process would double the keys that every host reads.
+        beside.spawn(enrol::run(board.clone(), store.clone()));
     }
     beside.spawn(store.clone().follow_credentials());
     beside.spawn(logging.repeats().clone().run());
@@ -299,10 +303,10 @@ async fn supervise(
         refused,
     };
     beside.spawn(reloading.run(hangup, reload_requests));
-    if !is_judged {
+    if lacks_health_check {
         info!(
-            "nothing says whether this host can do its work, so it may lead although that is down; name {}",
-            wording::store().judges
+            "there is no health check: this host leads even if its service stops; set {}",
+            wording::store().health_checks
         );
     }
     systemd.tell(&Notification::Ready);
@@ -359,16 +363,6 @@ async fn supervise(
         ),
     }
     ended
-}
-
-/// Returns whether anything says how this host is. A directory may be empty yet, and a witness never
-/// leads.
-fn is_judged(config: &Config) -> bool {
-    let mut groups = config.groups.iter();
-    config.probe.is_some()
-        || config.groups.is_empty()
-        || config.address_options.is_witness
-        || groups.any(|group| group.session.check_id.is_some())
 }
 
 /// Blocks SIGHUP until [`unblock_hangup`] is called. It would end a process that has no handler for it

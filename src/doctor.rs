@@ -135,6 +135,9 @@ pub(crate) fn run_with(
     }
     judge_endpoints(config, &mut shared);
     health::judge(&health, &mut shared);
+    if config.lacks_health_check() {
+        health::judge_lack(&mut shared);
+    }
     host::judge(&facts.host, &mut shared);
     let mut findings = shared.done();
     for ((group, addresses), whose) in facts.groups.iter().zip(&facts.owners) {
@@ -216,10 +219,18 @@ fn see_that_names_can_be_looked_up(config: &Config) -> Result<(), Error> {
             Endpoint::Http(url) => Some(url),
             Endpoint::Unix(_) => None,
         });
-    let probed = config.probe.iter().map(|probe| match &probe.what {
-        ProbeTarget::Url(url) => Some(url),
-        ProbeTarget::Command(_) => None,
-    });
+    let probed = config
+        .probe
+        .iter()
+        .flat_map(|probe| probe.what.parts())
+        .map(|part| match part {
+            ProbeTarget::Url(url) => Some(url),
+            ProbeTarget::Command(_)
+            | ProbeTarget::Unit(_)
+            | ProbeTarget::Port(_)
+            | ProbeTarget::Interface(_)
+            | ProbeTarget::All(_) => None,
+        });
     if store
         .chain(probed)
         .flatten()
@@ -262,7 +273,7 @@ fn judge_loading(config: &Config, daemon: Option<&GroupReport>, findings: &mut F
         findings.problem(
             "configuration",
             format!("the daemon has refused its last reload: {}", refused.why),
-            "mend that, then reload or restart it: until then, an earlier configuration is in force",
+            "correct that, then reload or restart it: until then, an earlier configuration is in force",
         );
     }
     // A unit has its own limit, which this process does not know.

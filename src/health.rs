@@ -13,7 +13,9 @@
 mod checks;
 mod command;
 mod drain;
+mod host;
 mod judge;
+mod parts;
 mod poll;
 mod polled;
 mod probe;
@@ -31,14 +33,13 @@ use vip_core::election::health::Health;
 use vip_store::connection::Connection;
 
 pub use self::checks::{look_for_maintenance, run};
-use self::command::CommandProbe;
 use self::judge::Wanted;
+use self::parts::Parts;
 pub(crate) use self::poll::GroupChecks;
 pub use self::probe::ProbeResult;
-use self::probe::{Ask, report_change};
+use self::probe::report_change;
 use self::store_checks::{Report, StoreChecks};
-use self::url::UrlProbe;
-use crate::config::{CheckMode, Config, Probe, ProbeTarget};
+use crate::config::{CheckMode, Config, Probe};
 use crate::logging::TRANSITION;
 
 /// The configured sources of this host's health.
@@ -123,13 +124,14 @@ pub(crate) async fn run_probe(
 /// Runs the probe of [`run`] once. A command runs as `user`, a user ID and a group ID, if that is
 /// given, and otherwise as the user of this process.
 pub async fn try_once(probe: &Probe, user: Option<(u32, u32)>) -> ProbeResult {
-    match &probe.what {
-        ProbeTarget::Url(url) => match UrlProbe::ready(url.clone(), probe.timeout) {
-            Ok(mut asking) => asking.ask().await,
-            Err(why) => ProbeResult::Answered(Err(why)),
-        },
-        ProbeTarget::Command(command) => command::try_once(command, probe.timeout, user).await,
-    }
+    try_parts(probe, user).await.1
+}
+
+/// Does the same, and also returns the probe that the result is about: the part that has failed, if one has.
+pub(crate) async fn try_parts(probe: &Probe, user: Option<(u32, u32)>) -> (Probe, ProbeResult) {
+    let (what, result) = parts::try_once(probe, user).await;
+    let what = what.clone();
+    (Probe { what, ..*probe }, result)
 }
 
 async fn follow_probes(mut sources: watch::Receiver<Sources>, report: &watch::Sender<Health>) {
@@ -184,16 +186,7 @@ async fn follow_probe(probe: Option<&Probe>, report: &watch::Sender<Health>) {
         report.send_replace(Health::Good);
         return future::pending().await;
     };
-    match &probe.what {
-        ProbeTarget::Url(url) => {
-            let asking = UrlProbe::new(url.clone(), probe.timeout);
-            probe::follow(probe, asking, report).await;
-        }
-        ProbeTarget::Command(command) => {
-            let asking = CommandProbe::new(command.clone(), probe.timeout);
-            probe::follow(probe, asking, report).await;
-        }
-    }
+    probe::follow(probe, Parts::of(probe), report).await;
 }
 
 async fn publish_sums(

@@ -6,24 +6,24 @@
 //! Nothing waits for a command except the next one, and the end of the process. If the task is
 //! aborted, it leaves no process behind.
 
-mod output;
 pub mod state;
 
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::watch;
+use futures_util::FutureExt;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
-use self::output::Output;
 use self::state::{Follower, HookState};
 #[doc(hidden)]
 pub use crate::compat::renamed::hooks::*;
 use crate::config::duration::Go;
 use crate::config::{HookKind, Hooks};
-use crate::process::command::{Running, check_exit_status};
+use crate::process::command::{Running, check_exit_status, sandbox_advice};
+use crate::process::output::Output;
 use crate::status::counters::HookRuns;
 use crate::status::snapshot::Snapshot;
 
@@ -33,6 +33,9 @@ const FAULT_SETTLES: Duration = Duration::from_secs(2);
 /// How long to wait for the end of a command that was killed. A process that hangs in the kernel
 /// for longer does nothing else either.
 const KILLED_WITHIN: Duration = Duration::from_secs(1);
+
+/// How many lines of one run are logged.
+const MOST_LINES: usize = 100;
 
 /// What is the same for all commands of a group.
 #[derive(Clone, Debug)]
@@ -70,6 +73,10 @@ pub async fn tell(
             runs: Arc::clone(&about.hooks),
         }
     };
+    let counters = Arc::clone(&group.borrow().about.address_counters);
+    if from == FirstReport::NowOn {
+        let _ = counters.added.notified().now_or_never();
+    }
     let mut follower = Follower::default();
     let reported = match from {
         FirstReport::TheBeginning => None,
@@ -88,7 +95,10 @@ pub async fn tell(
             }
         }
     };
-    tokio::join!(following, run(about, hooks, state, reported));
+    tokio::join!(
+        following,
+        run_with(about, hooks, state, reported, &counters.added)
+    );
 }
 
 /// Runs a command for the newest state again and again, until no other state can come. `told` is
@@ -98,18 +108,39 @@ pub async fn tell(
 pub async fn run(
     about: About,
     hooks: watch::Receiver<Hooks>,
+    state: watch::Receiver<Option<HookState>>,
+    reported: Option<HookState>,
+) {
+    run_with(about, hooks, state, reported, &Notify::new()).await;
+}
+
+/// Does the same, and runs `on-address` after `added` was notified, once it was reported that this host leads.
+async fn run_with(
+    about: About,
+    hooks: watch::Receiver<Hooks>,
     mut state: watch::Receiver<Option<HookState>>,
     mut reported: Option<HookState>,
+    added: &Notify,
 ) {
     let mut failures = 0_u64;
     loop {
         let newest = state.borrow_and_update().clone();
-        let next = newest.and_then(|newest| state::next(reported.as_ref(), newest));
-        let Some(next) = next else {
-            match state.changed().await {
-                Ok(()) => continue,
-                Err(_) => return,
+        let Some(next) = newest.and_then(|newest| state::next(reported.as_ref(), newest)) else {
+            let leading = reported.as_ref().filter(|it| it.role == HookKind::Leader);
+            tokio::select! {
+                biased;
+                changed = state.changed() => if changed.is_err() { return },
+                () = added.notified(), if leading.is_some() => {
+                    let Hooks { on_address, timeout, .. } = hooks.borrow().clone();
+                    if let (Some(command), Some(leading)) = (on_address, leading) {
+                        let reason = "the address has been added".to_owned();
+                        let state = HookState { reason, ..leading.clone() };
+                        let hook = (Hooks::ON_ADDRESS, command, timeout);
+                        about.runs.count_address(run_and_log(&about, hook, &state, &mut failures).await);
+                    }
+                }
             }
+            continue;
         };
         if next.role == HookKind::Fault && passes(&mut state).await {
             continue;
@@ -119,39 +150,45 @@ pub async fn run(
             (hooks.of(next.role).map(str::to_owned), hooks.timeout)
         };
         if let Some(command) = command {
-            let hook = next.role.hook();
-            let started = Instant::now();
-            // Boxed, because most groups run no command most of the time.
-            let environment = environment(&about, &next);
-            let ended = Box::pin(run_one(&about.group, hook, &command, &environment, limit)).await;
-            about.runs.count(next.role, ended.is_ok());
-            match ended {
-                Ok(()) => {
-                    let took_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
-                    info!(
-                        group = about.group,
-                        hook,
-                        term = next.term,
-                        took_ms,
-                        "hook done"
-                    );
-                }
-                Err(error) => {
-                    failures += 1;
-                    warn!(
-                        group = about.group,
-                        hook,
-                        command,
-                        error,
-                        failures,
-                        "hook failed, going on without; it is not run again before this host's role changes: mend it, \
-                         and run it by hand if it matters now"
-                    );
-                }
-            }
+            let hook = (next.role.hook(), command, limit);
+            about.runs.count(
+                next.role,
+                run_and_log(&about, hook, &next, &mut failures).await,
+            );
         }
         reported = Some(next);
     }
+}
+
+/// Runs a hook, which is given by its option, its command and its timeout. Returns whether it has succeeded.
+async fn run_and_log(
+    about: &About,
+    (hook, command, limit): (&'static str, String, Duration),
+    state: &HookState,
+    failures: &mut u64,
+) -> bool {
+    let (group, started) = (&about.group, Instant::now());
+    let environment = environment(about, state);
+    // Boxed, because most groups run no command most of the time.
+    let ended = Box::pin(run_one(group, hook, &command, &environment, limit)).await;
+    let Err(error) = ended else {
+        let took_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        info!(group, hook, term = state.term, took_ms, "hook done");
+        return true;
+    };
+    *failures += 1;
+    warn!(
+        group,
+        hook,
+        command,
+        error,
+        failures = *failures,
+        "hook failed, going on without; it is not tried again: correct it, and run it by hand if it matters now{}",
+        sandbox_advice()
+            .map(|advice| format!("; {advice}"))
+            .unwrap_or_default()
+    );
+    false
 }
 
 /// Returns whether a fault ends before it has lasted for [`FAULT_SETTLES`].
@@ -175,7 +212,15 @@ pub(crate) async fn run_one(
     limit: Duration,
 ) -> Result<(), String> {
     let (mut running, pipe) = Running::start_with(command, environment).await?;
-    let mut output = Output::new(group, hook, pipe);
+    let mut lines = 0;
+    let mut output = Output::new(pipe, move |line: &str| {
+        if lines < MOST_LINES {
+            info!(group, hook, line, "hook says");
+        } else if lines == MOST_LINES {
+            info!(group, hook, "hook says more, which is not logged");
+        }
+        lines += 1;
+    });
     let ended = timeout(limit, async {
         tokio::select! {
             status = running.end() => status,
@@ -192,8 +237,7 @@ pub(crate) async fn run_one(
             Err(format!("did not end within {}, and was killed", Go(limit)))
         }
     };
-    output.finish();
-    result
+    output.finish(result)
 }
 
 fn environment(about: &About, state: &HookState) -> [(&'static str, String); 7] {

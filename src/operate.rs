@@ -1,4 +1,4 @@
-//! Driver: the commands for operators: `status`, `switchover`, `failover`, `drain`, `resume` and `rebalance`. They
+//! Driver: the commands for operators: `status`, `switchover`, `failover`, `drain`, `resume`, `retire` and `rebalance`. They
 //! work on any host that reaches the store, and use it through [`Admin`].
 //!
 //! Each command is a process of its own that ends by itself. None of this code runs in a daemon,
@@ -32,6 +32,7 @@ mod reasons;
 mod refuse;
 mod reload;
 mod remarks;
+mod roster;
 mod service;
 mod settings;
 mod several;
@@ -70,6 +71,7 @@ pub(crate) use self::pick::listed;
 pub(crate) use self::reasons::without_numbers;
 pub use self::reload::Reload;
 pub(crate) use self::remarks::{bring_back, lost_leader, way_out};
+pub(crate) use self::service::installed_files;
 pub use self::service::{how_to_check, why_none_runs};
 pub use self::settings::{Settings, SettingsError};
 pub use self::status::{StatusOptions, status_without_configuration};
@@ -120,6 +122,8 @@ pub enum OperatorCommand {
     Drain(Option<String>),
     /// Let a drained host lead again. `None` is the host that the command runs on.
     Resume(Option<String>),
+    /// Forget the missing host with this trigger value.
+    Retire(String),
     /// Spread the groups evenly over their hosts.
     Rebalance,
 }
@@ -252,6 +256,7 @@ pub(crate) fn run_with(
         groups: &groups,
         place,
         who: place.who,
+        lacks_health_check: place.has_daemon && config.lacks_health_check(),
     };
     let done = runtime.block_on(operator.carry_out(order));
     let done = done.map(|well| well && (missing == 0 || !order.is_for_all()));
@@ -280,14 +285,14 @@ impl OperatorCommand {
         match self {
             Self::Status(_) => false,
             Self::Switchover { groups, .. } | Self::Failover { groups, .. } => groups.is_empty(),
-            Self::Drain(_) | Self::Resume(_) | Self::Rebalance => true,
+            Self::Drain(_) | Self::Resume(_) | Self::Retire(_) | Self::Rebalance => true,
         }
     }
 
     const fn moves_leaders(&self) -> bool {
         match self {
             Self::Switchover { .. } | Self::Drain(_) | Self::Rebalance => true,
-            Self::Status(_) | Self::Resume(_) | Self::Failover { .. } => false,
+            Self::Status(_) | Self::Resume(_) | Self::Retire(_) | Self::Failover { .. } => false,
         }
     }
 }
@@ -297,6 +302,8 @@ struct Operator<'a, S> {
     groups: &'a [Arc<Group>],
     place: &'a CommandContext<'a>,
     who: &'a str,
+    /// Whether this host's daemon has none.
+    lacks_health_check: bool,
 }
 
 impl<S: Admin> Operator<'_, S> {
@@ -316,6 +323,7 @@ impl<S: Admin> Operator<'_, S> {
     async fn obey(&self, order: &OperatorCommand) -> Result<bool, Error> {
         match (order, self.groups) {
             (OperatorCommand::Status(wanted), _) => self.status(wanted).await,
+            (OperatorCommand::Retire(host), _) => self.retire(host).await.map(|()| true),
             (OperatorCommand::Rebalance, _) => self.rebalance().await,
             (OperatorCommand::Switchover { to, groups }, _) => {
                 let done = match self.picked(groups)?.as_slice() {

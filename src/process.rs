@@ -3,5 +3,6 @@
 pub(crate) mod command;
 pub mod crash;
 pub mod orphans;
+pub(crate) mod output;
 pub mod privileges;
 pub(crate) mod reader;

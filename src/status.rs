@@ -14,6 +14,7 @@ pub mod overview;
 mod page;
 pub mod problems;
 mod readiness;
+mod roster;
 pub mod routes;
 pub mod serve;
 pub mod sight;

@@ -33,7 +33,7 @@ pub(crate) struct Wording {
     /// The right to see the sessions of other hosts; `None` if the store shows them to nobody.
     pub(crate) read_sessions: Option<&'static str>,
     /// What can tell whether a host is fit to lead.
-    pub(crate) judges: &'static str,
+    pub(crate) health_checks: &'static str,
     /// What to do for a leader without a session: the words before and after its name.
     pub(crate) bring_back: (&'static str, &'static str),
     /// Phrases in the messages of [`vip_core`], which are written for Consul, and what stands for them.
@@ -51,7 +51,7 @@ pub(crate) const CONSUL: Wording = Wording {
     grant_liveness: "grant service write on vip-elector",
     grant_sessions: "grant session_prefix write",
     read_sessions: Some(READ_SESSIONS),
-    judges: "a consul check with --check-id, or a probe with --health-url or --health-command",
+    health_checks: "health-unit, health-port, health-url or health-command; a check in consul counts only if check-id names it",
     bring_back: (
         "bring the consul agent on the host of",
         "back, else a healthy host takes over: within 20 s if that agent is gone and --check-id is set, otherwise after \
@@ -75,7 +75,7 @@ pub(crate) const ETCD: Wording = Wording {
     grant_liveness: GRANT_ROLE,
     grant_sessions: GRANT_ROLE,
     read_sessions: None,
-    judges: "a probe with --health-url or --health-command",
+    health_checks: "health-unit, health-port, health-url or health-command",
     bring_back: (
         "let the host of",
         "reach etcd again, else a healthy host takes over after 2.5 minutes",

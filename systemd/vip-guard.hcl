@@ -1,4 +1,6 @@
-# /etc/consul.d/vip-guard.hcl: the health that leadership hangs on.
+# /etc/consul.d/vip-guard.hcl: a check that a host must pass to lead.
+#
+# It does nothing until vip-elector's file names it: `check-id: vip-http` below `vip-elector:`.
 #
 # When the check goes critical, Consul ends the session that vip-elector bound to it, and with it the
 # leadership. The check should say whether this host can do what the virtual IP is for.

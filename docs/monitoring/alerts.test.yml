@@ -65,6 +65,29 @@ tests:
               summary: "web1 leads vip without 192.0.2.1"
               description: "The kernel does not have the address on eth0; the log of that host says why."
 
+  # A host that is off for long, and one that only restarts.
+  - interval: 1m
+    input_series:
+      - { series: 'vip_elector_missing_hosts{instance="web1",group="vip"}', values: '0 1x14' }
+      - { series: 'vip_elector_missing_hosts{instance="web2",group="vip"}', values: '0 1x14' }
+      - { series: 'vip_elector_missing_hosts{instance="web1",group="other"}', values: '0x8 1x3 0x3' }
+      - { series: 'vip_elector_groups_with_missing_hosts{instance="web4"}', values: '0 7x14' }
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: VipElectorHostMissing
+        exp_alerts:
+          - exp_labels: { severity: warning, group: vip }
+            exp_annotations:
+              summary: "hosts of vip are missing: 1"
+              description: "`vip-elector status` names them. Start them, or forget one that is gone for good: `vip-elector retire HOST`."
+      - eval_time: 12m
+        alertname: VipElectorGroupsMissHosts
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: web4 }
+            exp_annotations:
+              summary: "web4 misses another host in 7 groups"
+              description: "`vip-elector status` names it. Start it, or forget it if it is gone for good: `vip-elector retire HOST`."
+
   # A leader that is alone.
   - interval: 1m
     input_series:
@@ -85,7 +108,7 @@ tests:
             exp_annotations:
               summary: "if the leader of vip is lost, nobody takes over"
               description: >-
-                No other host stands as a candidate: `vip-elector status` says why. It may be ill, drained, or without the
+                No other host is a standby: `vip-elector status` says why. It may be ill, drained, or without the
                 right to (`vip-elector acl-policy`).
 
   # A lease that runs out, and one that a standby has not.
@@ -355,7 +378,7 @@ tests:
           - exp_labels: { severity: warning, instance: web1 }
             exp_annotations:
               summary: "if web1 is lost, nobody takes over 7 of its groups"
-              description: "No other host stands as a candidate there: `vip-elector status` on the other hosts says why."
+              description: "No other host is a standby there: `vip-elector status` on the other hosts says why."
       - eval_time: 9m
         alertname: VipElectorGroupsNotReady
         exp_alerts:

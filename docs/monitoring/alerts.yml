@@ -56,6 +56,15 @@ groups:
             Its leader has the address, but nobody reaches it. See the leader's switch port, VLAN and firewall, and the
             service behind the address. `vip-elector switchover` moves it.
 
+      - alert: VipElectorHostMissing
+        expr: max by (group) (vip_elector_missing_hosts) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "hosts of {{ $labels.group }} are missing: {{ $value }}"
+          description: "`vip-elector status` names them. Start them, or forget one that is gone for good: `vip-elector retire HOST`."
+
       - alert: VipElectorNobodyCouldTakeOver
         expr: >-
           sum by (group) (clamp_min(vip_elector_candidate - on (instance, group) vip_elector_leader, 0)) == 0
@@ -66,7 +75,7 @@ groups:
         annotations:
           summary: "if the leader of {{ $labels.group }} is lost, nobody takes over"
           description: >-
-            No other host stands as a candidate: `vip-elector status` says why. It may be ill, drained, or without the
+            No other host is a standby: `vip-elector status` says why. It may be ill, drained, or without the
             right to (`vip-elector acl-policy`).
 
       - alert: VipElectorLeaseRunsOut
@@ -238,7 +247,16 @@ groups:
           severity: warning
         annotations:
           summary: "if {{ $labels.instance }} is lost, nobody takes over {{ $value }} of its groups"
-          description: "No other host stands as a candidate there: `vip-elector status` on the other hosts says why."
+          description: "No other host is a standby there: `vip-elector status` on the other hosts says why."
+
+      - alert: VipElectorGroupsMissHosts
+        expr: vip_elector_groups_with_missing_hosts > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} misses another host in {{ $value }} groups"
+          description: "`vip-elector status` names it. Start it, or forget it if it is gone for good: `vip-elector retire HOST`."
 
       - alert: VipElectorGroupsNotReady
         expr: vip_elector_groups_not_ready > 0

@@ -53,6 +53,7 @@ fn look(agent: &Agent, daemon: &[u8]) {
         trigger_key: KEY.to_owned(),
         trigger_value: OWN.to_owned(),
         vips: Vec::new(),
+        routes: Vec::new(),
         removal_time: None,
         unmanaged: Vec::new(),
         session: Session {

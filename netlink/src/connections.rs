@@ -24,7 +24,7 @@ use crate::request::Failure;
 
 /// The size of the receive buffer in bytes. The kernel makes no message of a listing larger than
 /// this.
-const MESSAGE: usize = 32 << 10;
+pub(crate) const MESSAGE: usize = 32 << 10;
 
 /// Timeout for an answer. The kernel answers within the call, unless it has no memory.
 const TIMEOUT_SECONDS: i64 = 1;
@@ -65,23 +65,8 @@ impl Connections {
     ///
     /// Returns [`Error::Refused`].
     pub fn open() -> Result<Self, Error> {
-        let open = || {
-            let socket = socket(
-                AddressFamily::Netlink,
-                SockType::Raw,
-                SockFlag::SOCK_CLOEXEC,
-                SockProtocol::NetlinkSockDiag,
-            )?;
-            setsockopt(
-                &socket,
-                sockopt::ReceiveTimeout,
-                &TimeVal::seconds(TIMEOUT_SECONDS),
-            )?;
-            connect(socket.as_raw_fd(), &NetlinkAddr::new(0, 0))?;
-            Ok(socket)
-        };
-        let socket =
-            open().map_err(|errno: Errno| Error::refused(Operation::Connections, errno.into()))?;
+        let socket = open_socket(SockProtocol::NetlinkSockDiag)
+            .map_err(|errno| Error::refused(Operation::Connections, errno.into()))?;
         Ok(Self {
             socket,
             sequence: 0,
@@ -177,6 +162,23 @@ impl Connections {
             }
         }
     }
+}
+
+/// Opens a socket to the kernel whose reads block for a limited time.
+pub(crate) fn open_socket(protocol: SockProtocol) -> Result<OwnedFd, Errno> {
+    let socket = socket(
+        AddressFamily::Netlink,
+        SockType::Raw,
+        SockFlag::SOCK_CLOEXEC,
+        protocol,
+    )?;
+    setsockopt(
+        &socket,
+        sockopt::ReceiveTimeout,
+        &TimeVal::seconds(TIMEOUT_SECONDS),
+    )?;
+    connect(socket.as_raw_fd(), &NetlinkAddr::new(0, 0))?;
+    Ok(socket)
 }
 
 /// Passes the answers to the request `sequence` to `show`. Returns the result of the request, if

@@ -12,7 +12,7 @@ mod chain;
 mod commit;
 mod elements;
 mod expression;
-mod message;
+pub(crate) mod message;
 mod renewal;
 mod rules;
 mod steps;

@@ -16,7 +16,7 @@
 //!   [`claim`] are pure.
 //! - [`netlink`], `orders`, `request`, `mirror`, `neighbours` and [`changes`] talk to the kernel
 //!   over netlink, [`announce`] and [`listen`] use packet sockets, [`resets`] uses a raw socket,
-//!   [`connections`] uses netlink again, [`fence`] uses nftables and a packet socket, and [`sysctl`]
+//!   [`connections`] and `forwarded` use netlink again, [`fence`] uses nftables and a packet socket, and [`sysctl`]
 //!   reads `/proc`. `stamp` reads a clock, and [`heap`] sets up the allocator.
 
 pub mod address;
@@ -26,6 +26,7 @@ pub mod claim;
 pub mod connections;
 pub mod error;
 pub mod fence;
+mod forwarded;
 pub mod heap;
 pub mod link;
 pub mod listen;
@@ -52,11 +53,13 @@ pub use claim::Claim;
 pub use connections::{Connection, Connections};
 pub use error::{Error, Operation};
 pub use fence::Fence;
+pub use forwarded::list_forwarded;
 pub use link::{Link, Mac};
 pub use listen::{Interest, Listener};
 pub use netlink::{Netlink, Removed};
 pub use prefix::{covers, is_covered};
 pub use resets::Resets;
+pub use route::Route;
 pub use sysctl::{ipv6_disabled, ipv6_forwarding};
 pub use tables::Tables;
 pub use wire::NodeKind;

@@ -1,6 +1,7 @@
 //! The connection to the kernel: reads and changes links and addresses, and reports when they
 //! change.
 
+use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +19,7 @@ use crate::message;
 use crate::mirror::Mirror;
 use crate::orders::ChangeSocket;
 use crate::request::Requests;
-use crate::route;
+use crate::route::{self, Route};
 use crate::tables::{AddressKey, Tables};
 
 /// One netlink socket for changes, one for listings and one for notifications, in the network
@@ -196,6 +197,33 @@ impl Netlink {
             Err(failure) if failure.errno().is_none_or(|errno| !means_no_route(errno)) => {
                 Err(failure.during(Operation::RemoveRoute(network, link.name.clone())))
             }
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Adds a route through `link` unless it is there, before others that are as good (`ip route prepend`). An IPv6 route goes
+    /// within a minute, unless it is added again.
+    ///
+    /// # Errors
+    ///
+    /// Returns the kernel's answer.
+    pub fn prepend_route(&self, route: &Route, link: Option<&Link>) -> io::Result<()> {
+        let request = RouteNetlinkMessage::NewRoute(route.message(link));
+        match self.orders.carry_out(request, NLM_F_CREATE) {
+            Err(failure) if failure.errno() != Some(libc::EEXIST) => Err(failure.into()),
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Removes a route of [`Netlink::prepend_route`], if it is there.
+    ///
+    /// # Errors
+    ///
+    /// Returns the kernel's answer.
+    pub fn delete_route(&self, route: &Route, link: Option<&Link>) -> io::Result<()> {
+        let request = RouteNetlinkMessage::DelRoute(route.message(link));
+        match self.orders.carry_out(request, 0) {
+            Err(failure) if !failure.errno().is_some_and(means_no_route) => Err(failure.into()),
             Ok(()) | Err(_) => Ok(()),
         }
     }

@@ -144,6 +144,16 @@ pub(crate) enum Failure {
     Disconnected,
 }
 
+impl From<Failure> for io::Error {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Refused(error) => error,
+            Failure::NoAnswer => io::ErrorKind::TimedOut.into(),
+            Failure::Disconnected => io::ErrorKind::NotConnected.into(),
+        }
+    }
+}
+
 impl Failure {
     pub(crate) fn during(self, operation: Operation) -> Error {
         match self {

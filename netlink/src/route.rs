@@ -8,12 +8,16 @@
 //! changed last. So an address that is ours, and may go at any time, is always added as a single
 //! host. Its route is separate: no address of others depends on it, and every other route to that
 //! network takes precedence.
+//!
+//! An operator may give an address further routes: [`Route`].
 
+use std::fmt;
 use std::net::IpAddr;
 
 use netlink_packet_route::AddressFamily;
 use netlink_packet_route::route::{
-    RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType,
+    RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteProtocol, RouteScope,
+    RouteType,
 };
 
 use crate::address::{PROTOCOL_MARK, Vip};
@@ -64,6 +68,87 @@ pub(crate) fn to_network(link: &Link, vip: Vip) -> RouteMessage {
     ]);
     message.attributes.extend(own);
     message
+}
+
+/// A route that an operator has given an address.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Route {
+    /// The network that it leads to.
+    pub to: Vip,
+    /// The gateway.
+    pub via: Option<IpAddr>,
+    /// The name of the interface; `None` for the one that leads to the gateway.
+    pub interface: Option<String>,
+    /// The source of this host's own packets.
+    pub source: Option<IpAddr>,
+    /// Lower is preferred.
+    pub metric: Option<u32>,
+    /// `None` for the main table, or that of the interface's VRF.
+    pub table: Option<u32>,
+    /// Whether the gateway is a neighbour, even if it is in no network of the interface.
+    pub is_onlink: bool,
+}
+
+impl Route {
+    /// Returns the message that adds the route, or removes it. `link` is its interface. The mark keeps a removal from the
+    /// routes of others.
+    pub(crate) fn message(&self, link: Option<&Link>) -> RouteMessage {
+        let mut message = RouteMessage::default();
+        let is_ipv6 = self.to.address().is_ipv6();
+        message.header.address_family = if is_ipv6 {
+            AddressFamily::Inet6
+        } else {
+            AddressFamily::Inet
+        };
+        message.header.destination_prefix_length = self.to.prefix();
+        message.header.protocol = RouteProtocol::Other(PROTOCOL_MARK);
+        message.header.scope = if is_ipv6 || self.via.is_some() {
+            RouteScope::Universe
+        } else {
+            RouteScope::Link
+        };
+        message.header.kind = RouteType::Unicast;
+        message.header.flags.set(RouteFlags::Onlink, self.is_onlink);
+        let table = self.table.or(link.and_then(|link| link.table));
+        let attributes = [
+            Some(RouteAttribute::Destination(network_of(self.to).into())),
+            Some(RouteAttribute::Table(
+                table.unwrap_or(RouteHeader::RT_TABLE_MAIN.into()),
+            )),
+            link.map(|link| RouteAttribute::Oif(link.index)),
+            self.via.map(|via| RouteAttribute::Gateway(via.into())),
+            self.source
+                .map(|source| RouteAttribute::PrefSource(source.into())),
+            // IPv6 would share the packets with a route of the usual metric.
+            self.metric
+                .or(is_ipv6.then_some(1))
+                .map(RouteAttribute::Priority),
+            is_ipv6.then_some(RouteAttribute::Expires(LASTS)),
+        ];
+        message.attributes.extend(attributes.into_iter().flatten());
+        message
+    }
+}
+
+/// Formats the route as ip-route(8) takes it.
+impl fmt::Display for Route {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.to.prefix() {
+            0 => f.write_str("default")?,
+            prefix => write!(f, "{}/{prefix}", network_of(self.to))?,
+        }
+        let parts = [
+            ("via", self.via.map(|it| it.to_string())),
+            ("dev", self.interface.clone()),
+            ("src", self.source.map(|it| it.to_string())),
+            ("metric", self.metric.map(|it| it.to_string())),
+            ("table", self.table.map(|it| it.to_string())),
+        ];
+        for (word, value) in parts {
+            value.map_or(Ok(()), |value| write!(f, " {word} {value}"))?;
+        }
+        f.write_str(if self.is_onlink { " onlink" } else { "" })
+    }
 }
 
 #[cfg(test)]

@@ -13,11 +13,11 @@ _vip-elector_groups() {
 }
 
 _vip-elector_names() {
-    local -i place=${words[(i)(status|switchover|failover|drain|resume)]}
+    local -i place=${words[(i)(status|switchover|failover|drain|resume|retire)]}
     case ${words[place]} in
         status|failover) _vip-elector_groups ;;
         switchover) (( CURRENT == place + 1 )) && _vip-elector_hosts || _vip-elector_groups ;;
-        drain|resume) _vip-elector_hosts ;;
+        drain|resume|retire) _vip-elector_hosts ;;
     esac
 }
 

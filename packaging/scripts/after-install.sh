@@ -65,9 +65,9 @@ case "$1 $2" in
     for unit in $(systemctl list-units --plain --no-legend --state=active \
       'vip-elector.service' 'vip-elector@*.service' 'vip-elector-follow@*.service' | cut -d ' ' -f 1); do
       if can_start "$unit"; then
-        # A stop would hand the lock to another host. systemd starts another process at once after a kill, and
-        # that goes on with the lock; the address stays where it is.
-        systemctl kill --kill-who=main --signal=KILL "$unit" || true
+        # A stop would hand the lock to another host. This signal ends the process as a kill does, but is no failure to
+        # the unit. systemd starts another process at once, and that goes on with the lock; the address stays where it is.
+        systemctl kill --kill-who=main --signal=USR2 "$unit" || true
       else
         cat - "$said" >&2 <<EOF
 vip-elector: $unit goes on with the old version: the new one cannot start with its configuration.

@@ -8,7 +8,7 @@ use clap::ValueEnum;
 pub enum Command {
     /// Show who leads and who could, in all groups or GROUP; exits with 0 if each is led
     Status,
-    /// Move the address to HOST, or to the best candidate; of all groups, or GROUP
+    /// Move the address to HOST, or to the best standby; of all groups, or GROUP
     Switchover,
     /// With --force: end the long wait for a lost leader that you know to be off
     Failover,
@@ -16,6 +16,8 @@ pub enum Command {
     Drain,
     /// Allow HOST, or this host, to lead again
     Resume,
+    /// Forget HOST, which is gone for good, so that it is no longer missing
+    Retire,
     /// Spread many groups evenly over their hosts, by handovers
     Rebalance,
     /// Check this host and the store, and say what to do; exits with 1 on a problem
@@ -45,6 +47,7 @@ impl Command {
             | Self::Failover
             | Self::Drain
             | Self::Resume
+            | Self::Retire
             | Self::Rebalance
             | Self::Reload
             | Self::Doctor => true,
@@ -56,7 +59,7 @@ impl Command {
     pub(super) const fn max_names(self) -> usize {
         match self {
             Self::Status | Self::Switchover | Self::Failover => usize::MAX,
-            Self::Drain | Self::Resume | Self::Reload => 1,
+            Self::Drain | Self::Resume | Self::Retire | Self::Reload => 1,
             Self::Rebalance | Self::CheckConfig | Self::AclPolicy | Self::Doctor | Self::Follow => {
                 0
             }

@@ -10,15 +10,17 @@ use super::{Cli, Command, secret};
 /// Says to a command that it is about a follower, also if that has no file.
 pub(crate) const FOLLOW: &str = "--follow";
 
+/// Where `vip-elector-follow@.service` has its files.
+pub(crate) const FOLLOWER_FILES: &str = "/etc/vip-elector/follow";
+
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Following Patroni", about = None, long_about = None)]
 pub struct FollowFlags {
-    /// vip-manager's file: YAML, JSON, TOML, or lines of VIP_*=; also for status, doctor,
-    /// check-config and acl-policy
-    #[arg(long, value_name = "FILE")]
-    pub(crate) config: Option<PathBuf>,
+    /// Configuration file; an elector takes one for each group
+    #[arg(long, value_name = "FILE", help_heading = None::<&str>, display_order = 0)]
+    pub(crate) config: Vec<PathBuf>,
 
-    /// For these commands: they are about a follower that has no file
+    /// For status, doctor, check-config and acl-policy: the file or the flags are a follower's
     #[arg(long)]
     pub(crate) follow: bool,
 
@@ -92,13 +94,14 @@ pub(super) fn misplaced(cli: &Cli) -> Option<String> {
         Some(flag) if !cli.follows() => {
             return Some(format!("{flag} belongs to `vip-elector follow`"));
         }
-        _ if cli.command.is_none() => {
-            "to follow Patroni, write `vip-elector follow --config FILE`; to elect a leader, write --vip-manager-config=FILE"
-        }
+        _ if cli.command.is_none() => "to follow Patroni, write `vip-elector follow --config FILE`",
         _ if cli.command == Some(Command::Reload) => {
             "reload is for a daemon that runs; to choose one, name either its process id or --daemon=GROUP"
         }
-        _ if !flags.vip_manager_config.is_empty() || flags.config_dir.is_some() => {
+        _ if !flags.vip_manager_config.is_empty()
+            || flags.config_dir.is_some()
+            || flags.follow.config.len() > 1 =>
+        {
             "a follower has one file: name it with --config, and run a process for each"
         }
         Some(_) | None => return None,

@@ -9,19 +9,17 @@ use clap::{Arg, ArgAction, Command, ValueEnum};
 const USAGE: &str = "vip-elector [COMMAND [HOST] [GROUP...]] [OPTIONS]";
 
 /// What most hosts need: the flags of `-h`, which fits one screen. All others are in `--help`.
-const BRIEF: [&str; 3] = ["vip_manager_config", "health_url", "manage_vip"];
+const BRIEF: [&str; 3] = ["config", "health_unit", "manage_vip"];
 
-const BRIEF_END: &str = "\
-Example: vip-elector --vip-manager-config=/etc/vip-manager.yml --check-id=vip-http
-All flags and more examples: vip-elector --help. Everything: man vip-elector";
+const BRIEF_END: &str = "More: vip-elector COMMAND --help, vip-elector --help, man vip-elector";
 
 const FULL_END: &str = "\
 Examples:
   Beside vip-manager, which moves the address:
     vip-elector --vip-manager-config=/etc/vip-manager.yml --check-id=vip-http
 
-  All in one, without vip-manager:
-    vip-elector --vip-manager-config=/etc/vip-manager.yml --check-id=vip-http --manage-vip
+  All in one, on the host where HAProxy runs:
+    vip-elector --config=/etc/vip-elector/vip.yml --manage-vip --health-unit=haproxy
 
   On etcd, without a file:
     vip-elector --dcs-type=etcd --ip=192.0.2.10/24 --interface=eth0 --trigger-key=/vip/web
@@ -30,17 +28,17 @@ Examples:
     vip-elector follow --config=/etc/default/vip-manager.yml
 
   Check this host and the store:
-    vip-elector doctor --vip-manager-config=/etc/vip-manager.yml --check-id=vip-http --manage-vip
+    vip-elector doctor --config=/etc/vip-elector/vip.yml
 
   Check the configuration, and show where each value comes from:
-    vip-elector check-config --vip-manager-config=/etc/vip-manager.yml
+    vip-elector check-config --config=/etc/vip-elector/vip.yml
 
   Show who leads, on a host with a daemon, and from any other host that reaches the store:
     sudo vip-elector status
     vip-elector status --trigger-key=service/web/leader
 
   Create the ACL policy that the token needs in Consul:
-    vip-elector acl-policy --vip-manager-config=/etc/vip-manager.yml --check-id=vip-http |
+    vip-elector acl-policy --config=/etc/vip-elector/vip.yml |
       consul acl policy create -name vip-elector -rules -
 
 Durations: 10s, 1m30s, 1.5s, 250ms. One dash (-check-id=vip-http) works as well as two.
@@ -66,6 +64,126 @@ pub(super) fn brief(command: Command) -> Command {
         .disable_version_flag(true)
         .arg(version.action(ArgAction::Version).hide(true))
         .after_help(BRIEF_END)
+}
+
+/// `COMMAND --help`: what one command does, and its flags.
+pub(super) fn of_command(command: Command, asked: super::Command) -> Command {
+    let (arguments, text, flags) = page(asked);
+    let about = asked
+        .to_possible_value()
+        .and_then(|it| it.get_help().cloned());
+    let is_follower = asked == super::Command::Follow;
+    let version = Arg::new("version").short('V').long("version");
+    common(command)
+        .mut_args(|flag| {
+            let id = flag.get_id().as_str();
+            let is_followers =
+                flag.get_help_heading() == Some("Following Patroni") && id != "follow";
+            let is_shown = flags.contains(&id) || is_follower && is_followers;
+            let flag = match id {
+                "dcs_type" if is_follower => {
+                    flag.help("Where to learn who leads: etcd, consul or patroni [default: etcd]")
+                }
+                "config" if is_follower => flag.help("Configuration file"),
+                _ => flag,
+            };
+            flag.hide(!is_shown).help_heading(None)
+        })
+        .disable_version_flag(true)
+        .arg(version.action(ArgAction::Version).hide(true))
+        .about(about.unwrap_or_default())
+        .override_usage(format!("vip-elector {}{arguments} [OPTIONS]", asked.name()))
+        .help_template(format!(
+            "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{text}\n\n{{all-args}}\n\n\
+             All flags, such as those for the store: vip-elector --help\n"
+        ))
+}
+
+/// Returns the arguments of a command, what there is to know of it, and its flags.
+const fn page(command: super::Command) -> (&'static str, &'static str, &'static [&'static str]) {
+    use super::Command as Of;
+    match command {
+        Of::Status => (
+            " [GROUP|ADDRESS|HOST...]",
+            "Run it with sudo on a host of the group. Elsewhere, name the file or the trigger key.",
+            &[
+                "config",
+                "trigger_key",
+                "daemon",
+                "json",
+                "list",
+                "watch",
+                "wide",
+                "open",
+            ],
+        ),
+        Of::Switchover => (
+            " [HOST [GROUP...]]",
+            "The leader takes the address off and hands over. The command waits for that, up to 15 s.",
+            &["config", "trigger_key", "daemon", "to", "force"],
+        ),
+        Of::Failover => (
+            " [GROUP...]",
+            "If a leader was lost together with all hosts that vouched for it, the others wait for 10 minutes.\n\
+             Make sure that it is off: if it is only cut off, two hosts have the address afterwards.",
+            &["config", "trigger_key", "daemon", "force"],
+        ),
+        Of::Drain => (
+            " [HOST]",
+            "A leader hands over first. The host stays drained until: vip-elector resume [HOST]\n\
+             If no other host can lead, the address is then on no host. On a terminal, the command asks\n\
+             first; elsewhere it warns and goes on, unless you add --unless-last.",
+            &["config", "trigger_key", "daemon", "force", "unless_last"],
+        ),
+        Of::Resume => (
+            " [HOST]",
+            "The host becomes a standby. The address does not return to it by itself.",
+            &["config", "trigger_key", "daemon"],
+        ),
+        Of::Retire => (
+            " HOST",
+            "Stop and disable vip-elector on that host first. If it runs there again, the host is back.",
+            &["config", "trigger_key", "daemon"],
+        ),
+        Of::Rebalance => (
+            "",
+            "A group only goes to a standby whose priority is not lower than the leader's.",
+            &["config", "config_dir", "daemon"],
+        ),
+        Of::Doctor => (
+            "",
+            "It changes nothing. With sudo, it uses the settings of the running daemon, and runs the health\n\
+             command as that daemon's user and in its sandbox.",
+            &["config", "follow", "daemon", "json", "verbose"],
+        ),
+        Of::CheckConfig => (
+            "",
+            "It asks neither the store nor a daemon. It prints all mistakes at once, and exits with 64 then.",
+            &["config", "config_dir", "follow"],
+        ),
+        Of::AclPolicy => (
+            "",
+            "For Consul: vip-elector acl-policy --config=FILE | consul acl policy create -name vip-elector -rules -",
+            &["config", "config_dir", "follow"],
+        ),
+        Of::Reload => (
+            " [PROCESS]",
+            "A reload applies everything or nothing. systemctl reload does the same.",
+            &["daemon"],
+        ),
+        Of::Follow => (
+            "",
+            "The file is vip-manager's: YAML, JSON, TOML, or lines of VIP_*=. Each of its keys is also a flag.",
+            &[
+                "config",
+                "ip",
+                "interface",
+                "dcs_type",
+                "trigger_key",
+                "verbose",
+            ],
+        ),
+    }
 }
 
 fn common(command: Command) -> Command {

@@ -14,7 +14,7 @@ use tracing::{debug, info, warn};
 use vip_base::clock;
 use vip_base::error_chain::Chain;
 use vip_core::election::time::Timestamp;
-use vip_netlink::{Connections, Error, Netlink, Resets, Tables};
+use vip_netlink::{Connections, Error, Netlink, Resets, Tables, list_forwarded};
 
 use super::address::{Address, Stage};
 use super::{Command, Group};
@@ -328,17 +328,20 @@ impl Worker {
     fn list(&mut self, now: Timestamp, addresses: &[IpAddr]) {
         let mut found: BTreeMap<IpAddr, Vec<Connection>> =
             addresses.iter().map(|ip| (*ip, Vec::new())).collect();
-        let listed = self.connections.list(|one| {
+        let mut add = |server: SocketAddr, client: SocketAddr| {
             // A client that connects from the address itself is on this host.
-            if let Some(connections) = found.get_mut(&one.local.ip())
-                && one.remote.ip() != one.local.ip()
+            if let Some(connections) = found.get_mut(&server.ip())
+                && client.ip() != server.ip()
             {
-                connections.push(Connection {
-                    port: one.local.port(),
-                    client: one.remote,
-                });
+                let port = server.port();
+                connections.push(Connection { port, client });
             }
-        });
+        };
+        let listed = self.connections.list(|one| add(one.local, one.remote));
+        // Most hosts that track connections forward none, so this is no reason to warn.
+        if let Err(error) = list_forwarded(add) {
+            debug!(%error, "cannot list the connections that are forwarded, as to containers");
+        }
         self.complain(listed.err(), SOCKETS);
         let (mut sent, mut has_changed) = (0, false);
         for (ip, connections) in found {
@@ -452,6 +455,7 @@ impl ListedAddress {
         mut sent: usize,
     ) -> usize {
         connections.sort_unstable();
+        connections.dedup();
         let left = connections.len().saturating_sub(list::MAX_CONNECTIONS);
         connections.truncate(list::MAX_CONNECTIONS);
         let is_last = self.address.last_list_at().is_some();

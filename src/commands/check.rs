@@ -4,18 +4,35 @@ use vip_core::election::candidate::GroupRead;
 
 use super::typed;
 use crate::cli::Cli;
-use crate::config::{self, Problems};
+use crate::config::{self, Config, Problems};
 use crate::daemon;
 use crate::doctor::acl;
 use crate::operate;
 use crate::status::takeover;
 
-/// Returns each value of the configuration with its origin, and what follows from them.
+/// Describes the configuration that was typed. If none was, describes each installed file by itself, as its service reads it.
 pub(super) fn description(cli: &Cli, host_name: &str) -> anyhow::Result<String> {
-    let config = &typed::load(cli, host_name).map_err(point_to_service)?;
+    let (loaded, installed) = (typed::load(cli, host_name), operate::installed_files());
+    let is_unnamed = |problems: &Problems| {
+        problems.lack_a_file() || cli.follows() && cli.flags.follow.config.is_empty()
+    };
+    if installed.is_empty() || !loaded.as_ref().is_err_and(is_unnamed) {
+        return Ok(describe(cli, &loaded.map_err(point_to_service)?));
+    }
+    let mut texts = Vec::new();
+    for file in installed {
+        let mut cli = cli.clone();
+        cli.add_files(vec![file]);
+        texts.push(describe(&cli, &typed::load(&cli, host_name)?));
+    }
+    Ok(texts.join("\n"))
+}
+
+/// Returns each value of the configuration with its origin, and what follows from them.
+fn describe(cli: &Cli, config: &Config) -> String {
     let mut text = config.describe();
     if cli.follows() {
-        return Ok(text);
+        return text;
     }
     let files = daemon::OpenFiles::of(config);
     text.push_str(&format!(
@@ -34,7 +51,7 @@ pub(super) fn description(cli: &Cli, host_name: &str) -> anyhow::Result<String> 
             "warning: with the limits of this shell, the daemon would not start: {too_few}\n"
         ));
     }
-    Ok(text)
+    text
 }
 
 /// Returns the policy for the daemon's token.

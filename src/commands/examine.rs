@@ -42,7 +42,7 @@ pub(super) fn run(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
 /// Adds a hint if the user may not read the configuration. Until it can be read, nobody can say what else is wrong with it.
 fn advise(problems: Problems) -> anyhow::Error {
     let lacks_permission = problems.lack_permission();
-    let error = target::explain(problems);
+    let error = anyhow::Error::from(problems);
     match lacks_permission {
         true => error.context(format!(
             "this user may not look at this host's configuration; {}",

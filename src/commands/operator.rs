@@ -1,9 +1,9 @@
-//! `status`, `switchover`, `failover`, `drain`, `resume` and `rebalance`: turns their flags into an order for [`operate`].
+//! `status`, `switchover`, `failover`, `drain`, `resume`, `retire` and `rebalance`: turns their flags into an order for [`operate`].
 
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
-use super::target::{self, Purpose, Target, explain};
+use super::target::{self, Purpose, Target};
 use super::{exit_code, print, typed};
 use crate::cli::style::Style;
 use crate::cli::{Cli, Command};
@@ -14,9 +14,11 @@ pub(super) fn run(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
     carry_out(&Settings::of(&typed::arguments(), cli.clone())?, host_name)
 }
 
-/// Shows the state of the groups; those of all daemons of this host if it is not said which one is meant.
-pub(super) fn show_status(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
-    let each = Settings::of_each(&typed::arguments(), cli)?;
+/// Runs a command that is about a whole host: for all daemons of this host if it is not said which one is meant.
+pub(super) fn run_for_each(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
+    let mut each = Settings::of_each(&typed::arguments(), cli)?;
+    // A follower takes no orders.
+    each.retain(|it| cli.command == Some(Command::Status) || !it.cli.follows());
     if each.is_empty() {
         return run(cli, host_name);
     }
@@ -45,7 +47,7 @@ fn carry_out(settings: &Settings, host_name: &str) -> anyhow::Result<ExitCode> {
     }
     let found = target::find(settings, Purpose::Operate, host_name)?;
     if cli.flags.open {
-        operate::open_page(found.map_err(explain)?.config.listen)?;
+        operate::open_page(found?.config.listen)?;
         return Ok(ExitCode::SUCCESS);
     }
     let user = std::env::var("SUDO_USER").or_else(|_| std::env::var("USER"));
@@ -85,7 +87,7 @@ fn carry_out(settings: &Settings, host_name: &str) -> anyhow::Result<ExitCode> {
                        only the group with --trigger-key";
             return Err(anyhow::Error::from(problems).context(why));
         }
-        (Err(problems), _) => return Err(explain(problems)),
+        (Err(problems), _) => return Err(problems.into()),
     };
     Ok(match well {
         true => ExitCode::SUCCESS,
@@ -107,6 +109,7 @@ fn order(cli: &Cli) -> OperatorCommand {
         },
         Some(Command::Drain) => OperatorCommand::Drain(host.cloned()),
         Some(Command::Resume) => OperatorCommand::Resume(host.cloned()),
+        Some(Command::Retire) => OperatorCommand::Retire(host.cloned().unwrap_or_default()),
         Some(Command::Rebalance) => OperatorCommand::Rebalance,
         Some(
             Command::Status

@@ -29,7 +29,10 @@ pub(super) fn run(cli: &Cli, host_name: String) -> anyhow::Result<ExitCode> {
         ),
         false => Arc::new(reread),
     };
-    privileges::restrict(config.manage_vip)?;
+    match config.keeps_privileges {
+        true => privileges::keep(config.manage_vip)?,
+        false => privileges::restrict(config.manage_vip)?,
+    }
     daemon::set_up_heap(&config);
     let logging = logging::init(&config.log).context(
         "starting the thread that writes the log; let this process have more tasks (TasksMax=, ulimit -u)",

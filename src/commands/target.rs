@@ -68,11 +68,3 @@ pub(super) fn find(
         mistakes,
     }))
 }
-
-/// Adds that no daemon runs whose settings could be used, if a file is missing.
-pub(super) fn explain(problems: Problems) -> anyhow::Error {
-    match problems.lack_a_file() {
-        true => anyhow::Error::from(problems).context(operate::why_none_runs()),
-        false => problems.into(),
-    }
-}

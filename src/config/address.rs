@@ -16,7 +16,7 @@ const MAX_LABEL: usize = 15;
 /// An address, as far as it could be read. If a required field is missing, a problem was reported.
 pub(super) struct Draft {
     pub(super) address: Option<Sourced<IpAddr>>,
-    prefix: Option<Sourced<u8>>,
+    pub(super) prefix: Option<Sourced<u8>>,
     pub(super) interface: Option<Sourced<String>>,
     label: Option<Sourced<String>>,
     announcing: announce::Draft,
@@ -57,6 +57,7 @@ impl Reader<'_> {
         if interface.is_none() && self.manage_vip {
             self.missing("interface", place, "interface: eth0");
         }
+        let (ip, netmask) = self.split(ip, netmask);
         let address = ip.and_then(|written| {
             let meaning = host_address(&written.value);
             self.findings.accept("ip", &written, meaning)
@@ -98,6 +99,33 @@ impl Reader<'_> {
             label,
             announcing: announcing.read(self.findings),
         }
+    }
+
+    /// Takes the prefix length off an address that is written with one.
+    fn split(
+        &mut self,
+        ip: Option<Written>,
+        netmask: Option<Written>,
+    ) -> (Option<Written>, Option<Written>) {
+        let Some((whole, (address, prefix))) = ip
+            .as_ref()
+            .and_then(|ip| Some((ip, ip.value.split_once('/')?)))
+        else {
+            return (ip, netmask);
+        };
+        let (address, prefix) = (address.to_owned(), prefix.to_owned());
+        if address.parse::<IpAddr>().is_err() {
+            return (ip, netmask);
+        }
+        if netmask.as_ref().is_some_and(|it| it.value != prefix) {
+            self.findings
+                .problem("ip", whole, Fault::AddressWithPrefix { address, prefix });
+            return (None, netmask);
+        }
+        (
+            Some(whole.with_value(address)),
+            Some(whole.with_value(prefix)),
+        )
     }
 
     /// Returns whether a host can use this address: it is neither the network address nor the
@@ -195,12 +223,6 @@ impl Draft {
 }
 
 fn host_address(text: &str) -> Result<IpAddr, Fault> {
-    if let Some((address, prefix)) = text.split_once('/')
-        && address.parse::<IpAddr>().is_ok()
-    {
-        let (address, prefix) = (address.to_owned(), prefix.to_owned());
-        return Err(Fault::AddressWithPrefix { address, prefix });
-    }
     let address: IpAddr = text.parse().map_err(|_| Fault::NoAddress)?;
     if let IpAddr::V6(v6) = address
         && let Some(address) = v6.to_ipv4_mapped()

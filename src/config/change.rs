@@ -37,6 +37,7 @@ impl Config {
             address_options,
             probe: _,
             hooks: _,
+            keeps_privileges,
             peers,
             spread: _,
             listen: _,
@@ -61,6 +62,11 @@ impl Config {
         );
         changes.choice(&options::CHECK_MODE, *check_mode, next.check_mode);
         changes.switch(&options::MANAGE_VIP, *manage_vip, next.manage_vip);
+        changes.switch(
+            &options::KEEP_PRIVILEGES,
+            *keeps_privileges,
+            next.keeps_privileges,
+        );
         if *manage_vip && next.manage_vip {
             changes.choice(&options::KERNEL_LEASE, *kernel_lease, next.kernel_lease);
             changes.address_options(address_options, &next.address_options);
@@ -90,6 +96,7 @@ impl Group {
             trigger_key: _,
             trigger_value,
             vips,
+            routes: _,
             unmanaged: _,
             removal_time: _,
             session:
@@ -111,6 +118,11 @@ impl Group {
         let (from, to) = (Some(trigger_value), Some(&next.trigger_value));
         changes.compare("trigger-value", options::ELECTION, &from, &to);
         changes.value(&options::ADDRESSES, &all(vips), &all(&next.vips));
+        let [from, to] = [self, next].map(|it| {
+            let routes = Vec::from_iter(it.routes.iter().map(|(_, route)| route.to_string()));
+            (!routes.is_empty()).then(|| routes.join(", "))
+        });
+        changes.value(&options::ROUTES, &from, &to);
         changes.time(&options::TTL, Some(*ttl), Some(next.session.ttl));
         let [from, to] = [self, next].map(|it| Some(it.session.shown_lock_delay()));
         changes.time(&options::LOCK_DELAY, from, to);

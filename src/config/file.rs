@@ -14,7 +14,7 @@ use vip_base::encoding::decode;
 
 pub(super) use self::addresses::AddressEntry;
 use self::yaml::{Content, Node};
-use super::options::{ADDR, ADDRESSES, CONFIG, ETCD_ENDPOINTS, OWN_OPTIONS, VIP_MANAGER_CONFIG};
+use super::options::{self, ADDRESSES, CONFIG, OWN_OPTIONS, VIP_MANAGER_CONFIG};
 use super::origin::{Origin, Written};
 use super::report::{Fault, Findings, WarningKind};
 use crate::cli::similar::similar;
@@ -48,6 +48,17 @@ const NOT_OURS: [(&str, &[&str]); 8] = [
     ("etcd-ca-file", &[]),
     ("etcd-cert-file", &[]),
     ("etcd-key-file", &[]),
+];
+
+/// The settings that take a list of texts.
+const LISTS: [&str; 7] = [
+    "dcs-endpoints",
+    options::ADDR.name,
+    options::ETCD_ENDPOINTS.name,
+    options::HEALTH_INTERFACE.name,
+    options::HEALTH_PORT.name,
+    options::HEALTH_UNIT.name,
+    options::ROUTES.name,
 ];
 
 /// The mapping that holds our own options. vip-manager ignores it.
@@ -267,7 +278,7 @@ impl File {
         origin: Origin,
         findings: &mut Findings,
     ) -> Option<Entry> {
-        let may_be_list = ["dcs-endpoints", ADDR.name, ETCD_ENDPOINTS.name].contains(&name);
+        let may_be_list = LISTS.contains(&name);
         let items = match &node.content {
             Content::Nothing => return None,
             Content::One(text) => vec![Written::new(text.clone(), origin.clone())],

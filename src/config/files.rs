@@ -72,8 +72,8 @@ pub(super) fn read_for_follower(
     let typed = flags
         .follow
         .config
-        .clone()
-        .map(|path| (path, Origin::Flag(CONFIG.flag)));
+        .first()
+        .map(|path| (path.clone(), Origin::Flag(CONFIG.flag)));
     let variable = || {
         Some((
             (sources.environment)(VARIABLE)?.into(),

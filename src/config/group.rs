@@ -11,13 +11,13 @@ use super::address::{self, WrittenAddress};
 use super::describe::Lines;
 use super::file::{Conversion, File, is_placeholder};
 use super::layers::{ConfigLayers, OF_ONE_GROUP, filled_flag};
-use super::options::{ADDRESSES, HOSTNAME, LABEL, MANAGE_VIP};
+use super::options::{ADDRESSES, HOSTNAME, LABEL, MANAGE_VIP, ROUTES};
 use super::origin::{Origin, Sourced, Written};
 use super::process::Process;
 use super::report::{Fault, Findings, WarningKind};
 use super::scale::LongTimes;
 use super::session::SessionOptions;
-use super::{Group, announce, files};
+use super::{Group, announce, files, route};
 
 /// The longest trigger value, in bytes. It is limited because the value is part of a candidate's
 /// key.
@@ -34,6 +34,7 @@ pub(super) struct Draft {
     value: Option<Sourced<String>>,
     /// The addresses, beginning with vip-manager's.
     pub(super) addresses: Vec<address::Draft>,
+    routes: Vec<Sourced<route::Owned>>,
     pub(super) terms: SessionOptions,
 }
 
@@ -96,6 +97,9 @@ impl Draft {
                 _ => address.describe_briefly(lines),
             }
         }
+        for route in &self.routes {
+            lines.add_to_group("route", Some(route), |(_, route)| route.to_string());
+        }
         self.terms
             .describe(process.check_mode.as_ref(), long_times, lines);
         if manage_vip {
@@ -114,6 +118,7 @@ impl Draft {
             trigger_key: self.key?.value,
             trigger_value: self.value?.value,
             vips,
+            routes: self.routes.into_iter().map(|it| it.value).collect(),
             unmanaged,
             removal_time: self.terms.removal_time,
             session: self.terms.session()?,
@@ -145,14 +150,29 @@ impl Reader<'_> {
         }
         let rhythm = (!self.manage_vip).then(|| self.interval());
         let terms = SessionOptions::resolve(self.layers, rhythm, self.findings);
+        let (key, value, addresses) = (self.key(), self.value(), self.addresses());
         Draft {
             path: self.file.path.clone(),
             file: self.file.origin(),
-            key: self.key(),
-            value: self.value(),
-            addresses: self.addresses(),
+            key,
+            value,
+            routes: self.routes(&addresses),
+            addresses,
             terms,
         }
+    }
+
+    fn routes(&mut self, addresses: &[address::Draft]) -> Vec<Sourced<route::Owned>> {
+        let Some(entry) = self.file.own(ROUTES.name) else {
+            return Vec::new();
+        };
+        if !self.manage_vip {
+            let without = MANAGE_VIP.name;
+            self.findings
+                .warning_at(ROUTES.name, &entry.origin, WarningKind::Idle { without });
+            return Vec::new();
+        }
+        route::resolve(&entry.items, addresses, self.findings)
     }
 
     /// Reads all addresses of the group. Those in our own `addresses` list use the interface of

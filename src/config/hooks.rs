@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use super::describe::Lines;
 use super::layers::ConfigLayers;
-use super::options::{HOOK_TIMEOUT, ON_FAULT, ON_LEADER, ON_STANDBY};
+use super::options::{HOOK_TIMEOUT, KEEP_PRIVILEGES, ON_ADDRESS, ON_FAULT, ON_LEADER, ON_STANDBY};
 use super::origin::Written;
 use super::report::Findings;
-use super::resolver::{Resolver, Time, time_within};
+use super::resolver::{Resolver, Time, boolean, time_within};
 
 /// The role of this host, which selects the hook to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,11 +52,16 @@ pub struct Hooks {
     pub on_standby: Option<String>,
     /// Run when this host does not lead, and could not.
     pub on_fault: Option<String>,
+    /// Run each time that an address has been added.
+    pub on_address: Option<String>,
     /// Timeout of each hook, after which it is killed; 100 ms to 1 h.
     pub timeout: Duration,
 }
 
 impl Hooks {
+    /// The option that sets [`Self::on_address`].
+    pub(crate) const ON_ADDRESS: &str = ON_ADDRESS.name;
+
     /// Returns the command of a kind.
     pub fn of(&self, kind: HookKind) -> Option<&str> {
         match kind {
@@ -68,7 +73,7 @@ impl Hooks {
 
     /// Returns whether any hook is set.
     pub fn are_there(&self) -> bool {
-        HookKind::ALL.iter().any(|kind| self.of(*kind).is_some())
+        self.on_address.is_some() || HookKind::ALL.iter().any(|kind| self.of(*kind).is_some())
     }
 }
 
@@ -86,6 +91,7 @@ pub(super) fn resolve(
     let on_leader = resolver.text(&ON_LEADER);
     let on_standby = resolver.text(&ON_STANDBY);
     let on_fault = resolver.text(&ON_FAULT);
+    let on_address = resolver.text(&ON_ADDRESS);
     let timeout = resolver.option(
         &HOOK_TIMEOUT,
         Time::default(TIMEOUT),
@@ -94,10 +100,14 @@ pub(super) fn resolve(
     lines.add(ON_LEADER.name, on_leader.as_ref(), |text| one_line(text));
     lines.add(ON_STANDBY.name, on_standby.as_ref(), |text| one_line(text));
     lines.add(ON_FAULT.name, on_fault.as_ref(), |text| one_line(text));
-    if on_leader.is_some() || on_standby.is_some() || on_fault.is_some() {
+    lines.add(ON_ADDRESS.name, on_address.as_ref(), |text| one_line(text));
+    if [&on_leader, &on_standby, &on_fault, &on_address]
+        .iter()
+        .any(|it| it.is_some())
+    {
         lines.add(HOOK_TIMEOUT.name, timeout.as_ref(), Time::show);
     } else {
-        let without = "on-leader, on-standby or on-fault";
+        let without = "on-leader, on-standby, on-fault or on-address";
         resolver.warn_without_effect(HOOK_TIMEOUT.name, timeout.as_ref(), without);
     }
     let text = |written: Option<Written>| written.map(|written| written.value);
@@ -105,8 +115,22 @@ pub(super) fn resolve(
         on_leader: text(on_leader),
         on_standby: text(on_standby),
         on_fault: text(on_fault),
+        on_address: text(on_address),
         timeout: timeout?.value.duration,
     })
+}
+
+/// The variable is for the drop-in `scripts.conf`, which fits every unit.
+pub(super) fn keeps_privileges(
+    layers: &ConfigLayers<'_>,
+    findings: &mut Findings,
+    lines: &mut Lines,
+) -> bool {
+    let written = layers.with_variable(&KEEP_PRIVILEGES, "VIP_ELECTOR_KEEP_PRIVILEGES", findings);
+    let keeps =
+        written.and_then(|it| findings.accept(KEEP_PRIVILEGES.name, &it, boolean(&it.value)));
+    lines.add(KEEP_PRIVILEGES.name, keeps.as_ref(), bool::to_string);
+    keeps.is_some_and(|it| it.value)
 }
 
 fn one_line(command: &str) -> String {

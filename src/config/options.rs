@@ -19,6 +19,7 @@ pub(super) const LOCATION: &str = "the sessions and the keys are there";
 const SESSION: &str = "the session was made with it";
 pub(super) const ADDRESS: &str = "the address is held by it";
 const OTHERS: &str = "the other hosts were told of it";
+const PRIVILEGES: &str = "privileges are given up at the start";
 pub(super) const ELECTION: &str = "the election was begun with it";
 
 // CONSTANT = "name" in field_of_flags, what a reload does, Type { "word" => meaning };
@@ -49,13 +50,17 @@ option_table! {
     GIVE_UP_WHEN_UNREACHABLE = "give-up-when-unreachable" in give_up_when_unreachable, NeedsRestart(ELECTION);
     HEALTH_COMMAND = "health-command" in health_command, Applies;
     HEALTH_FALL = "health-fall" in health_fall, Applies;
+    HEALTH_INTERFACE = "health-interface" in health_interface, Applies;
     HEALTH_INTERVAL = "health-interval" in health_interval, Applies;
+    HEALTH_PORT = "health-port" in health_port, Applies;
     HEALTH_RISE = "health-rise" in health_rise, Applies;
     HEALTH_TIMEOUT = "health-timeout" in health_timeout, Applies;
+    HEALTH_UNIT = "health-unit" in health_unit, Applies;
     HEALTH_URL = "health-url" in health_url, Applies;
     HOOK_TIMEOUT = "hook-timeout" in hook_timeout, Applies;
     HTTP_AUTH_FILE = "http-auth-file" in http_auth_file, Applies;
     IPV6_DAD = "ipv6-dad" in ipv6_dad, NeedsRestart(ADDRESS), bool { "on" => true, "off" => false };
+    KEEP_PRIVILEGES = "keep-privileges" in keep_privileges, NeedsRestart(PRIVILEGES);
     KERNEL_LEASE = "kernel-lease" in kernel_lease, NeedsRestart(ADDRESS), KernelLease {
         "auto" => KernelLease::Auto,
         "off" => KernelLease::Off
@@ -84,6 +89,7 @@ option_table! {
         "summary" => MetricsDetail::Summary
     };
     NAMESPACE = "namespace" in namespace, NeedsRestart(LOCATION);
+    ON_ADDRESS = "on-address" in on_address, Applies;
     ON_FAULT = "on-fault" in on_fault, Applies;
     ON_LEADER = "on-leader" in on_leader, Applies;
     ON_STANDBY = "on-standby" in on_standby, Applies;
@@ -101,6 +107,7 @@ option_table! {
     PRIORITY = "priority" in priority, RestartsGroup(OTHERS);
     PROBE_BEFORE_TAKEOVER = "probe-before-takeover" in probe_before_takeover, NeedsRestart(ADDRESS);
     RESET_CLIENTS = "reset-clients" in reset_clients, NeedsRestart(ADDRESS), bool { "on" => true, "off" => false };
+    ROUTES = "routes", RestartsGroup(ADDRESS);
     SERVICE_PORT = "service-port" in service_port, Applies;
     SPREAD = "spread" in spread, Applies;
     SSL_VERIFY = "ssl-verify" in ssl_verify, Applies;

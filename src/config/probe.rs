@@ -1,6 +1,7 @@
 //! Pure: the settings of the local probe, which checks whether this host is fit to lead.
 
 use std::fmt;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use url::Url;
@@ -8,7 +9,8 @@ use url::Url;
 use super::describe::Lines;
 use super::layers::ConfigLayers;
 use super::options::{
-    HEALTH_COMMAND, HEALTH_FALL, HEALTH_INTERVAL, HEALTH_RISE, HEALTH_TIMEOUT, HEALTH_URL,
+    HEALTH_COMMAND, HEALTH_FALL, HEALTH_INTERFACE, HEALTH_INTERVAL, HEALTH_PORT, HEALTH_RISE,
+    HEALTH_TIMEOUT, HEALTH_UNIT, HEALTH_URL,
 };
 use super::origin::{Sourced, Written};
 use super::report::{Fault, Findings};
@@ -17,7 +19,7 @@ use super::resolver::{Resolver, Time, number_within, time_within};
 /// What the probe checks, how often, and how many equal results in a row change this host's health.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Probe {
-    /// The URL or the command that is tried.
+    /// What is tried.
     pub what: ProbeTarget,
     /// The time from the start of one try to the start of the next; 50 ms to 1 h.
     pub interval: Duration,
@@ -36,6 +38,14 @@ pub enum ProbeTarget {
     Url(Url),
     /// A command for `/bin/sh -c`. Exit status 0 means healthy.
     Command(String),
+    /// The whole name of a systemd unit that has to run.
+    Unit(String),
+    /// A TCP port that has to accept a connection.
+    Port(SocketAddr),
+    /// An interface that has to be up and have a carrier.
+    Interface(String),
+    /// Several of the others. A try fails if one of them does.
+    All(Vec<ProbeTarget>),
 }
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -53,8 +63,7 @@ pub(super) fn resolve(
     lines: &mut Lines,
 ) -> Option<Sourced<Probe>> {
     let mut resolver = Resolver { layers, findings };
-    let url = resolver.text(&HEALTH_URL);
-    let command = resolver.text(&HEALTH_COMMAND);
+    let targets = targets(&mut resolver);
     let mut time = |option, default, least| {
         let default = Time::default(default);
         resolver.option(option, default, time_within(least..=MAX_INTERVAL))
@@ -65,22 +74,28 @@ pub(super) fn resolve(
     let fall = count(&HEALTH_FALL, FALL);
     let rise = count(&HEALTH_RISE, RISE);
 
-    if url.is_none() && command.is_none() {
-        let without = "health-url or health-command";
+    if targets.is_empty() {
+        let without = "health-unit, health-port, health-interface, health-url or health-command";
         resolver.warn_without_effect(HEALTH_INTERVAL.name, interval.as_ref(), without);
         resolver.warn_without_effect(HEALTH_TIMEOUT.name, timeout.as_ref(), without);
         resolver.warn_without_effect(HEALTH_FALL.name, fall.as_ref(), without);
         resolver.warn_without_effect(HEALTH_RISE.name, rise.as_ref(), without);
         return None;
     }
-    let what = what(url, command, resolver.findings)?;
-    lines.add(what.value.option(), Some(&what), ProbeTarget::text);
+    let targets: Vec<_> = targets.into_iter().collect::<Option<_>>()?;
+    for target in &targets {
+        lines.add(target.value.option(), Some(target), ProbeTarget::text);
+    }
+    let what = match targets.as_slice() {
+        [one] => one.value.clone(),
+        all => ProbeTarget::All(all.iter().map(|one| one.value.clone()).collect()),
+    };
     lines.add(HEALTH_INTERVAL.name, interval.as_ref(), Time::show);
     lines.add(HEALTH_TIMEOUT.name, timeout.as_ref(), Time::show);
     lines.add(HEALTH_FALL.name, fall.as_ref(), u32::to_string);
     lines.add(HEALTH_RISE.name, rise.as_ref(), u32::to_string);
-    Some(what.with_value(Probe {
-        what: what.value.clone(),
+    Some(targets.first()?.with_value(Probe {
+        what,
         interval: interval?.value.duration,
         timeout: timeout?.value.duration,
         fall: fall?.value,
@@ -89,19 +104,38 @@ pub(super) fn resolve(
 }
 
 impl ProbeTarget {
+    /// Returns the single things that are tried.
+    pub(crate) fn parts(&self) -> &[Self] {
+        if let Self::All(parts) = self {
+            return parts;
+        }
+        std::slice::from_ref(self)
+    }
+
+    pub(crate) fn has_command(&self) -> bool {
+        self.parts().iter().any(|it| matches!(it, Self::Command(_)))
+    }
+
     /// Returns the option that sets this kind of probe.
-    const fn option(&self) -> &'static str {
+    pub(crate) const fn option(&self) -> &'static str {
         match self {
             Self::Url(_) => HEALTH_URL.name,
             Self::Command(_) => HEALTH_COMMAND.name,
+            Self::Unit(_) => HEALTH_UNIT.name,
+            Self::Port(_) => HEALTH_PORT.name,
+            Self::Interface(_) => HEALTH_INTERFACE.name,
+            Self::All(_) => "health-*",
         }
     }
 
-    /// Returns the URL or the command, on one line.
+    /// Returns the value of that option, on one line.
     fn text(&self) -> String {
         match self {
             Self::Url(url) => url.to_string(),
             Self::Command(command) => command.split_whitespace().collect::<Vec<_>>().join(" "),
+            Self::Unit(name) | Self::Interface(name) => name.clone(),
+            Self::Port(address) => address.to_string(),
+            Self::All(parts) => Vec::from_iter(parts.iter().map(Self::to_string)).join(", "),
         }
     }
 }
@@ -112,36 +146,95 @@ impl fmt::Display for ProbeTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (option, text) = (self.option(), self.text());
         match self {
-            Self::Url(_) => write!(f, "{option} {text}"),
+            Self::Url(_) | Self::Unit(_) | Self::Port(_) | Self::Interface(_) => {
+                write!(f, "{option} {text}")
+            }
             Self::Command(_) => write!(f, "{option} '{text}'"),
+            Self::All(_) => f.write_str(&text),
         }
     }
 }
 
-fn what(
-    url: Option<Written>,
-    command: Option<Written>,
-    findings: &mut Findings,
-) -> Option<Sourced<ProbeTarget>> {
-    let Some(url) = url else {
-        return command
-            .map(|command| command.with_value(ProbeTarget::Command(command.value.clone())));
-    };
-    if let Some(command) = command {
-        let other = url.origin.clone();
-        findings.problem_at(
-            HEALTH_COMMAND.name,
-            &command.origin,
-            Fault::TwoProbes { other },
-        );
+/// Returns everything that is to be tried; `None` in place of what was reported as a problem.
+fn targets(resolver: &mut Resolver<'_>) -> Vec<Option<Sourced<ProbeTarget>>> {
+    let mut targets = Vec::new();
+    if let Some(url) = resolver.text(&HEALTH_URL) {
+        targets.push(url_target(&url, resolver.findings));
     }
+    let lists: [(_, fn(&str) -> _); 3] = [
+        (&HEALTH_INTERFACE, interface),
+        (&HEALTH_UNIT, unit),
+        (&HEALTH_PORT, port),
+    ];
+    for (option, parse) in lists {
+        for word in resolver.words(option) {
+            targets.push(
+                resolver
+                    .findings
+                    .accept(option.name, &word, parse(&word.value)),
+            );
+        }
+    }
+    if let Some(command) = resolver.text(&HEALTH_COMMAND) {
+        targets.push(Some(
+            command.with_value(ProbeTarget::Command(command.value.clone())),
+        ));
+    }
+    targets
+}
+
+fn url_target(url: &Written, findings: &mut Findings) -> Option<Sourced<ProbeTarget>> {
     match health_url(&url.value) {
         // The text may hold a secret, so it is not quoted.
         Err(fault) if url.value.contains('@') => {
             findings.problem_at(HEALTH_URL.name, &url.origin, fault);
             None
         }
-        meaning => findings.accept(HEALTH_URL.name, &url, meaning),
+        meaning => findings.accept(HEALTH_URL.name, url, meaning),
+    }
+}
+
+/// Reads a name as systemctl(1) does. Of the other kinds of units, it cannot be seen whether they are active.
+fn unit(text: &str) -> Result<ProbeTarget, Fault> {
+    const OTHER_KINDS: [&str; 10] = [
+        "automount",
+        "device",
+        "mount",
+        "path",
+        "scope",
+        "slice",
+        "socket",
+        "swap",
+        "target",
+        "timer",
+    ];
+    let name = text.strip_suffix(".service").unwrap_or(text);
+    let is_name = name
+        .chars()
+        .all(|c| c.is_ascii_alphanumeric() || ":-_.@\\".contains(c));
+    let is_other = text
+        .rsplit_once('.')
+        .is_some_and(|(_, kind)| OTHER_KINDS.contains(&kind));
+    match is_name && !is_other && !name.is_empty() && !name.ends_with('@') {
+        true => Ok(ProbeTarget::Unit(format!("{name}.service"))),
+        false => Err(Fault::HealthUnit),
+    }
+}
+
+fn port(text: &str) -> Result<ProbeTarget, Fault> {
+    let local = text
+        .parse()
+        .map(|port: u16| (Ipv4Addr::LOCALHOST, port).into());
+    let address: Option<SocketAddr> = local.ok().or_else(|| text.parse().ok());
+    let address = address.filter(|address| address.port() != 0);
+    address.map(ProbeTarget::Port).ok_or(Fault::HealthPort)
+}
+
+/// An interface that is missing is no mistake: it may come later.
+fn interface(text: &str) -> Result<ProbeTarget, Fault> {
+    match text.len() < nix::libc::IFNAMSIZ && !text.contains(['/', ':']) {
+        true => Ok(ProbeTarget::Interface(text.to_owned())),
+        false => Err(Fault::InterfaceName),
     }
 }
 

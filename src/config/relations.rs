@@ -12,9 +12,7 @@ use vip_store::access::StoreKind;
 
 use super::duration::Go;
 use super::group::Draft;
-use super::options::{
-    CHECK_ID, CHECK_MODE, HEALTH_URL, KERNEL_LEASE, LIVENESS_TTL, LOCK_DELAY, TTL,
-};
+use super::options::{CHECK_ID, CHECK_MODE, KERNEL_LEASE, LIVENESS_TTL, LOCK_DELAY, TTL};
 use super::origin::{Origin, Sourced, Written};
 use super::process::Process;
 use super::report::{Fault, Findings, WarningKind};
@@ -254,17 +252,26 @@ fn check_addresses<'a>(group: &'a Draft, earlier: &mut Earlier<'a>, findings: &m
 }
 
 fn check_probe(probe: &Sourced<Probe>, groups: &Earlier<'_>, findings: &mut Findings) {
-    let ProbeTarget::Url(url) = &probe.value.what else {
-        return;
-    };
-    let host = match url.host() {
-        Some(Host::Ipv4(host)) => host.into(),
-        Some(Host::Ipv6(host)) => host.into(),
-        Some(Host::Domain(_)) | None => return,
-    };
-    if groups.addresses.contains_key(&host) {
-        let written = probe.with_value(url.to_string());
-        findings.warning(HEALTH_URL.name, &written, WarningKind::ProbesVirtualIp);
+    for part in probe.value.what.parts() {
+        let (host, text) = match part {
+            ProbeTarget::Url(url) => match url.host() {
+                Some(Host::Ipv4(host)) => (host.into(), url.to_string()),
+                Some(Host::Ipv6(host)) => (host.into(), url.to_string()),
+                Some(Host::Domain(_)) | None => continue,
+            },
+            ProbeTarget::Port(address) => (address.ip(), address.to_string()),
+            ProbeTarget::Command(_)
+            | ProbeTarget::Unit(_)
+            | ProbeTarget::Interface(_)
+            | ProbeTarget::All(_) => continue,
+        };
+        if groups.addresses.contains_key(&host) {
+            findings.warning(
+                part.option(),
+                &probe.with_value(text),
+                WarningKind::ProbesVirtualIp,
+            );
+        }
     }
 }
 

@@ -56,6 +56,24 @@ impl Resolver<'_> {
         typed.or_else(|| self.layers.in_files(option, self.findings))
     }
 
+    /// Returns the words of an option that takes several: with commas or spaces between them, or as a list.
+    pub(super) fn words(&mut self, option: &OwnOption) -> Vec<Written> {
+        let layers = self.layers;
+        let texts = match layers.filled_flag(option) {
+            Some(typed) => vec![typed],
+            None => {
+                let entry =
+                    layers.common_entry(option.name, |it| it.own(option.name), self.findings);
+                entry.map(|it| it.items.clone()).unwrap_or_default()
+            }
+        };
+        let words = texts.iter().flat_map(|text| {
+            let words = text.value.split([',', ' ']).filter(|word| !word.is_empty());
+            words.map(|word| text.with_value(word.to_owned()))
+        });
+        words.collect()
+    }
+
     /// Warns if an option was set that has no effect without other options.
     pub(super) fn warn_without_effect<T>(
         &mut self,

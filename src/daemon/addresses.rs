@@ -78,7 +78,12 @@ impl GroupAddresses {
                 let (address, announcing) = (vip.address, vip.announcing);
                 let file = AddressFile::of(&directory, &name, address);
                 let kernel = LinkKernel::new(vip, Arc::clone(&shared), file, monitored.clone());
-                (address, announcing, kernel)
+                let routes = group.routes.iter().filter(|(owner, _)| *owner == address);
+                (
+                    address,
+                    announcing,
+                    kernel.with_routes(routes.map(|(_, route)| route.clone())),
+                )
             });
             let kernels = kernels.collect();
             let ends = task::Link {

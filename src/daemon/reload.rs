@@ -120,7 +120,7 @@ impl<A: Send + 'static> Reloading<A> {
         }
         error!(
             target: TRANSITION,
-            "not reloaded; nothing has changed, and the configuration that was in force stays; mend it and \
+            "not reloaded; nothing has changed, and the configuration that was in force stays; correct it and \
              reload again"
         );
         self.refused.send_replace(Some(RefusedReload {

@@ -110,7 +110,7 @@ pub(crate) fn needs(config: &Config) -> Vec<Need> {
         needs.push(Need {
             rule: Rule::write("key_prefix", format!("{key}/")),
             about: About {
-                purpose: "Below it, candidates, drains and switchover requests. ",
+                purpose: "Below it, hosts, drains and switchover requests. ",
                 without: "Without this rule there are none of these, no\n\
                     handover, no priorities and no heartbeats: a leader that stops only releases the lock, and a lost\n\
                     host is replaced when Consul has noticed.",

@@ -99,7 +99,7 @@ fn judge_link(facts: &Facts, findings: &mut Findings) {
         ),
         Some(Blocker::InterfaceDown) => findings.problem(
             "interface",
-            format!("{interface} is down, or has no carrier: this host does not campaign"),
+            format!("{interface} is down, or has no carrier: this host cannot lead"),
             format!("ip link set {interface} up, and look at the cable"),
         ),
         Some(
@@ -237,7 +237,7 @@ fn judge_foreign(facts: &Facts, carried: &VipCopy, findings: &mut Findings) {
     } = carried;
     let result = match facts.leader {
         Some((_, true)) => "it stays there when another host leads",
-        Some((_, false)) | None => "this host does not campaign",
+        Some((_, false)) | None => "this host cannot lead",
     };
     match own_address_reason(facts, carried) {
         Some(why) => findings.problem(

@@ -183,7 +183,7 @@ fn judge_servers(peers: Option<usize>, well: Option<usize>, findings: &mut Findi
         Some(count) if is_at_the_limit(count) => findings.warning(
             "servers",
             format!(
-                "only {} of consul's {count} servers are well: when another one is lost, nobody can lead",
+                "only {} of consul's {count} servers are healthy: when another one is lost, nobody can lead",
                 count / 2 + 1
             ),
             "bring the others back: consul members, consul operator raft list-peers",
@@ -344,7 +344,7 @@ fn judge_check(
             return findings.problem(
                 "check",
                 format!("the agent has no check with the id '{id}'"),
-                "register it there, or mend --check-id, which is a check's id, not its name: curl \
+                "register it there, or correct --check-id, which is a check's id, not its name: curl \
                  localhost:8500/v1/agent/checks lists them",
             );
         }

@@ -275,8 +275,8 @@ fn judge_candidates(facts: &Facts, candidates: &[Candidate], findings: &mut Find
         .map(|candidate| candidate.value.as_str())
         .collect();
     match values.as_slice() {
-        [] => findings.ok("candidates", "no host stands ready yet"),
-        values => findings.ok("candidates", format!("ready: {}", values.join(", "))),
+        [] => findings.ok("candidates", "no host can lead yet"),
+        values => findings.ok("candidates", format!("can lead: {}", values.join(", "))),
     }
     if alone && facts.has_nodes && is_unclear(facts, candidates) {
         findings.unknown(
@@ -383,7 +383,7 @@ fn judge_name(facts: &Facts, others: &[&str], findings: &mut Findings) {
         findings.warning(
             "name",
             format!(
-                "{other} stands ready, and this host is {value}: are they one host with two names?"
+                "{other} is a standby, and this host is {value}: are they one host with two names?"
             ),
             "write the same trigger-value, or --hostname, wherever this host is named",
         );

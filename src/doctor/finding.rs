@@ -65,7 +65,8 @@ impl Finding {
         let _ = writeln!(
             text,
             "{level}  {:width$}  {}",
-            self.about,
+            // JSON keeps the name that was released.
+            self.about.replace("candidates", "standbys"),
             plain(&self.what)
         );
         if let Some(remedy) = &self.remedy {

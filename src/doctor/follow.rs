@@ -66,7 +66,7 @@ fn judge_leader(facts: &Facts, findings: &mut Findings) {
             return findings.problem(
                 "leader",
                 why,
-                "mend that: until then, this host does not get the address",
+                "correct that: until then, this host does not get the address",
             );
         }
         Ok(Seen::Vacant) if facts.cluster.is_elsewhere() => {
@@ -81,6 +81,13 @@ fn judge_leader(facts: &Facts, findings: &mut Findings) {
                 "leader",
                 "nobody leads",
                 "see patronictl list; if that shows a leader, check trigger-key",
+            );
+        }
+        Ok(Seen::Own { .. }) if matches!(facts.host.daemons[..], [(_, Ok(None))]) => {
+            return findings.warning(
+                "leader",
+                "the address is for this host, but no follower runs here to add it",
+                "start it: systemctl enable --now vip-elector-follow@NAME",
             );
         }
         Ok(Seen::Own { .. }) => "this host",
@@ -135,7 +142,7 @@ fn judge_patroni(facts: &Facts, findings: &mut Findings) {
         Some(why) => findings.warning(
             "members",
             why,
-            "mend that: without the members, every move takes a lock-delay",
+            "correct that: without the members, every move takes a lock-delay",
         ),
         None if cluster.has_us() => findings.ok("members", members.join(", ")),
         None => findings.warning(

@@ -5,6 +5,8 @@ use super::AS_ROOT;
 use super::report::Findings;
 use crate::config::{Probe, ProbeTarget};
 use crate::health::ProbeResult;
+use crate::process::command::SCRIPTS_DROP_IN;
+use crate::wording;
 
 /// What is known about this host's health.
 #[derive(Clone, Debug)]
@@ -37,14 +39,14 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
         findings.problem(
             "health",
             format!("the daemon finds this host not healthy: {health}"),
-            "this host does not lead until that is mended",
+            "this host does not lead until that is corrected",
         );
     }
 }
 
 fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut Findings) {
     let what = &probe.what;
-    let is_command = matches!(what, ProbeTarget::Command(_));
+    let is_command = what.has_command();
     match (tried, &facts.daemon) {
         (ProbeResult::NotAsked(why), _) => findings.unknown(
             "health",
@@ -53,7 +55,7 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
         ),
         (ProbeResult::Answered(Ok(())), Some((false, health))) => findings.warning(
             "health",
-            format!("{what} is well now, and the daemon finds this host not healthy: {health}"),
+            format!("{what} passes now, but the daemon finds this host not healthy: {health}"),
             format!(
                 "look again: the daemon believes {} good answers in a row; {}",
                 probe.rise,
@@ -61,13 +63,18 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
             ),
         ),
         (ProbeResult::Answered(Ok(())), Some((true, _)) | None) => {
-            findings.ok("health", format!("{what} is well"));
+            let outside = match is_command && !facts.runs {
+                true => " here; ask again while the daemon runs, to try it in the daemon's sandbox",
+                false => "",
+            };
+            findings.ok("health", format!("{what} passes{outside}"));
         }
-        (ProbeResult::Answered(Err(why)), _) if is_command && !facts.is_daemons_user => findings.unknown(
-            "health",
-            format!("{what} {why}, run by this user, who is not the daemon's"),
-            AS_ROOT,
-        ),
+        (ProbeResult::Answered(Err(why)), _) if is_command && !facts.is_daemons_user => findings
+            .unknown(
+                "health",
+                format!("{what} {why}, run by this user, who is not the daemon's"),
+                AS_ROOT,
+            ),
         (ProbeResult::Answered(Err(why)), Some((true, _))) => findings.warning(
             "health",
             format!("{what} {why}, and the daemon still finds this host healthy"),
@@ -84,21 +91,39 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
             } else {
                 format!("{what} {why}: this host does not lead")
             },
-            match what {
-                ProbeTarget::Url(_) => "start what should answer there, or correct --health-url",
-                ProbeTarget::Command(_) => {
-                    "run it by hand, as the daemon's user, to see what it prints; mend that, or correct --health-command"
-                }
-            },
+            remedy(what),
         ),
+    }
+}
+
+/// Warns that nothing watches the service.
+pub(super) fn judge_lack(findings: &mut Findings) {
+    findings.warning(
+        "health",
+        "there is no health check: this host leads even if its service stops".to_owned(),
+        format!("set {}", wording::store().health_checks),
+    );
+}
+
+fn remedy(what: &ProbeTarget) -> String {
+    let option = what.option();
+    match what {
+        ProbeTarget::Url(_) | ProbeTarget::Port(_) | ProbeTarget::All(_) => {
+            format!("start what should answer there, or correct --{option}")
+        }
+        ProbeTarget::Unit(unit) => format!(
+            "systemctl start {unit}; if it runs, write the name that `systemctl status {unit}` shows first, and no alias"
+        ),
+        ProbeTarget::Interface(name) => format!("see `ip link show {name}`, or correct --{option}"),
+        ProbeTarget::Command(_) => format!("correct the service or --{option}; {SCRIPTS_DROP_IN}"),
     }
 }
 
 /// Returns the advice for the case that the probe and the daemon keep disagreeing.
 fn differs(what: &ProbeTarget) -> &'static str {
-    match what {
-        ProbeTarget::Url(_) => "if that stays so, see that it was started with the same flags",
-        ProbeTarget::Command(_) => {
+    match what.has_command() {
+        false => "if that stays so, see that it was started with the same flags",
+        true => {
             "if that stays so, see that it was started with the same flags, and what its unit has for Environment="
         }
     }

@@ -42,7 +42,7 @@ impl Report {
         } = self;
         if well == self.findings.len() {
             return format!(
-                "ok: {}, {} and what they stand on were looked at, and nothing is wrong\n",
+                "ok: no problem found in {}, {}, this host or the store\n",
                 counted(*groups, "group", "groups"),
                 counted(*addresses, "address", "addresses")
             );
@@ -51,8 +51,8 @@ impl Report {
         let is_bad = |finding: &&Finding| finding.level != Level::Ok;
         let bad: Vec<_> = self.findings.iter().filter(is_bad).collect();
         write_sections(&mut text, &summarized(&bad), style);
-        let well = counted(well, "other thing is", "other things are");
-        let _ = writeln!(text, "\n{well} well; --verbose shows everything");
+        let well = counted(well, "other check has", "other checks have");
+        let _ = writeln!(text, "\n{well} passed; --verbose shows everything");
         text
     }
 

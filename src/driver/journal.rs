@@ -87,7 +87,7 @@ pub(super) fn log(group: &str, now: Timestamp, before: &Status, after: &Status) 
         warn!(
             group,
             mark,
-            "the trigger key is not a lock any more, not campaigning; delete it with `{delete}`, unless another program \
+            "the trigger key is not a lock any more, so this host cannot lead; delete it with `{delete}`, unless another program \
              elects by it, as Patroni does"
         );
     }
@@ -112,11 +112,7 @@ fn log_takeover(group: &str, before: &Status, after: &Status) {
         }
     }
     if before.candidate != after.candidate {
-        tracing::debug!(
-            group,
-            candidate = after.candidate,
-            "standing as a candidate"
-        );
+        tracing::debug!(group, candidate = after.candidate, "this host is a standby");
     }
     match (before.drained, after.drained) {
         (false, true) => info!(
@@ -129,7 +125,7 @@ fn log_takeover(group: &str, before: &Status, after: &Status) {
     match (before.cut_off, after.cut_off) {
         (false, true) => warn!(
             group,
-            "nobody answers this host on the network of the address, and it is no candidate until somebody does; see its \
+            "nobody answers this host on the network of the address, and it cannot lead until somebody does; see its \
              cable, its switch port and its VLAN"
         ),
         (true, false) => info!(group, "this host reaches the network of the address again"),
@@ -167,16 +163,16 @@ fn log_takeover(group: &str, before: &Status, after: &Status) {
             group,
             reason,
             "the switchover that was asked for is not possible, and forgotten; ask for a host that `vip-elector \
-             status` shows as a candidate"
+             status` shows as a standby"
         );
     }
     if let Some((leader, silence)) = &after.deposed {
         let done = match matches!(after.phase, Phase::Leading(_)) {
             true => {
-                "for the lock-delay, its lock was taken; if that host is well, raise --lock-delay"
+                "for the lock-delay, its lock was taken; if that host is healthy, raise --lock-delay"
             }
             false => {
-                "and no other candidate hears it, its session was ended; if that host is well, let \
+                "and no other host hears it, its session was ended; if that host is healthy, let \
                       UDP of --peer-listen through between the hosts"
             }
         };
@@ -210,7 +206,7 @@ fn log_mistakes(group: &str, before: &Status, after: &Status) {
             ),
             false => warn!(
                 group,
-                here, there, "no other candidate has the virtual IPs of this host; {IF_MISMATCHED}"
+                here, there, "no other host has the virtual IPs of this host; {IF_MISMATCHED}"
             ),
         }
     }
@@ -293,7 +289,7 @@ fn without(feature: Feature) -> String {
     let store = wording::store();
     match feature {
         Feature::Candidates => format!(
-            "cannot be a candidate, going on without: a leader that stops releases the lock instead of \
+            "cannot register as a standby, going on without: a leader that stops releases the lock instead of \
              handing it over; {}",
             store.grant_keys
         ),
@@ -402,7 +398,7 @@ fn log_trouble(group: &str, before: &Status, after: &Status) {
     }
     let error = &trouble.message;
     if is_left_out(trouble) {
-        warn!(group, error, "this host is no candidate");
+        warn!(group, error, "this host cannot lead");
         return;
     }
     match trouble.kind {

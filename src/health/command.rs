@@ -2,14 +2,20 @@
 
 use std::time::Duration;
 
+use tokio::net::unix::pipe;
+use tokio::time::{Instant, timeout_at};
+
 use super::probe::{Ask, ProbeResult, too_late};
-use crate::process::command::{Running, check_exit_status};
+use crate::process::command::{Running, check_exit_status, sandbox_advice};
+use crate::process::output::Output;
 
 /// A command that exits with status 0 if this host is healthy.
 pub(super) struct CommandProbe {
     command: String,
     timeout: Duration,
     running: Option<Running>,
+    /// Whether it has ever passed. Then the sandbox is not why it fails.
+    has_passed: bool,
 }
 
 impl CommandProbe {
@@ -18,24 +24,38 @@ impl CommandProbe {
             command,
             timeout,
             running: None,
+            has_passed: false,
         }
     }
 
-    async fn run(&mut self) -> ProbeResult {
+    async fn start(&mut self) -> Result<(Running, pipe::Receiver), ProbeResult> {
         // A command that hangs in the kernel outlives its kill for a while. Two never run at the
         // same time.
-        if let Some(killed) = &mut self.running
-            && let Err(error) = killed.end().await
-        {
-            return ProbeResult::Answered(Err(error));
+        if let Some(last) = &mut self.running {
+            last.end()
+                .await
+                .map_err(|error| ProbeResult::Answered(Err(error)))?;
         }
-        let running = match Running::start(&self.command).await {
-            Ok(running) => self.running.insert(running),
-            Err(error) => return ProbeResult::NotAsked(error),
+        Running::start_with(&self.command, &[])
+            .await
+            .map_err(ProbeResult::NotAsked)
+    }
+}
+
+impl Ask for CommandProbe {
+    async fn ask(&mut self) -> ProbeResult {
+        let until = Instant::now() + self.timeout;
+        let (running, pipe) = match timeout_at(until, self.start()).await {
+            Ok(Ok(started)) => started,
+            Ok(Err(result)) => return result,
+            Err(_) => return ProbeResult::Answered(Err(too_late(self.timeout))),
         };
-        let status = running.end().await;
-        self.running = None;
-        ProbeResult::Answered(status.and_then(check_exit_status))
+        let answer = answer(self.running.insert(running), pipe, until, self.timeout).await;
+        self.has_passed |= answer.is_ok();
+        ProbeResult::Answered(match sandbox_advice().filter(|_| !self.has_passed) {
+            Some(advice) => answer.map_err(|why| format!("{why}; {advice}")),
+            None => answer,
+        })
     }
 }
 
@@ -46,28 +66,27 @@ pub(super) async fn try_once(
     timeout: Duration,
     user: Option<(u32, u32)>,
 ) -> ProbeResult {
-    let mut running = match Running::start_here(command, user) {
-        Ok(running) => running,
-        Err(error) => return ProbeResult::NotAsked(error),
-    };
-    let ended = tokio::time::timeout(timeout, running.end()).await;
-    ProbeResult::Answered(match ended {
-        Ok(status) => status.and_then(check_exit_status),
-        Err(_) => Err(too_late(timeout)),
-    })
+    match Running::start_here(command, user) {
+        Ok((mut running, pipe)) => ProbeResult::Answered(
+            answer(&mut running, pipe, Instant::now() + timeout, timeout).await,
+        ),
+        Err(error) => ProbeResult::NotAsked(error),
+    }
 }
 
-impl Ask for CommandProbe {
-    async fn ask(&mut self) -> ProbeResult {
-        let timeout = self.timeout;
-        match tokio::time::timeout(timeout, self.run()).await {
-            Ok(tried) => tried,
-            Err(_) => {
-                if let Some(running) = &self.running {
-                    running.kill();
-                }
-                ProbeResult::Answered(Err(too_late(timeout)))
-            }
-        }
-    }
+/// Waits for the end of a command, and kills it when its `timeout` is over, at `until`.
+async fn answer(
+    running: &mut Running,
+    pipe: pipe::Receiver,
+    until: Instant,
+    timeout: Duration,
+) -> Result<(), String> {
+    let mut output = Output::new(pipe, |_: &str| {});
+    let ended = tokio::select! {
+        ended = timeout_at(until, running.end()) => ended,
+        never = output.follow() => match never {},
+    };
+    running.kill();
+    let status = ended.unwrap_or_else(|_| Err(too_late(timeout)));
+    output.finish(status.and_then(check_exit_status))
 }

@@ -9,8 +9,8 @@ use tracing::warn;
 use vip_core::election::health::Health;
 
 use super::rise::HealthCounter;
-use crate::config::Probe;
 use crate::config::duration::Go;
+use crate::config::{Probe, ProbeTarget};
 
 /// How long the last answer stays valid while the probe cannot be started. A healthy host may be
 /// out of processes for a moment; one that can start none for this long is not healthy.
@@ -26,6 +26,16 @@ pub enum ProbeResult {
     NotAsked(String),
 }
 
+impl ProbeResult {
+    /// Puts what was tried before the reason.
+    pub(super) fn about(self, what: &ProbeTarget) -> Self {
+        match self {
+            Self::Answered(answer) => Self::Answered(answer.map_err(|why| format!("{what} {why}"))),
+            Self::NotAsked(why) => Self::NotAsked(format!("{what} {why}")),
+        }
+    }
+}
+
 /// A way to probe this host's health.
 pub(super) trait Ask: Send {
     /// Runs the probe once. Returns within the timeout. Cancel safe.
@@ -33,7 +43,7 @@ pub(super) trait Ask: Send {
 }
 
 /// Runs the probe for ever, one try at a time. The interval counts from start to start; a try that
-/// takes longer delays the next.
+/// takes longer delays the next. The answers of `asking` must name what was tried.
 pub(super) async fn follow(probe: &Probe, mut asking: impl Ask, report: &watch::Sender<Health>) {
     let mut rise = HealthCounter::new(probe.fall, probe.rise, report.borrow().clone());
     let mut starts = interval(probe.interval);
@@ -49,9 +59,8 @@ pub(super) async fn follow(probe: &Probe, mut asking: impl Ask, report: &watch::
             ProbeResult::NotAsked(why) => {
                 let since = *blind_since.get_or_insert_with(|| {
                     warn!(
-                        "{} {why}: going on with what is known of this host's health, for {} at most; see that processes \
+                        "{why}: going on with what is known of this host's health, for {} at most; see that processes \
                          can be started (TasksMax=, a container's limit, ulimit -u)",
-                        probe.what,
                         Go(BLIND)
                     );
                     Instant::now()
@@ -62,7 +71,6 @@ pub(super) async fn follow(probe: &Probe, mut asking: impl Ask, report: &watch::
                 Err(why)
             }
         };
-        let answer = answer.map_err(|why| format!("{} {why}", probe.what));
         report_change(report, rise.take(answer).clone());
     }
 }
@@ -89,7 +97,6 @@ mod tests {
     use tokio::time::sleep;
 
     use super::*;
-    use crate::config::ProbeTarget;
 
     /// A probe that takes the given milliseconds for each answer, records when it was asked, and
     /// hangs after the last answer.
@@ -106,7 +113,7 @@ mod tests {
             match self.answers.pop_front() {
                 Some((milliseconds, answer)) => {
                     sleep(Duration::from_millis(milliseconds)).await;
-                    answer
+                    answer.about(&ProbeTarget::Command("x".to_owned()))
                 }
                 None => std::future::pending().await,
             }

@@ -1,7 +1,7 @@
 //! Driver: asks the operator before a drain leaves a group without a leader, or a switchover moves all groups.
 
 use std::collections::BTreeSet;
-use std::io::{self, BufRead};
+use std::io::{self, BufRead, Write};
 
 use tokio::time::Instant;
 use vip_store::admin::Admin;
@@ -60,14 +60,14 @@ impl<S: Admin> Operator<'_, S> {
         let loss = match alone.as_slice() {
             [] => return Ok(()),
             [view] => format!(
-                "{}: nobody else is fit to lead, so that nobody will{}",
+                "{}: nobody else is fit to lead, so nobody will{}",
                 view.group,
                 refuse::others(view)
             ),
             views => {
                 let names: Vec<&str> = views.iter().map(|view| view.group.as_str()).collect();
                 format!(
-                    "nobody else is fit to lead {}, so that nobody will: {}",
+                    "nobody else is fit to lead {}, so nobody will: {}",
                     text::groups(names.len()),
                     listed(&names, NAMED)
                 )
@@ -76,11 +76,16 @@ impl<S: Admin> Operator<'_, S> {
         match self.place.consent {
             Consent::Given | Consent::Assumed => {
                 self.say(&loss);
+                let _ = writeln!(
+                    io::stderr(),
+                    "vip-elector: WARNING: {host} is the last host that can lead. After this drain NO HOST HAS THE ADDRESS, until: \
+                     vip-elector resume {host}. With --unless-last, such a drain is refused"
+                );
                 return Ok(());
             }
             Consent::Refused => {
                 return Err(Error::Refused(format!(
-                    "{loss}; {host} was not drained: let another host get ready first (vip-elector status says what \
+                    "{loss}; {host} was not drained: wait until another host is a standby (vip-elector status says what \
                      each one lacks), or leave --unless-last out to drain it all the same"
                 )));
             }

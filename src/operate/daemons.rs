@@ -47,6 +47,11 @@ impl RunningDaemon {
 /// left there does not count.
 pub(super) fn running(directories: &[RuntimeDirectory]) -> RunningDaemons {
     let (mut found, mut known) = (RunningDaemons::default(), BTreeSet::new());
+    // systemd keeps the directory of a dynamic user where only root can look.
+    let is_closed = |it: &RuntimeDirectory| {
+        fs::read_dir(it.path()).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
+    };
+    found.is_one_hidden = directories.iter().any(is_closed);
     for socket in directories.iter().flat_map(RuntimeDirectory::sockets) {
         // All groups of a daemon share one socket, which has a path for each.
         let is_new = fs::symlink_metadata(&socket)

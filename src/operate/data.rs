@@ -64,9 +64,17 @@ pub(super) struct HostData {
     /// Why the host would not lead, as its daemon says itself.
     pub(super) why_not_leading: Option<NotLeadingReason>,
     pub(super) drained: bool,
+    /// Whether it belongs to the group, also while it is off.
+    pub(super) is_known: bool,
+    is_member: bool,
 }
 
 impl HostData {
+    /// Returns whether nothing shows that its daemon runs. A member's entry may outlive that.
+    pub(super) fn is_off(&self) -> bool {
+        self.sessions.is_empty() && !self.alive.unwrap_or(self.is_member)
+    }
+
     /// Records the entry of a candidate or a witness.
     fn take_part(&mut self, entry: &Candidate, seen: &GroupData) {
         self.since = seen.since.get(&entry.value).cloned();
@@ -103,7 +111,7 @@ pub(super) fn parts(group: &str, seen: &GroupData) -> BTreeMap<String, HostData>
         part.take_part(witness, seen);
     }
     for member in &seen.below.members {
-        parts.entry(member.value.clone()).or_default();
+        parts.entry(member.value.clone()).or_default().is_member = true;
     }
     let mut services: Vec<_> = seen
         .known_services()
@@ -123,11 +131,22 @@ pub(super) fn parts(group: &str, seen: &GroupData) -> BTreeMap<String, HostData>
             part.since = since;
         }
     }
+    for known in &seen.below.known {
+        parts.entry(known.value.clone()).or_default().is_known = true;
+    }
+    // The service of a host that has died stays for days, also after the host is retired.
+    if !seen.below.known.is_empty() {
+        parts.retain(|_, part| part.is_known || !part.is_off());
+    }
     for (value, part) in parts.iter_mut().filter(|(_, part)| part.alive.is_none()) {
         // The service, too, may be named after another group of the same process. A process that has died
         // leaves its own behind for a while.
         let shared = seen.known_services().filter(|service| {
-            service.host() == Some(value) && part.node.as_ref() == Some(&service.node)
+            let is_its = part
+                .node
+                .as_ref()
+                .map_or(part.is_known, |node| *node == service.node);
+            service.host() == Some(value) && is_its
         });
         let shared = shared.max_by_key(|service| service.alive);
         if let Some(service) = shared {

@@ -122,10 +122,9 @@ impl<S: Admin> Operator<'_, S> {
             return Ok(());
         }
         self.store().resume(name, host, PATIENCE).await?;
-        if view
-            .host(host)
-            .is_some_and(|host| host.role == HostRole::Absent && host.node.is_none())
-        {
+        if view.host(host).is_some_and(|host| {
+            host.role == HostRole::Missing || host.role == HostRole::Absent && host.node.is_none()
+        }) {
             self.say(&format!(
                 "{name}: {host} is drained no more; it takes no part now"
             ));
@@ -140,8 +139,8 @@ impl<S: Admin> Operator<'_, S> {
             Err(_) => refuse::why_not_ready(&self.inspector.look(group).await?, host),
         };
         self.say(&match why_not {
-            None => format!("{name}: {host} is drained no more, and would lead"),
-            Some(why) => format!("{name}: {host} is drained no more, but no candidate: {why}"),
+            None => format!("{name}: {host} is drained no more, and is a standby"),
+            Some(why) => format!("{name}: {host} is drained no more, but cannot lead: {why}"),
         });
         Ok(())
     }

@@ -230,15 +230,10 @@ impl<S: Admin> Operator<'_, S> {
             }
         }
         let back = text::groups(drained.len() - reasons.groups());
-        self.say(&format!(
-            "{host} is drained no more, and is ready to lead {back}"
-        ));
+        self.say(&format!("{host} is drained no more, and can lead {back}"));
         if !reasons.is_empty() {
             let (missing, why) = (text::groups(reasons.groups()), reasons.show());
-            self.say(&format!(
-                "it is no candidate in {missing}:\n{}",
-                why.trim_end()
-            ));
+            self.say(&format!("it cannot lead {missing}:\n{}", why.trim_end()));
         }
         Ok(())
     }

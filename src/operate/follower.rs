@@ -3,6 +3,7 @@
 use std::fmt::Write;
 use std::thread::sleep;
 
+use nix::unistd::geteuid;
 use vip_core::election::call::Failure;
 use vip_core::follow::Seen;
 
@@ -102,13 +103,14 @@ fn view(
             Some(name) == view.leader.as_ref(),
         );
         let (fit, health) = match daemon {
-            None if here => (false, "no follower runs"),
+            None if here && geteuid().is_root() => (false, "no follower runs"),
+            None if here => (false, "not known without sudo"),
             None => (false, "not known"),
             Some(it) if here && it.role == Role::Leader => (true, "has the address"),
             Some(it) if here && (leads || !it.candidate) => {
                 (false, it.why.as_deref().unwrap_or_default())
             }
-            Some(_) if here => (true, "ready"),
+            Some(_) if here => (true, "runs"),
             Some(it) if it.silent_hosts.contains(name) => (
                 false,
                 "does not answer: start it, and let UDP of peer-listen through",
@@ -169,7 +171,7 @@ fn text(view: &GroupView, layout: Layout) -> String {
             text,
             "  {:width$}  {:7}  {}",
             name(host),
-            host.role.name(),
+            if host.may_lead() { "leader" } else { "standby" },
             host.health
         );
     }

@@ -62,12 +62,9 @@ impl Handover {
     pub(super) fn words(&self) -> String {
         let after = seconds(self.after);
         if self.free.is_zero() {
-            format!("after {after}; the lock went from hand to hand in one commit")
+            format!("after {after}")
         } else {
-            format!(
-                "after {after}; the lock was nobody's for {}",
-                seconds(self.free)
-            )
+            format!("after {after}; nobody led for {}", seconds(self.free))
         }
     }
 }
@@ -100,10 +97,7 @@ mod tests {
         assert_eq!(timer.see(ms(1100), &held("a")), None);
         let passed = timer.see(ms(1210), &held("b")).unwrap();
         assert_eq!(passed.to, "host of b");
-        assert_eq!(
-            passed.words(),
-            "after 0.21 s; the lock went from hand to hand in one commit"
-        );
+        assert_eq!(passed.words(), "after 0.21 s");
     }
 
     #[test]
@@ -113,9 +107,6 @@ mod tests {
         assert_eq!(timer.see(ms(1100), &LockState::Released { index }), None);
         assert_eq!(timer.see(ms(1300), &LockState::Released { index }), None);
         let passed = timer.see(ms(1440), &held("b")).unwrap();
-        assert_eq!(
-            passed.words(),
-            "after 0.44 s; the lock was nobody's for 0.34 s"
-        );
+        assert_eq!(passed.words(), "after 0.44 s; nobody led for 0.34 s");
     }
 }

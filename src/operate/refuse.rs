@@ -37,13 +37,13 @@ impl NoSwitchover {
                 "{leader}, which leads {group}, is no vip-elector that can be seen from here, and would not follow"
             ),
             Self::NoCandidate { unfit } => {
-                format!("there is no other candidate that is fit to lead {group}{unfit}")
+                format!("there is no standby that could lead {group}{unfit}")
             }
             Self::LeadsAlready { to } => format!("{to} leads {group} already"),
             Self::Drained { to } => {
                 format!("{to} is drained; end that first with: vip-elector resume {to}")
             }
-            Self::NotFit { to, health } => format!("{to} is no candidate that can lead: {health}"),
+            Self::NotFit { to, health } => format!("{to} cannot lead: {health}"),
             Self::NoSuchHost { to, known } => no_such_host(group, to, known),
         }
     }
@@ -130,8 +130,12 @@ pub(super) fn is_drained(view: &GroupView, host: &str) -> bool {
 /// Returns whether a switchover that is refused now may be possible in a moment: a host that has
 /// just handed over, or has just been started, is no candidate yet.
 pub(super) fn is_passing(view: &GroupView, to: Option<&str>) -> bool {
-    let may_be_ready =
-        |host: &HostView| view.leader.as_ref() != Some(&host.host) && !host.drained && !host.fit;
+    let may_be_ready = |host: &HostView| {
+        view.leader.as_ref() != Some(&host.host)
+            && !host.drained
+            && !host.fit
+            && (to.is_some() || host.role != HostRole::Missing)
+    };
     let mut others = view.hosts.iter().filter(|host| may_be_ready(host));
     view.leader.is_some() && others.any(|host| to.is_none_or(|to| host.host == to))
 }
@@ -233,7 +237,11 @@ fn able(view: &GroupView) -> impl Iterator<Item = &str> {
 /// Returns whether a host that is not ready now may be in a moment, so that it can lead instead of this one.
 pub(super) fn may_get_ready(views: &[GroupView], instead_of: &str) -> bool {
     let mut hosts = views.iter().flat_map(|view| &view.hosts);
-    hosts.any(|host| host.host != instead_of && !host.drained && host.role != HostRole::Witness)
+    hosts.any(|host| {
+        host.host != instead_of
+            && !host.drained
+            && !matches!(host.role, HostRole::Witness | HostRole::Missing)
+    })
 }
 
 /// Returns who leads after a drain, as text, for the case that no new leader was seen to take over.

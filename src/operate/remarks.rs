@@ -153,7 +153,7 @@ fn nobody(view: &GroupView, state: &LockState) -> String {
     };
     let mut text = format!("nobody leads: {why}");
     if view.candidates().next().is_none() {
-        text += "; there is no candidate";
+        text += "; there is no standby";
     }
     text
 }

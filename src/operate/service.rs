@@ -1,9 +1,13 @@
 //! Applier: asks systemd about the service of this host: why it does not run, and which files it uses.
 
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use super::text::sentence;
-use crate::cli;
+use crate::cli::{self, FOLLOWER_FILES};
+use crate::config::list_directory;
+use crate::runtime::RuntimeDirectory;
 
 /// What to ask, as systemctl(1) names it.
 const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,Result,StatusText,ExecStart";
@@ -15,12 +19,40 @@ const UNITS: [&str; 3] = [
     "vip-elector-follow@*.service",
 ];
 
+/// Where `vip-elector@.service` has its files.
+const FILES: &str = "/etc/vip-elector";
+
+/// Returns the files of our units that somebody has filled in. None for who has named a runtime directory: that is about
+/// another daemon.
+pub(crate) fn installed_files() -> Vec<PathBuf> {
+    let folders = [FILES, FOLLOWER_FILES]
+        .into_iter()
+        .filter(|_| RuntimeDirectory::variable().is_none());
+    let mut files = Vec::from_iter(
+        folders
+            .flat_map(|it| list_directory(Path::new(it)))
+            .flatten(),
+    );
+    // The package's file has these lines only as comments.
+    let is_filled = |line: &str| {
+        ["ip:", "trigger-key:"]
+            .iter()
+            .any(|key| line.starts_with(key))
+    };
+    files.retain(|file| {
+        let is_empty = || fs::read_to_string(file).is_ok_and(|text| !text.lines().any(is_filled));
+        file.extension().is_some_and(|it| it == "yml")
+            && (file.starts_with(FOLLOWER_FILES) || !is_empty())
+    });
+    files.sort();
+    files
+}
+
 /// Returns why no daemon runs on this host, and what to do, as far as systemd knows it.
 pub fn why_none_runs() -> String {
     let reasons: Vec<String> = ask().split("\n\n").filter_map(why).collect();
     match reasons.as_slice() {
-        [] => "no vip-elector runs on this host; start it, or name its file or its trigger key"
-            .to_owned(),
+        [] => "no vip-elector runs on this host".to_owned(),
         reasons => format!("no vip-elector runs on this host: {}", reasons.join("; ")),
     }
 }
@@ -75,6 +107,8 @@ fn why(about: &str) -> Option<String> {
             ))
         }
         None if property(about, "ActiveState") == Some("active") => None,
+        // The package has this unit for everybody.
+        None if unit == UNITS[0] && !Path::new("/etc/vip-manager.yml").exists() => None,
         None => Some(format!("{unit} is not started: systemctl start {unit}")),
     }
 }
@@ -128,12 +162,13 @@ mod tests {
     #[test]
     fn what_a_daemon_said_before_it_was_stopped_is_no_reason() {
         let stopped = FAILED
+            .replace("vip-elector.service", "vip-elector@a.service")
             .replace("exit-code", "success")
             .replace("activating", "inactive");
         let said = why(&stopped).unwrap();
         assert_eq!(
             said,
-            "vip-elector.service is not started: systemctl start vip-elector.service"
+            "vip-elector@a.service is not started: systemctl start vip-elector@a.service"
         );
         assert_eq!(why(&stopped.replace("inactive", "active")), None);
         assert_eq!(why(&FAILED.replace("=loaded", "=not-found")), None);

@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::fs;
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 
@@ -22,6 +22,7 @@ use super::control::directories;
 use super::daemons::{RunningDaemon, running};
 use super::local::PATIENCE;
 use super::pick;
+use super::service::{installed_files, why_none_runs};
 use super::text::one_line;
 use crate::cli::{self, Cli, Command};
 use crate::config::process_environment;
@@ -44,13 +45,15 @@ pub struct Settings {
 #[derive(Debug, Error)]
 pub enum SettingsError {
     /// Only root can see how the daemon was started.
-    #[error(
-        "a vip-elector runs on this host, and only root may use its settings: sudo vip-elector {command}"
-    )]
+    #[error("only root may ask the vip-elector of this host: sudo vip-elector {command}")]
     NotRoot {
         /// The command that was typed.
         command: String,
     },
+    /// No daemon runs, and there is not exactly one file that could be meant.
+    #[doc(hidden)]
+    #[error("{0}; name a file with --config, or a group with --trigger-key{1}")]
+    NoneRuns(String, String),
     /// It is not clear which daemon is meant.
     #[error("several vip-electors run on this host; choose one by a group that it has:{listed}")]
     Several {
@@ -69,7 +72,7 @@ pub enum SettingsError {
     /// Another version of the program may have been installed since the daemon was started.
     #[error(
         "the flags of the running vip-elector (process {pid}) mean nothing to this version: restart it, or name its \
-         file with --vip-manager-config"
+         file with --config"
     )]
     Flags {
         /// The process id of the daemon.
@@ -112,9 +115,24 @@ impl Settings {
             if found.is_one_hidden {
                 return Err(not_root(&cli));
             }
-            return Ok(Self { cli, daemon: None });
+            return Self::of_installed_file(cli);
         };
         Self::of_daemon(daemon, typed, &cli)
+    }
+
+    /// Returns the settings of this host's only file, and says that no daemon runs.
+    fn of_installed_file(mut cli: Cli) -> Result<Self, SettingsError> {
+        let (why, files) = (why_none_runs(), installed_files());
+        let [file] = files.as_slice() else {
+            let lines = files
+                .iter()
+                .take(LISTED)
+                .map(|it| format!("\n  --config={}", it.display()));
+            return Err(SettingsError::NoneRuns(why, lines.collect()));
+        };
+        let _ = writeln!(io::stderr(), "vip-elector: {why}; using {}", file.display());
+        cli.add_files(files);
+        Ok(Self { cli, daemon: None })
     }
 
     /// Returns the settings of each daemon of this host for a command that was typed without saying which
@@ -208,9 +226,10 @@ impl Settings {
 }
 
 pub(super) fn not_root(cli: &Cli) -> SettingsError {
-    let command = cli.command.map(Command::name);
+    let command = cli.command.map(Command::name).into_iter();
+    let words = Vec::from_iter(command.chain(cli.names.iter().map(|name| one_line(name))));
     SettingsError::NotRoot {
-        command: command.unwrap_or_default(),
+        command: words.join(" "),
     }
 }
 

@@ -28,6 +28,7 @@ impl<S: Admin> Operator<'_, S> {
         let mut led = 0;
         loop {
             let (views, _) = self.inspector.look_at_all(&groups).await?;
+            self.end_pause(&views, to).await?;
             let may_wait = began.elapsed() < UNTIL_READY;
             // A process has one session for several groups, and Consul shows its host only in those where
             // it is a candidate.

@@ -22,6 +22,9 @@ use crate::status::GroupReport;
 /// [`PACE`].
 pub(super) const WATCH_PACE: Duration = Duration::from_secs(1);
 
+const NO_HEALTH_CHECK: &str =
+    "this host has no health check, so it leads even if its service stops: see vip-elector doctor";
+
 /// What `status` shows, and how.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StatusOptions {
@@ -97,6 +100,9 @@ impl<S: Admin> Operator<'_, S> {
                 Err(failure) => (self.look_alone(&failure), Some(failure)),
             };
             self.add_addresses(&mut groups);
+            for group in groups.iter_mut().filter(|_| self.lacks_health_check) {
+                group.remarks.push(NO_HEALTH_CHECK.to_owned());
+            }
             let found = match find(&groups, names) {
                 Ok(found) => found,
                 // A host that was there before may be out of sight now.

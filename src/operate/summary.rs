@@ -17,7 +17,7 @@ use crate::cli::style::Colour;
 /// How many groups are shown one by one. If there are more, they are summarized.
 pub(crate) const FEW: usize = 8;
 
-const HEADINGS: [&str; 5] = ["HOST", "LEADS", "READY", "NOT READY", ""];
+const HEADINGS: [&str; 5] = ["HOST", "LEADS", "STANDBY", "UNFIT", ""];
 
 /// What a host does in all groups.
 #[derive(Default)]

@@ -8,6 +8,7 @@ use vip_core::election::lock::{LockState, VACANT};
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::{ListNumber, Voters};
 use vip_store::admin::{CheckState, Note};
+use vip_store::text::shell_word;
 
 use super::data::{GroupData, HostData, parts};
 use super::remarks::{faults, why_not_here};
@@ -250,6 +251,8 @@ fn view(
         HostRole::Candidate
     } else if part.is_witness {
         HostRole::Witness
+    } else if part.is_known && part.is_off() && daemon.is_none() {
+        HostRole::Missing
     } else if !has_session {
         HostRole::Absent
     } else {
@@ -320,6 +323,15 @@ fn health(
         let note = seen.notes.get(value);
         return (false, drained(note.or(seen.host_drains.get(value))));
     }
+    if role == HostRole::Missing {
+        return (
+            false,
+            format!(
+                "off, or cut off; if it is gone for good: vip-elector retire {}",
+                shell_word(value)
+            ),
+        );
+    }
     let check = part.node.as_ref().and_then(|node| seen.checks.get(node));
     match (check_id, check) {
         (Some(id), Some(Some(check))) if check.state == CheckState::Critical => {
@@ -342,10 +354,10 @@ fn health(
         return (false, sentence(&daemon.health));
     }
     match role {
-        _ if part.alive == Some(false) => (false, "its daemon is not heard of any more".to_owned()),
+        _ if part.alive == Some(false) => (false, "its daemon does not answer".to_owned()),
         HostRole::Leader | HostRole::Candidate => (true, "healthy".to_owned()),
         HostRole::Witness => (true, "vouches for the leader, and never leads".to_owned()),
-        HostRole::Standby | HostRole::Absent => {
+        HostRole::Standby | HostRole::Absent | HostRole::Missing => {
             let own = daemon.filter(|daemon| !daemon.candidate && part.sessions.is_empty());
             if let Some(why) = own.and_then(|daemon| daemon.why.as_ref()) {
                 return (false, sentence(why));
@@ -354,7 +366,7 @@ fn health(
                 (Some(word), _, Some(true)) => since_when(&sentence(&word.why), &word.since),
                 (_, HostRole::Standby, _) => {
                     // Other groups may still use the session and the service that are named after this one.
-                    "no candidate yet: it has just started, is not healthy, lacks the right to be one, or no longer \
+                    "no standby yet: it has just started, is not healthy, lacks the right to be one, or no longer \
                      has this group"
                         .to_owned()
                 }

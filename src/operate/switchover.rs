@@ -45,7 +45,7 @@ impl<S: Admin> Operator<'_, S> {
             }
             Err(failure) => return Err(failure.into()),
         };
-        let whom = to.unwrap_or("the best candidate");
+        let whom = to.unwrap_or("the best standby");
         self.say(&format!(
             "{}: {leader} is asked to hand over to {whom}",
             group.name()
@@ -82,6 +82,7 @@ impl<S: Admin> Operator<'_, S> {
             match refuse::switchover(&view, to) {
                 Ok(()) => return Ok(view),
                 Err(_) if refuse::is_passing(&view, to) && Instant::now() < until => {
+                    self.end_pause(std::slice::from_ref(&view), to).await?;
                     tokio::time::sleep(super::PACE).await;
                 }
                 Err(why) => return Err(Error::Refused(why.words(&view.group))),

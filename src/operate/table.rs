@@ -2,6 +2,7 @@
 //! a terminal.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use super::layout::Layout;
 use super::survey::vouching;
@@ -65,9 +66,7 @@ pub(super) fn show_daemon(daemon: &GroupReport, layout: Layout) -> String {
         daemon.role,
         one_line(&daemon.since),
     );
-    if let Some(left) = daemon.lease_left_ms {
-        text += &format!(", {} of its lease left", seconds(left));
-    }
+    text += &addresses(daemon.addresses.iter().map(|it| it.address));
     text.push('\n');
     if let Some(why) = &daemon.why {
         text += &format!("\n  it does not lead: {}\n", sentence(why));
@@ -189,14 +188,15 @@ fn standing_without_store(daemon: &GroupReport) -> String {
 
 fn show_group(view: &GroupView, layout: Layout) -> String {
     let mut text = format!(
-        "{}  {}\n\n",
+        "{}  {}{}\n\n",
         layout.style.paint(Colour::Bold, &view.group),
-        headline(view, layout)
+        headline(view, layout),
+        addresses(view.addresses.iter().copied())
     );
     text += &hosts(view, layout);
     if let Some(to) = &view.switchover {
         let to = match to.as_str() {
-            "" => "the best candidate",
+            "" => "the best standby",
             to => to,
         };
         text += &format!("\n  a switchover to {to} is asked for\n");
@@ -237,14 +237,16 @@ fn headline(view: &GroupView, layout: Layout) -> String {
     if let Some(since) = view.host(leader).and_then(|host| host.since.as_ref()) {
         text += &format!(" since {since}");
     }
-    let lease = view
-        .daemon
-        .as_ref()
-        .filter(|daemon| daemon.role == Own::Leader);
-    if let Some(left) = lease.and_then(|daemon| daemon.lease_left_ms) {
-        text += &format!(", {} of its lease left", seconds(left));
-    }
     text
+}
+
+/// Returns the end of a headline.
+fn addresses(all: impl Iterator<Item = IpAddr>) -> String {
+    match Vec::from_iter(all.map(|it| it.to_string())).as_slice() {
+        [] => String::new(),
+        [one] => format!(", address {one}"),
+        all => format!(", addresses {}", all.join(" ")),
+    }
 }
 
 fn hosts(view: &GroupView, layout: Layout) -> String {
@@ -304,9 +306,21 @@ pub(super) fn aligned<const N: usize>(
 
 fn row(host: &HostView, layout: Layout) -> [String; 5] {
     let here = if host.here { " (this host)" } else { "" };
+    let role = match host.role {
+        HostRole::Leader | HostRole::Missing => host.role.name(),
+        HostRole::Candidate | HostRole::Witness | HostRole::Standby | HostRole::Absent
+            if host.drained =>
+        {
+            "drained"
+        }
+        HostRole::Candidate if !host.fit => HostRole::Standby.name(),
+        HostRole::Candidate | HostRole::Witness | HostRole::Standby | HostRole::Absent => {
+            host.role.name()
+        }
+    };
     [
         format!("{}{here}", host.host),
-        host.role.name().to_owned(),
+        role.to_owned(),
         host.since
             .as_ref()
             .map_or("-".to_owned(), |since| layout.age(since)),
@@ -321,9 +335,14 @@ fn colour_of(host: &HostView) -> Option<Colour> {
         (_, false) if host.drained => Some(Colour::Yellow),
         (_, false) => Some(Colour::Red),
         (HostRole::Leader, true) => Some(Colour::Green),
-        (HostRole::Candidate | HostRole::Witness | HostRole::Standby | HostRole::Absent, true) => {
-            None
-        }
+        (
+            HostRole::Candidate
+            | HostRole::Witness
+            | HostRole::Standby
+            | HostRole::Absent
+            | HostRole::Missing,
+            true,
+        ) => None,
     }
 }
 

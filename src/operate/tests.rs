@@ -102,6 +102,7 @@ fn usual() -> GroupData {
             drained: vec!["web3".to_owned()],
             voters: None,
             witnesses: Vec::new(),
+            known: Vec::new(),
             members: Vec::new(),
             vips: Default::default(),
         },
@@ -635,7 +636,7 @@ fn a_session_may_be_named_after_another_group_of_its_process() {
     let host = |name: &str| view.hosts.iter().find(|host| host.host == name).unwrap();
     assert_eq!(host("web1").node.as_deref(), Some("n1"));
     assert!(host("web1").fit);
-    assert_eq!(host("web2").health, "its daemon is not heard of any more");
+    assert_eq!(host("web2").health, "its daemon does not answer");
 }
 
 #[test]

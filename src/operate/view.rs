@@ -122,17 +122,20 @@ pub enum HostRole {
     Standby,
     /// The host does not take part at present.
     Absent,
+    /// The host belongs to the group, and its daemon does not run.
+    #[serde(rename = "absent")]
+    Missing,
 }
 
 impl HostRole {
-    /// Returns the role as it is printed.
+    /// Returns the role as it is printed for people. JSON has the names of the variants.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Leader => "leader",
-            Self::Candidate => "candidate",
+            Self::Candidate => "standby",
             Self::Witness => "witness",
-            Self::Standby => "standby",
-            Self::Absent => "absent",
+            Self::Standby | Self::Absent => "unfit",
+            Self::Missing => "missing",
         }
     }
 }
@@ -142,7 +145,7 @@ impl HostView {
     pub(super) fn may_lead(&self) -> bool {
         match self.role {
             HostRole::Leader | HostRole::Candidate => true,
-            HostRole::Witness | HostRole::Standby | HostRole::Absent => false,
+            HostRole::Witness | HostRole::Standby | HostRole::Absent | HostRole::Missing => false,
         }
     }
 }
@@ -163,7 +166,7 @@ impl GroupView {
     /// Returns a warning if the group has a leader, and nobody could follow it.
     pub(super) fn lack_of_successor(&self) -> Option<String> {
         let is_alone = self.leader.is_some() && !self.candidates().any(|host| host.fit);
-        is_alone.then(|| "no other host is ready".to_owned())
+        is_alone.then(|| "there is no standby".to_owned())
     }
 
     /// Returns the host that the command runs on, if it takes part.

@@ -14,6 +14,10 @@ use tokio::sync::{AcquireError, Semaphore, SemaphorePermit};
 use tokio::task::spawn_blocking;
 
 use crate::process::orphans::OwnCommand;
+use crate::process::privileges;
+
+pub(crate) const SCRIPTS_DROP_IN: &str = "if it works by hand, the unit's sandbox is in its way: install the drop-in \
+     /usr/share/doc/vip-elector/examples/vip-elector.service.d/scripts.conf, as its first lines say";
 
 /// Variables that a command does not inherit: those for our connections to the store and systemd, and
 /// variables of vip-manager that hold secrets.
@@ -38,7 +42,7 @@ static START_PERMIT: Semaphore = Semaphore::const_new(1);
 /// A running shell and all processes that it started, except those that left its process group.
 /// They are killed when this is dropped.
 ///
-/// The shell runs as the user of this process, without any capability even for root, and with an
+/// The shell runs as the user of this process, without any capability even for root (unless `--keep-privileges`), and with an
 /// empty standard input. It inherits the environment except for the variables in [`REMOVED_VARIABLES`].
 /// Background processes that still run after the shell has ended are left alone.
 pub(crate) struct Running {
@@ -47,23 +51,21 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    /// Starts `/bin/sh -c command` and discards its output.
-    pub(crate) async fn start(command: &str) -> Result<Self, String> {
-        spawn(shell(command), START_PERMIT.acquire().await).await
-    }
-
-    /// Starts the command from the current thread, which may block on the disk. If `user` is given,
-    /// the command runs as that user and group.
-    pub(crate) fn start_here(command: &str, user: Option<(u32, u32)>) -> Result<Self, String> {
+    /// Starts `/bin/sh -c command` from the current thread, which may block on the disk. If `user` is given, the command runs
+    /// as that user and group. The returned pipe receives its standard output and standard error.
+    pub(crate) fn start_here(
+        command: &str,
+        user: Option<(u32, u32)>,
+    ) -> Result<(Self, pipe::Receiver), String> {
         let mut shell = shell(command);
         if let Some((user, group)) = user {
             shell.uid(user).gid(group);
         }
-        spawn_here(shell)
+        let output = printing_into_a_pipe(&mut shell).map_err(no_pipe)?;
+        Ok((spawn_here(shell)?, output))
     }
 
-    /// Starts the command with additional environment variables. The returned pipe receives its
-    /// standard output and standard error.
+    /// Starts the command from a thread that may block, with additional environment variables.
     pub(crate) async fn start_with(
         command: &str,
         environment: &[(&'static str, String)],
@@ -75,8 +77,7 @@ impl Running {
         // Before the pipe: thousands of commands may have to wait here, and a process has only so many
         // open files.
         let permit = START_PERMIT.acquire().await;
-        let output = printing_into_a_pipe(&mut shell)
-            .map_err(|error| format!("cannot be given a pipe for its output: {error}"))?;
+        let output = printing_into_a_pipe(&mut shell).map_err(no_pipe)?;
         Ok((spawn(shell, permit).await?, output))
     }
 
@@ -113,6 +114,12 @@ pub(crate) fn check_exit_status(status: ExitStatus) -> Result<(), String> {
     }
 }
 
+/// Returns what to do if a command works by hand and fails in the sandbox of our units; `None` outside of that.
+pub(crate) fn sandbox_advice() -> Option<&'static str> {
+    let is_in_unit = std::env::var_os("UNIT_RUNTIME_DIRECTORY").is_some();
+    (is_in_unit && !privileges::are_kept()).then_some(SCRIPTS_DROP_IN)
+}
+
 fn shell(command: &str) -> Command {
     let mut shell = Command::new("/bin/sh");
     for variable in REMOVED_VARIABLES {
@@ -122,10 +129,12 @@ fn shell(command: &str) -> Command {
         .arg("-c")
         .arg(command)
         .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
         .process_group(0);
     shell
+}
+
+fn no_pipe(error: io::Error) -> String {
+    format!("cannot be given a pipe: {error}")
 }
 
 fn printing_into_a_pipe(shell: &mut Command) -> io::Result<pipe::Receiver> {

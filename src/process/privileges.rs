@@ -1,10 +1,12 @@
 //! Applier: restricts the process to the two capabilities that are needed to hold an address, or to
 //! none. For a command of root's, also to what the daemon's user may read.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fs, io};
 
 use caps::{CapSet, Capability, CapsHashSet};
 use nix::errno::Errno;
+use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::prctl;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::unistd::{Gid, Uid, getgroups, setfsgid, setfsuid, setgroups};
@@ -16,6 +18,9 @@ use vip_base::error_chain::Chain;
 pub(crate) const DROP_IN: &str = "give the service AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW, as the drop-in manage-vip.conf does: \
      copy it from /usr/share/doc/vip-elector/examples/vip-elector.service.d to the directory of the unit, like \
      /etc/systemd/system/vip-elector.service.d, then systemctl daemon-reload";
+
+/// Whether `--keep-privileges` is in force. Threads that a runtime starts have no other way to know.
+static ARE_KEPT: AtomicBool = AtomicBool::new(false);
 
 /// Why the process lacks privileges that it needs, or could not give up others.
 #[derive(Debug, Error)]
@@ -71,10 +76,7 @@ pub fn conceal_memory() -> Result<(), Error> {
 /// When a needed capability is missing; in that case nothing has been changed.
 pub fn restrict(manage_vip: bool) -> Result<(), Error> {
     let needed = needed(manage_vip);
-    let missing = missing(manage_vip)?;
-    if !missing.is_empty() {
-        return Err(Error::Missing(missing.join(" and ")));
-    }
+    require(manage_vip)?;
     let permitted = caps::read(None, CapSet::Permitted)?;
     forbid_new()?;
     caps::clear(None, CapSet::Ambient)?;
@@ -88,6 +90,54 @@ pub fn restrict(manage_vip: bool) -> Result<(), Error> {
     caps::set(None, CapSet::Effective, &needed)?;
     caps::set(None, CapSet::Permitted, &needed)?;
     Ok(())
+}
+
+/// Stands in place of [`restrict`] with `--keep-privileges`: commands get all that this process was started with.
+pub(crate) fn keep(manage_vip: bool) -> Result<(), Error> {
+    ARE_KEPT.store(true, Ordering::Relaxed);
+    require(manage_vip)
+}
+
+pub(crate) fn are_kept() -> bool {
+    ARE_KEPT.load(Ordering::Relaxed)
+}
+
+fn require(manage_vip: bool) -> Result<(), Error> {
+    match missing(manage_vip)?.as_slice() {
+        [] => Ok(()),
+        missing => Err(Error::Missing(missing.join(" and "))),
+    }
+}
+
+/// Returns whether a process has all capabilities of this one, and may gain more.
+pub(crate) fn is_unrestricted(pid: u32) -> bool {
+    let field = |process: &str, name: &str| {
+        let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
+        let value = status.lines().find_map(|line| line.strip_prefix(name))?;
+        u64::from_str_radix(value.trim(), 16).ok()
+    };
+    let both = field("self", "CapEff:").zip(field(&pid.to_string(), "CapEff:"));
+    shares("user", pid)
+        && both.is_some_and(|(own, its)| own & !its == 0)
+        && field(&pid.to_string(), "NoNewPrivs:") == Some(0)
+}
+
+/// Returns whether a process is in the same namespace of this kind as this one.
+fn shares(kind: &str, pid: u32) -> bool {
+    let [own, its] =
+        ["self", &pid.to_string()].map(|it| fs::read_link(format!("/proc/{it}/ns/{kind}")).ok());
+    own.is_some() && own == its
+}
+
+/// Lets the calling thread, and the programs that it starts, see the files and processes that a service sees. Does nothing for
+/// a process in a container or in a user namespace: somebody else than root may have made its mounts.
+pub(crate) fn enter_mounts_of(pid: u32) -> io::Result<()> {
+    if shares("mnt", pid) || !shares("user", pid) || !shares("pid", pid) {
+        return Ok(());
+    }
+    let theirs = fs::File::open(format!("/proc/{pid}/ns/mnt"))?;
+    unshare(CloneFlags::CLONE_FS)?;
+    Ok(setns(theirs, CloneFlags::CLONE_NEWNS)?)
 }
 
 /// Ensures that programs started from now on cannot have more privileges than the thread that
@@ -133,7 +183,9 @@ pub fn drop_capabilities() -> Result<(), Error> {
 /// Drops the capabilities of a thread other than the main one. These threads write the log, resolve
 /// names, read files and start commands, which needs no capability. A failure is only logged.
 pub(crate) fn drop_thread_capabilities() {
-    log_failure(drop_capabilities());
+    if !are_kept() {
+        log_failure(drop_capabilities());
+    }
 }
 
 /// Leaves the calling thread only `CAP_NET_ADMIN`, which it needs to change nftables. A failure is only

@@ -6,12 +6,13 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
+use tokio::sync::Notify;
 use vip_core::election::call::{Call, Change, FailureKind};
 use vip_core::election::time::Timestamp;
 
 #[doc(hidden)]
 pub use crate::compat::renamed::status_counters::*;
-use crate::config::HookKind;
+use crate::config::{HookKind, Hooks};
 use crate::status::Role;
 use crate::status::change::Cause;
 
@@ -81,6 +82,8 @@ pub struct AddressCounters {
     pub clients_left: AtomicU64,
     /// Connections that were closed on this host because another host has the address.
     pub connections_ended: AtomicU64,
+    /// Tells the hooks that an address has been added.
+    pub(crate) added: Notify,
 }
 
 impl AddressCounters {
@@ -101,6 +104,7 @@ impl AddressCounters {
             clients_reset,
             clients_left,
             connections_ended,
+            added: _,
         } = self;
         [
             announcements,
@@ -116,8 +120,8 @@ impl AddressCounters {
 /// Counts how the hooks ended; the task that runs the hooks updates it.
 #[derive(Debug, Default)]
 pub struct HookRuns {
-    /// For each [`HookKind`]: how many failed, and how many succeeded.
-    counts: [[AtomicU64; 2]; 3],
+    /// For each [`HookKind`], and for `on-address`: how many failed, and how many succeeded.
+    counts: [[AtomicU64; 2]; 4],
 }
 
 impl HookRuns {
@@ -131,6 +135,20 @@ impl HookRuns {
         self.of(hook, done).load(Ordering::Relaxed)
     }
 
+    pub(crate) fn count_address(&self, done: bool) {
+        self.counts[3][usize::from(done)].fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Returns for each hook its option, how often it has failed, and how often it has succeeded.
+    pub(super) fn all(&self) -> impl Iterator<Item = (&'static str, [u64; 2])> {
+        let names = HookKind::ALL
+            .map(HookKind::hook)
+            .into_iter()
+            .chain([Hooks::ON_ADDRESS]);
+        let load = |counts: &[AtomicU64; 2]| counts.each_ref().map(|it| it.load(Ordering::Relaxed));
+        names.zip(self.counts.iter().map(load))
+    }
+
     pub(super) fn add(&self, other: &Self) {
         let counts = self.counts.iter().flatten();
         for (sum, count) in counts.zip(other.counts.iter().flatten()) {
@@ -139,7 +157,7 @@ impl HookRuns {
     }
 
     const fn of(&self, hook: HookKind, done: bool) -> &AtomicU64 {
-        let [leader, standby, fault] = &self.counts;
+        let [leader, standby, fault, _] = &self.counts;
         let [failed, well] = match hook {
             HookKind::Leader => leader,
             HookKind::Standby => standby,

@@ -20,7 +20,7 @@ pub(super) fn describe(mismatch: &Mismatch) -> String {
     let other = if mismatch.is_with_leader {
         "the last leader"
     } else {
-        "another candidate"
+        "another host"
     };
     format!("this host has the virtual IP {ours}, and {other} {theirs}")
 }

@@ -77,6 +77,7 @@ pub(super) fn all_hosts<'a>(group: &'a Snapshot, now: Now<'a>) -> Vec<Known<'a>>
         .words
         .map_or(&[][..], |words| words.of_group(&about.group));
     let others = says.iter().map(|word| word.host.as_str());
+    let others = others.chain(group.roster.missing.iter().map(String::as_str));
     for host in others.chain([about.value.as_str()]) {
         if !known.iter().any(|one| one.host == host) {
             let part = Part::Out;
@@ -193,7 +194,7 @@ fn unsorted(group: &Snapshot, now: Now<'_>, said: &BTreeSet<&str>) -> Vec<Proble
         if !said.contains(one.host) {
             let why = why_out(group, one.host, now);
             let why = why.map_or_else(String::new, |why| format!(": {why}"));
-            add(Level::Warning, format!("{} is not ready{why}", one.host));
+            add(Level::Warning, format!("{} cannot lead{why}", one.host));
         }
     }
     if let Some(why) = group.status.lost.get(&Feature::Candidates) {

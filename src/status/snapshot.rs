@@ -30,6 +30,7 @@ pub use crate::compat::renamed::status_snapshot::*;
 use crate::config::Vip;
 use crate::status::change::{self, Cause, Change};
 use crate::status::counters::{AddressCounters, Counters, HookRuns, Timed};
+use crate::status::roster::Roster;
 use crate::status::sight::ObservedHosts;
 use crate::status::takeover::{self, Obstacles, Takeover};
 use crate::status::why::NotLeading;
@@ -77,6 +78,7 @@ pub struct Snapshot {
     pub candidates: Option<usize>,
     /// The candidates that are not drained, each with its priority.
     pub ready: Arc<[(String, i32)]>,
+    pub(crate) roster: Roster,
     /// What was seen of each host of the group.
     pub sight: ObservedHosts,
     /// Whether the kernel has confirmed that at least one of the addresses is up and was added by
@@ -135,6 +137,7 @@ impl Snapshot {
             term: None,
             candidates: None,
             ready: Arc::default(),
+            roster: Roster::default(),
             sight: ObservedHosts::default(),
             held: false,
             replaced: false,
@@ -175,6 +178,7 @@ impl Snapshot {
         self.term = None;
         self.candidates = None;
         self.ready = Arc::default();
+        self.roster = Roster::default();
         self.held = false;
         if std::mem::replace(&mut self.role, role) != role {
             self.since = at;
@@ -231,6 +235,7 @@ impl Snapshot {
                     .iter()
                     .filter(|one| !group.drained.contains(&one.value));
                 self.ready = ready.map(|one| (one.value.clone(), one.priority)).collect();
+                self.roster = Roster::of(group, &self.about.value);
                 said.entries = self.sight.news(group);
             }
             Ok(Answer::Created(_) | Answer::Found(_) | Answer::LockDelay(_) | Answer::Done) => {}

@@ -16,6 +16,9 @@ pub use crate::compat::renamed::status_why::*;
 use crate::status::change::stopped;
 use crate::wording;
 
+/// The words by which a command knows that a host pauses after setbacks.
+pub(crate) const PAUSES: &str = "lets others go first";
+
 /// Why a host does not lead; its `Display` text is a sentence.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum NotLeading<'a> {
@@ -140,8 +143,8 @@ impl fmt::Display for NotLeading<'_> {
             }
             Self::WasBlocked(blocker) => write!(
                 f,
-                "this host has led several times and could not hold the address, so it lets others go first for a \
-                 while; the last reason: {}",
+                "it {PAUSES} for up to 10 minutes, or until `vip-elector switchover` names it, because it lost the \
+                 address several times; the last time, {}",
                 wording::of_core(blocker)
             ),
             Self::Occupied(occupant) => write!(f, "nobody has led by this trigger key, and {occupant}"),

@@ -13,7 +13,7 @@ use vip_core::vip::announce::is_routine;
 use vip_core::vip::carrier::Carrier;
 use vip_core::vip::reconcile::{Observed, ObservedLink, ObservedVip, Step, VipState};
 use vip_netlink::{
-    Address, Changes, Error, Ipv6Options, Label, Lifetime, Link, Tables, Vip, ipv6_disabled,
+    Address, Changes, Error, Ipv6Options, Label, Lifetime, Link, Route, Tables, Vip, ipv6_disabled,
     is_covered,
 };
 
@@ -21,6 +21,7 @@ use crate::config;
 use crate::runtime::address::AddressFile;
 use crate::vip::announcement_queue::Urgency;
 use crate::vip::conflict_monitor::MonitoredGroup;
+use crate::vip::own_routes::OwnRoutes;
 use crate::vip::route::needs_route;
 use crate::vip::shared_kernel::SharedKernel;
 use crate::vip::task::Kernel;
@@ -59,6 +60,7 @@ pub struct LinkKernel {
     needs_route: bool,
     /// Whether a route of ours may exist. An earlier process may have left one.
     has_route: bool,
+    own_routes: OwnRoutes,
     group: MonitoredGroup,
     /// The number of the interface on which conflicts are watched for.
     monitored_on: Option<u32>,
@@ -94,9 +96,16 @@ impl LinkKernel {
             kept: None,
             needs_route: false,
             has_route: true,
+            own_routes: OwnRoutes::default(),
             group,
             monitored_on: None,
         }
+    }
+
+    /// Gives the address these routes.
+    pub(crate) fn with_routes(mut self, routes: impl Iterator<Item = Route>) -> Self {
+        self.own_routes = OwnRoutes::new(routes);
+        self
     }
 
     /// Whether this process or an earlier one has added this address.
@@ -234,7 +243,7 @@ impl Kernel for LinkKernel {
         self.placed = placed;
         self.link = link;
         self.needs_route = needs_route;
-        self.keep_route(observed.is_held());
+        self.keep_routes(observed.is_held());
         if let (true, false, Some(link), Some(fence)) = (
             observed.is_held(),
             self.is_here,
@@ -268,7 +277,7 @@ impl Kernel for LinkKernel {
         };
         let done = self.carry_out(step, &link).await;
         if done.is_ok() && matches!(step, Step::Add { .. }) {
-            self.keep_route(true);
+            self.keep_routes(true);
         }
         match (step, &done) {
             (Step::Add { lifetime, .. } | Step::Refresh { lifetime, .. }, Ok(())) => {
@@ -324,6 +333,15 @@ impl LinkKernel {
         }
         if let (true, false, Some(clients)) = (was_here, is_here, &self.shared.clients) {
             clients.left(self.vip.address);
+        }
+    }
+
+    fn keep_routes(&mut self, is_held: bool) {
+        self.keep_route(is_held);
+        let netlink = &self.shared.netlink;
+        match Vip::new(self.vip.address, self.vip.prefix).filter(|_| is_held) {
+            Some(network) => self.own_routes.add(netlink, network, self.needs_route),
+            None => self.own_routes.remove(netlink, self.vip.address),
         }
     }
 

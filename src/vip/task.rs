@@ -258,9 +258,11 @@ impl<K: Kernel> ManagedAddress<K> {
 }
 
 fn count(deeds: &AddressCounters, step: Step, result: &Result<(), String>) {
-    match (step, result) {
-        (_, Err(_)) => deeds.failures.fetch_add(1, Ordering::Relaxed),
-        (Step::Announce, Ok(())) => deeds.announcements.fetch_add(1, Ordering::Relaxed),
-        (Step::Add { .. } | Step::Refresh { .. } | Step::Remove { .. } | Step::Ask, Ok(())) => 0,
+    let counter = match (step, result) {
+        (_, Err(_)) => &deeds.failures,
+        (Step::Announce, Ok(())) => &deeds.announcements,
+        (Step::Add { .. }, Ok(())) => return deeds.added.notify_one(),
+        (Step::Refresh { .. } | Step::Remove { .. } | Step::Ask, Ok(())) => return,
     };
+    counter.fetch_add(1, Ordering::Relaxed);
 }

@@ -175,6 +175,12 @@ pub trait Admin {
     /// Ends what [`drain_everywhere`](Self::drain_everywhere) did, if that was done.
     async fn resume_everywhere(&self, host: &str, timeout: Duration) -> Result<(), Failure>;
 
+    /// Writes in each of these groups that a host belongs to it. If that was known, it ends the host's pause after setbacks.
+    async fn enrol(&self, groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure>;
+
+    /// Deletes that again. After a failure, it may be deleted in some of the groups.
+    async fn retire(&self, groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure>;
+
     /// Takes the guard and the list of voters from free locks, so that hosts wait only for the lock-delay. Each group
     /// comes with the index at which its lock was seen, or `None` if it was missing. Returns a result for each:
     /// `Changed` if the lock is no longer as it was seen.

@@ -92,6 +92,7 @@ impl<C: Connection, E: Connection> Connection for Any<C, E> {
         watch_host_drains(index: u64, wait: Duration, timeout: Duration) -> Result<HostDrains, Failure>;
         list_hosts(timeout: Duration) -> Result<ListedHosts, Failure>;
         request_switchover(key: &str, to: &str, timeout: Duration) -> Result<(), Failure>;
+        enrol_host(keys: &[&str], value: &str, timeout: Duration) -> Result<(), Failure>;
         store_leader(timeout: Duration) -> Result<Option<IpAddr>, Failure>;
     }
 
@@ -168,6 +169,8 @@ impl<C: Admin, E: Admin> Admin for Any<C, E> {
         resume(group: &str, host: &str, timeout: Duration) -> Result<(), Failure>;
         resume_each(groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure>;
         resume_everywhere(host: &str, timeout: Duration) -> Result<(), Failure>;
+        enrol(groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure>;
+        retire(groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure>;
         force_failovers(locks: &[(&str, Option<u64>)], timeout: Duration) -> Vec<Result<(), Failure>>;
     }
 }

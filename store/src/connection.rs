@@ -69,6 +69,14 @@ pub trait Connection: Clone + Send + Sync + 'static {
         timeout: Duration,
     ) -> impl Future<Output = Result<(), Failure>> + Send;
 
+    /// Writes in each of these groups that the host with this trigger value belongs to it.
+    fn enrol_host(
+        &self,
+        keys: &[&str],
+        value: &str,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<(), Failure>> + Send;
+
     /// Returns the address of the store's own leader; `None` if it has none, or does not name it by an address.
     fn store_leader(
         &self,

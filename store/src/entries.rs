@@ -3,6 +3,7 @@
 //! ```text
 //! <trigger key>/candidates/<trigger value>   a candidate, as JSON; held by its host's session
 //! <trigger key>/drain/<trigger value>        this host must not lead, whatever the key contains
+//! <trigger key>/hosts/<trigger value>        this host belongs to the group; has the time of the write
 //! <trigger key>/members/<trigger value>      a host that is no candidate now, as JSON; held by no session
 //! <trigger key>/switchover                   the trigger value of the host that should lead;
 //!                                            empty for the best candidate
@@ -20,7 +21,7 @@ use std::time::{Duration, SystemTime};
 use serde::{Deserialize, Serialize};
 use vip_base::calendar::rfc3339;
 use vip_core::election::candidate::{
-    AddressesId, Candidate, Contact, GroupRead, Member, NamedVips, Request, Secret,
+    AddressesId, Candidate, Contact, GroupRead, KnownHost, Member, NamedVips, Request, Secret,
 };
 use vip_core::election::lease::MAX_LOCK_DELAY;
 use vip_core::election::session::SessionId;
@@ -31,6 +32,9 @@ use crate::text::{is_name, shorten};
 /// How many candidates of a group are read at most. If there are more, those that come later by name
 /// are left out.
 pub const MAX_CANDIDATES: usize = GroupRead::MAX_CANDIDATES;
+
+/// How many known hosts of a group are read at most.
+pub const MAX_KNOWN: usize = 2 * MAX_CANDIDATES;
 
 /// The longest candidate entry that is read, in bytes. Without its virtual IPs, an entry has less than 400.
 const MAX_ENTRY: usize = 1024;
@@ -69,6 +73,16 @@ pub fn witness_key(trigger_key: &str, value: &str) -> String {
 /// Returns the key of a member's entry.
 pub(crate) fn member_key(trigger_key: &str, value: &str) -> String {
     format!("{trigger_key}/{MEMBERS}{value}")
+}
+
+/// Returns the key that says that a host belongs to a group.
+pub(crate) fn known_key(trigger_key: &str, value: &str) -> String {
+    format!("{trigger_key}/{HOSTS}{value}")
+}
+
+/// Returns the content of that key. Consul would take a write of the same content for no change.
+pub(crate) fn describe_known() -> Vec<u8> {
+    rfc3339(SystemTime::now()).into_bytes()
 }
 
 /// Returns the key of the list of voters.
@@ -180,6 +194,7 @@ pub fn read(
         index,
         candidates: Vec::new(),
         witnesses: Vec::new(),
+        known: Vec::new(),
         members: Vec::new(),
         request: None,
         drained: Vec::new(),
@@ -229,6 +244,17 @@ pub fn read(
                 MAX_CANDIDATES => Err(format!("there are {MAX_CANDIDATES} others")),
                 _ => member(value, &entry).map(|member| group.members.push(member)),
             }
+        } else if let Some(value) = name.strip_prefix(HOSTS) {
+            let index = entry.index;
+            match group.known.len() {
+                MAX_KNOWN => Err(format!("there are {MAX_KNOWN} others")),
+                _ => trigger_value(value).map(|value| {
+                    group.known.push(KnownHost {
+                        value: value.to_owned(),
+                        index,
+                    })
+                }),
+            }
         } else if let Some(value) = name.strip_prefix(DRAIN) {
             trigger_value(value).map(|value| group.drained.push(value.to_owned()))
         } else {
@@ -248,6 +274,7 @@ pub fn is_trigger_value(text: &str) -> bool {
 
 const CANDIDATES: &str = "candidates/";
 const DRAIN: &str = "drain/";
+const HOSTS: &str = "hosts/";
 const MEMBERS: &str = "members/";
 const SWITCHOVER: &str = "switchover";
 const VOTERS: &str = "voters";

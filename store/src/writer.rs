@@ -132,7 +132,7 @@ impl Texts {
                 )
             }
             Change::RegisterCandidate(session) => {
-                let doing = format!("register as candidate with session {session}");
+                let doing = format!("register as a standby with session {session}");
                 let candidate = Candidate {
                     value: writer.value.to_owned(),
                     session: session.clone(),
@@ -149,7 +149,7 @@ impl Texts {
                 doing
             }
             Change::UnregisterCandidate(session) => {
-                format!("leave the candidates with session {session}")
+                format!("leave the standbys with session {session}")
             }
             Change::RegisterMember => {
                 let doing = "register as a member";

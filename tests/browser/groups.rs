@@ -121,6 +121,7 @@ impl Told {
             index: 1,
             candidates: ready.iter().map(candidate).collect(),
             witnesses: Vec::new(),
+            known: Vec::new(),
             members: Vec::new(),
             vips: Default::default(),
             request: None,

@@ -125,14 +125,14 @@ fn it_says_who_leads_and_keeps_up() {
     assert!(
         browser
             .text("#problems")
-            .contains("web3 is not ready: http://127.0.0.1/health answered 500")
+            .contains("web3 cannot lead: http://127.0.0.1/health answered 500")
     );
     let web3 = browser.text("#hosts > li:nth-child(3)");
     for what in [
-        "not ready",
+        "unfit",
         "began to lead",
         "stopped leading: it gave the lock up",
-        "was ready already",
+        "was a standby already",
     ] {
         assert!(web3.contains(what), "{what}: {web3}");
     }

@@ -155,7 +155,9 @@ async fn printed_policy_is_enough() {
         }
     }
     assert_eq!(get(&agent, &root, "session/list"), json!([]));
-    assert_eq!(get(&agent, &root, "kv/?keys"), json!([KEY]));
+    let mut keys: Vec<String> = serde_json::from_value(get(&agent, &root, "kv/?keys")).unwrap();
+    keys.retain(|key| !key.starts_with(&format!("{KEY}/hosts/")));
+    assert_eq!(keys, [KEY]);
     let services = get(&agent, &root, "agent/services");
     assert_eq!(services[format!("vip-elector/{KEY}/host2")], Value::Null);
 }
@@ -204,7 +206,7 @@ async fn each_missing_rule_is_named() {
         };
         let costs = match resource(rule) {
             "key" => "consul does not answer as it should",
-            "key_prefix" => "cannot be a candidate",
+            "key_prefix" => "cannot register as a standby, going on",
             "session_prefix" => "Failed to create session",
             "service" => "cannot register the liveness check",
             "service_prefix" | "node_prefix" => "maintenance may not be noticed",

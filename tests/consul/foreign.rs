@@ -180,7 +180,9 @@ async fn crowd() {
 
 /// Patroni takes a key that has neither a session nor a value.
 fn assert_given_back(agent: &Agent) {
-    let left: Vec<Value> = serde_json::from_str(&tree(agent, KEY)).unwrap();
+    let mut left: Vec<Value> = serde_json::from_str(&tree(agent, KEY)).unwrap();
+    // A leader has written these while the key was ours. Patroni ignores them.
+    left.retain(|key| !key["Key"].as_str().unwrap().contains("/hosts/"));
     let is_free = |key: &Value| key["Session"].is_null() && key["Value"].is_null();
     assert!(matches!(&left[..], [key] if is_free(key)), "{left:?}");
 }

@@ -124,7 +124,7 @@ async fn a_group_is_operated_from_elsewhere() {
     let first = one.start();
     first.says("LOCK ACQUIRED", 1);
     place.stands("host1");
-    refused(&run(&["switchover"]), "there is no other candidate");
+    refused(&run(&["switchover"]), "there is no standby");
     let second = two.start();
     place.stands("host2");
 
@@ -183,7 +183,7 @@ async fn a_group_is_operated_from_elsewhere() {
 
     let said = done(&run(&["resume", "host2"]));
     assert!(
-        said.contains("host2 is drained no more, and would lead"),
+        said.contains("host2 is drained no more, and is a standby"),
         "{said}"
     );
     second.says("LOCK ACQUIRED", 1);
@@ -230,10 +230,10 @@ async fn a_host_says_why_it_would_not_lead() {
             }
         });
     };
-    row(&["status"], "host1  standby", &["status 1", " (for "]);
+    row(&["status"], "host1  unfit", &["status 1", " (for "]);
     row(
         &["status", "--wide", "--check-id=vip-http"],
-        "host2  absent",
+        "host2  unfit",
         &["check vip-http is critical since 20"],
     );
 
@@ -353,7 +353,7 @@ async fn several_groups_are_operated_together() {
         let is_drained = |line: &&str| line.starts_with("  host2 ") && line.contains("drained by");
         assert_eq!(shown.lines().filter(is_drained).count(), 2, "{shown}");
         let said = done(&operator.output(&["resume", "host2"]));
-        assert!(said.contains("is ready to lead 2 groups"), "{said}");
+        assert!(said.contains("can lead 2 groups"), "{said}");
         let left = place.get("kv/?keys");
         assert!(!left.contains("drain"), "{left}");
         let said = done(&operator.output(&["switchover", "host2"]));

@@ -242,6 +242,10 @@ fn every_library_has_one_home() {
             "src/vip/probe.rs",
             "src/vip/reach.rs",
             "src/vip/route.rs",
+            "src/vip/own_routes.rs",
+            // Only for the type of a route.
+            "src/config.rs",
+            "src/config/route.rs",
             "src/vip/takeover.rs",
             "src/vip/conflict_monitor.rs",
             "src/vip/conflict_questions.rs",

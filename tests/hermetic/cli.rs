@@ -51,8 +51,9 @@ fn every_command_is_in_the_help() {
 
 #[test]
 fn every_flag_has_help_and_a_heading() {
-    const WITHOUT_A_HEADING: [&str; 6] = [
+    const WITHOUT_A_HEADING: [&str; 7] = [
         "command",
+        "config",
         "names",
         "vip_manager_config",
         "config_dir",
@@ -304,5 +305,35 @@ fn mistakes() {
         let error = typed(arguments).unwrap_err();
         assert_eq!(exit_code(&error), EXIT_USAGE, "{name}");
         insta::assert_snapshot!(name, error.to_string());
+    }
+}
+
+#[test]
+fn each_command_has_a_help_of_its_own() {
+    let pages = Command::value_variants().iter().map(|command| {
+        let help = typed(&[&command.name(), "--help"]).unwrap_err();
+        assert_eq!(exit_code(&help), 0);
+        help.to_string()
+    });
+    insta::assert_snapshot!(Vec::from_iter(pages).join("\n"));
+}
+
+#[test]
+fn config_names_the_files_of_an_elector_unless_a_follower_is_meant() {
+    for (arguments, of_elector) in [
+        (&["--config=a.yml", "--config", "b.yml"][..], 2),
+        (&["status", "--config=a.yml"], 1),
+        (&["follow", "--config=a.yml"], 0),
+        (&["doctor", "--follow", "--config=a.yml"], 0),
+        (
+            &["check-config", "--config=/etc/vip-elector/follow/pg.yml"],
+            0,
+        ),
+    ] {
+        assert_eq!(
+            good(arguments).flags.vip_manager_config.len(),
+            of_elector,
+            "{arguments:?}"
+        );
     }
 }

@@ -55,13 +55,13 @@ group service/demo/leader
 warning  name   another  [31mhost  has it
                 -> give each its own
 
-2 other things are well; --verbose shows everything
+2 other checks have passed; --verbose shows everything
 "
     );
     report.findings.retain(|finding| finding.level == Level::Ok);
     assert_eq!(
         report.text(Style::Plain),
-        "ok: 1 group, 2 addresses and what they stand on were looked at, and nothing is wrong\n"
+        "ok: no problem found in 1 group, 2 addresses, this host or the store\n"
     );
 }
 
@@ -109,7 +109,7 @@ all groups
 unknown  agent    it does not say
                   -> see its files
 
-0 other things are well; --verbose shows everything
+0 other checks have passed; --verbose shows everything
 "
     );
     let everything = report.whole_text(Style::Plain);

@@ -359,3 +359,35 @@ async fn another_probe_goes_on_from_what_is_believed() {
     host.sources.send_modify(|sources| sources.probe = None);
     host.is_good().await;
 }
+
+#[tokio::test]
+async fn every_part_of_a_probe_must_pass() {
+    let (consul, directory) = (Server::consul(), tempfile::tempdir().unwrap());
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let (port, broken) = (
+        listener.local_addr().unwrap(),
+        directory.path().join("broken"),
+    );
+    let script = format!("! cat {} 2>/dev/null", broken.display());
+    let parts = vec![
+        ProbeTarget::Interface("lo".to_owned()),
+        ProbeTarget::Port(port),
+        ProbeTarget::Command(script.clone()),
+    ];
+    let mut host = Host::start(Some(probe(ProbeTarget::All(parts))), None, &consul);
+    host.is_good().await;
+    std::fs::write(&broken, "first\nthe disk\x1b is full\n\n").unwrap();
+    let said = "exited with status 1, and said \"the disk  is full\", 2 times in a row";
+    host.is_bad(&format!("health-command '{script}' {said}"))
+        .await;
+    std::fs::remove_file(&broken).unwrap();
+    host.is_good().await;
+    drop(listener);
+    let refused = "accepts no connection: Connection refused (os error 111), 2 times in a row";
+    host.is_bad(&format!("health-port {port} {refused}")).await;
+
+    let missing = probe(ProbeTarget::Interface("missing0".to_owned()));
+    let mut host = Host::start(Some(missing), None, &consul);
+    host.is_bad("health-interface missing0 does not exist")
+        .await;
+}

@@ -42,6 +42,7 @@ impl Group {
             on_leader: Some(command.clone()),
             on_standby: Some(command.clone()),
             on_fault: Some(command),
+            on_address: None,
             timeout,
         });
         let (standing, stands) = watch::channel(None);

@@ -366,6 +366,7 @@ async fn assert_hook_is_told(
         on_leader: Some(command.clone()),
         on_standby: Some(command.clone()),
         on_fault: Some(command),
+        on_address: None,
         timeout: LIMIT,
     });
     let about = About {

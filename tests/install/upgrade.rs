@@ -89,6 +89,11 @@ fn upgrade(site: &Site, rpm_script: &str) -> Outcome<()> {
         let left = site
             .run("find /run -name 'vip-elector-check*'; systemctl list-units --failed --no-legend 'vip-*'")?;
         assert_eq!(left, "");
+        let log = site.run(&format!("journalctl --no-pager --unit={HOLDER} _PID=1"))?;
+        assert!(
+            log.contains("Started") && !log.contains("KILL") && !log.contains("Failed"),
+            "{log}"
+        );
     }
 
     // An earlier version comes: this host gives the address up before it is killed.

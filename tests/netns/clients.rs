@@ -2,11 +2,14 @@
 //! an answer, and a third is busy.
 
 use std::error::Error;
+use std::io::{ErrorKind, Read};
+use std::net::{TcpListener, TcpStream};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
 use vip_lab::cluster::{Cluster, Fault, Program, Setup};
+use vip_lab::netns::Namespace;
 
 use crate::DAEMON;
 use crate::takeover::until_all_stand;
@@ -32,7 +35,51 @@ pub(crate) fn trials() -> Vec<Trial> {
             Setup::new().daemon(program).run(stay).map_err(Failed::from)
         },
     );
-    vec![follow, stay]
+    let forwarded = Trial::test("clients_of_a_published_port_are_told_too", || {
+        let program = Program::manager(DAEMON);
+        Setup::new()
+            .daemon(program)
+            .run(published)
+            .map_err(Failed::from)
+    });
+    vec![follow, stay, forwarded]
+}
+
+/// The server is in a container, so the host has no socket of the connection.
+fn published(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
+    until_all_stand(cluster, leader)?;
+    let (host, container) = (
+        cluster.host(leader)?.namespace(),
+        Namespace::new("container")?,
+    );
+    for (namespace, command) in [
+        (
+            host,
+            "link add docker0 type veth peer name eth0 netns container",
+        ),
+        (host, "address add 172.17.0.1/24 dev docker0"),
+        (host, "link set docker0 up"),
+        (&container, "address add 172.17.0.2/24 dev eth0"),
+        (&container, "link set eth0 up"),
+        (&container, "route add default via 172.17.0.1"),
+    ] {
+        namespace.ip(&Vec::from_iter(command.split(' ')))?;
+    }
+    host.sysctl("net/ipv4/ip_forward", "1")?;
+    let rule = "table ip nat { chain in { type nat hook prerouting priority -100; tcp dport 5432 dnat to 172.17.0.2; }; }";
+    assert!(host.command("nft").arg(rule).status()?.success());
+    let _server = container.enter(|| TcpListener::bind("0.0.0.0:5432"))??;
+    let address = (cluster.vip(), 5432).into();
+    let mut client = cluster
+        .client()
+        .enter(|| TcpStream::connect_timeout(&address, SOON))??;
+    client.set_read_timeout(Some(SOON))?;
+    cluster.inject(Fault::Stop, leader)?;
+    assert_eq!(
+        client.read(&mut [0]).map_err(|it| it.kind()),
+        Err(ErrorKind::ConnectionReset)
+    );
+    Ok(())
 }
 
 fn follow(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {

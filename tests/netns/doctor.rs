@@ -142,7 +142,7 @@ fn probed(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
         &["--health-url=http://127.0.0.1:8500/v1/status/leader"],
         &[],
     )?;
-    has(&found, "ok", "health", "is well");
+    has(&found, "ok", "health", "passes");
     let _daemon = lead(host, &["--health-command=true"])?;
     let (code, found) = doctor_with(host, &["--health-command=false"], &[])?;
     has(

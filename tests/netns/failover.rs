@@ -266,7 +266,7 @@ fn replace(cluster: &mut Cluster, hosts: &[&str]) -> Outcome {
     for host in hosts {
         until("status to explain the wait", LIMIT, || {
             let (is_led, said) = run(cluster, host, &["status"]).map_err(|it| it.to_string())?;
-            let is_ready = said.contains("(this host)  candidate");
+            let is_ready = said.contains("(this host)  standby");
             let explains = said.contains(COMMAND) && said.contains(" s left");
             (is_ready && explains && !is_led).then_some(()).ok_or(said)
         })?;

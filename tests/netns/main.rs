@@ -35,6 +35,8 @@ mod postgres;
 mod privileges;
 mod reload;
 mod remembered;
+mod roster;
+mod routes;
 mod stopping;
 mod switch;
 mod takeover;
@@ -84,6 +86,8 @@ fn main() -> ExitCode {
         .chain(addresses::trials())
         .chain(remembered::trials())
         .chain(privileges::trials())
+        .chain(roster::trials())
+        .chain(routes::trials())
         .chain(hooks::trials())
         .chain(doctor::trials())
         .chain(tokens::trials())

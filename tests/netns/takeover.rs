@@ -121,7 +121,7 @@ fn handed_over(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>
     let log = cluster.host(&leader)?.log();
     let from = log.len();
     ask_for(cluster, &leader, "nobody")?;
-    log.wait_for("there is no candidate nobody", from, LIMIT)?;
+    log.wait_for("nobody is no standby", from, LIMIT)?;
     until("the request to go", LIMIT, || match agent.key(&request) {
         Ok(None) => Ok(()),
         Ok(Some(_)) => Err("it is there".to_owned()),

@@ -52,7 +52,7 @@ impl Site {
             .variable("HETZNER_CREDENTIALS", "/not/there")
             .variable("HETZNER_URL", "http://127.0.0.1:1");
         site.arguments[0] = site.arguments[0].replace("--vip-manager-config", "--config");
-        site
+        site.flag("--follow")
     }
 
     /// Returns a host without a daemon, which knows only the trigger key of the group.

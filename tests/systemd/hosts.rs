@@ -177,6 +177,7 @@ fn install(machine: &Machine, name: &str, address: Ipv4Addr) -> Outcome {
     for path in [
         "/etc/passwd",
         "/etc/group",
+        "/etc/bird",
         "/etc/haproxy",
         "/etc/nginx",
         "/etc/postgresql-common",
@@ -194,6 +195,7 @@ fn install(machine: &Machine, name: &str, address: Ipv4Addr) -> Outcome {
 /// first.
 const FURNISH: &str = "mkdir -p /usr/share/doc/vip-elector /etc/sysctl.d /etc/vip-elector/follow
 ln -s /opt/systemd /usr/share/doc/vip-elector/examples
+[ ! -d /etc/bird ] || chown -R bird: /etc/bird
 mkdir -p /var/lib/haproxy/dev /var/lib/nginx /var/log/nginx
 mount --bind /proc/sys/net /proc/sys/net
 mount -o remount,bind,rw /proc/sys/net";

@@ -6,6 +6,7 @@
 mod companion;
 mod hosts;
 mod journal;
+mod keepalived;
 mod patroni;
 mod recipes;
 mod service;
@@ -31,6 +32,7 @@ fn main() -> ExitCode {
         .chain(template::trials())
         .chain(companion::trials())
         .chain(recipes::trials())
+        .chain(keepalived::trials())
         .chain(patroni::trials())
         .collect();
     runner::main(

@@ -21,11 +21,18 @@ use crate::site::{LIMIT, Outcome};
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial(
-            "keepalived_is_replaced_without_an_outage",
-            Some("/usr/sbin/keepalived"),
+            "bird_announces_the_address_from_the_host_that_has_it",
+            Some("/usr/sbin/bird"),
             |hosts| {
-                hosts.everywhere(KEEPALIVED)?;
-                hosts.stay_connected("Replace keepalived without an outage")
+                hosts.run("client", ROUTER)?;
+                hosts.follow("Beyond one network, with BGP")?;
+                // The kernel removes a frozen leader's address, and with it the route.
+                hosts.run("web2", "systemctl kill --signal=STOP vip-elector@vip")?;
+                hosts.shows(
+                    "client",
+                    "ip route show 203.0.113.10",
+                    "... via 192.168.227.11 ...",
+                )
             },
         ),
         trial("vip_manager_is_replaced_without_an_outage", None, |hosts| {
@@ -75,19 +82,15 @@ pub(crate) fn trials() -> Vec<Trial> {
     ]
 }
 
-/// keepalived as it was before the recipe. web1 has the higher priority.
-const KEEPALIVED: &str = "mkdir -p /etc/keepalived
-cat >/etc/keepalived/keepalived.conf <<EOF
-vrrp_instance web {
-    interface eth0
-    virtual_router_id 51
-    priority 9$((3 - ${HOSTNAME#web}))
-    virtual_ipaddress {
-        192.168.227.200/24
-    }
-}
+/// The client as a router that speaks BGP. It ends with the sandbox.
+const ROUTER: &str = "cat >/run/router.conf <<EOF
+protocol device {}
+protocol kernel { ipv4 { export all; }; }
+template bgp host { local as 65000; passive; ipv4 { import all; export none; }; }
+protocol bgp from host { neighbor 192.168.227.11 as 65001; }
+protocol bgp from host { neighbor 192.168.227.12 as 65001; }
 EOF
-systemctl enable --now keepalived";
+/usr/sbin/bird -c /run/router.conf -s /run/router.ctl >/run/router.log 2>&1";
 
 /// vip-manager and vip-elector as they were before the recipe.
 const VIP_MANAGER: &str = "cat >/etc/vip-manager.yml <<EOF
@@ -163,7 +166,7 @@ pub(crate) fn trial_of(
 
 impl Hosts {
     /// Follows a recipe during which the first host keeps the address, and clients their connections.
-    fn stay_connected(&self, recipe: &str) -> Outcome {
+    pub(crate) fn stay_connected(&self, recipe: &str) -> Outcome {
         self.stay_connected_during(|| self.follow(recipe))
     }
 
@@ -244,6 +247,20 @@ impl Hosts {
 
     /// Runs every block of a section of the page.
     pub(crate) fn follow(&self, section: &str) -> Outcome {
+        for block in self.blocks(section)? {
+            match block.split_once('\n') {
+                // A test has used this file already.
+                Some(("text", _)) if self.page == "keepalived.md" => {}
+                Some(("sh", script)) => self.script(script)?,
+                Some(("console", lines)) => self.session(lines)?,
+                _ => return Err(format!("the test cannot run this block:{block}").into()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the blocks of a section of the page, each with its kind as the first line.
+    pub(crate) fn blocks(&self, section: &str) -> Result<Vec<String>, Box<dyn std::error::Error>> {
         let page = Path::new(env!("CARGO_MANIFEST_DIR"))
             .join("docs")
             .join(self.page);
@@ -253,14 +270,12 @@ impl Hosts {
             .split_once(&begin)
             .ok_or_else(|| format!("no {begin}"))?;
         let text = text.split("\n## ").next().unwrap_or_default();
-        for block in text.split("\n```").skip(1).step_by(2) {
-            match block.split_once('\n') {
-                Some(("sh", script)) => self.script(script)?,
-                Some(("console", lines)) => self.session(lines)?,
-                _ => return Err(format!("the test cannot run this block:{block}").into()),
-            }
-        }
-        Ok(())
+        Ok(text
+            .split("\n```")
+            .skip(1)
+            .step_by(2)
+            .map(str::to_owned)
+            .collect())
     }
 
     fn script(&self, script: &str) -> Outcome {

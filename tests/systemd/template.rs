@@ -137,7 +137,7 @@ fn side_by_side(site: &Site) -> Outcome {
 
     // Without a file, the settings are those of the daemon, as far as its user may read them.
     let all = site.run(&["vip-elector", "status"])?;
-    let listed = site.run(&["vip-elector", "drain"]);
+    let listed = site.run(&["vip-elector", "switchover"]);
     let listed = listed.err().map(|error| error.to_string());
     let listed = listed.unwrap_or_default();
     for key in ["service/web/leader", "service/pg/leader"] {
@@ -146,6 +146,16 @@ fn side_by_side(site: &Site) -> Outcome {
     }
     let said = site.run(&["vip-elector", "status", "--daemon=service/pg/leader"])?;
     assert!(said.contains("host1 leads for"), "{said}");
+
+    // What is about the whole host is done for each daemon.
+    let checked = site.run(&["vip-elector", "check-config"])?;
+    for (command, has) in [(&["drain", "--force"][..], false), (&["resume"], true)] {
+        site.run(&[&["vip-elector"], command].concat())?;
+        for address in ["10.77.0.201", "10.77.0.202"] {
+            assert!(checked.contains(address), "{checked}");
+            site.wait_for_address(address, has)?;
+        }
+    }
 
     site.write("/etc/vip-elector/web.yml", "trigger-key: [\n")?;
     assert!(site.systemctl(&["reload", WEB]).is_err());

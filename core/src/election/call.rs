@@ -275,7 +275,7 @@ impl fmt::Display for Call {
             Self::Read => "reading the trigger key",
             Self::Watch { .. } => "watching the trigger key",
             Self::WatchThroughLeader { .. } => "watching the trigger key through the raft leader",
-            Self::WatchGroup { .. } => "watching the candidates",
+            Self::WatchGroup { .. } => "watching the other hosts",
             Self::RegisterLivenessCheck { .. } => "registering the liveness check",
             Self::PassLivenessCheck => "passing the liveness check",
             Self::DeregisterLivenessCheck => "deregistering the liveness check",
@@ -294,8 +294,8 @@ impl fmt::Display for Change {
             Self::Vacate(_) => "taking our name out of the trigger key",
             Self::Release { .. } => "releasing the lock",
             Self::HandOver { .. } => "handing the lock over",
-            Self::RegisterCandidate(_) => "registering as a candidate",
-            Self::UnregisterCandidate(_) => "leaving the candidates",
+            Self::RegisterCandidate(_) => "registering as a standby",
+            Self::UnregisterCandidate(_) => "leaving the standbys",
             Self::RegisterMember => "registering as a member",
             Self::UnregisterMember { .. } => "deleting the entry of a member",
             Self::DropSwitchover { .. } => "deleting the switchover request",
@@ -308,6 +308,10 @@ impl fmt::Display for Change {
 
 /// The store's answer to a [`Call`] that it carried out.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "released programs match on it, and no answer is kept"
+)]
 pub enum Answer {
     /// The answer to [`Call::CreateSession`].
     Created(SessionId),

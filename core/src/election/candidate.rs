@@ -42,6 +42,15 @@ pub struct Member {
     pub machine: Option<MachineId>,
 }
 
+/// A host that belongs to the group until an operator retires it, also while it is off.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KnownHost {
+    /// Its trigger value.
+    pub value: String,
+    /// The index of the entry's last change.
+    pub index: u64,
+}
+
 /// Stands for the virtual IPs of a group, whatever their order. Hosts with another number hold other addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AddressesId(pub u64);
@@ -77,6 +86,8 @@ pub struct GroupRead {
     pub witnesses: Vec<Candidate>,
     /// The other hosts of the group, from the keys `<trigger key>/members/<trigger value>`.
     pub members: Vec<Member>,
+    /// All hosts that a leader has seen, from the keys `<trigger key>/hosts/<trigger value>`. No lease depends on them.
+    pub known: Vec<KnownHost>,
     /// The request for another leader, if there is one.
     pub request: Option<Request>,
     /// The trigger values of the hosts that must not lead, from the keys

@@ -301,7 +301,7 @@ impl fmt::Display for Ending {
             Self::Unhealthy(reason) => write!(f, "this host is not healthy: {reason}"),
             Self::Drained => f.write_str("drained"),
             Self::Switchover(to) => write!(f, "switchover to {to} was asked for"),
-            Self::Preempted(by) => write!(f, "{by} is a better candidate"),
+            Self::Preempted(by) => write!(f, "{by} has a higher priority"),
             Self::Unanswered(to) => write!(
                 f,
                 "no standby got an answer from the address here, so {to} has its turn"

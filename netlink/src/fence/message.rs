@@ -91,7 +91,7 @@ pub(super) fn are_shown(attributes: &[Attribute], shown: &[u8]) -> bool {
 }
 
 /// Returns the values of all attributes of one kind.
-pub(super) fn values(attributes: &[u8], kind: u16) -> impl Iterator<Item = &[u8]> {
+pub(crate) fn values(attributes: &[u8], kind: u16) -> impl Iterator<Item = &[u8]> {
     NlasIterator::new(attributes)
         .map_while(Result::ok)
         .filter(move |attribute| attribute.kind() == kind)

@@ -18,12 +18,12 @@ pub enum WarningKind {
     NeverRead { new: String },
     #[error("has an older name, and {other} counts, as in vip-manager 5; leave the older one out")]
     OlderNameIgnored { other: Origin },
-    #[error("is not known, and ignored; mend its name, or leave it out")]
+    #[error("is not known, and ignored; correct its name, or leave it out")]
     UnknownKey,
     #[error("is not known, and ignored; did you mean {meant}?")]
     MisspeltKey { meant: String },
     #[error(
-        "holds a `/`, so that the other hosts do not count this one among the candidates; write a name without it"
+        "holds a `/`, so that the other hosts do not count this one as a standby; write a name without it"
     )]
     NoCandidate,
     #[error(

@@ -18,8 +18,8 @@ use crate::cli::similar::similar;
 pub enum Fault {
     // Files.
     #[error(
-        "is not given; name vip-manager's file: --vip-manager-config=/etc/vip-manager.yml, or a directory of \
-         such files: --config-dir; or hold an address without a file: --ip=192.0.2.10/24 --interface=eth0 --trigger-key=KEY"
+        "is not given; name a file with --config=/etc/vip-elector/vip.yml, or a directory of files with --config-dir; or \
+         hold an address without a file: --ip=192.0.2.10/24 --interface=eth0 --trigger-key=KEY"
     )]
     NoFile,
     #[error(
@@ -86,7 +86,7 @@ pub enum Fault {
         "is without quotes, and vip-manager takes it for {read}; put it into quotes, or write it in its simplest form"
     )]
     Unquoted { read: String },
-    #[error("is not known; mend its name, or leave it out")]
+    #[error("is not known; correct its name, or leave it out")]
     UnknownKey,
     #[error("is not one of our options; they are {known}")]
     UnknownOption { known: String },
@@ -137,7 +137,9 @@ pub enum Fault {
     SameAddress { other: Origin },
     #[error("is no IP address; write one like 192.168.0.10 or 2001:db8::10")]
     NoAddress,
-    #[error("carries a prefix length; write `ip: {address}` and `netmask: {prefix}`")]
+    #[error(
+        "has another prefix length than netmask; remove netmask, or write `ip: {address}` and `netmask: {prefix}`"
+    )]
     AddressWithPrefix { address: String, prefix: String },
     #[error("is no address that a host can hold; write the virtual IP")]
     NoHostAddress,
@@ -206,6 +208,17 @@ pub enum Fault {
     ChecksToWatch { other: Origin },
 
     // Health, liveness, peers.
+    #[error("is no name of a service; write one like haproxy, or postgresql@16-main")]
+    HealthUnit,
+    #[error("is no port; write one like 443, or an address with its port, like 192.0.2.11:443")]
+    HealthPort,
+    #[error("is no name of an interface; write one that `ip link` lists")]
+    InterfaceName,
+    #[error(
+        "{why}; write a route like `default via 192.0.2.1`, with `dev`, `src`, `metric`, `table` or `onlink` if needed"
+    )]
+    Route { why: String },
+    #[doc(hidden)]
     #[error("is given beside {other}; keep one of them")]
     TwoProbes { other: Origin },
     #[error("is no URL; write one like http://127.0.0.1:80/health")]
@@ -332,7 +345,7 @@ pub enum Fault {
     // Followers.
     #[error("is not TOML: {reason}")]
     NotToml { reason: String },
-    #[error("has a line {line} that is not NAME=VALUE, with any quotes closed; mend it")]
+    #[error("has a line {line} that is not NAME=VALUE, with any quotes closed; correct it")]
     NotAVariable { line: usize },
     #[error(
         "is not supported: write etcd or consul, or else `dcs-type: patroni`, which works whatever store Patroni uses"

@@ -61,7 +61,7 @@ pub(in crate::doctor) fn needs(config: &Config) -> Vec<Need> {
         needs.push(need(
             &below,
             true,
-            "The lock, candidates, drains and switchover requests.",
+            "The lock, hosts, drains and switchover requests.",
             None,
         ));
     }

@@ -163,7 +163,7 @@ fn what_is_wrong_and_how_much() {
             },
             warning,
             "servers",
-            "only 2 of consul's 3 servers are well",
+            "only 2 of consul's 3 servers are healthy",
         ),
         (
             Facts {

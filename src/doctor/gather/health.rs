@@ -10,7 +10,7 @@ use super::host::user_of;
 use crate::config::Config;
 use crate::doctor::health::Facts;
 use crate::doctor::host;
-use crate::health::try_once;
+use crate::health::try_parts;
 use crate::operate::ask_daemon;
 use crate::process::privileges;
 use crate::runtime::RuntimeDirectory;
@@ -18,7 +18,7 @@ use crate::runtime::RuntimeDirectory;
 /// Runs the probe and asks the daemon.
 ///
 /// Afterwards this thread has no capabilities, unless it needed them to run the probe command as
-/// the daemon's user. No program that it starts has any.
+/// the daemon's user, and it may see the daemon's mounts instead of the host's.
 pub(in crate::doctor) fn look(
     config: &Config,
     host: &host::Facts,
@@ -33,16 +33,28 @@ pub(in crate::doctor) fn look(
     let said = daemon.and_then(|_| said(config));
     // Only root may ask any daemon.
     let is_silent = said.is_none() && daemon.is_some() && own.is_root() && !answers(config);
-    privileges::forbid_new().map_err(io::Error::other)?;
-    if daemons.is_none() {
+    let runtime = Builder::new_current_thread().enable_all().build()?;
+    let has_command = config
+        .probe
+        .as_ref()
+        .is_some_and(|it| it.what.has_command());
+    if let Some(pid) = daemon.filter(|_| has_command && own.is_root()) {
+        // Where that is refused, the command runs outside, and is still compared with the daemon's own result.
+        let _ = privileges::enter_mounts_of(pid);
+    }
+    // Not by the option: a daemon that has been taken over could forge that.
+    let keeps = daemons.is_none() && daemon.is_some_and(privileges::is_unrestricted);
+    if !keeps {
+        privileges::forbid_new().map_err(io::Error::other)?;
+    }
+    if !keeps && daemons.is_none() {
         // Running a command as another user takes capabilities, and the command ends up without
         // any.
         privileges::drop_thread_capabilities();
     }
-    let runtime = Builder::new_current_thread().enable_all().build()?;
     let facts = runtime.block_on(async {
         let probe = match &config.probe {
-            Some(probe) => Some((probe.clone(), try_once(probe, daemons).await)),
+            Some(probe) => Some(try_parts(probe, daemons).await),
             None => None,
         };
         Facts {

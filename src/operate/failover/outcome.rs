@@ -27,7 +27,7 @@ pub(super) enum Outcome {
     /// Contains the store's message.
     #[error("{0}")]
     NotWritten(String),
-    #[error("the wait is ended; a host that is ready takes over after the lock-delay")]
+    #[error("the wait is ended; a standby takes over after the lock-delay")]
     Ended,
     #[error("{0} leads now")]
     Led(String),

@@ -64,12 +64,10 @@ pub(super) enum Refusal {
     ProcessAnswers(String, SocketAddr),
     #[error("{0} still answers, {1}; take the address off there, or switch that machine off")]
     AddressAnswers(IpAddr, String),
-    #[error(
-        "cannot ask whether {0} answers: {1}; run this as root on a host that is ready to lead"
-    )]
+    #[error("cannot ask whether {0} answers: {1}; run this as root on a standby")]
     CannotAsk(IpAddr, String),
     #[error(
-        "cannot ask whether the virtual IP answers, because it is not known here; run this as root on a host that is ready to lead"
+        "cannot ask whether the virtual IP answers, because it is not known here; run this as root on a standby"
     )]
     NoAddress,
     #[error(

@@ -67,7 +67,7 @@ fn it_is_said_when_the_other_hosts_are_gone() {
     for group in &mut groups {
         group.hosts.truncate(1);
     }
-    assert!(shown(&groups).contains("no other host is ready"));
+    assert!(shown(&groups).contains("there is no standby"));
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn a_host_that_is_out_is_one_line_and_not_a_problem_of_each_group() {
     let drained = "drained by ada@desk since 2026-11-22T12:00:00Z";
     for group in &mut groups {
         group.hosts[2] = host("web3", HostRole::Standby, drained);
-        let gone = "its daemon is not heard of any more";
+        let gone = "its daemon does not answer";
         group.hosts.push(host("web4", HostRole::Absent, gone));
     }
     let note = Note {

@@ -4,7 +4,6 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::page::Page;
-use crate::config::HookKind;
 use crate::status::Role;
 use crate::status::change::Cause;
 use crate::status::counters::{AddressCounters, Histogram};
@@ -150,11 +149,10 @@ pub(super) fn hooks(page: &mut Page, rows: &[Row<'_>]) {
     let name = "vip_elector_hooks";
     page.counter(name, "Hooks that have ended, and how.");
     for row in rows {
-        for hook in HookKind::ALL {
-            for (done, result) in [(true, "done"), (false, "failed")] {
-                let labels = [("hook", hook.hook()), ("result", result)];
+        for (hook, [failed, done]) in row.counted.hooks.all() {
+            for (count, result) in [(done, "done"), (failed, "failed")] {
+                let labels = [("hook", hook), ("result", result)];
                 let labels = row.group.into_iter().chain(labels);
-                let count = row.counted.hooks.counted(hook, done);
                 page.sample(format_args!("{name}_total"), labels, count);
             }
         }

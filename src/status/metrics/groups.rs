@@ -65,16 +65,24 @@ fn election(page: &mut Page, groups: &[Snapshot], rows: &[Row<'_>], now: Timesta
     let name = "vip_elector_candidates";
     page.gauge(
         name,
-        "How many hosts stand as candidates, this one included.",
+        "How many hosts lead or are standbys, this one included.",
     );
     for group in groups {
         page.sample(name, [of(group)], group.candidates.unwrap_or_default());
+    }
+    let name = "vip_elector_missing_hosts";
+    page.gauge(
+        name,
+        "How many other hosts belong to the group, and take no part in it.",
+    );
+    for group in groups {
+        page.sample(name, [of(group)], group.roster.missing.len());
     }
     flag(
         page,
         groups,
         "vip_elector_candidate",
-        "Whether this host does.",
+        "Whether this host leads or is a standby.",
         |group| group.status.candidate,
     );
     flag(

@@ -15,7 +15,7 @@ use crate::status::totals::Totals;
 /// A gauge that says in how many groups something is the case: its name, its help, and the question.
 type Question = (&'static str, &'static str, fn(&Snapshot, Timestamp) -> bool);
 
-const QUESTIONS: [Question; 9] = [
+const QUESTIONS: [Question; 10] = [
     (
         "vip_elector_groups_ready",
         "In how many groups this host leads, or could lead next.",
@@ -43,8 +43,13 @@ const QUESTIONS: [Question; 9] = [
     ),
     (
         "vip_elector_groups_without_successor",
-        "In how many groups this host leads, and no other host stands as a candidate.",
+        "In how many groups this host leads, and there is no standby.",
         |group, now| group.leads(now) && !has_successor(group),
+    ),
+    (
+        "vip_elector_groups_with_missing_hosts",
+        "In how many groups another host is missing.",
+        |group, _| !group.roster.missing.is_empty(),
     ),
     (
         "vip_elector_groups_on_voters",

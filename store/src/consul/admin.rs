@@ -231,6 +231,14 @@ impl Admin for Client {
         Client::resume_everywhere(self, host, timeout).await
     }
 
+    async fn enrol(&self, groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure> {
+        Client::enrol(self, groups, host, timeout).await
+    }
+
+    async fn retire(&self, groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure> {
+        Client::retire(self, groups, host, timeout).await
+    }
+
     async fn force_failovers(
         &self,
         locks: &[(&str, Option<u64>)],

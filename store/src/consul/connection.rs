@@ -102,6 +102,15 @@ impl Connection for ConsulConnection {
         asked.await.map(drop)
     }
 
+    async fn enrol_host(
+        &self,
+        keys: &[&str],
+        value: &str,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        self.client.enrol(keys, value, timeout).await
+    }
+
     async fn store_leader(&self, timeout: Duration) -> Result<Option<IpAddr>, Failure> {
         let leader = self.client.raft_leader(timeout).await?;
         let leader = leader.and_then(|leader| leader.parse::<SocketAddr>().ok());

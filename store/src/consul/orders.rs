@@ -12,7 +12,9 @@ use crate::consul::kv::Entry;
 use crate::consul::lock::LOCK_FLAG;
 use crate::consul::request::Operation;
 use crate::consul::txn::{Keys, Op, Part, Write};
-use crate::entries::{HOST_DRAINS, drain_key, host_drain_key, request_key, voters_key};
+use crate::entries::{
+    HOST_DRAINS, describe_known, drain_key, host_drain_key, known_key, request_key, voters_key,
+};
 
 const UNSHOWN: &str = "consul's answer does not show the request";
 
@@ -151,6 +153,38 @@ impl Client {
         let drains = drains.iter().map(|key| Op::Delete(key));
         let doing = format!("resume {value}");
         let done = self.order_each(keys, drains, &doing, timeout).await;
+        done.into_iter().try_for_each(|done| done.map(drop))
+    }
+
+    pub(super) async fn enrol(
+        &self,
+        keys: &[&str],
+        value: &str,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        let (known, now) = (
+            Vec::from_iter(keys.iter().map(|key| known_key(key, value))),
+            describe_known(),
+        );
+        let writes = Vec::from_iter(known.iter().map(|key| Op::Set(plain(key, &now))));
+        let doing = format!("write that {value} belongs to the group");
+        let done = self
+            .order_each(keys, writes.into_iter(), &doing, timeout)
+            .await;
+        done.into_iter().try_for_each(|done| done.map(drop))
+    }
+
+    pub(super) async fn retire(
+        &self,
+        keys: &[&str],
+        value: &str,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        let known = Vec::from_iter(keys.iter().map(|key| known_key(key, value)));
+        let deletes = known.iter().map(|key| Op::Delete(key));
+        let done = self
+            .order_each(keys, deletes, &format!("retire {value}"), timeout)
+            .await;
         done.into_iter().try_for_each(|done| done.map(drop))
     }
 

@@ -109,7 +109,7 @@ impl Client {
     /// # Errors
     /// See [`Failure`].
     pub async fn servers_that_are_well(&self, timeout: Duration) -> Result<usize, Failure> {
-        let doing = "ask for the servers that are well".to_owned();
+        let doing = "ask for the servers that are healthy".to_owned();
         let request = Request::get(Operation::ReadChecks, "health/service/consul", doing);
         let request = request.query("passing", "true");
         let reply = self.send(&request, Deadline::within(timeout)).await?;

@@ -18,7 +18,9 @@ use crate::admin::{
     Admin, Check, Freshness, GroupEntries, GroupState, Instance, Note, Ownership, RegularKey,
     Session, TriggerKey,
 };
-use crate::entries::{HOST_DRAINS, drain_key, host_drain_key, request_key, voters_key};
+use crate::entries::{
+    HOST_DRAINS, describe_known, drain_key, host_drain_key, known_key, request_key, voters_key,
+};
 use crate::owner::{Owner, patroni_siblings};
 use crate::text::shell_word;
 
@@ -259,6 +261,29 @@ impl Admin for Client {
         self.order(&doing, delete(host_drain_key(host)), timeout)
             .await
             .map(drop)
+    }
+
+    async fn enrol(&self, groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure> {
+        let write = |group: &&str| {
+            Txn::new(
+                Vec::new(),
+                vec![Op::put(&known_key(group, host), describe_known(), NO_LEASE)],
+            )
+        };
+        let (doing, writes) = (
+            format!("write that {host} belongs to the group"),
+            groups.iter().map(write).collect(),
+        );
+        let done = self.order_each(&doing, writes, timeout).await;
+        done.into_iter().try_for_each(|done| done.map(drop))
+    }
+
+    async fn retire(&self, groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure> {
+        let deletes = groups.iter().map(|group| delete(known_key(group, host)));
+        let done = self
+            .order_each(&format!("retire {host}"), deletes.collect(), timeout)
+            .await;
+        done.into_iter().try_for_each(|done| done.map(drop))
     }
 
     async fn force_failovers(

@@ -92,6 +92,15 @@ impl Connection for EtcdConnection {
             .map(drop)
     }
 
+    async fn enrol_host(
+        &self,
+        keys: &[&str],
+        value: &str,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        self.client.enrol(keys, value, timeout).await
+    }
+
     async fn store_leader(&self, timeout: Duration) -> Result<Option<IpAddr>, Failure> {
         self.client.raft_leader(timeout).await
     }

@@ -209,7 +209,10 @@ fn addresses() -> Vec<(&'static str, Host)> {
         ),
         ("ip_no_address", Host::minimal("ip: 192.168.0.300\n")),
         ("ip_host_name", Host::minimal("ip: vip.example.org\n")),
-        ("ip_with_prefix", Host::minimal("ip: 192.168.0.9/24\n")),
+        (
+            "ip_with_prefix",
+            Host::minimal("ip: 192.168.0.9/24\nnetmask: 16\n"),
+        ),
         ("ip_unspecified", Host::minimal("ip: 0.0.0.0\n")),
         ("ip_multicast", Host::minimal("ip: ff02::1\n")),
         (
@@ -312,9 +315,17 @@ fn health() -> Vec<(&'static str, Host)> {
             with("--health-url=http://root:hunter2@127.0.0.1/"),
         ),
         (
-            "health_url_and_command",
-            Host::minimal("vip-elector: {health-url: \"http://127.0.0.1/\"}\n")
-                .argument("--health-command=true"),
+            "health_lists",
+            Host::minimal(
+                "vip-elector: {health-unit: [haproxy, ssh.socket], health-port: '80, http'}\n",
+            )
+            .argument("--health-interface=eth0,eth0:1"),
+        ),
+        (
+            "route_with_unknown_word",
+            Host::minimal(&format!(
+                "{MANAGED}vip-elector: {{manage-vip: true, routes: [default mtu 1400]}}\n"
+            )),
         ),
         ("health_interval_short", probed("--health-interval=49ms")),
         ("health_interval_long", probed("--health-interval=61m")),

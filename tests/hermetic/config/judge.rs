@@ -221,7 +221,11 @@ fn usable(config: &Config) -> Result<(), String> {
     } = &config.hooks;
     let probe = config.probe.as_ref().and_then(|probe| match &probe.what {
         ProbeTarget::Command(command) => Some(command),
-        ProbeTarget::Url(_) => None,
+        ProbeTarget::Url(_)
+        | ProbeTarget::Unit(_)
+        | ProbeTarget::Port(_)
+        | ProbeTarget::Interface(_)
+        | ProbeTarget::All(_) => None,
     });
     let commands = [on_leader, on_standby, on_fault]
         .into_iter()

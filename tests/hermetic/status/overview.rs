@@ -61,6 +61,7 @@ fn entries(ready: &[&str], drained: &[&str]) -> GroupRead {
         index: 1,
         candidates: ready.iter().map(candidate).collect(),
         witnesses: Vec::new(),
+        known: Vec::new(),
         members: Vec::new(),
         vips: Default::default(),
         request: None,
@@ -146,7 +147,7 @@ fn a_group_is_told_with_all_its_hosts() {
     assert_eq!(parts, ["leads", "ready", "out", "drained"]);
     assert_eq!(
         words(&group["problems"]),
-        ["web3 is not ready: the disk is full"]
+        ["web3 cannot lead: the disk is full"]
     );
 }
 

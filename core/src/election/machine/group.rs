@@ -83,6 +83,7 @@ impl Group {
             voters,
             members,
             vips,
+            known: _,
             index: _,
         } = read;
         self.arrivals.retain(|(_, at)| now < *at + SETTLING);

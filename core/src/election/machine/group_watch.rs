@@ -97,6 +97,7 @@ impl GroupWatch {
             core.others_lock_delay = core.others_lock_delay.max(candidate.lock_delay);
         }
         core.look_for_twin(now, &read);
+        core.look_for_end_of_pause(&read);
         core.history.note_list(&read);
         core.group.update(now, read);
         core.record_group();

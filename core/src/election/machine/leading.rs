@@ -196,8 +196,8 @@ impl Leading {
             Some(to) if core.knows_other_addresses_of(to) => {
                 format!("{to} has other virtual IPs for this key")
             }
-            Some(to) => format!("there is no candidate {to}"),
-            None => "there is no other candidate".to_owned(),
+            Some(to) => format!("{to} is no standby"),
+            None => "there is no standby".to_owned(),
         };
         self.dropping = Some((request.index, Some(Attempt::Due(now))));
         core.refused_request = Some(why);

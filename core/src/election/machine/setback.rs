@@ -3,11 +3,12 @@
 //! If this host is the preferred candidate, the others hand it the lock again and again, and each
 //! time it would take the address from a host that works. So from the second time on, it is not a
 //! candidate for a while, and that time grows. Nobody hands it the lock meanwhile. But if nobody
-//! leads, it still tries to, after the others.
+//! leads, it still tries to, after the others. An operator who names the host in a switchover ends its pause.
 
 use core::time::Duration;
 
 use super::{DeadlineReason, MachineContext};
+use crate::election::candidate::GroupRead;
 use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
 
@@ -27,6 +28,8 @@ pub(super) struct FlapDamping {
     last: Option<(Blocker, Timestamp)>,
     /// Whether the last setback still counted when the machine was last called.
     counts: bool,
+    /// The index of this host's key below `hosts/`, as it was last read.
+    known_at: u64,
 }
 
 impl MachineContext {
@@ -52,6 +55,18 @@ impl MachineContext {
         *count = count.saturating_add(1);
         *last = Some((blocker, now + pause));
         self.look_at_setbacks(now);
+    }
+
+    /// Forgets all setbacks if this host's key below `hosts/` was written again, as `switchover HOST` does. A request would not
+    /// do: the leader deletes one for a host that is no candidate, perhaps before that host has seen it.
+    pub(super) fn look_for_end_of_pause(&mut self, read: &GroupRead) {
+        let own = read.known.iter().find(|it| it.value == self.params.value);
+        if let Some(own) = own.filter(|own| own.index != self.setbacks.known_at) {
+            self.setbacks = FlapDamping {
+                known_at: own.index,
+                ..FlapDamping::default()
+            };
+        }
     }
 
     /// Updates whether the last setback still counts. This comes before any decision.

@@ -230,6 +230,7 @@ impl Bench {
             drained: Vec::new(),
             voters: None,
             witnesses: Vec::new(),
+            known: Vec::new(),
             members: Vec::new(),
             vips: Default::default(),
         };
@@ -249,6 +250,7 @@ impl Bench {
             drained: drained.iter().map(ToString::to_string).collect(),
             voters: None,
             witnesses: Vec::new(),
+            known: Vec::new(),
             members: Vec::new(),
             vips: Default::default(),
         };

@@ -264,7 +264,7 @@ fn a_switchover_that_was_asked_of_this_leader_is_followed() {
     bench.answer_group(34, others(), request(33, Some("web9")));
     assert!(bench.leads());
     let refused = bench.machine.status().refused_request;
-    assert_eq!(refused.as_deref(), Some("there is no candidate web9"));
+    assert_eq!(refused.as_deref(), Some("web9 is no standby"));
     bench.answer("DropSwitchover", Ok(Answer::Done));
     bench.answer_group(36, others(), request(35, Some("web2")));
     bench.off();

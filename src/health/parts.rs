@@ -1,0 +1,100 @@
+//! Applier: tries all parts of a probe at the same time.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use super::command::{self, CommandProbe};
+use super::host;
+use super::probe::{Ask, ProbeResult};
+use super::url::UrlProbe;
+use crate::config::{Probe, ProbeTarget};
+
+/// The parts of a probe, with what they keep from one try to the next. Its answers name the part that has failed.
+pub(super) struct Parts<'a> {
+    probe: &'a Probe,
+    parts: Vec<Part<'a>>,
+}
+
+enum Part<'a> {
+    Url(UrlProbe),
+    Command(CommandProbe),
+    Unit(&'a str),
+    Port(SocketAddr, Duration),
+    Interface(&'a str),
+}
+
+impl<'a> Parts<'a> {
+    pub(super) fn of(probe: &'a Probe) -> Self {
+        let parts = probe.what.parts().iter();
+        let parts = parts.filter_map(|target| Part::of(target, probe.timeout));
+        Self {
+            probe,
+            parts: parts.collect(),
+        }
+    }
+}
+
+impl Ask for Parts<'_> {
+    async fn ask(&mut self) -> ProbeResult {
+        let results = join_all(self.parts.iter_mut().map(Part::ask)).await;
+        let (target, result) = worst(&self.probe.what, results);
+        result.about(target)
+    }
+}
+
+impl<'a> Part<'a> {
+    fn of(target: &'a ProbeTarget, timeout: Duration) -> Option<Self> {
+        Some(match target {
+            ProbeTarget::Url(url) => Self::Url(UrlProbe::new(url.clone(), timeout)),
+            ProbeTarget::Command(command) => {
+                Self::Command(CommandProbe::new(command.clone(), timeout))
+            }
+            ProbeTarget::Unit(name) => Self::Unit(name),
+            ProbeTarget::Port(address) => Self::Port(*address, timeout),
+            ProbeTarget::Interface(name) => Self::Interface(name),
+            ProbeTarget::All(_) => return None,
+        })
+    }
+
+    async fn ask(&mut self) -> ProbeResult {
+        match self {
+            Self::Url(url) => url.ask().await,
+            Self::Command(command) => command.ask().await,
+            Self::Unit(name) => host::unit(name),
+            Self::Port(address, timeout) => host::port(*address, *timeout).await,
+            Self::Interface(name) => host::interface(name),
+        }
+    }
+}
+
+/// Tries each part once, without another thread. Returns the worst result, and what it is about.
+pub(super) async fn try_once(
+    probe: &Probe,
+    user: Option<(u32, u32)>,
+) -> (&ProbeTarget, ProbeResult) {
+    let mut results = Vec::new();
+    for target in probe.what.parts() {
+        results.push(match (target, Part::of(target, probe.timeout)) {
+            (ProbeTarget::Command(command), _) => {
+                command::try_once(command, probe.timeout, user).await
+            }
+            (ProbeTarget::Url(url), _) => match UrlProbe::ready(url.clone(), probe.timeout) {
+                Ok(mut asking) => asking.ask().await,
+                Err(why) => ProbeResult::Answered(Err(why)),
+            },
+            (_, Some(mut part)) => part.ask().await,
+            (_, None) => continue,
+        });
+    }
+    worst(&probe.what, results)
+}
+
+/// Returns the first failure, or else the first part that could not be asked.
+fn worst(what: &ProbeTarget, results: Vec<ProbeResult>) -> (&ProbeTarget, ProbeResult) {
+    let bad = what.parts().iter().zip(results);
+    let bad = bad.filter(|(_, result)| *result != ProbeResult::Answered(Ok(())));
+    let worst = bad.min_by_key(|(_, result)| matches!(result, ProbeResult::NotAsked(_)));
+    worst.unwrap_or((what, ProbeResult::Answered(Ok(()))))
+}

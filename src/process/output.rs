@@ -1,0 +1,114 @@
+//! Applier: reads the output of a command line by line, and keeps its last words.
+
+use std::convert::Infallible;
+use std::future;
+
+use tokio::net::unix::pipe::Receiver;
+
+/// How many characters of the last line a message quotes.
+const QUOTED: usize = 160;
+
+/// The length at which a line is cut, in bytes.
+const LONGEST_LINE: usize = 1000;
+
+/// The size of one read, in bytes; and how many reads follow the end of the command, because other
+/// processes may still be writing.
+const CHUNK: usize = 4096;
+const LAST_CHUNKS: usize = 32;
+
+/// The output of one run of a command. `show` gets each line.
+pub(crate) struct Output<F> {
+    pipe: Receiver,
+    show: F,
+    line: Vec<u8>,
+    /// The last line that was not empty.
+    last: Vec<u8>,
+}
+
+impl<F: FnMut(&str)> Output<F> {
+    pub(crate) const fn new(pipe: Receiver, show: F) -> Self {
+        Self {
+            pipe,
+            show,
+            line: Vec::new(),
+            last: Vec::new(),
+        }
+    }
+
+    /// Reads lines as they come. Cancel safe.
+    pub(crate) async fn follow(&mut self) -> Infallible {
+        while self.pipe.readable().await.is_ok() {
+            match self.read(false) {
+                // A command that prints without end must not keep this thread from the elections.
+                Read::Some => tokio::task::yield_now().await,
+                Read::NothingYet => {}
+                Read::End => break,
+            }
+        }
+        future::pending().await
+    }
+
+    /// Reads the rest of the output, and adds the last line to the reason of a failure. What other processes print later is
+    /// ignored.
+    pub(crate) fn finish(mut self, result: Result<(), String>) -> Result<(), String> {
+        for _ in 0..LAST_CHUNKS {
+            match self.read(true) {
+                Read::Some => {}
+                Read::NothingYet | Read::End => break,
+            }
+        }
+        if !self.line.is_empty() {
+            self.end_line();
+        }
+        let last = String::from_utf8_lossy(&self.last);
+        let last = last.trim().chars().take(QUOTED);
+        let last: String = last.map(|c| if c.is_control() { ' ' } else { c }).collect();
+        result.map_err(|why| match last.as_str() {
+            "" => why,
+            last => format!("{why}, and said \"{last}\""),
+        })
+    }
+
+    fn read(&mut self, is_last: bool) -> Read {
+        let mut chunk = [0; CHUNK];
+        let read = match is_last {
+            // The runtime may not have noticed yet what a command has printed just before its end.
+            true => nix::unistd::read(&self.pipe, &mut chunk).map_err(std::io::Error::from),
+            false => self.pipe.try_read(&mut chunk),
+        };
+        match read {
+            Ok(0) => Read::End,
+            Ok(count) => {
+                self.take(&chunk[..count]);
+                Read::Some
+            }
+            Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => Read::NothingYet,
+            Err(_) => Read::End,
+        }
+    }
+
+    fn take(&mut self, bytes: &[u8]) {
+        for &byte in bytes {
+            if byte == b'\n' {
+                self.end_line();
+            } else if self.line.len() < LONGEST_LINE {
+                self.line.push(byte);
+            }
+        }
+    }
+
+    fn end_line(&mut self) {
+        (self.show)(String::from_utf8_lossy(&self.line).trim_end());
+        if !self.line.trim_ascii().is_empty() {
+            std::mem::swap(&mut self.last, &mut self.line);
+        }
+        self.line.clear();
+    }
+}
+
+/// The result of one read.
+enum Read {
+    Some,
+    NothingYet,
+    End,
+}

@@ -1,0 +1,100 @@
+//! Applier: the routes that an operator has given a virtual IP. They are added whenever it is seen to be up, because the kernel
+//! drops some with their address or interface, and are removed when it is seen to be off.
+
+use std::io;
+use std::net::IpAddr;
+
+use tracing::{info, warn};
+use vip_netlink::{Netlink, Route, Vip, covers};
+
+/// The routes of one address.
+#[derive(Default)]
+pub(super) struct OwnRoutes {
+    routes: Vec<(Route, State)>,
+}
+
+#[derive(PartialEq, Eq)]
+enum State {
+    /// An earlier process may have left it.
+    Unknown,
+    Added,
+    Refused,
+    /// It could not be removed.
+    Stuck,
+    Removed,
+}
+
+impl OwnRoutes {
+    pub(super) fn new(routes: impl Iterator<Item = Route>) -> Self {
+        Self {
+            routes: routes.map(|route| (route, State::Unknown)).collect(),
+        }
+    }
+
+    /// Adds the routes of `network`'s address. `is_alone` says that this host has no other address in that network. Then it
+    /// is the source for a gateway there, as it would be if it had been added with its network.
+    pub(super) fn add(&mut self, netlink: &Netlink, network: Vip, is_alone: bool) {
+        let address = network.address();
+        for (route, state) in &mut self.routes {
+            let is_source = is_alone && route.via.is_some_and(|via| covers(network, via));
+            let source = route.source.or(is_source.then_some(address));
+            let route = Route {
+                source,
+                ..route.clone()
+            };
+            let added = through_interface(netlink, &route, Netlink::prepend_route);
+            let now = if added.is_ok() {
+                State::Added
+            } else {
+                State::Refused
+            };
+            match added {
+                _ if *state == now => {}
+                Ok(()) => info!(%address, %route, "route added"),
+                Err(error) => warn!(
+                    %address,
+                    %route,
+                    %error,
+                    "cannot add the route, and goes on trying; see that its interface is up, and its gateway in a network there"
+                ),
+            }
+            *state = now;
+        }
+    }
+
+    pub(super) fn remove(&mut self, netlink: &Netlink, address: IpAddr) {
+        for (route, state) in self
+            .routes
+            .iter_mut()
+            .filter(|(_, state)| *state != State::Removed)
+        {
+            match through_interface(netlink, route, Netlink::delete_route) {
+                // The routes of an interface go with it.
+                Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                    if std::mem::replace(state, State::Stuck) != State::Stuck {
+                        warn!(%address, %route, %error, "cannot remove the route, and goes on trying");
+                    }
+                }
+                Ok(()) | Err(_) => *state = State::Removed,
+            }
+        }
+    }
+}
+
+fn through_interface(
+    netlink: &Netlink,
+    route: &Route,
+    change: fn(&Netlink, &Route, Option<&vip_netlink::Link>) -> io::Result<()>,
+) -> io::Result<()> {
+    let Some(name) = &route.interface else {
+        return change(netlink, route, None);
+    };
+    match netlink.glance(|tables| tables.link(name).cloned()) {
+        Some(Some(link)) => change(netlink, route, Some(&link)),
+        Some(None) => Err(io::Error::new(
+            io::ErrorKind::NotFound,
+            format!("there is no interface {name}"),
+        )),
+        None => Err(io::Error::other("the interfaces are being listed anew")),
+    }
+}

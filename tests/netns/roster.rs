@@ -1,0 +1,131 @@
+//! Tests of the keys that say which hosts belong to a group: a host that is off is missed, and a named one ends its pause.
+
+use std::error::Error;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+
+use libtest_mimic::Trial;
+use vip_lab::cluster::{Cluster, Fault, Program, Setup, Store};
+use vip_lab::time::until;
+
+use crate::DAEMON;
+
+type Tried<T = ()> = Result<T, Box<dyn Error>>;
+type Test = fn(&mut Cluster, &str) -> Tried;
+
+const LIMIT: Duration = Duration::from_secs(30);
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let tests: [(&str, Store, Test); 3] = [
+        (
+            "a_host_that_is_off_is_missing_until_it_is_retired",
+            Store::Consul,
+            missing,
+        ),
+        (
+            "on_etcd_a_host_that_is_off_is_missing_until_it_is_retired",
+            Store::Etcd,
+            missing,
+        ),
+        (
+            "a_switchover_ends_the_pause_of_the_host_that_it_names",
+            Store::Consul,
+            paused,
+        ),
+    ];
+    let trials = tests.map(|(name, store, test)| {
+        let program = Program::manager(DAEMON).args(["--listen=127.0.0.1:8548"]);
+        let setup = Setup::new().store(store).store_apart().daemon(program);
+        Trial::test(name, move || Ok(setup.run(test)?))
+    });
+    trials.into()
+}
+
+/// Returns what a command prints on a host, with single spaces: as an error if it fails.
+fn run(cluster: &Cluster, host: &str, words: &[&str]) -> Result<String, String> {
+    let host = cluster.host(host).map_err(|error| error.to_string())?;
+    let output = host
+        .command(DAEMON)
+        .args(words)
+        .output()
+        .map_err(|error| error.to_string())?;
+    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    let said = Vec::from_iter(said.split_whitespace()).join(" ");
+    output.status.success().then(|| said.clone()).ok_or(said)
+}
+
+fn until_status(cluster: &Cluster, host: &str, is_so: impl Fn(&str) -> bool) -> Tried {
+    until("status to show it", LIMIT, || {
+        run(cluster, host, &["status"]).and_then(|said| is_so(&said).then_some(()).ok_or(said))
+    })?;
+    Ok(())
+}
+
+fn until_missed(cluster: &Cluster, host: &str, count: usize) -> Tried {
+    let line = format!(
+        "vip_elector_missing_hosts{{group=\"{}\"}} {count}",
+        cluster.key()
+    );
+    let metrics = || -> std::io::Result<String> {
+        let (mut stream, mut text) = (TcpStream::connect("127.0.0.1:8548")?, String::new());
+        stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n")?;
+        stream.read_to_string(&mut text).map(|_| text)
+    };
+    let namespace = cluster.host(host)?.namespace();
+    until(&line, LIMIT, || match namespace.enter(metrics) {
+        Ok(Ok(text)) if text.contains(&line) => Ok(()),
+        other => Err(format!("{other:?}")),
+    })?;
+    Ok(())
+}
+
+fn missing(cluster: &mut Cluster, leader: &str) -> Tried {
+    let other = cluster
+        .others(leader)
+        .next()
+        .ok_or("one host")?
+        .name()
+        .to_owned();
+    for fault in [Fault::Stop, Fault::Kill] {
+        until("every host to be a standby", LIMIT, || cluster.ready())?;
+        let refused = run(cluster, leader, &["retire", &other]);
+        assert!(
+            refused
+                .as_ref()
+                .is_err_and(|it| it.contains("is not missing")),
+            "{refused:?}"
+        );
+        // The leader looks for new hosts once a second.
+        std::thread::sleep(Duration::from_secs(3));
+        cluster.inject(fault, &other)?;
+        until_status(cluster, leader, |said| {
+            said.contains(&format!("{other} missing"))
+        })?;
+        until_missed(cluster, leader, 1)?;
+        assert!(run(cluster, leader, &["status", "--json"])?.contains(r#""role": "absent""#));
+
+        run(cluster, leader, &["retire", &other])?;
+        until_status(cluster, leader, |said| {
+            !said.contains(&format!("{other} missing")) && !said.contains("unfit")
+        })?;
+        until_missed(cluster, leader, 0)?;
+        cluster.repair(fault, &other)?;
+    }
+    Ok(())
+}
+
+/// From the second loss on, the pause is longer than the command waits.
+fn paused(cluster: &mut Cluster, leader: &str) -> Tried {
+    for _ in 0..3 {
+        until("every host to be a standby", LIMIT, || cluster.ready())?;
+        let namespace = cluster.host(leader)?.namespace();
+        namespace.ip(&["link", "set", "eth0", "down"])?;
+        until_status(cluster, leader, |said| {
+            !said.contains(&format!("{leader} leads"))
+        })?;
+        namespace.ip(&["link", "set", "eth0", "up"])?;
+        run(cluster, leader, &["switchover", leader])?;
+    }
+    Ok(())
+}

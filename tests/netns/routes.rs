@@ -1,0 +1,111 @@
+//! Tests of what comes and goes with an address: its routes, and the hook `on-address`.
+
+use std::error::Error;
+use std::fs;
+
+use libtest_mimic::Trial;
+use nix::sys::signal::Signal;
+use vip_lab::cluster::{Cluster, Host};
+use vip_lab::process::{Log, Process};
+use vip_lab::time::until;
+
+use crate::DAEMON;
+use crate::alone::{Daemon, LIMIT, Test, ends_with, lead, release_lock, run};
+
+type Tried = Result<(), Box<dyn Error>>;
+
+const FILE: &str = "ip: 10.88.0.5/24
+interface: eth0
+trigger-key: service/demo/leader
+dcs-type: consul
+vip-elector:
+  manage-vip: true
+  addresses: [fd88::5/64]
+  routes:
+    - 198.51.100.0/24 via 10.88.0.1
+    - 203.0.113.0/24 via 10.77.0.1 metric 7 table 9
+    - fd99::/64 via fd88::1
+";
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let tests: [(&str, Test); 2] = [
+        ("routes_come_and_go_with_their_address", routes),
+        ("a_hook_runs_each_time_that_the_address_is_added", hook),
+    ];
+    tests
+        .map(|(name, test)| Trial::test(name, move || run(test)))
+        .into()
+}
+
+fn routes(_: &Cluster, host: &Host) -> Tried {
+    let ip = |command: &str| host.namespace().ip(&Vec::from_iter(command.split(' ')));
+    let file = host.directory().join("routes.yml");
+    fs::write(&file, FILE)?;
+    let start = |more: &[&str]| -> Result<Daemon, Box<dyn Error>> {
+        let (mut command, log) = (host.command(DAEMON), Log::default());
+        command.arg("--config").arg(&file).args(more);
+        let process = Process::start(command, &log, &host.directory().join("daemon.log"))?;
+        Ok(Daemon { process, log })
+    };
+    let until_there = |count: usize| {
+        until(&format!("{count} routes"), LIMIT, || {
+            let shown = ["-4", "-6"]
+                .map(|it| ip(&format!("{it} route show table all proto 118")).unwrap_or_default());
+            let shown = shown.concat();
+            (shown.matches(" via ").count() == count)
+                .then(|| shown.clone())
+                .ok_or(shown)
+        })
+    };
+    // Somebody else's route to the same network stays.
+    ip("route add 203.0.113.0/24 via 10.77.0.1 metric 7 table 9")?;
+    release_lock(host)?;
+    let mut daemon = start(&[])?;
+    let shown = until_there(3)?;
+    assert!(
+        shown.contains("198.51.100.0/24 via 10.88.0.1 dev eth0 src 10.88.0.5"),
+        "{shown}"
+    );
+
+    ip("address flush to 10.88.0.5")?;
+    until_there(3)?;
+    ip("route del 203.0.113.0/24 table 9 proto 118")?;
+    until_there(3)?;
+
+    daemon.process.signal(Signal::SIGTERM)?;
+    ends_with(&mut daemon, 0)?;
+    until_there(0)?;
+    assert_eq!(ip("route show table 9")?.lines().count(), 1);
+
+    // The next process removes what a killed one has left.
+    let daemon = start(&[])?;
+    until_there(3)?;
+    daemon.process.signal(Signal::SIGKILL)?;
+    until_there(2)?;
+    let _unfit = start(&["--health-interface=missing0"])?;
+    until_there(0)?;
+    Ok(())
+}
+
+fn hook(_: &Cluster, host: &Host) -> Tried {
+    let file = host.directory().join("hooks");
+    let note = |what| {
+        format!(
+            "--on-{what}=echo {what} $VIP_ELECTOR_ADDRESS >>{}",
+            file.display()
+        )
+    };
+    let until_noted = |expected: &str| {
+        until("the hooks to run", LIMIT, || {
+            let noted = fs::read_to_string(&file)
+                .unwrap_or_default()
+                .replace(" 10.77.0.200\n", ";");
+            (noted == expected).then_some(()).ok_or(noted)
+        })
+    };
+    let _daemon = lead(host, &[&note("leader"), &note("address")])?;
+    until_noted("leader;address;")?;
+    host.namespace()
+        .ip(&["address", "flush", "to", "10.77.0.200"])?;
+    Ok(until_noted("leader;address;address;")?)
+}

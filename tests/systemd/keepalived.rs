@@ -1,0 +1,91 @@
+//! Runs docs/keepalived.md from top to bottom, on hosts that have the real keepalived and the shipped unit.
+
+use libtest_mimic::Trial;
+
+use crate::hosts::Hosts;
+use crate::recipes::trial_of;
+use crate::site::Outcome;
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let page = ("keepalived.md", ["web1", "web2"]);
+    let name = "a_file_of_keepalived_is_carried_over_as_the_page_says";
+    vec![trial_of(
+        page,
+        name,
+        Some("/usr/sbin/keepalived"),
+        carried_over,
+    )]
+}
+
+/// HAProxy, and a second network.
+const BEFORE: &str = "printf 'defaults\\n timeout client 5s\\nfrontend web\\n bind :8080\\n' >/etc/haproxy/haproxy.cfg
+ip link add eth1 type veth peer name wan
+ip link set eth1 up; ip link set wan up
+systemctl start haproxy
+mkdir -p /etc/keepalived";
+
+fn carried_over(hosts: &Hosts) -> Outcome {
+    hosts.everywhere(BEFORE)?;
+    let blocks = hosts.blocks("Write the file")?;
+    let file = blocks
+        .iter()
+        .find_map(|it| it.strip_prefix("text\n"))
+        .ok_or("no file of keepalived")?;
+    for (host, file) in [
+        ("web1", file),
+        ("web2", &file.replace("priority 101", "priority 100")),
+    ] {
+        hosts
+            .machine(host)?
+            .write("/etc/keepalived/keepalived.conf", &format!("{file}\n"))?;
+        hosts.run(host, "systemctl enable --now keepalived")?;
+    }
+    hosts.follow("Write the file")?;
+    let without_daemon = "vip-elector: no vip-elector runs on this host; using /etc/vip-elector/vip.yml ...nobody leads...";
+    hosts.shows("web1", "vip-elector status || true", without_daemon)?;
+
+    hosts.stay_connected("Replace keepalived without an outage")?;
+    let without_sudo =
+        "vip-elector: only root may ask the vip-elector of this host: sudo vip-elector status";
+    hosts.shows(
+        "web1",
+        "setpriv --reuid=1000 --regid=1000 --clear-groups vip-elector status || true",
+        without_sudo,
+    )?;
+
+    hosts.follow("Try a failover")?;
+    sandbox_is_explained(hosts)?;
+    hosts.follow("Scripts")?;
+    hosts.shows(
+        "web2",
+        "vip-elector doctor --verbose",
+        "...is-active haproxy' passes...",
+    )?;
+    hosts.follow("Routes and a second network")
+}
+
+/// Any user outside the sandbox sees process 1.
+fn sandbox_is_explained(hosts: &Hosts) -> Outcome {
+    let doctor = "vip-elector doctor --health-command='cat /proc/1/status' || true";
+    hosts.shows(
+        "web2",
+        doctor,
+        "...exited with status 1, and said \"cat: /proc/1/status: No such file...",
+    )?;
+    let hook = "cp /etc/vip-elector/vip.yml /root/; echo '  on-standby: ip link set eth1 mtu 1400' >>/etc/vip-elector/vip.yml";
+    hosts.run(
+        "web1",
+        &format!("{hook}; systemctl reload vip-elector@vip; vip-elector switchover web2"),
+    )?;
+    hosts.shows(
+        "web1",
+        "journalctl -u vip-elector@vip -p warning -o cat",
+        "...hook failed...scripts.conf...Operation not permitted...",
+    )?;
+    hosts
+        .run(
+            "web1",
+            "cp /root/vip.yml /etc/vip-elector/; vip-elector switchover web1",
+        )
+        .map(drop)
+}
