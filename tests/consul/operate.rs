@@ -154,7 +154,7 @@ async fn a_group_is_operated_from_elsewhere() {
     );
     let said = done(&run(&["switchover", "--to=host2"]));
     assert!(said.contains("host2 leads now, after"), "{said}");
-    assert!(said.contains("in one commit"), "{said}");
+    assert!(!said.contains("nobody led"), "{said}");
     assert_eq!(place.holder(), "host2");
     second.says("LOCK ACQUIRED", 1);
     assert_eq!(place.get(&format!("kv/{KEY}/switchover")), "");

@@ -82,8 +82,9 @@ fn operators_see_the_group_and_move_its_leader() {
     let said = said + &first.stop();
     assert!(!said.to_lowercase().contains("consul"), "{said}");
     let keys = member.ctl(&["get", "--keys-only", "--prefix", ""]);
-    assert_eq!(keys, format!("{KEY}/holder"));
-    assert_eq!(member.value(&keys), r#"{"value":""}"#);
+    let left = ["holder", "hosts/web1", "hosts/web2"].map(|name| format!("{KEY}/{name}"));
+    assert_eq!(Vec::from_iter(keys.split_whitespace()), left);
+    assert_eq!(member.value(&left[0]), r#"{"value":""}"#);
 }
 
 fn a_killed_daemon_is_adopted_or_missed_by_its_liveness_check() {

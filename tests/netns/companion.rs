@@ -65,6 +65,8 @@ fn waits(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
         .host(leader)?
         .log()
         .wait_for("reloaded", 0, SETTLE_LIMIT)?;
+    // The group's own task learns of a reload after that line, and a stop may overtake it.
+    std::thread::sleep(Duration::from_secs(1));
     let start = Instant::now();
     cluster.freeze_companion(leader)?;
     cluster.begin_to_stop_daemon(leader)?;

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use libtest_mimic::{Failed, Trial};
 use nix::sys::signal::Signal;
 use vip_lab::cluster::{Cluster, Fault, Program, Setup, Store};
+use vip_lab::runner::ALONE;
 use vip_lab::time::until;
 use vip_lab::{chain, drill, parts};
 
@@ -69,7 +70,8 @@ pub(crate) fn trials() -> Vec<Trial> {
         ),
     ];
     let trial = |(name, setup, test): (&str, Setup, Test)| {
-        Trial::test(name, move || setup.run(test).map_err(Failed::from))
+        // Three members need most of a core, and a leader gets no short lease while their answers are late.
+        Trial::test(name, move || setup.run(test).map_err(Failed::from)).with_kind(ALONE)
     };
     let beside = Trial::test("on_etcd_vip_manager_follows_the_elector", move || {
         let vip_manager = parts::vip_manager2().map_err(|error| chain(&error))?;

@@ -12,6 +12,7 @@ use vip_lab::chaos::{self, Fault, Kind, Target};
 use vip_lab::cluster::{Cluster, Group, LOCAL_URL, Program, SETTLE_LIMIT, Setup, Store, Trouble};
 use vip_lab::exodus::{self, Ending};
 use vip_lab::observer::AddressEvent;
+use vip_lab::runner::ALONE;
 use vip_lab::time::until;
 use vip_lab::usage::{self, all_requests, connections};
 
@@ -30,13 +31,16 @@ pub(crate) fn trials() -> Vec<Trial> {
     vec![
         Trial::test("many_groups_bear_what_goes_wrong", || {
             borne(Store::Consul).map_err(|error| Failed::from(error.to_string()))
-        }),
+        })
+        .with_kind(ALONE),
         Trial::test("on_etcd_many_groups_bear_what_goes_wrong", || {
             borne(Store::Etcd).map_err(|error| Failed::from(error.to_string()))
-        }),
+        })
+        .with_kind(ALONE),
         Trial::test("a_group_comes_and_goes_and_the_others_lose_nothing", || {
             reloaded().map_err(|error| Failed::from(error.to_string()))
-        }),
+        })
+        .with_kind(ALONE),
         Trial::test("many_groups_cost_consul_little_more_than_one", || {
             cost().map_err(|error| Failed::from(error.to_string()))
         }),

@@ -260,8 +260,8 @@ pub(crate) async fn known_again(_world: World) -> Outcome {
     Ok(())
 }
 
-/// Why an address of ours is always a single host: otherwise other addresses would go with it, or
-/// their route would.
+/// Why an address that we add is always a single host: otherwise other addresses would go with it. One that
+/// a follower has taken over keeps its prefix, and a refresh must not shorten the life of the network's route.
 pub(crate) async fn shared_prefix(world: World) -> Outcome {
     keep_no_secondaries(&world)?;
     for own in ["192.0.2.1/24", "2001:db8::1/64"] {
@@ -282,21 +282,15 @@ pub(crate) async fn shared_prefix(world: World) -> Outcome {
     netlink.add(&eth0, shared, Lifetime::MAX)?;
     let own = "address add 2001:db8::1/64 dev eth0 nodad valid_lft 3600 preferred_lft 3600";
     world.host.ip(&own.split(' ').collect::<Vec<_>>())?;
-    // On a busy machine, the route has been seen to keep its hour through one refresh.
-    let mut shown = String::new();
-    for _ in 0..20 {
-        netlink.refresh(&eth0, shared, Lifetime::MAX)?;
-        shown = world.host.ip(&["-6", "route", "show", "2001:db8::/64"])?;
-        let mut words = shown
-            .split_whitespace()
-            .skip_while(|word| *word != "expires");
-        let expires = words.nth(1).ok_or("it does not expire")?;
-        if expires.trim_end_matches("sec").parse::<u32>()? <= 15 {
-            return Ok(());
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
-    Err(format!("the route keeps its lifetime: {shown}").into())
+    netlink.refresh(&eth0, shared, Lifetime::MAX)?;
+    let shown = world.host.ip(&["-6", "route", "show", "2001:db8::/64"])?;
+    let mut words = shown
+        .split_whitespace()
+        .skip_while(|word| *word != "expires");
+    let expires = words.nth(1).ok_or("it does not expire")?;
+    let left: u32 = expires.trim_end_matches("sec").parse()?;
+    assert!(left > 3000, "{shown}");
+    Ok(())
 }
 
 fn keep_no_secondaries(world: &World) -> Outcome {

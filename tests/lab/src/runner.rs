@@ -18,6 +18,9 @@ use crate::{chain, sandbox};
 /// number. The tests depend on order and real time, and each may use more than one core.
 const AT_ONCE: usize = 4;
 
+/// The kind of a test that needs most of two cores, so that no other one may run beside it.
+pub const ALONE: &str = "alone";
+
 /// The environment variable that sets how many sandboxes run at once.
 const VARIABLE: &str = "VIP_LAB_SANDBOXES";
 

@@ -2,18 +2,26 @@
 
 use std::io::{self, Read};
 use std::process::{Command, Stdio};
+use std::sync::RwLock;
 
 use libtest_mimic::{Failed, Trial};
 use nix::sys::signal::Signal;
 
-use super::{instead, said};
+use super::{ALONE, instead, said};
 use crate::cluster::AGAIN;
 use crate::netns::before_exec;
 
-/// Returns a trial that starts this binary again, for `trial` alone.
+/// Tests share it, except those of the kind [`ALONE`].
+static MACHINE: RwLock<()> = RwLock::new(());
+
+/// Returns a trial that starts this binary again, for this `trial` only.
 pub(super) fn trial(trial: &Trial) -> Trial {
-    let name = trial.name().to_owned();
-    instead(trial, move || run(&name))
+    let (name, is_alone) = (trial.name().to_owned(), trial.kind() == ALONE);
+    instead(trial, move || {
+        let _whole = is_alone.then(|| MACHINE.write());
+        let _share = (!is_alone).then(|| MACHINE.read());
+        run(&name)
+    })
 }
 
 #[expect(clippy::print_stderr, reason = "no test is repeated in silence")]
