@@ -124,9 +124,7 @@ fn borne(store: Store) -> Result<(), Box<dyn Error>> {
         format!("--health-url={LOCAL_URL}"),
         "--health-interval=100ms".to_owned(),
     ]);
-    // On etcd each group has watches of its own, which a busy test machine cannot restart in time for more.
-    let groups = if store == Store::Etcd { 4 } else { 12 };
-    let setup = Setup::new().store(store).groups(groups).daemon(program);
+    let setup = Setup::new().store(store).groups(12).daemon(program);
     let setup = setup.supervised(Duration::from_millis(200));
     Ok(setup.run(|cluster, _| {
         let start = Instant::now();
