@@ -103,7 +103,7 @@ fn a_restored_etcd_makes_no_second_holder_of_a_host_that_has_noticed() {
 
 /// The rules whose break is noticed only after many schedules, and where the search for them begins.
 /// `cargo lab simulate --store etcd --rules` prints the first schedule for each.
-const NOTICED_LATE: [(Rule, u64); 17] = [
+const NOTICED_LATE: [(Rule, u64); 18] = [
     (Rule::ReleaseAfterAddressOff, 143),
     (Rule::AcquireChecksIndex, 67),
     (Rule::LongestLockDelayWaited, 498),
@@ -112,6 +112,7 @@ const NOTICED_LATE: [(Rule, u64); 17] = [
     (Rule::EveryListCounts, 292),
     (Rule::UnlistedWaitsLonger, 208),
     (Rule::LeaseWithinUnlistedWait, 3_404),
+    (Rule::OvertakenProofIsIgnored, 13_625),
     (Rule::ShortListFollowsList, 433),
     (Rule::VouchNeedsLiveLease, 7_309),
     (Rule::TakeoverNeedsDirectList, 588),
@@ -133,13 +134,9 @@ fn is_caught(simulation: impl Simulation) -> bool {
 #[test]
 fn every_rule_that_applies_is_caught_when_it_is_broken() {
     let applies = |rule: &Rule| why_never_noticed(STORE, *rule).is_none();
-    // No schedule on etcd is known that notices these. The model of Consul notices them, in the same code.
-    let unseen = [
-        Rule::OvertakenProofIsIgnored,
-        Rule::LeftSessionIsNotReturned,
-    ];
-    let is_known = |rule: &Rule| !unseen.contains(rule);
-    let of_one = Rule::ALL.into_iter().filter(applies).filter(is_known);
+    // No schedule on etcd is known that notices this one. The model of Consul notices it, in the same code.
+    let is_known = |rule: &Rule| *rule != Rule::LeftSessionIsNotReturned;
+    let of_one = Rule::ALL.into_iter().filter(applies);
     let of_several = Rule::SHARED.into_iter().filter(is_known);
     let missed: Vec<Rule> = of_one
         .filter(|rule| !is_caught(one(Some(*rule))))
