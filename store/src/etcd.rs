@@ -1,9 +1,9 @@
 //! Driver: etcd as a store, through gRPC on the HTTP client.
 //!
 //! Start with [`lock`], which says how three keys make the same lock as Consul has. [`changes`] has the transaction for
-//! each change of it. `group.rs` carries out the other calls of an election, and `watch.rs` its watches. All of these go
-//! through [`Client`], which asks the members by its current [`Transport`]. Every read is linearizable, every call is limited
-//! in time, and every answer in size.
+//! each change of it. `group.rs` carries out the other calls of an election, and `watch.rs` its watches, which `events.rs` wakes.
+//! All of these go through [`Client`], which asks the members by its current [`Transport`]. Every read is linearizable, every
+//! call is limited in time, and every answer in size.
 
 mod admin;
 mod backend;
@@ -11,6 +11,7 @@ pub mod changes;
 mod client;
 mod connection;
 mod error;
+mod events;
 mod follow;
 mod group;
 mod keys;

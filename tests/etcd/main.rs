@@ -14,6 +14,7 @@ mod model;
 mod others;
 #[path = "../store/suite.rs"]
 mod store;
+mod watches;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -47,6 +48,7 @@ fn main() -> ExitCode {
         access::trials(),
         election::trials(),
         others::trials(),
+        watches::trials(),
     ];
     let parts = [Part::Etcd34, Part::Etcd35, Part::Etcdctl];
     vip_lab::runner::main(&parts, trials.into_iter().flatten().collect())

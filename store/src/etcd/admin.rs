@@ -10,9 +10,9 @@ use vip_core::sharing::OPERATIONS;
 use super::changes::free_at;
 use super::client::Client;
 use super::error::failure;
-use super::keys::Found;
+use super::keys::Read;
 use super::lock::{LockNames, delete_command, index_at, revision_of};
-use super::seen::Keys;
+use super::seen::{Found, Keys};
 use super::txn::{Compare, NO_LEASE, Op, Txn};
 use crate::admin::{
     Admin, Check, Freshness, GroupEntries, GroupState, Instance, Note, Ownership, RegularKey,
@@ -58,10 +58,11 @@ impl Admin for Client {
     ) -> Result<Vec<GroupState>, Failure> {
         let mut states = Vec::new();
         for some in groups.chunks(OPERATIONS / 2) {
-            let both =
-                |group: &&str| [Keys::Lock, Keys::Entries].map(|keys| keys((*group).to_owned()));
-            let sets = Vec::from_iter(some.iter().flat_map(both));
-            let mut found = self.read_together(&sets, timeout).await?.into_iter();
+            let sets = Vec::from_iter(some.iter().copied().flat_map(Keys::of_group));
+            let mut found = self
+                .read_together(&sets, Read::Linearizable, timeout)
+                .await?
+                .into_iter();
             states.extend(some.iter().map_while(|group| {
                 Some(GroupState {
                     lock: found.next()?.lock(group).state,
@@ -80,10 +81,7 @@ impl Admin for Client {
         timeout: Duration,
     ) -> Result<LockRead, Failure> {
         let keys = Keys::Lock(group.to_owned());
-        Ok(self
-            .watch(&keys, index, 0, wait, timeout)
-            .await?
-            .lock(group))
+        Ok(self.watch(&keys, index, wait, timeout).await?.lock(group))
     }
 
     async fn watch_entries(
@@ -96,7 +94,7 @@ impl Admin for Client {
         let keys = Keys::Entries(group.to_owned());
         Ok(group_entries(
             group,
-            self.watch(&keys, index, 0, wait, timeout).await?,
+            self.watch(&keys, index, wait, timeout).await?,
         ))
     }
 

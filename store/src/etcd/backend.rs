@@ -11,9 +11,10 @@ use vip_core::election::call::{Answer, Call, Change};
 
 use super::changes::Transaction;
 use super::client::Client;
+use super::events::WATCH_WAIT;
 use super::group::EtcdGroup;
+use super::keys::Read;
 use super::seen::Keys;
-use super::watch::WATCH_WAIT;
 use crate::{Backend, Group, Outcome, entries};
 
 impl Backend for Client {
@@ -29,18 +30,25 @@ impl Backend for Client {
         Self::has_own_thread(self)
     }
 
-    fn enter(&self, _: &EtcdGroup) {}
+    /// The streams are then opened once for all groups, and not anew for each.
+    fn enter(&self, group: &EtcdGroup) {
+        for keys in Keys::of_group(group.key()) {
+            lock(self.events()).subscribe(&keys);
+        }
+    }
 
     fn leave(&self, group: &EtcdGroup) {
-        let mut seen = lock(self.seen());
-        for keys in [Keys::Lock, Keys::Entries] {
-            seen.remove(&keys(group.key().to_owned()));
+        for keys in Keys::of_group(group.key()) {
+            lock(self.seen()).remove(&keys);
+            lock(self.events()).forget(&keys);
         }
     }
 
     async fn read(&self, groups: &[Arc<EtcdGroup>], timeout: Duration) -> Vec<Outcome> {
         let locks = groups.iter().map(|it| Keys::Lock(it.key().to_owned()));
-        let found = self.prove_each(&Vec::from_iter(locks), timeout).await;
+        let found = self
+            .read_each(&Vec::from_iter(locks), Read::Proof, timeout)
+            .await;
         let found = groups.iter().zip(found);
         let reads = found.map(|(group, found)| Ok(Answer::Lock(found?.lock(group.key()))));
         reads.collect()
@@ -84,9 +92,7 @@ async fn watch(client: &Client, group: &EtcdGroup, call: Call, timeout: Duration
     let key = group.key();
     if let Call::WatchGroup { index } = call {
         let entries = Keys::Entries(key.to_owned());
-        let found = client
-            .watch(&entries, index, 0, WATCH_WAIT, timeout)
-            .await?;
+        let found = client.watch(&entries, index, WATCH_WAIT, timeout).await?;
         let (read, ignored) = entries::read(key, found.index, found.into_entries());
         for entry in ignored {
             debug!(key, entry, "ignored below the trigger key");
@@ -96,11 +102,7 @@ async fn watch(client: &Client, group: &EtcdGroup, call: Call, timeout: Duration
     let (Call::Watch { index } | Call::WatchThroughLeader { index }) = call else {
         return group.call(client, call, timeout).await;
     };
-    // Every member learns of a change at once. The second watch is on another one, in case the first has vanished.
-    let skipped = usize::from(matches!(call, Call::WatchThroughLeader { .. }));
     let lock = Keys::Lock(key.to_owned());
-    let found = client
-        .watch(&lock, index, skipped, WATCH_WAIT, timeout)
-        .await?;
+    let found = client.watch(&lock, index, WATCH_WAIT, timeout).await?;
     Ok(Answer::Lock(found.lock(key)))
 }

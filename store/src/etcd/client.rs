@@ -8,14 +8,16 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use prost::Message;
+use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use vip_base::lock::lock;
 use vip_base::runtime_thread::RuntimeThread;
 use vip_core::election::call::Failure;
 
-use super::error::{Cause, Error};
+use super::error::{Cause, ENDING, Error};
+use super::events::Events;
 use super::member::{Reply, decode};
-use super::seen::{Keys, Seen};
+use super::seen::{Found, Keys, Seen};
 use super::transport::{Route, Transport};
 use super::wire;
 use crate::deadline::Deadline;
@@ -29,6 +31,15 @@ struct Shared {
     thread: Option<RuntimeThread>,
     answered_from: Mutex<Option<SocketAddr>>,
     seen: Mutex<BTreeMap<Keys, Seen>>,
+    events: Mutex<Events>,
+    queued_reads: Mutex<Vec<QueuedRead>>,
+}
+
+/// The read of a watch that has not been sent yet.
+pub(super) struct QueuedRead {
+    pub(super) keys: Keys,
+    pub(super) deadline: Deadline,
+    pub(super) answer: oneshot::Sender<Result<Found, Failure>>,
 }
 
 impl Client {
@@ -39,6 +50,8 @@ impl Client {
             thread,
             answered_from: Mutex::default(),
             seen: Mutex::default(),
+            events: Mutex::default(),
+            queued_reads: Mutex::default(),
         }))
     }
 
@@ -48,6 +61,7 @@ impl Client {
 
     pub(super) fn replace_transport(&self, transport: Transport) {
         *lock(&self.0.transport) = transport;
+        lock(&self.0.events).outdate();
     }
 
     pub(super) fn answered_from(&self) -> Option<SocketAddr> {
@@ -57,6 +71,14 @@ impl Client {
     /// Returns what was last seen of each set of keys that is read or watched.
     pub(super) fn seen(&self) -> &Mutex<BTreeMap<Keys, Seen>> {
         &self.0.seen
+    }
+
+    pub(super) fn events(&self) -> &Mutex<Events> {
+        &self.0.events
+    }
+
+    pub(super) fn queued_reads(&self) -> &Mutex<Vec<QueuedRead>> {
+        &self.0.queued_reads
     }
 
     pub(super) fn has_own_thread(&self) -> bool {
@@ -73,7 +95,7 @@ impl Client {
 
     /// Makes a call on that thread, because a connection is served by the thread that has opened it. The call ends when this
     /// future is dropped.
-    pub(super) fn call<'a>(
+    fn call<'a>(
         &'a self,
         doing: &'a str,
         route: Route,
@@ -89,7 +111,7 @@ impl Client {
                 Some(thread) => {
                     let mut one = JoinSet::new();
                     one.spawn_on(call, thread.runtime());
-                    let ended = || Err(Error::new(Cause::Unanswered, "the daemon is about to end"));
+                    let ended = || Err(Error::new(Cause::Unanswered, ENDING));
                     one.join_next()
                         .await
                         .and_then(Result::ok)
@@ -112,13 +134,7 @@ impl Client {
         request: &impl Message,
         timeout: Duration,
     ) -> Result<A, Failure> {
-        let reply = self.call(
-            doing,
-            Route::Any { skipped: 0 },
-            method,
-            wire::frames([request]),
-            timeout,
-        );
+        let reply = self.call(doing, Route::Any, method, wire::frames([request]), timeout);
         decode(&reply.await?.first).map_err(|error| error.failure(doing))
     }
 

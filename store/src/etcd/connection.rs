@@ -65,7 +65,7 @@ impl Connection for EtcdConnection {
         timeout: Duration,
     ) -> Result<HostDrains, Failure> {
         let drains = Keys::Below(HOST_DRAINS.to_owned());
-        let found = self.client.watch(&drains, index, 0, wait, timeout).await?;
+        let found = self.client.watch(&drains, index, wait, timeout).await?;
         let hosts = found
             .keys
             .iter()

@@ -10,6 +10,9 @@ const MAX_MESSAGE: usize = 1000;
 /// What etcd says of a user that it does not know by this password.
 pub const WRONG_PASSWORD: &str = "authentication failed";
 
+/// Why a task has given no result.
+pub(super) const ENDING: &str = "the daemon is about to end";
+
 const GIVE_USER: &str =
     "give a user with --etcd-user and --etcd-password-file (ETCDCTL_USER, ETCDCTL_PASSWORD)";
 

@@ -5,22 +5,23 @@ use std::time::Duration;
 use vip_core::election::call::Failure;
 
 use super::client::Client;
+use super::events::WATCH_WAIT;
+use super::keys::Read;
 use super::seen::Keys;
 use super::txn::KeyValue;
-use super::watch::WATCH_WAIT;
 use crate::follow::{Key, Reader};
 
 impl Reader for Client {
     async fn prove_key(&self, key: &str, timeout: Duration) -> Result<Option<Key>, Failure> {
         let found = self
-            .prove_together(&[Keys::One(key.to_owned())], timeout)
+            .read_together(&[Keys::One(key.to_owned())], Read::Proof, timeout)
             .await?;
         Ok(found.into_iter().flat_map(|it| it.keys).next().map(named))
     }
 
     async fn watch_key(&self, key: &str, index: u64, timeout: Duration) -> Result<u64, Failure> {
         let key = Keys::One(key.to_owned());
-        Ok(self.watch(&key, index, 0, WATCH_WAIT, timeout).await?.index)
+        Ok(self.watch(&key, index, WATCH_WAIT, timeout).await?.index)
     }
 
     async fn read_key(&self, key: &str, timeout: Duration) -> Result<Option<Key>, Failure> {

@@ -5,35 +5,25 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use vip_base::lock::lock;
 use vip_core::election::call::{Failure, FailureKind};
-use vip_core::election::lock::LockRead;
 use vip_core::sharing::OPERATIONS;
 
 use super::client::Client;
 use super::error::failure;
-use super::lock::{self, LockKeys, LockNames};
-use super::seen::Keys;
+use super::seen::{Found, Keys};
 use super::txn::{KeyValue, Txn};
 use super::wire;
 use crate::deadline::Deadline;
-use crate::entries::Entry;
 
 const INCOMPLETE: &str = "etcd's answer is incomplete";
 
-/// What a read has shown of a set of keys.
-pub(super) struct Found {
-    /// The index from which a watch goes on.
-    pub(super) index: u64,
-    pub(super) keys: Vec<KeyValue>,
-}
-
-impl Found {
-    pub(super) fn lock(&self, trigger_key: &str) -> LockRead {
-        LockKeys::among(&LockNames::of(trigger_key), &self.keys).read(self.index)
-    }
-
-    pub(super) fn into_entries(self) -> Vec<(String, Entry)> {
-        self.keys.into_iter().map(lock::entry).collect()
-    }
+/// How keys are read.
+#[derive(Clone, Copy)]
+pub(super) enum Read {
+    /// etcd's leader first asks a majority whether it still is.
+    Linearizable,
+    /// As an entry of raft's log. Before 3.4.42, 3.5.28 and 3.6.9, a member that was paused may answer a linearizable read with
+    /// an old state (<https://github.com/etcd-io/etcd/issues/20418>), and a lease must not begin with that.
+    Proof,
 }
 
 /// A transaction, and what it does as that follows "cannot" in messages.
@@ -42,41 +32,23 @@ pub(super) type Part<'a> = (&'a str, &'a Txn);
 impl Client {
     pub(super) async fn read(&self, keys: &Keys, timeout: Duration) -> Result<Found, Failure> {
         only(
-            self.read_together(std::slice::from_ref(keys), timeout)
+            self.read_together(std::slice::from_ref(keys), Read::Linearizable, timeout)
                 .await?,
         )
     }
 
-    /// Reads up to [`OPERATIONS`] sets at one revision, linearizably: etcd's leader first asks a majority whether it still is.
+    /// Reads up to [`OPERATIONS`] sets at one revision.
     pub(super) async fn read_together(
         &self,
         sets: &[Keys],
-        timeout: Duration,
-    ) -> Result<Vec<Found>, Failure> {
-        self.read_beside(sets, Vec::new(), timeout).await
-    }
-
-    /// Does the same as an entry of raft's log. Before 3.4.42, 3.5.28 and 3.6.9, a member that was paused may answer a linearizable
-    /// read with an old state (<https://github.com/etcd-io/etcd/issues/20418>), and a lease must not begin with that. etcd
-    /// logs every transaction that has anything but reads, also in a branch that is never taken.
-    pub(super) async fn prove_together(
-        &self,
-        sets: &[Keys],
-        timeout: Duration,
-    ) -> Result<Vec<Found>, Failure> {
-        self.read_beside(sets, vec![wire::Txn::default().inside()], timeout)
-            .await
-    }
-
-    async fn read_beside(
-        &self,
-        sets: &[Keys],
-        never_taken: Vec<wire::Op>,
+        how: Read,
         timeout: Duration,
     ) -> Result<Vec<Found>, Failure> {
         let doing = match sets {
-            [keys] => format!("read {}", keys.name()),
-            _ => "read the keys of several groups".to_owned(),
+            [keys, others @ ..] if others.iter().all(|it| it == keys) => {
+                format!("read {}", keys.name())
+            }
+            _ => "read several keys".to_owned(),
         };
         let ranges: Vec<_> = sets.iter().map(Keys::ranges).collect();
         let read = |range: &wire::Range| wire::Op {
@@ -86,7 +58,11 @@ impl Client {
         let request = wire::Txn {
             success: ranges.iter().flatten().map(read).collect(),
             compares: Vec::new(),
-            failure: never_taken,
+            failure: match how {
+                Read::Linearizable => Vec::new(),
+                // etcd logs every transaction that has anything but reads, also in a branch that is never taken.
+                Read::Proof => vec![wire::Txn::default().inside()],
+            },
         };
         let answer: wire::TxnAnswer = self.ask(&doing, wire::TXN, &request, timeout).await?;
         // An answer without a range must not pass for keys that are missing.
@@ -102,8 +78,8 @@ impl Client {
         let (mut answers, mut seen) = (answers.into_iter(), lock(self.seen()));
         let found = sets.iter().zip(&ranges).map(|(set, ranges)| {
             let answers = answers.by_ref().take(ranges.len());
-            let mut keys = answers.flat_map(|it| it.keys).map(KeyValue::from).collect();
-            set.sift(&mut keys);
+            let keys = answers.flat_map(|it| it.keys).map(KeyValue::from);
+            let keys = Vec::from_iter(keys.filter(|it| set.has(&it.key)));
             let index = seen
                 .entry(set.clone())
                 .or_default()
@@ -113,20 +89,21 @@ impl Client {
         Ok(found.collect())
     }
 
-    /// Proves the state of any number of sets. One that may not be read does not keep the others from it.
-    pub(super) async fn prove_each(
+    /// Reads any number of sets. One that may not be read does not keep the others from it.
+    pub(super) async fn read_each(
         &self,
         sets: &[Keys],
+        how: Read,
         timeout: Duration,
     ) -> Vec<Result<Found, Failure>> {
         let (deadline, mut results) = (Deadline::within(timeout), Vec::new());
         for some in sets.chunks(OPERATIONS) {
-            match self.prove_together(some, deadline.left()).await {
+            match self.read_together(some, how, deadline.left()).await {
                 Ok(found) => results.extend(found.into_iter().map(Ok)),
                 Err(failure) if failure.kind == FailureKind::Denied && some.len() > 1 => {
                     let alone = some
                         .chunks(1)
-                        .map(|one| self.prove_together(one, deadline.left()));
+                        .map(|one| self.read_together(one, how, deadline.left()));
                     results.extend(join_all(alone).await.into_iter().map(|found| only(found?)));
                 }
                 Err(failure) => results.extend(some.iter().map(|_| Err(failure.clone()))),

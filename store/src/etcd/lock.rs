@@ -135,6 +135,14 @@ impl Holder {
     }
 }
 
+const HOLDER: &str = "/holder";
+const LOCK: &str = "/lock";
+
+/// Returns whether a key is one of the three, from what follows the trigger key in its name.
+pub(super) fn is_part_of_lock(suffix: &str) -> bool {
+    matches!(suffix, "" | HOLDER | LOCK)
+}
+
 /// The names of the keys of one lock.
 #[derive(Clone, Debug)]
 pub struct LockNames {
@@ -147,13 +155,9 @@ impl LockNames {
     pub fn of(trigger_key: &str) -> Self {
         Self {
             trigger: trigger_key.to_owned(),
-            holder: format!("{trigger_key}/holder"),
-            lock: format!("{trigger_key}/lock"),
+            holder: [trigger_key, HOLDER].concat(),
+            lock: [trigger_key, LOCK].concat(),
         }
-    }
-
-    pub(super) fn has(&self, key: &str) -> bool {
-        key == self.trigger || key == self.holder || key == self.lock
     }
 
     /// Returns the conditions under which the lock is as it was at `index`, or else missing, and no other program has the

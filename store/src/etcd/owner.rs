@@ -9,6 +9,7 @@ use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::session::SessionId;
 
 use super::client::Client;
+use super::keys::Read;
 use super::lock::delete_command;
 use super::seen::Keys;
 use crate::owner::{Owner, OwnerLooks, patroni_siblings};
@@ -23,7 +24,10 @@ impl Client {
         let Some(siblings) = patroni_siblings(key) else {
             return Ok(Some(false));
         };
-        match self.read_together(&siblings.map(Keys::One), timeout).await {
+        match self
+            .read_together(&siblings.map(Keys::One), Read::Linearizable, timeout)
+            .await
+        {
             Ok(found) => Ok(Some(found.iter().all(|it| !it.keys.is_empty()))),
             // A wrong password shows nothing about that: the next one may see them.
             Err(failure)

@@ -3,10 +3,12 @@
 //! The revision of an answer rises with every change of any key, and that of a key is gone with the key. So the index of a
 //! set is the revision at which this process first saw it as it is.
 
-use super::lock::{LockNames, last_index_at};
+use vip_core::election::lock::LockRead;
+
+use super::lock::{self, LockKeys, LockNames, is_part_of_lock, last_index_at};
 use super::txn::KeyValue;
 use super::wire::Range;
-use crate::entries;
+use crate::entries::{self, Entry};
 
 /// A set of keys.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,6 +23,11 @@ pub(super) enum Keys {
 }
 
 impl Keys {
+    /// Returns the lock and the entries of a trigger key.
+    pub(super) fn of_group(key: &str) -> [Self; 2] {
+        [Self::Lock(key.to_owned()), Self::Entries(key.to_owned())]
+    }
+
     pub(super) fn ranges(&self) -> Vec<Range> {
         match self {
             Self::Lock(key) => {
@@ -33,12 +40,16 @@ impl Keys {
         }
     }
 
-    /// Leaves out what the ranges have beside the set.
-    pub(super) fn sift(&self, found: &mut Vec<KeyValue>) {
-        if let Self::Lock(key) | Self::Entries(key) = self {
-            let (names, is_lock) = (LockNames::of(key), matches!(self, Self::Lock(_)));
-            found.retain(|it| names.has(&it.key) == is_lock);
-        }
+    /// Returns whether a key belongs to the set. Its ranges may have others.
+    pub(super) fn has(&self, key: &str) -> bool {
+        let (Self::Lock(start) | Self::Entries(start) | Self::Below(start) | Self::One(start)) =
+            self;
+        key.strip_prefix(start).is_some_and(|rest| match self {
+            Self::Lock(_) => is_part_of_lock(rest),
+            Self::Entries(_) => rest.starts_with('/') && !is_part_of_lock(rest),
+            Self::Below(_) => true,
+            Self::One(_) => rest.is_empty(),
+        })
     }
 
     /// Returns the set as messages name it.
@@ -48,6 +59,23 @@ impl Keys {
             Self::Entries(key) => format!("the keys below '{key}/'"),
             Self::Below(prefix) => format!("the keys below '{prefix}'"),
         }
+    }
+}
+
+/// What a read has shown of a set of keys.
+pub(super) struct Found {
+    /// The index from which a watch goes on.
+    pub(super) index: u64,
+    pub(super) keys: Vec<KeyValue>,
+}
+
+impl Found {
+    pub(super) fn lock(&self, trigger_key: &str) -> LockRead {
+        LockKeys::among(&LockNames::of(trigger_key), &self.keys).read(self.index)
+    }
+
+    pub(super) fn into_entries(self) -> Vec<(String, Entry)> {
+        self.keys.into_iter().map(lock::entry).collect()
     }
 }
 

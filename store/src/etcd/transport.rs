@@ -3,6 +3,7 @@
 //! A transport is prepared and replaced as a whole. A request keeps the one with which it began.
 
 use std::future::Future;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -11,11 +12,10 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use reqwest::header::HeaderValue;
 use secrecy::{ExposeSecret, SecretString};
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use vip_base::lock::lock;
 
-use super::error::{Cause, Error};
+use super::error::{Cause, ENDING, Error};
 use super::member::{BuildError, Cluster, Member, Reply, decode};
 use super::wire;
 use crate::access::Access;
@@ -34,8 +34,8 @@ type Login = Shared<BoxFuture<'static, Result<Option<HeaderValue>, Error>>>;
 /// Which members get a call.
 #[derive(Clone, Copy)]
 pub(super) enum Route {
-    /// Any number of them, beginning `skipped` places behind the preferred one.
-    Any { skipped: usize },
+    /// Any number of them, beginning with the preferred one.
+    Any,
     /// Only one: if a second one refused a change, that would not show that the first has not carried it out.
     Once,
 }
@@ -47,7 +47,7 @@ pub struct Transport(Arc<Inner>);
 struct Inner {
     members: Vec<Member>,
     /// The member that has last been the first to answer.
-    preferred: watch::Sender<usize>,
+    preferred: AtomicUsize,
     /// `user:password`.
     user: Option<SecretString>,
     login: Mutex<Option<Login>>,
@@ -67,7 +67,7 @@ impl Transport {
             members.map(|endpoint| Member::new(endpoint, &access.tls, Arc::clone(&cluster)));
         Ok(Self(Arc::new(Inner {
             members: members.collect::<Result<_, _>>()?,
-            preferred: watch::Sender::new(0),
+            preferred: AtomicUsize::new(0),
             user: access.http_auth.clone(),
             login: Mutex::default(),
         })))
@@ -78,20 +78,19 @@ impl Transport {
     }
 
     /// Returns which member is asked first. It changes when that one is slow or fails.
-    pub(super) fn preferred(&self) -> watch::Receiver<usize> {
-        self.0.preferred.subscribe()
+    fn preferred(&self) -> usize {
+        self.0.preferred.load(Ordering::Relaxed)
     }
 
-    /// Returns all members with their numbers, beginning `skipped` places behind the preferred one.
-    fn in_order(&self, skipped: usize) -> impl ExactSizeIterator<Item = (usize, &Member)> {
-        let (members, first) = (self.members(), *self.0.preferred.borrow() + skipped);
+    /// Returns all members with their numbers, beginning with the preferred one.
+    fn in_order(&self) -> impl ExactSizeIterator<Item = (usize, &Member)> {
+        let (members, first) = (self.members(), self.preferred());
         let numbers = (0..members.len()).map(move |turn| (first + turn) % members.len());
         numbers.map(move |number| (number, &members[number]))
     }
 
     fn prefer(&self, number: usize) {
-        let preferred = &self.0.preferred;
-        preferred.send_if_modified(|last| std::mem::replace(last, number) != number);
+        self.0.preferred.store(number, Ordering::Relaxed);
     }
 
     pub(super) async fn route(
@@ -109,20 +108,19 @@ impl Transport {
             Ok(reply)
         };
         match route {
-            Route::Any { skipped } => self.ask(skipped, deadline, call).await,
+            Route::Any => self.ask(deadline, call).await,
             Route::Once => self.send(deadline, call).await,
         }
     }
 
     /// Asks what may be asked twice: one member after the other, without waiting for those before. The first answer counts.
-    /// Unless members are `skipped`, the one that gave it is preferred from then on.
+    /// The one that gave it is preferred from then on.
     async fn ask<'a, T, F: Future<Output = Result<T, Error>>>(
         &'a self,
-        skipped: usize,
         deadline: Deadline,
         ask: impl Fn(&'a Member) -> F,
     ) -> Result<T, Error> {
-        let mut unasked = self.in_order(skipped);
+        let mut unasked = self.in_order();
         let (mut under_way, mut failed) = (FuturesUnordered::new(), Vec::new());
         let mut last = None;
         loop {
@@ -135,7 +133,7 @@ impl Transport {
                 answered = under_way.next() => match answered {
                     Some((number, _, Err(error))) if error.is_of_member() => failed.push((number, error)),
                     Some((number, was_first, result)) => {
-                        if skipped == 0 && !was_first {
+                        if !was_first {
                             self.prefer(number);
                         }
                         return result;
@@ -155,15 +153,14 @@ impl Transport {
         send: impl Fn(&'a Member) -> F,
     ) -> Result<T, Error> {
         let mut failed = Vec::new();
-        for (number, member) in self.in_order(0) {
+        for (number, member) in self.in_order() {
             let error = match timeout_at(deadline.at, send(member)).await {
                 Ok(Err(error)) if error.is_of_member() => error,
                 Ok(result) => return result,
                 Err(_) => Error::new(Cause::Unanswered, silence(deadline)),
             };
             let was_sent = error.cause != Cause::Unreached;
-            // Every watch begins anew when another member is preferred. So a call that had no time left must not cause that, nor
-            // a member that is only busy.
+            // The next member may be dead. So this one stays preferred if it is only busy, or if the call had no time left.
             let answered_at = *lock(&member.answered_at);
             let is_busy = answered_at.is_some_and(|at| at.elapsed() < HEAD_START);
             if !was_sent || deadline.given >= HEAD_START && !is_busy {
@@ -238,7 +235,7 @@ impl Transport {
             let body = wire::frames([&wire::Authenticate { name, password }]);
             // In a task of its own, because it may take longer than the call that needs it waits.
             let task = tokio::spawn(self.clone().authenticate(body));
-            let ended = |_| Err(Error::new(Cause::NoLogin, "the daemon is about to end"));
+            let ended = |_| Err(Error::new(Cause::NoLogin, ENDING));
             task.map(move |done| done.unwrap_or_else(ended))
                 .boxed()
                 .shared()
@@ -251,8 +248,10 @@ impl Transport {
     }
 
     async fn ask_for_token(&self, body: &[u8]) -> Result<Option<HeaderValue>, Error> {
-        let (any, deadline) = (Route::Any { skipped: 0 }, Deadline::within(LOGIN_TIMEOUT));
-        let reply = self.route(any, wire::AUTHENTICATE, body, deadline).await;
+        let deadline = Deadline::within(LOGIN_TIMEOUT);
+        let reply = self
+            .route(Route::Any, wire::AUTHENTICATE, body, deadline)
+            .await;
         let unusable = |_| Error::new(Cause::Denied, "etcd's token is no text");
         match reply.and_then(|reply| decode(&reply.first)) {
             Ok(wire::Token { token }) => {
@@ -309,10 +308,10 @@ mod tests {
         };
         let answer = match is_change {
             true => transport.send(deadline, call).await,
-            false => transport.ask(0, deadline, call).await,
+            false => transport.ask(deadline, call).await,
         };
         let is_passed_over = first != Some(Cause::Denied);
-        assert_eq!(*transport.preferred().borrow(), usize::from(is_passed_over));
+        assert_eq!(transport.preferred(), usize::from(is_passed_over));
         answer.ok()
     }
 
@@ -339,7 +338,7 @@ mod tests {
             pending::<Result<(), Error>>()
         });
         assert!(sent.await.is_err());
-        assert_eq!(*transport.preferred().borrow(), 0);
+        assert_eq!(transport.preferred(), 0);
     }
 
     #[tokio::test(start_paused = true)]
@@ -356,7 +355,7 @@ mod tests {
                 }
                 Ok(digit)
             };
-            assert_eq!(transport.ask(0, deadline, call).await.ok(), Some(expected));
+            assert_eq!(transport.ask(deadline, call).await.ok(), Some(expected));
         }
     }
 }

@@ -1,35 +1,28 @@
-//! Driver: waits until keys have changed.
-//!
-//! etcd's events are only a reason to read. The watch begins before the first read, so no change is missed, and no old
-//! revision is asked for, which etcd may have dropped, and delivers up to a tenth of a second late.
+//! Driver: waits until keys have changed. Watches that wake together share one read.
 
 use std::time::Duration;
 
-use tokio::time::{sleep_until, timeout_at};
-use vip_core::election::call::Failure;
+use futures_util::FutureExt;
+use tokio::sync::oneshot;
+use tokio::time::timeout_at;
+use vip_base::lock::lock;
+use vip_core::election::call::{Failure, FailureKind};
 
-use super::client::Client;
-use super::keys::Found;
-use super::member::decode;
-use super::seen::Keys;
-use super::transport::Route;
-use super::wire;
+use super::client::{Client, QueuedRead};
+use super::error::{ENDING, failure};
+use super::keys::Read;
+use super::seen::{Found, Keys};
 use crate::deadline::Deadline;
-
-/// How long the watch of an election waits at most.
-pub(super) const WATCH_WAIT: Duration = Duration::from_secs(10);
 
 /// How much of its timeout a watch leaves for the read after its last event.
 const SLACK: Duration = Duration::from_secs(1);
 
 impl Client {
-    /// Returns the keys when their index is another one, or after `wait`; at once if `index` is 0. The watch is on the member
-    /// that is `skipped` places behind the preferred one.
+    /// Returns the keys when their index is another one, or after `wait`; at once if `index` is 0.
     pub(super) async fn watch(
         &self,
         keys: &Keys,
         index: u64,
-        skipped: usize,
         wait: Duration,
         timeout: Duration,
     ) -> Result<Found, Failure> {
@@ -38,37 +31,49 @@ impl Client {
         }
         let deadline = Deadline::within(timeout);
         let waits = Deadline::within(wait.min(timeout.saturating_sub(SLACK)));
-        let watches = keys
-            .ranges()
-            .into_iter()
-            .map(|it| wire::Watch { create: Some(it) });
-        let watches = Vec::from_iter(watches);
-        let (doing, route) = (format!("watch {}", keys.name()), Route::Any { skipped });
-        let mut events = self
-            .call(&doing, route, wire::WATCH, wire::frames(&watches), timeout)
-            .await?;
-        let mut preferred = self.transport().preferred();
-        // If etcd refuses the watch, the read says why.
-        let mut goes_on = is_open(&events.first);
-        for _ in 1..watches.len() {
-            let created = timeout_at(waits.at, events.next());
-            goes_on = goes_on && matches!(created.await, Ok(Ok(message)) if is_open(&message));
-        }
         loop {
-            let found = self.read(keys, deadline.left()).await?;
-            if !goes_on || found.index != index {
+            // Before the read, so that no change after it is missed.
+            let mut news = lock(self.events()).subscribe(keys);
+            let found = self.read_with_others(keys, deadline).await?;
+            if found.index != index || waits.left().is_zero() {
                 return Ok(found);
             }
-            goes_on = tokio::select! {
-                event = events.next() => event.is_ok_and(|event| is_open(&event)),
-                // The member of this watch may be the one that has failed.
-                _ = preferred.changed() => false,
-                () = sleep_until(waits.at) => return Ok(found),
-            };
+            // After it, so that the order of the endpoints has decided which cluster counts.
+            if let Some(streams) = lock(self.events()).renew(self.transport()) {
+                self.spawn(streams);
+            }
+            if timeout_at(waits.at, news.changed()).await.is_err() {
+                return Ok(found);
+            }
         }
     }
-}
 
-fn is_open(message: &[u8]) -> bool {
-    decode::<wire::WatchAnswer>(message).is_ok_and(|answer| !answer.canceled)
+    /// Reads by a request that is sent after this call.
+    async fn read_with_others(&self, keys: &Keys, deadline: Deadline) -> Result<Found, Failure> {
+        let (answer, answered) = oneshot::channel();
+        {
+            let mut queue = lock(self.queued_reads());
+            if queue.is_empty() {
+                self.spawn(self.clone().read_queued().boxed());
+            }
+            queue.push(QueuedRead {
+                keys: keys.clone(),
+                deadline,
+                answer,
+            });
+        }
+        let ended = |_| Err(failure(FailureKind::Unavailable, "watch keys", ENDING));
+        answered.await.unwrap_or_else(ended)
+    }
+
+    async fn read_queued(self) {
+        let queue = std::mem::take(&mut *lock(self.queued_reads()));
+        let timeout = queue.iter().map(|it| it.deadline.left()).min();
+        let sets = Vec::from_iter(queue.iter().map(|it| it.keys.clone()));
+        let found = self.read_each(&sets, Read::Linearizable, timeout.unwrap_or_default());
+        for (read, found) in queue.into_iter().zip(found.await) {
+            // The watch may have been dropped meanwhile.
+            let _ = read.answer.send(found);
+        }
+    }
 }

@@ -87,8 +87,13 @@ messages! {
         1 create: Option<Range> = (message, optional),
     }
     WatchAnswer {
-        4 canceled: bool = (bool),
+        1 header: Option<Header> = (message, optional),
+        3 created: bool = (bool),
         6 reason: String = (string),
+        11 events: Vec<Event> = (message, repeated),
+    }
+    Event {
+        2 key: Option<KeyValue> = (message, optional),
     }
     Grant {
         1 ttl: i64 = (int64),

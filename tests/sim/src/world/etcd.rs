@@ -47,8 +47,8 @@ impl World<'_> {
     }
 
     /// Returns whether the sender of a request has lost its candidate entry, and still waits for that news at a member from
-    /// which it has turned away. It then expects heartbeats that no leader sends. The client of etcd ends a watch when it turns
-    /// away. Here the watch stays, so that the election must be safe with older news than it really has.
+    /// which it has turned away. It then expects heartbeats that no leader sends. The client of etcd watches at all members.
+    /// Here a watch stays at one, so that the election must be safe with older news than it really has.
     pub(super) fn has_missed_end_of_entry(&self, request: &Request) -> bool {
         let host = &self.hosts[request.host];
         let is_stranded = |watch: &Rc<Request>| {

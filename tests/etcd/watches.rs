@@ -1,0 +1,129 @@
+//! Tests of what watches cost etcd, and of how they outlast its members.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use libtest_mimic::Trial;
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+use vip_core::election::call::{Answer, Call};
+use vip_lab::parts::Part;
+use vip_store::Store;
+use vip_store::access::{Access, Endpoint};
+use vip_store::etcd::{Client, EtcdConnection, Transport};
+
+use crate::member::Member;
+use crate::store::Host;
+use crate::store::calls::{ask, candidates, read};
+use crate::{GENEROUS, KEY, block_on, on_both};
+
+const STREAMS: &str = "etcd_debugging_mvcc_watch_stream_total";
+const RANGES: &str = "etcd_debugging_mvcc_watcher_total";
+const READS: &str = r#"grpc_server_started_total{grpc_method="Txn""#;
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let trials = [
+        on_both("all_groups_share_a_stream_and_its_reads", |part| {
+            block_on(all_groups_share_a_stream_and_its_reads(part));
+        }),
+        on_both("a_change_is_seen_while_any_member_answers", |part| {
+            block_on(a_change_is_seen_while_any_member_answers(part));
+        }),
+    ];
+    trials.into_iter().flatten().collect()
+}
+
+async fn all_groups_share_a_stream_and_its_reads(part: Part) {
+    const GROUPS: usize = 30;
+    let member = Member::start(part, &[]);
+    let host = Host::on(EtcdConnection::new(member.client()), "web1");
+    let groups = Vec::from_iter((0..GROUPS).map(|number| host.group(&format!("vip/{number}"))));
+    let index = join_all(groups.iter().map(read)).await[0].index;
+    let before = metric(&member, READS).await;
+    let watches = join_all(groups.iter().map(|it| ask(it, Call::Watch { index })));
+    let counts = async {
+        until_at_least(&member, RANGES, 2 * GROUPS).await;
+        assert_eq!(metric(&member, STREAMS).await, 1);
+        let reads = metric(&member, READS).await - before;
+        assert!((1..GROUPS / 2).contains(&reads), "{reads} reads");
+        // A group that is added later is watched, too.
+        let ranges = metric(&member, RANGES).await;
+        let is_watched = until_at_least(&member, RANGES, ranges + 1);
+        sees_a_drain(&member, &host.group(KEY), is_watched).await;
+    };
+    tokio::select! {
+        _ = watches => panic!("none of these keys has changed"),
+        () = counts => {}
+    }
+}
+
+/// The first endpoint falls silent while the watch waits, and no other call notices that.
+async fn a_change_is_seen_while_any_member_answers(part: Part) {
+    let member = Member::start(part, &[]);
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let urls = [
+        format!("http://{}", proxy.local_addr().unwrap()),
+        member.url.clone(),
+    ];
+    let mut server = TcpStream::connect(member.url.trim_start_matches("http://"))
+        .await
+        .unwrap();
+    let (silence, silenced) = oneshot::channel();
+    let _keeps_connections = tokio::spawn(async move {
+        let (mut client, _) = proxy.accept().await.unwrap();
+        tokio::select! {
+                   biased;
+        _ = silenced => {}
+                   _ = copy_bidirectional(&mut client, &mut server) => {}
+               }
+        (client, server)
+    });
+    let access = Access::plain(urls.map(|url| Endpoint::Http(url.parse().unwrap())).into());
+    let client = Client::new(Transport::prepare(&access).unwrap(), None);
+    let group = Host::on(EtcdConnection::new(client), "web1").group(KEY);
+    let falls_silent = async {
+        until_at_least(&member, RANGES, 1).await;
+        candidates(&group).await;
+        let _ = silence.send(());
+    };
+    sees_a_drain(&member, &group, falls_silent).await;
+}
+
+/// Begins to watch, and writes a drain after `first`. A watch that misses it ends with the old state.
+async fn sees_a_drain(member: &Member, group: &impl Store, first: impl Future<Output = ()>) {
+    let index = candidates(group).await.index;
+    let drains = async {
+        first.await;
+        member.ctl(&["put", &format!("{KEY}/drain/web1"), ""]);
+    };
+    let (seen, ()) = tokio::join!(ask(group, Call::WatchGroup { index }), drains);
+    assert!(
+        matches!(&seen, Answer::Group(read) if read.index > index),
+        "{seen:?}"
+    );
+}
+
+async fn until_at_least(member: &Member, name: &str, least: usize) {
+    let reached = async {
+        while metric(member, name).await < least {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(GENEROUS, reached).await.expect(name);
+}
+
+async fn metric(member: &Member, name: &str) -> usize {
+    let client = reqwest::Client::builder().no_proxy().tls_certs_only([]);
+    let page = client
+        .build()
+        .unwrap()
+        .get(format!("{}/metrics", member.url));
+    let page = page.send().await.unwrap().text().await.unwrap();
+    let line = page
+        .lines()
+        .find(|line| line.starts_with(name))
+        .expect(name);
+    line.rsplit(' ').next().unwrap().parse().unwrap()
+}
