@@ -11,6 +11,7 @@
 //! - Two hosts never have the address of one group at the same time.
 //! - No lease ends later than the lock-delay after the true sending time of the last request that
 //!   proved it, or of the newest question that another host has answered by vouching.
+//! - No session leads a group after it has sent a release or a handover of that group's lock.
 //! - After the last fault, every group has a leader again within [`recovery_bound`], and it stays
 //!   the leader.
 //! - If something happens to only one group, no other group loses its leader.

@@ -187,6 +187,12 @@ impl World<'_> {
                 VipTarget::HeldUntil(lease) => {
                     let until = clock.when(lease.end());
                     let delay = self.schedule.lock_delay;
+                    if session
+                        .clone()
+                        .is_some_and(|it| self.observer.spent.contains(&(group, it)))
+                    {
+                        self.violation = Some(Violation::SpentSessionLeads(group, host));
+                    }
                     if let Some(by) = self.observer.beyond((host, group), session, until, delay) {
                         self.violation = Some(Violation::BeyondProof(group, host, by));
                     }

@@ -1,7 +1,7 @@
 //! Pure: what must be true of several groups at every instant. It is checked from outside, not on
 //! what a daemon believes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
@@ -17,6 +17,8 @@ pub enum Violation {
     /// The lease that a host has for a group ends this long after the time that its last proof
     /// allows.
     BeyondProof(usize, usize, Duration),
+    /// A host leads a group with a session that has sent a release or a handover of its lock. That may still take effect.
+    SpentSessionLeads(usize, usize),
     /// A group has no stable leader this long after the last fault.
     NoLeader(usize, Duration),
     /// A group has lost its leader because of a fault that hit another group.
@@ -39,6 +41,7 @@ impl Violation {
         match self {
             Self::TwoHolders(..) => "two holders",
             Self::BeyondProof(..) => "lease beyond its proof",
+            Self::SpentSessionLeads(..) => "a spent session leads",
             Self::NoLeader(..) => "no leader within the bound",
             Self::EndsAnother(..) => "another group's tenure ended",
             Self::Idle(_) => "a session that nobody uses",
@@ -60,6 +63,10 @@ impl fmt::Display for Violation {
                 f,
                 "host{host} has a lease of g{group} that ends {:.4} s after its proof has run out",
                 by.as_secs_f64()
+            ),
+            Self::SpentSessionLeads(group, host) => write!(
+                f,
+                "host{host} leads g{group} with a session that has given it up"
             ),
             Self::NoLeader(group, since) => write!(
                 f,
@@ -103,6 +110,8 @@ pub(super) struct Observer {
     /// For a host and a group: when the newest question was sent that another host has answered by
     /// vouching.
     vouched: BTreeMap<(usize, usize), Duration>,
+    /// The groups and sessions for which a release or a handover was sent.
+    pub(super) spent: BTreeSet<(usize, SessionId)>,
     /// Who leads each group, and since when.
     led: BTreeMap<usize, (usize, Duration)>,
 }

@@ -145,6 +145,14 @@ impl World<'_> {
             parts,
             kind,
         });
+        for part in &request.parts {
+            if let Call::Change(
+                Change::Release { session, .. } | Change::HandOver { session, .. },
+            ) = &part.call
+            {
+                self.observer.spent.insert((part.group, session.clone()));
+            }
+        }
         process.pending_batches.insert(batch.id);
         let count = process.pending_batches.len();
         if count > MAX_PENDING_BATCHES {

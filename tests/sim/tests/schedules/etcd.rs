@@ -134,10 +134,8 @@ fn is_caught(simulation: impl Simulation) -> bool {
 #[test]
 fn every_rule_that_applies_is_caught_when_it_is_broken() {
     let applies = |rule: &Rule| why_never_noticed(STORE, *rule).is_none();
-    // No schedule on etcd is known that notices this one. The model of Consul notices it, in the same code.
-    let is_known = |rule: &Rule| *rule != Rule::LeftSessionIsNotReturned;
     let of_one = Rule::ALL.into_iter().filter(applies);
-    let of_several = Rule::SHARED.into_iter().filter(is_known);
+    let of_several = Rule::SHARED.into_iter();
     let missed: Vec<Rule> = of_one
         .filter(|rule| !is_caught(one(Some(*rule))))
         .chain(of_several.filter(|rule| !is_caught(several(Some(*rule)))))

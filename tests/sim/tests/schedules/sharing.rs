@@ -49,10 +49,8 @@ fn what_groups_share_breaks_no_promise_of_any() {
 fn every_rule_of_what_is_shared_is_missed_where_it_is_broken() {
     let is_caught = |rule: &Rule| {
         let broken = Some(*rule);
-        let is_noticed_late = *rule == Rule::LeftSessionIsNotReturned;
-        let begin = if is_noticed_late { 890 } else { SLICE.start };
         let swept = sweep(
-            begin..begin + SLICE.end,
+            SLICE,
             RunOptions {
                 broken,
                 ..RunOptions::default()
