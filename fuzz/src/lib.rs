@@ -11,6 +11,8 @@ pub mod memory;
 mod configuration;
 mod consul;
 mod datagram;
+mod election;
+mod etcd;
 mod frames;
 mod http;
 mod kernel;
@@ -33,7 +35,7 @@ pub struct Target {
 const MIB: usize = 1024 * 1024;
 
 /// All targets.
-pub const TARGETS: [Target; 9] = [
+pub const TARGETS: [Target; 10] = [
     Target {
         name: "configuration",
         take: configuration::take,
@@ -42,6 +44,11 @@ pub const TARGETS: [Target; 9] = [
     Target {
         name: "consul",
         take: consul::take,
+        memory: 8 * MIB,
+    },
+    Target {
+        name: "etcd",
+        take: etcd::take,
         memory: 8 * MIB,
     },
     Target {

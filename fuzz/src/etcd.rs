@@ -1,0 +1,105 @@
+//! The answers of etcd: every call of the election, a stream of events, and what commands ask get arbitrary answers.
+//!
+//! The first byte of an input chooses the call. [The answers](member) follow.
+
+mod member;
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use tokio::runtime::Builder;
+use tokio::time::timeout;
+use vip_core::election::call::{Answer, Failure};
+use vip_core::election::note::PreviousSession;
+use vip_store::Store;
+use vip_store::access::{Access, Endpoint};
+use vip_store::admin::Admin;
+use vip_store::connection::{BindingSettings, Connection, Published};
+use vip_store::etcd::lock::{last_index_at, session_of};
+use vip_store::etcd::{Client, EtcdConnection, Transport};
+
+use crate::election::{assert_answer, calls, terms};
+use crate::text::assert_line;
+
+/// No other program has such a key, so the first answer is that to the call itself.
+const KEY: &str = "vip";
+
+/// The member always answers at once. A watch does not wait if it has no more time than this.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(crate) fn take(input: &[u8]) {
+    if let Some((&choice, answers)) = input.split_first()
+        && let Err(failure) = run(choice, answers)
+    {
+        assert_line(&failure.message, 1100);
+    }
+}
+
+/// Each input has a client of its own, because a client remembers its cluster.
+fn run(choice: u8, answers: &[u8]) -> Result<(), Failure> {
+    let runtime = Builder::new_current_thread().enable_all().build();
+    runtime.expect("a runtime").block_on(async {
+        let url = format!("http://{}", member::start(answers).await);
+        let mut access = Access::plain(vec![Endpoint::Http(url.parse().expect("a URL"))]);
+        access.http_auth = (choice == b'L').then(|| "user:password".into());
+        let client = Client::new(Transport::prepare(&access).expect("a transport"), None);
+        timeout(TIMEOUT * 8, ask(client, choice))
+            .await
+            .expect("an end")
+    })
+}
+
+async fn ask(client: Client, choice: u8) -> Result<(), Failure> {
+    match choice {
+        b'D' => {
+            for daemon in client.list_daemons(TIMEOUT).await? {
+                assert_line(&format!("host {}", daemon.node), 600);
+            }
+        }
+        b'L' | b'S' => {
+            for asked in client.statuses(TIMEOUT).await {
+                let status = asked.status?;
+                for text in status.errors.iter().chain([&status.version]) {
+                    assert_line(&format!("etcd says {text}"), 1100);
+                }
+            }
+        }
+        b'M' => drop(EtcdConnection::new(client).store_leader(TIMEOUT).await?),
+        b'W' => {
+            let wait = Duration::from_millis(10);
+            let read = client.watch_lock(KEY, last_index_at(1), wait, TIMEOUT * 2);
+            assert_answer(&Answer::Lock(read.await?));
+        }
+        _ => {
+            let settings = BindingSettings {
+                key: KEY.to_owned(),
+                ..terms()
+            };
+            let published = Published {
+                addresses: None,
+                vips: Arc::new([]),
+                reason: Box::new(|| None),
+                since: Box::new(SystemTime::now),
+            };
+            let group =
+                EtcdConnection::new(client).bind(settings, published, &PreviousSession::Nothing);
+            let call = calls(choice, [1, 2].map(session_of));
+            assert_answer(&group.call(call, TIMEOUT).await?);
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// If no answer got through, every input would pass.
+    #[test]
+    fn the_client_reads_what_an_input_says() {
+        let input = include_bytes!("../corpus/etcd/read-held");
+        assert_eq!(run(input[0], &input[1..]), Ok(()));
+        let refused = run(input[0], b"7 permission denied").unwrap_err();
+        assert!(refused.message.contains("acl-policy"), "{refused:?}");
+    }
+}
