@@ -2,13 +2,15 @@
 
 use std::process::Command;
 
+use futures_util::future::join_all;
 use libtest_mimic::Trial;
 use vip_lab::parts::Part;
+use vip_store::admin::Admin;
 
 use crate::daemon::Site;
 use crate::election::{LEADS, pair};
 use crate::member::{Member, PKI};
-use crate::{KEY, on_both, run};
+use crate::{GENEROUS, KEY, block_on, on_both, run, trial};
 
 const PASSWORD: &str = "open:sesame";
 
@@ -29,6 +31,16 @@ pub(crate) fn trials() -> Vec<Trial> {
             "a_follower_needs_only_to_read",
             a_follower_needs_only_to_read,
         ),
+        vec![
+            trial(
+                "the_ca_of_the_file_counts_as_for_the_go_tool",
+                the_ca_of_the_file_counts_as_for_the_go_tool,
+            ),
+            trial(
+                "every_call_says_why_its_connection_has_failed",
+                every_call_says_why_its_connection_has_failed,
+            ),
+        ],
     ];
     trials.into_iter().flatten().collect()
 }
@@ -175,4 +187,24 @@ fn a_follower_needs_only_to_read(part: Part) {
         !said.contains("sesame") && !said.contains("cannot tell"),
         "{said}"
     );
+}
+
+fn the_ca_of_the_file_counts_as_for_the_go_tool() {
+    let member = secured(Part::Etcd35);
+    let site = site(&member, "web1", &["--etcd-ca"])
+        .more(&format!("etcd-ca-file: {PKI}/ca.pem\n"))
+        .variable("ETCDCTL_CACERT", &format!("{PKI}/stranger.pem"));
+    site.start().says(LEADS, 1);
+}
+
+/// Calls that begin together wait for one connection, and any of them may be the one that is logged.
+fn every_call_says_why_its_connection_has_failed() {
+    let member = Member::with_tls(Part::Etcd35, &[]);
+    let client = member.client();
+    block_on(async {
+        for read in join_all([(); 3].map(|()| client.read_host_drains(GENEROUS))).await {
+            let said = read.unwrap_err().message;
+            assert!(said.contains("--etcd-ca-file"), "{said}");
+        }
+    });
 }

@@ -167,13 +167,12 @@ fn trusted(layers: &ConfigLayers<'_>, findings: &mut Findings) -> Option<Trusted
         .or_else(|| layers.credential(credentials::CA).map(Trusted::File))
 }
 
-/// Returns the file with etcd's CA. vip-manager's counts, too: it gives no rights.
+/// Returns the file with etcd's CA. vip-manager's counts, too: it gives no rights. As in the Go tool, etcdctl's comes last.
 fn etcd_ca(layers: &ConfigLayers<'_>, findings: &mut Findings) -> Option<Written> {
     let name = ETCD_CA_FILE.name;
     layers
         .filled_flag(&ETCD_CA_FILE)
         .or_else(|| layers.for_follower(name, findings))
-        .or_else(|| layers.environment("ETCDCTL_CACERT"))
         .or_else(|| layers.vip_environment(name, findings))
         .or_else(|| layers.in_files(&ETCD_CA_FILE, findings))
         .or_else(|| layers.credential(credentials::ETCD_CA))
@@ -181,6 +180,7 @@ fn etcd_ca(layers: &ConfigLayers<'_>, findings: &mut Findings) -> Option<Written
             let entry = layers.common_entry(name, |file| file.unchecked(name), findings);
             entry?.single_value()
         })
+        .or_else(|| layers.environment("ETCDCTL_CACERT"))
 }
 
 /// Reads the certificates of all files in a directory.

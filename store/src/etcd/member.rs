@@ -11,6 +11,7 @@ use reqwest::header::{CONTENT_TYPE, HeaderValue, TE};
 use reqwest::{Body, redirect};
 use tokio::time::Instant;
 use url::Url;
+use vip_base::lock::lock;
 
 use super::error::{Cause, Error, Speaks};
 use super::wire;
@@ -62,6 +63,8 @@ pub(super) struct Member {
     pub(super) label: String,
     /// When it has last answered a transaction, which it cannot do without a majority.
     pub(super) answered_at: Mutex<Option<Instant>>,
+    /// Why the last call has got no connection.
+    unreached: Mutex<Option<Error>>,
     base: Url,
     http: reqwest::Client,
     cluster: Cluster,
@@ -120,6 +123,7 @@ impl Member {
         Ok(Self {
             label,
             answered_at: Mutex::default(),
+            unreached: Mutex::default(),
             base,
             http,
             cluster,
@@ -146,8 +150,8 @@ impl Member {
         if let Some(token) = token {
             request = request.header("token", token);
         }
-        let sent = request.send().await;
-        let answer = sent.map_err(|error| Error::of_connection(&error, self.speaks))?;
+        let answer = request.send().await.map_err(|error| self.explain(&error))?;
+        *lock(&self.unreached) = None;
         let kind = answer.headers().get(CONTENT_TYPE);
         if !kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
             let status = answer.status();
@@ -178,6 +182,18 @@ impl Member {
         // A call that is dropped before its end would be reset, which costs both sides another frame.
         while let Some(Ok(_)) = reply.body.frame().await {}
         Ok(reply)
+    }
+
+    /// Says why a call has got no answer. Of the calls that wait for one connection, the HTTP client tells only the first why it
+    /// has failed.
+    fn explain(&self, error: &reqwest::Error) -> Error {
+        let error = Error::of_connection(error, self.speaks);
+        if error.cause != Cause::Unreached {
+            return error;
+        }
+        let mut last = lock(&self.unreached);
+        last.take_if(|_| !error.why.contains("request was canceled"));
+        last.get_or_insert(error).clone()
     }
 }
 
