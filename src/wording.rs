@@ -36,6 +36,8 @@ pub(crate) struct Wording {
     pub(crate) health_checks: &'static str,
     /// What to do for a leader without a session: the words before and after its name.
     pub(crate) bring_back: (&'static str, &'static str),
+    /// Whether the log of the Go tool says lease for session.
+    pub(crate) go_says_lease: bool,
     /// Phrases in the messages of [`vip_core`], which are written for Consul, and what stands for them.
     for_core: &'static [(&'static str, &'static str)],
 }
@@ -57,6 +59,7 @@ pub(crate) const CONSUL: Wording = Wording {
         "back, else a healthy host takes over: within 20 s if that agent is gone and --check-id is set, otherwise after \
          2.5 minutes",
     ),
+    go_says_lease: false,
     for_core: &[],
 };
 
@@ -80,6 +83,7 @@ pub(crate) const ETCD: Wording = Wording {
         "let the host of",
         "reach etcd again, else a healthy host takes over after 2.5 minutes",
     ),
+    go_says_lease: true,
     // Whole phrases, because a message may also name a host that is called consul.
     for_core: &[
         ("an answer from consul", "an answer from etcd"),

@@ -281,6 +281,8 @@ fn view(
     }
 }
 
+const HEALTH_UNKNOWN: &str = "not known: its session is not vip-elector's, or cannot be read";
+
 /// Returns the view of a leader about which only the value that it has written is known.
 fn unknown_leader(value: &str) -> HostView {
     HostView {
@@ -290,7 +292,7 @@ fn unknown_leader(value: &str) -> HostView {
         node: None,
         priority: None,
         fit: true,
-        health: "not known: its session is not vip-elector's, or cannot be read".to_owned(),
+        health: HEALTH_UNKNOWN.to_owned(),
         drained: false,
         here: false,
     }
@@ -355,6 +357,7 @@ fn health(
     }
     match role {
         _ if part.alive == Some(false) => (false, "its daemon does not answer".to_owned()),
+        HostRole::Leader if part.is_off() && daemon.is_none() => (true, HEALTH_UNKNOWN.to_owned()),
         HostRole::Leader | HostRole::Candidate => (true, "healthy".to_owned()),
         HostRole::Witness => (true, "vouches for the leader, and never leads".to_owned()),
         HostRole::Standby | HostRole::Absent | HostRole::Missing => {

@@ -1,6 +1,6 @@
 //! Tests of trigger keys that other programs use.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use libtest_mimic::Trial;
 use vip_lab::parts::Part;
@@ -21,6 +21,14 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial(
             "a_leader_of_the_go_tool_is_waited_for",
             a_leader_of_the_go_tool_is_waited_for,
+        ),
+        trial(
+            "the_log_of_the_go_tool_speaks_of_leases",
+            the_log_of_the_go_tool_speaks_of_leases,
+        ),
+        trial(
+            "nothing_is_said_of_the_health_of_the_go_tool",
+            nothing_is_said_of_the_health_of_the_go_tool,
         ),
     ]
 }
@@ -61,7 +69,7 @@ fn a_key_without_a_lease_is_no_lock() {
 /// The Go tool creates the key with its lease if that is missing, and ignores everything below it.
 fn a_leader_of_the_go_tool_is_waited_for() {
     let member = Member::start(Part::Etcd35, &[]);
-    let site = member.site("web1");
+    let site = member.site("web1").flag("--lock-delay=2s");
     for _ in ["before any of ours has led", "after that"] {
         let lease = member.hold(KEY, "go", LONG);
         let daemon = site.start();
@@ -75,10 +83,50 @@ fn a_leader_of_the_go_tool_is_waited_for() {
         let (_, said) = run(&site, &["doctor"]);
         assert!(said.contains("such as the Go vip-elector"), "{said}");
         assert_eq!(member.value(KEY), "go");
+        let revoked_at = Instant::now();
         member.ctl(&["lease", "revoke", &lease]);
         daemon.says(LEADS, 1);
+        assert!(
+            revoked_at.elapsed() >= Duration::from_secs(2),
+            "no lock-delay"
+        );
         assert_eq!(member.value(KEY), "web1");
         daemon.stop();
         assert_eq!(member.value(KEY), "", "the Go tool can take it again");
     }
+}
+
+/// Its host has run this program before.
+fn nothing_is_said_of_the_health_of_the_go_tool() {
+    let member = Member::start(Part::Etcd35, &[]);
+    member.ctl(&["put", &format!("{KEY}/hosts/go"), "{}"]);
+    member.hold(KEY, "go", LONG);
+    let (_, said) = run(&member.site("web1"), &["status"]);
+    assert!(
+        said.contains("go leads") && !said.contains("healthy"),
+        "{said}"
+    );
+}
+
+fn the_log_of_the_go_tool_speaks_of_leases() {
+    let member = Member::start(Part::Etcd35, &[]);
+    let site = member.site("web1").flag("--log-format=go");
+    let daemon = site.start();
+    daemon.says(LEADS, 1);
+    let field = |message: &str, name: &str| {
+        let said = daemon.said();
+        let line = said.lines().find(|it| it.contains(message)).expect(message);
+        let line = &line[line.find('{').unwrap()..];
+        serde_json::from_str::<serde_json::Value>(line).unwrap()[name].take()
+    };
+    assert_eq!(field("Configuration", "lease_ttl"), 10_000_000_000_u64);
+    let lease = field("Lease granted", "lease_id");
+    assert_eq!(field(LEADS, "lease_id"), lease);
+    member.ctl(&["lease", "revoke", lease.as_str().unwrap()]);
+    daemon.says(LEADS, 2);
+    let said = daemon.stop();
+    assert!(
+        said.contains("Attempting to grant lease") && !said.contains("SESSION"),
+        "{said}"
+    );
 }

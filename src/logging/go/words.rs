@@ -38,7 +38,10 @@ pub(super) fn to_go_lines(mut said: LogEvent) -> Vec<Line> {
                 ("dcs_type", wording::store().name.into()),
                 ("trigger_key", said.take("group")),
                 ("check_id", said.take("check_id")),
-                ("session_ttl", nanoseconds(said.take("ttl"))),
+                (
+                    either("session_ttl", "lease_ttl"),
+                    nanoseconds(said.take("ttl")),
+                ),
                 ("lock_delay", nanoseconds(said.take("lock_delay"))),
             ];
             let hostname = [("hostname", said.take("value"))];
@@ -46,11 +49,22 @@ pub(super) fn to_go_lines(mut said: LogEvent) -> Vec<Line> {
                 Line::new(INFO, "vip-elector starting", []),
                 Line::new(INFO, "Configuration", configuration),
                 Line::new(INFO, "Using hostname", hostname),
-                Line::new(INFO, "Attempting to create session and acquire lock", []),
+                Line::new(
+                    INFO,
+                    either(
+                        "Attempting to create session and acquire lock",
+                        "Attempting to grant lease and acquire lock",
+                    ),
+                    [],
+                ),
             ]
         }
         code::SESSION_CREATED => {
-            vec![Line::new(INFO, "Session created", [said.session()])]
+            vec![Line::new(
+                INFO,
+                either("Session created", "Lease granted"),
+                [said.session()],
+            )]
         }
         code::LOCK_ACQUIRED => {
             let who = [("hostname", said.take("value")), said.session()];
@@ -61,12 +75,18 @@ pub(super) fn to_go_lines(mut said: LogEvent) -> Vec<Line> {
             vec![Line::new(INFO, "Shutting down, releasing leadership", [])]
         }
         code::LEADER_SESSION_LOST => {
-            let words = "SESSION LOST - Re-entering election";
+            let words = either(
+                "SESSION LOST - Re-entering election",
+                "LEASE LOST - Re-entering election",
+            );
             vec![Line::new(WARN, words, [said.session()])]
         }
         code::LOCK_LOST => vec![Line::new(WARN, "LOCK LOST - Re-entering election", [])],
         code::STANDBY_SESSION_LOST => {
-            let words = "Session lost while waiting for lock - Re-entering election";
+            let words = either(
+                "Session lost while waiting for lock - Re-entering election",
+                "Lease lost while waiting for lock - Re-entering election",
+            );
             vec![Line::new(WARN, words, [said.session()])]
         }
         code::CHECK_MISSING => {
@@ -84,11 +104,14 @@ pub(super) fn to_go_lines(mut said: LogEvent) -> Vec<Line> {
             vec![no_session(said.take("reason"), hint)]
         }
         code::RENEW_FAILED => {
-            let words = "Failed to renew session, retrying";
+            let words = either(
+                "Failed to renew session, retrying",
+                "Failed to renew lease, retrying",
+            );
             vec![Line::new(WARN, words, [said.error()])]
         }
         code::DESTROY_FAILED => {
-            let words = "Failed to destroy session";
+            let words = either("Failed to destroy session", "Failed to revoke lease");
             vec![Line::new(Level::ERROR, words, [said.error()])]
         }
         code::REQUEST_FAILED => {
@@ -107,6 +130,14 @@ pub(super) fn to_go_lines(mut said: LogEvent) -> Vec<Line> {
         last.fields.append(&mut said.fields);
     }
     lines
+}
+
+/// Chooses between what the Go tool says of a session, and of a lease.
+fn either<T>(session: T, lease: T) -> T {
+    match wording::store().go_says_lease {
+        true => lease,
+        false => session,
+    }
 }
 
 fn no_session(error: Value, hint: &str) -> Line {
@@ -152,7 +183,10 @@ impl LogEvent {
     }
 
     fn session(&mut self) -> (&'static str, Value) {
-        ("session_id", self.take("session"))
+        let session = self.take("session");
+        let digits = session.as_str().unwrap_or_default().chars();
+        let lease = String::from_iter(digits.filter(|it| *it != '-').take(16));
+        either(("session_id", session), ("lease_id", lease.into()))
     }
 
     fn error(&mut self) -> (&'static str, Value) {

@@ -52,6 +52,8 @@ pub(super) struct Standby {
     abandoned: Option<(Arc<LockState>, Timestamp)>,
     /// The index of a released lock, and when it was first seen.
     released: Option<(u64, Timestamp)>,
+    /// The index of the lock, if it was held when it was last seen.
+    held_at: Option<u64>,
     /// When the last proof was asked for.
     proven_at: Option<Timestamp>,
     /// Whether the last acquire was refused because of the lock-delay, and nothing has been proven
@@ -107,6 +109,7 @@ impl Standby {
             backoff: Backoff::default(),
             abandoned: None,
             released: None,
+            held_at: None,
             proven_at: None,
             delayed: false,
             hint: 0,
@@ -121,6 +124,7 @@ impl Standby {
     pub(super) fn waiting_on(&self, now: Timestamp) -> Self {
         Self {
             abandoned: self.abandoned.clone(),
+            held_at: self.held_at,
             ..Self::unknown(now)
         }
     }
@@ -273,6 +277,14 @@ impl Standby {
         }
         if let LockState::Held { by, .. } = &state {
             core.question.about(now, by);
+            self.held_at = state.index();
+        } else if self
+            .held_at
+            .take()
+            .is_some_and(|at| Some(at) == state.index())
+        {
+            // Another program has led, which leaves no trace on etcd: the lock says only how the tenure before that has ended.
+            core.campaign_after = core.campaign_after.max(now + core.longest_wait());
         }
         self.lapse = None;
         self.see_holder(core, now, &state);

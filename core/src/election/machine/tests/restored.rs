@@ -389,3 +389,20 @@ fn a_lock_that_is_freed_after_a_restore_is_still_waited_out() {
     bench.pass(ms(400));
     assert!(bench.asks("Acquire"));
 }
+
+#[test]
+fn a_tenure_that_has_left_the_lock_as_it_was_is_waited_out() {
+    for free in [released, abandoned] {
+        let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+        bench.answer_read(abandoned(6));
+        let shown = |index, read| Ok(Answer::Lock(LockRead { index, ..read }));
+        bench.answer("Watch {", shown(7, held(6, "theirs")));
+        bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(D))));
+        bench.pass(D);
+        bench.answer("Watch {", shown(8, free(6)));
+        bench.pass(D + ms(9));
+        assert!(!bench.asks("Acquire"));
+        bench.pass(ms(1));
+        assert!(bench.asks("Acquire"));
+    }
+}
