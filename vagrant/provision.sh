@@ -147,9 +147,19 @@ UNIT
 
 # What an operator does after the package is installed: fill in the file, and let it hold the address.
 configure_elector_for_consul() {
-  # The settings stand there as comments.
-  sed -i -e 's/^\( *\)#\([a-z-]*:\)/\1\2/' \
-    -e "s/^ip:.*/ip: $vip/" -e "s/^interface:.*/interface: $interface/" /etc/vip-elector/vip.yml
+  cat > /etc/vip-elector/vip.yml << YAML
+ip: $vip/24
+interface: $interface
+trigger-key: service/vip/leader
+
+dcs-type: consul
+dcs-endpoints:
+  - http://127.0.0.1:8500
+
+vip-elector:
+  manage-vip: true
+  check-id: vip-http
+YAML
 }
 
 # The daemon gets all members, its own first. etcd runs no checks, so the daemon asks the health endpoint itself.
@@ -159,8 +169,7 @@ configure_elector_for_etcd() {
     [[ $server == "$own" ]] || endpoints+=("$server")
   done
   cat > /etc/vip-elector/vip.yml << YAML
-ip: $vip
-netmask: 24
+ip: $vip/24
 interface: $interface
 trigger-key: service/vip/leader
 
@@ -193,4 +202,6 @@ else
 fi
 vip-elector check-config --vip-manager-config=/etc/vip-elector/vip.yml > /dev/null
 configure_health
+# So that journalctl shows the daemon's log without sudo.
+usermod --append --groups systemd-journal "${SUDO_USER:-root}"
 start
