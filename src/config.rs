@@ -116,6 +116,8 @@ pub struct Config {
     /// Settings that can be used, but are probably not what the operator meant.
     pub warnings: Vec<Warning>,
     borrows_token: bool,
+    /// Whether the password is systemd's copy, which only a restart renews.
+    has_copied_password: bool,
     /// Whether the process gives up no privileges, so that its commands have them.
     pub(crate) keeps_privileges: bool,
     /// What a follower has beside all this. Its one group holds no lock.
@@ -388,6 +390,10 @@ fn load_up_to(
             Some(metrics),
             Some(log),
         ) if problems.is_empty() => Ok(Config {
+            has_copied_password: matches!(
+                lines.origin(options::ETCD_PASSWORD.name),
+                Some(Origin::Credential(_))
+            ),
             borrows_token: access.token_file.is_none()
                 && follow.is_none()
                 && matches!(lines.origin(options::TOKEN.name), Some(Origin::Key { .. })),

@@ -162,6 +162,16 @@ pub(crate) fn run_with(
     })
 }
 
+/// Judges the services that could not start. No other check may show why: root can read files that a service cannot.
+pub(crate) fn judge_failed_starts(failures: &[String]) -> Vec<report::Finding> {
+    let mut findings = Findings::of(None);
+    for failure in failures {
+        let remedy = "correct that, and it starts by itself; to let it read a password or a key, install the drop-in secrets.conf";
+        findings.problem("service", failure, remedy);
+    }
+    findings.done()
+}
+
 fn judge_consul(
     config: &Config,
     facts: &gather::OfConsul,

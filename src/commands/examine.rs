@@ -10,7 +10,7 @@ use crate::cli::Cli;
 use crate::cli::style::Style;
 use crate::config::Problems;
 use crate::doctor::{self, report::Level};
-use crate::operate::Settings;
+use crate::operate::{self, Settings};
 
 /// Runs the doctor. The exit status is a failure if there are problems.
 pub(super) fn run(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
@@ -20,13 +20,18 @@ pub(super) fn run(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
         mistakes,
         store,
     } = target::find(&settings, Purpose::Examine, host_name)?.map_err(advise)?;
-    let report = doctor::run_with(
+    let mut report = doctor::run_with(
         store,
         &config,
         mistakes.as_ref(),
         host_name,
         settings.user(),
     )?;
+    if !settings.has_daemon() && !operate::names_a_group(cli) {
+        report
+            .findings
+            .splice(..0, doctor::judge_failed_starts(&operate::failed_starts()));
+    }
     let (flags, style) = (&settings.cli.flags, Style::of_output());
     print(&match (flags.json, flags.verbose) {
         (true, _) => report.json().context("writing the report as JSON")?,

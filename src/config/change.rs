@@ -5,6 +5,8 @@
 use std::fmt;
 use std::time::Duration;
 
+use secrecy::ExposeSecret;
+
 use super::duration::Go;
 use super::options::{self, OwnOption};
 use super::{AddressOptions, Config, Follow, Group, Session, Vip, announce};
@@ -30,6 +32,7 @@ impl Config {
             store,
             access,
             borrows_token: _,
+            has_copied_password,
             follow,
             check_mode,
             manage_vip,
@@ -60,6 +63,12 @@ impl Config {
             &access.partition,
             &next.access.partition,
         );
+        if *has_copied_password && next.has_copied_password {
+            let [from, to] = [access, &next.access]
+                .map(|it| it.http_auth.as_ref()?.expose_secret().split(':').next());
+            let why = "systemd has copied the password at the start";
+            changes.compare(options::ETCD_USER.name, why, &from, &to);
+        }
         changes.choice(&options::CHECK_MODE, *check_mode, next.check_mode);
         changes.switch(&options::MANAGE_VIP, *manage_vip, next.manage_vip);
         changes.switch(

@@ -16,7 +16,8 @@ use super::origin::{Origin, Sourced, Written};
 use super::report::{Fault, Findings, WarningKind};
 
 // What etcd has in place of an option of Consul's.
-const PROBE: &str = "etcd runs no checks, so use --health-url or --health-command";
+const PROBE: &str = "etcd runs no checks, so use --health-url or --health-command; the drop-in etcd.conf takes \
+                     --check-id out of vip-elector.service";
 const PREFIX: &str = "begin the trigger key with a prefix of your own instead";
 const USER: &str = "use --etcd-user with --etcd-password-file, or a client certificate";
 

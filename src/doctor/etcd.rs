@@ -73,6 +73,9 @@ fn judge_endpoint(
         Err(failure) if failure.kind == FailureKind::Denied || failure.message.contains(WRONG_PASSWORD) => {
             findings.problem("user", &failure.message, "give the daemon and doctor a user that etcd knows");
         }
+        Err(failure) if failure.message.contains("certificate") => {
+            findings.problem("etcd", &failure.message, "etcd runs there: correct the settings for TLS");
+        }
         Err(failure) => findings.problem(
             "etcd",
             &failure.message,

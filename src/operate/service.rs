@@ -57,6 +57,11 @@ pub fn why_none_runs() -> String {
     }
 }
 
+/// Returns the units that could not start, each with its reason.
+pub(crate) fn failed_starts() -> Vec<String> {
+    ask().split("\n\n").filter_map(failed_start).collect()
+}
+
 /// Returns which commands check the files of this host's services; `None` if systemd knows none.
 pub fn how_to_check() -> Option<String> {
     let units = ask();
@@ -93,17 +98,25 @@ fn loaded(about: &str) -> Option<&str> {
     property(about, "Id").filter(|_| property(about, "LoadState") == Some("loaded"))
 }
 
+fn failed_start(about: &str) -> Option<String> {
+    // The text is from the last time that the daemon said something. Only if it has ended by itself, that is why.
+    let said = property(about, "StatusText").filter(|text| !text.is_empty());
+    let said = said.filter(|_| property(about, "Result") == Some("exit-code"))?;
+    Some(format!(
+        "{} could not start: {}",
+        loaded(about)?,
+        sentence(said)
+    ))
+}
+
 /// Returns why a unit does not run.
 fn why(about: &str) -> Option<String> {
     let unit = loaded(about)?;
-    // The text is from the last time that the daemon said something. Only if it has ended by itself, that is why.
-    let said = property(about, "StatusText").filter(|text| !text.is_empty());
-    match said.filter(|_| property(about, "Result") == Some("exit-code")) {
-        Some(said) => {
+    match failed_start(about) {
+        Some(failure) => {
             let check = check(about).unwrap_or_else(|| format!("systemctl status {unit}"));
             Some(format!(
-                "{unit} could not start: {}; correct that, and it starts by itself; to see all mistakes: {check}",
-                sentence(said)
+                "{failure}; correct that, and it starts by itself; to see all mistakes: {check}"
             ))
         }
         None if property(about, "ActiveState") == Some("active") => None,

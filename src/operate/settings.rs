@@ -235,7 +235,7 @@ pub(super) fn not_root(cli: &Cli) -> SettingsError {
 
 /// Returns whether the flags or the environment of this process name a group, so that no daemon has to
 /// be asked.
-fn names_a_group(cli: &Cli) -> bool {
+pub(crate) fn names_a_group(cli: &Cli) -> bool {
     let flags = &cli.flags;
     let is_named = |path: &PathBuf| !path.as_os_str().is_empty();
     let is_set = |name: &str| process_environment(name).is_some_and(|key| !key.is_empty());

@@ -1,9 +1,13 @@
 //! Tests of several configurations, each with a process of its own, and of a token that only root
 //! can read.
 
+use std::error::Error;
+use std::time::Duration;
+
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
 use vip_lab::parts;
+use vip_lab::time::until;
 
 use crate::site::{KEY, Outcome, Site, UNIT, VIP, trial};
 
@@ -18,10 +22,17 @@ pub(crate) fn trials() -> Vec<Trial> {
             without_the_group,
         ),
         trial("the_drop_in_for_etcd_brings_its_certificates", on_etcd),
+        trial(
+            "the_drop_in_for_secrets_lets_a_reload_change_the_user",
+            secrets_of_a_group,
+        ),
     ]
 }
 
-fn on_etcd(site: &Site) -> Outcome {
+const ETCD_DROP_IN: &str = "vip-elector.service.d/etcd.conf";
+
+/// Prepares an etcd with TLS, secrets that only root can read, and a file with these options.
+fn prepare_etcd(site: &Site, file: &str, options: &str) -> Outcome {
     std::fs::copy(parts::etcd()?, site.machine().path("/opt/etcd"))?;
     for (name, text) in [
         ("etcd-ca.pem", include_str!("../pki/ca.pem")),
@@ -39,23 +50,70 @@ fn on_etcd(site: &Site) -> Outcome {
          --listen-client-urls=https://127.0.0.1:2379 --advertise-client-urls=https://127.0.0.1:2379\n",
     )?;
     site.write(
-        "/etc/vip-manager.yml",
+file,
         &format!(
             "ip: {VIP}\nnetmask: 24\ninterface: vip0\ntrigger-key: /{KEY}\ndcs-type: etcd\ndcs-endpoints: [127.0.0.1]\n\
-             vip-elector: {{etcd-user: vip-elector}}\n"
+             vip-elector: {{etcd-user: first, {options}}}\n"
         ),
     )?;
-    let drop_in = "vip-elector.service.d/etcd.conf";
-    site.install(drop_in, drop_in)?;
-    let script = format!(
-        "chmod 600 /etc/vip-elector/*; sed -i s/^#Load/Load/ /etc/systemd/system/{drop_in}"
-    );
+    site.run(&["sh", "-ec", "chmod 600 /etc/vip-elector/etcd-*"])
+        .map(drop)
+}
+
+/// Runs a command that must fail, and returns all that it has printed.
+fn failing(site: &Site, command: &str) -> Result<String, Box<dyn Error>> {
+    site.run(&["sh", "-c", &format!("! {command} 2>&1")])
+}
+
+fn on_etcd(site: &Site) -> Outcome {
+    prepare_etcd(site, "/etc/vip-manager.yml", "")?;
+    site.install(ETCD_DROP_IN, ETCD_DROP_IN)?;
+    let script = format!("sed -i s/^#Load/Load/ /etc/systemd/system/{ETCD_DROP_IN}");
     site.run(&["sh", "-ec", &script])?;
     site.hold_the_address(UNIT)?;
     site.systemctl(&["start", "etcd", UNIT])?;
     site.wait_for_address(VIP, true)?;
     site.systemctl(&["reload", UNIT])?;
     assert!(site.run(&["vip-elector", "status"])?.contains("leads"));
+
+    site.run(&["sed", "-i", "s/first/second/", "/etc/vip-manager.yml"])?;
+    let said = failing(site, "vip-elector reload")?;
+    assert!(said.contains("needs a restart: etcd-user"), "{said}");
+
+    let check = "vip-elector check-config --config=/etc/vip-manager.yml";
+    let variable = "CREDENTIALS_DIRECTORY=/etc/vip-elector";
+    assert!(failing(site, check)?.contains(variable));
+    site.run(&["sh", "-c", &format!("{variable} {check}")])
+        .map(drop)
+}
+
+fn secrets_of_a_group(site: &Site) -> Outcome {
+    let (unit, file) = ("vip-elector@vip.service", "/etc/vip-elector/vip.yml");
+    let options = "manage-vip: true, etcd-password-file: @password, etcd-ca-file: @ca.pem, etcd-cert-file: @cert.pem, \
+                   etcd-key-file: @key.pem";
+    prepare_etcd(site, file, &options.replace('@', "/etc/vip-elector/etcd-"))?;
+    site.systemctl(&["daemon-reload"])?;
+    site.systemctl(&["start", "--no-block", "etcd", unit])?;
+    site.wait_for_status(unit, "cannot be read")?;
+    // Root can read the files, so only systemd knows that something is wrong.
+    until("a problem of the service", Duration::from_secs(30), || {
+        let said = failing(site, "vip-elector doctor").map_err(|error| error.to_string())?;
+        said.contains("problem  service").then_some(()).ok_or(said)
+    })?;
+
+    site.install(
+        "vip-elector.service.d/secrets.conf",
+        "vip-elector@.service.d/secrets.conf",
+    )?;
+    let script = "groupadd --system vip-secrets; cd /etc/vip-elector; chgrp vip-secrets etcd-*; chmod 640 etcd-*";
+    site.run(&["sh", "-ec", script])?;
+    site.systemctl(&["daemon-reload"])?;
+    site.systemctl(&["restart", unit])?;
+    site.wait_for_address(VIP, true)?;
+    site.run(&["sed", "-i", "s/first/second/", file])?;
+    for command in ["check-config", "reload", "status"] {
+        site.run(&["vip-elector", command])?;
+    }
     Ok(())
 }
 

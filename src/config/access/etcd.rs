@@ -87,7 +87,8 @@ fn login(
             secret_file(layers, &file, ETCD_PASSWORD_FILE.name, parse, findings)?
         }
         None => {
-            let missing = "a password: --etcd-password-file (ETCDCTL_PASSWORD)";
+            let missing = "a password: --etcd-password-file (ETCDCTL_PASSWORD), or the credential of the service, which a \
+                           command finds with CREDENTIALS_DIRECTORY=/etc/vip-elector";
             findings.problem_at(ETCD_USER.name, &user.origin, Fault::Partner { missing });
             return None;
         }
@@ -142,8 +143,10 @@ fn parse(bytes: &[u8]) -> Result<SecretString, TokenFileError> {
 /// Warns of vip-manager's credentials, which are not used, because it only needs to read. Who has given us
 /// credentials of that kind knows that already.
 fn warn_of_vip_managers(layers: &ConfigLayers<'_>, findings: &mut Findings, lines: &Lines) {
-    const LOGIN: &str = "a user that may write, with --etcd-user and --etcd-password-file";
-    const PAIR: &str = "a certificate that may write, with --etcd-cert-file and --etcd-key-file";
+    const LOGIN: &str =
+        "a user that may write, as etcd-user and etcd-password-file below `vip-elector:`";
+    const PAIR: &str =
+        "a certificate that may write, as etcd-cert-file and etcd-key-file below `vip-elector:`";
     for (setting, ours, instead) in [
         ("etcd-user", ETCD_USER.name, LOGIN),
         ("etcd-password", ETCD_USER.name, LOGIN),

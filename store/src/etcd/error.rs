@@ -98,7 +98,7 @@ impl Error {
             Speaks::Tls { .. } if has(&["InvalidContentType", "handshake eof"]) => {
                 "if this port does not speak TLS, write http:// in front of it"
             }
-            _ if has(&["timed out"]) => "",
+            _ if has(&["timed out", "unreachable", "No route"]) => "",
             // With TLS 1.3, a server refuses a client only after the handshake. Often the client just sees the connection end.
             Speaks::Tls { has_certificate } if !error.is_connect() || has(&["fatal alert"]) => {
                 match has_certificate {
