@@ -15,6 +15,7 @@ use futures_util::FutureExt;
 use futures_util::future::{AbortHandle, BoxFuture, abortable, join_all};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
+use tracing::debug;
 use vip_base::lock::lock;
 
 use super::error::Error;
@@ -81,11 +82,17 @@ impl Drop for Events {
     }
 }
 
-/// Keeps a stream open on one member. Its failures are not reported: if they matter, the reads fail too, and say why.
+/// Keeps a stream open on one member. A failure is no warning: other members report the same, and reads say when all fail.
 async fn follow(transport: &Transport, member: &Member, sets: &Sets) {
     loop {
         let next = Instant::now() + PACE;
-        let _ = timeout(WATCH_WAIT, stream(transport, member, sets)).await;
+        if let Ok(Err(error)) = timeout(WATCH_WAIT, stream(transport, member, sets)).await {
+            debug!(
+                member = member.label,
+                error = error.why,
+                "cannot watch at this member of etcd"
+            );
+        }
         sleep_until(next).await;
     }
 }

@@ -143,10 +143,6 @@ impl Member {
         let mut request = self.http.post(url).body(body);
         request = request.header(CONTENT_TYPE, "application/grpc");
         request = request.header(TE, "trailers");
-        if method == wire::WATCH {
-            // A member that is cut off from the others ends the watch then. Other calls had better wait for the next leader.
-            request = request.header("hasleader", "true");
-        }
         if let Some(token) = token {
             request = request.header("token", token);
         }

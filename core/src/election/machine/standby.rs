@@ -285,6 +285,9 @@ impl Standby {
         {
             // Another program has led, which leaves no trace on etcd: the lock says only how the tenure before that has ended.
             core.campaign_after = core.campaign_after.max(now + core.longest_wait());
+            if let Some((_, since)) = &mut self.abandoned {
+                *since = now;
+            }
         }
         self.lapse = None;
         self.see_holder(core, now, &state);
