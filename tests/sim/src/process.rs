@@ -82,6 +82,8 @@ pub struct Process {
     pub last_heartbeat: Option<(SessionId, Duration)>,
     /// Whether it had seen who held the lock when Consul was last restored from a snapshot.
     pub knew: bool,
+    /// The index at which the machine has last named a holder. It may be shown later ones by watches that it has given up.
+    pub knew_holder_at: Option<u64>,
     /// When it last passed its liveness check.
     pub fed: Option<Duration>,
     /// How far a requested stop has come.
@@ -199,6 +201,7 @@ impl Process {
             answered: None,
             last_heartbeat: None,
             knew: false,
+            knew_holder_at: None,
             fed: None,
             stop: Stop::No,
             wake: None,
@@ -238,6 +241,20 @@ impl Process {
             // With the newest one, these are the 16 that H12 speaks of.
             self.shown_before.truncate(14);
             self.shown_before.push_front(before);
+        }
+    }
+
+    /// Records it if the machine names the holder that it was last shown.
+    pub fn note_known_holder(&mut self) {
+        if let Some((LockState::Held { by, index, .. }, _)) = &self.shown
+            && self.knew_holder_at != Some(*index)
+            && self
+                .machine
+                .status()
+                .holder
+                .is_some_and(|it| it.session == *by)
+        {
+            self.knew_holder_at = Some(*index);
         }
     }
 

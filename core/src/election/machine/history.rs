@@ -435,7 +435,10 @@ impl MachineContext {
     fn end_wait_for_forgotten_leader(&mut self, now: Timestamp, state: &LockState) {
         let wait = self.longest_wait();
         let is_released = matches!(state, LockState::Released { .. });
+        let is_ours = state.holder().is_some_and(|by| self.has_had(by));
         match &mut self.history.restored {
+            // An acquire of ours from before the restore may have been carried out after it. Then nobody has waited.
+            Some(restored) if is_ours && now < restored.until => {}
             Some(restored) if is_released && now < restored.since + wait => {
                 restored.until = restored.since + wait;
                 restored.is_unlisted = false;

@@ -44,20 +44,19 @@ impl Restored {
         Self { earlier, ..self }
     }
 
-    /// Records that a host has got the lock, by a request sent at `sent`. `knew` says whether the
-    /// host had seen the last holder before the restore. This does not help if the request is older
-    /// than the restore.
-    pub fn acquired(&mut self, sent: Duration, knew: bool) {
-        self.believed |= match self.shows {
-            Shows::Free => !knew || sent <= self.at,
-            Shows::NoData => !knew,
-            Shows::Nothing | Shows::LockOf(_) => false,
-        };
+    /// Returns whether a request was under way during the restore. If it frees the lock, its sender cannot take that back.
+    pub(crate) fn came_after(&self, sent: Duration) -> bool {
+        sent <= self.at
+    }
+
+    /// Records that a host has got the lock. `knew` says whether it had seen the last holder before the restore.
+    pub fn acquired(&mut self, knew: bool) {
+        self.believed |= !knew && matches!(self.shows, Shows::Free | Shows::NoData);
     }
 
     /// Records the same for a lock that was held: a restored direct list says nothing about later leaders.
-    pub(crate) fn took_over(&mut self, sent: Duration, knew: bool) {
-        self.believed |= !knew || sent <= self.at;
+    pub(crate) fn took_over(&mut self, knew: bool) {
+        self.believed |= !knew;
     }
 
     /// Records that a host was shown that it has the lock, perhaps by a read that was sent before
@@ -69,7 +68,7 @@ impl Restored {
     /// Records that a host has passed the lock on. Whoever takes it goes by the word of that host, which could
     /// as well have led itself.
     pub(crate) fn passed_on(&mut self, host: usize, sent: Duration, knew: bool) {
-        self.acquired(sent, knew);
+        self.acquired(knew && !(self.shows == Shows::Free && self.came_after(sent)));
         self.proven(host, knew);
     }
 

@@ -148,8 +148,11 @@ fn a_restored_consul_excuses_only_what_somebody_got_by_it_who_could_not_know_bet
         invariants.check(late, &hosts, CountedViolations::All)
     };
     let excused = Ok(Excused::Restored);
-    assert_eq!(check(Shows::Free, &|it| it.acquired(late, false)), excused);
-    assert_eq!(check(Shows::Free, &|it| it.acquired(early, true)), excused);
+    assert_eq!(check(Shows::Free, &|it| it.acquired(false)), excused);
+    assert_eq!(
+        check(Shows::Free, &|it| it.passed_on(2, early, true)),
+        excused
+    );
     assert_eq!(check(Shows::LockOf(1), &|it| it.proven(1, false)), excused);
     for (shows, knew) in [
         (Shows::Free, true),
@@ -157,7 +160,7 @@ fn a_restored_consul_excuses_only_what_somebody_got_by_it_who_could_not_know_bet
         (Shows::LockOf(2), false),
     ] {
         let gets = |it: &mut Restored| {
-            it.acquired(late, knew);
+            it.acquired(knew);
             it.proven(1, knew);
         };
         assert!(check(shows, &gets).is_err(), "{shows:?} {knew}");
@@ -174,7 +177,7 @@ fn lost_data_excuses_only_a_leader_that_others_have_vouched_for() {
         let it = invariants
             .restored
             .insert(Restored::new(lost, Shows::NoData));
-        it.acquired(12 * SECOND, knew);
+        it.acquired(knew);
         let hosts = [10 * SECOND, now].map(|since| Seen {
             known_lock_delay: 3 * SECOND,
             ..up(since)

@@ -354,7 +354,11 @@ impl World<'_> {
                 self.violation = Some(Violation::Spins(host));
                 return;
             }
+            let is_answer = matches!(input, Input::Completed { .. });
             let actions = process.machine.step(at, input);
+            if is_answer {
+                process.note_known_holder();
+            }
             self.do_all(host, actions);
         }
     }
@@ -452,7 +456,7 @@ impl World<'_> {
             process.asking = asked();
         } else if is_etcd && matches!(call, Call::WatchGroup { .. }) {
             process.reading_group = asked();
-        } else if let Call::Change(Change::Acquire { .. }) = call {
+        } else if let Call::Change(Change::Acquire { .. } | Change::TakeOver { .. }) = call {
             it.told = it.told.max(process.longest_entry);
         }
     }

@@ -68,13 +68,15 @@ impl World<'_> {
     }
 
     /// Corrects that for etcd, where it is not enough to know the holder: a daemon must have seen a newer state than the
-    /// restored one. To have seen the lock abandoned is as good as to have seen its holder.
+    /// restored one. To have seen the lock abandoned, or held since the snapshot, is as good as to know its holder.
     fn record_who_can_tell(&mut self, leader: usize, restored: &LockState) {
         let state = self.cluster.servers[leader].store.lock(KEY).state;
         let has_ended = matches!(state, LockState::Abandoned { .. });
         for process in self.hosts.iter_mut().filter_map(|it| it.process.as_mut()) {
             let saw_ending = has_ended && matches!(&process.shown, Some((it, _)) if *it == state);
-            process.knew = (process.knew || saw_ending) && process.has_seen_newer_than(restored);
+            let saw_later_holder = process.knew_holder_at > restored.index();
+            process.knew = (process.knew || saw_ending || saw_later_holder)
+                && process.has_seen_newer_than(restored);
         }
     }
 
@@ -113,7 +115,7 @@ impl World<'_> {
         let process = self.hosts[request.host].process.as_ref();
         let process = process.filter(|process| process.number == request.process);
         if let Some(restored) = &mut self.invariants.restored {
-            restored.acquired(request.sent, process.is_some_and(|process| process.knew));
+            restored.acquired(process.is_some_and(|process| process.knew));
         }
     }
 
@@ -122,7 +124,11 @@ impl World<'_> {
         let process = self.hosts[request.host].process.as_ref();
         let knew = process.is_some_and(|process| process.number == request.process && process.knew);
         if let Some(restored) = &mut self.invariants.restored {
-            restored.took_over(request.sent, knew);
+            let frees = matches!(
+                request.call,
+                Call::Change(Change::TakeOver { session: None, .. })
+            );
+            restored.took_over(knew && !(frees && restored.came_after(request.sent)));
         }
     }
 

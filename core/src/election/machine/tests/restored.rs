@@ -406,3 +406,15 @@ fn a_tenure_that_has_left_the_lock_as_it_was_is_waited_out() {
         assert!(bench.asks("Acquire"));
     }
 }
+
+#[test]
+fn a_late_acquire_of_our_own_does_not_end_the_wait_for_a_forgotten_leader() {
+    let mut bench = standby();
+    restored(&mut bench, abandoned(6));
+    bench.pass(ms(200));
+    restored(&mut bench, held(12, "ours"));
+    assert!(!bench.leads());
+    bench.pass(D);
+    bench.answer_read(held(12, "ours"));
+    assert!(bench.leads());
+}
