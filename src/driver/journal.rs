@@ -402,6 +402,12 @@ fn log_trouble(group: &str, before: &Status, after: &Status) {
         return;
     }
     match trouble.kind {
+        FailureKind::CheckMissing if trouble.doing == StoreOperation::Living => {
+            info!(
+                group,
+                error, "the liveness check is gone, registering it again"
+            );
+        }
         FailureKind::CheckMissing => {
             warn!(name: code::CHECK_MISSING, group, error, "Health check verification failed");
         }

@@ -19,6 +19,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         operators_see_the_group_and_move_its_leader,
         a_killed_daemon_is_adopted_or_missed_by_its_liveness_check,
         a_trigger_key_that_is_deleted_or_overwritten_is_put_back,
+        a_lost_liveness_check_is_no_failed_health_check,
         members_that_are_gone_or_silent_are_passed_over,
         a_member_of_another_cluster_makes_no_second_leader,
     ];
@@ -183,4 +184,26 @@ fn a_member_of_another_cluster_makes_no_second_leader() {
     member.signal(Signal::SIGSTOP);
     second.says("belongs to another cluster", 1);
     assert!(!second.said().contains(LEADS), "{}", second.said());
+}
+
+fn a_lost_liveness_check_is_no_failed_health_check() {
+    let member = Member::start(Part::Etcd35, &[]);
+    let site = member.site("web1");
+    let daemon = site.start();
+    daemon.says(LEADS, 1);
+    let key = member.ctl(&[
+        "get",
+        "--write-out=json",
+        "--prefix",
+        vip_store::etcd::DAEMONS,
+    ]);
+    let lease =
+        serde_json::from_str::<serde_json::Value>(&key).unwrap()["kvs"][0]["lease"].as_i64();
+    member.ctl(&["lease", "revoke", &format!("{:x}", lease.unwrap())]);
+    daemon.says("the liveness check is gone", 1);
+    let said = daemon.stop();
+    assert!(
+        !said.contains("Health check") && !said.contains(LOSES),
+        "{said}"
+    );
 }
