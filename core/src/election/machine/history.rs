@@ -430,16 +430,22 @@ impl MachineContext {
         });
     }
 
-    /// Ends that wait. A voter that has never seen the forgotten leader may have freed the lock, so a released
-    /// lock cuts the wait only down to a lock-delay.
+    /// Ends that wait. Another host may have taken or freed the lock without having waited: it has never seen the forgotten
+    /// leader, or its request is from before the restore. So that cuts the wait only down to a lock-delay. A lock that is ours
+    /// cuts nothing, and does not end a promise either.
     fn end_wait_for_forgotten_leader(&mut self, now: Timestamp, state: &LockState) {
         let wait = self.longest_wait();
-        let is_released = matches!(state, LockState::Released { .. });
+        let is_by_a_host = matches!(state, LockState::Held { .. } | LockState::Released { .. });
         let is_ours = state.holder().is_some_and(|by| self.has_had(by));
+        let promised = self
+            .vouching
+            .last_at
+            .map_or(Timestamp::ZERO, |at| at + wait);
         match &mut self.history.restored {
-            // An acquire of ours from before the restore may have been carried out after it. Then nobody has waited.
-            Some(restored) if is_ours && now < restored.until => {}
-            Some(restored) if is_released && now < restored.since + wait => {
+            Some(restored) if is_ours && now < restored.until.max(promised) => {
+                restored.until = restored.until.max(promised);
+            }
+            Some(restored) if is_by_a_host && now < restored.since + wait => {
                 restored.until = restored.since + wait;
                 restored.is_unlisted = false;
             }
@@ -473,9 +479,8 @@ impl MachineContext {
         restored.is_unlisted.then_some(restored.until)
     }
 
-    /// Returns whether this state of the key shows that no forgotten leader acts any more. Another
-    /// host has got the lock since Consul went back, and has waited for that leader itself. Or an
-    /// operator has ended the wait.
+    /// Returns whether this state of the key may end the wait for a forgotten leader: a host has got the lock since Consul
+    /// went back, or an operator has ended the wait.
     pub(super) fn is_over(&self, state: &LockState) -> bool {
         let Some(restored) = &self.history.restored else {
             return false;

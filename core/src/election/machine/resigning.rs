@@ -332,7 +332,9 @@ impl Resigning {
             return;
         }
         let is_beside_manager = core.params.options.probes && !core.params.terms.is_managed();
-        self.step = match (kept, is_beside_manager) {
+        // A release says that no address is up, and a leader that the store has forgotten may still have one.
+        let may_release = kept && now >= core.forgotten_until();
+        self.step = match (may_release, is_beside_manager) {
             (true, true) => Step::Vacate(Vacating::new(now, self.led_since.unwrap_or(now))),
             (true, false) => self.give_away(core, now),
             (false, _) => Step::Destroy(Attempt::Due(now)),

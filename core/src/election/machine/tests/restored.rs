@@ -1,7 +1,7 @@
 //! Tests with a Consul that was restored from a snapshot.
 
 use super::takeover::{options, others, ours};
-use super::vouching::{NUMBER, all, guarded, show_voters, vouching};
+use super::vouching::{NUMBER, after_a_loss, all, guarded, heartbeat, left, show_voters, vouching};
 use super::*;
 use crate::election::candidate::Candidate;
 use crate::election::lease::MAX_LOCK_DELAY;
@@ -416,5 +416,52 @@ fn a_late_acquire_of_our_own_does_not_end_the_wait_for_a_forgotten_leader() {
     assert!(!bench.leads());
     bench.pass(D);
     bench.answer_read(held(12, "ours"));
+    assert!(bench.leads());
+}
+
+#[test]
+fn nor_does_that_of_another_host() {
+    let mut bench = standby();
+    restored(&mut bench, abandoned(6));
+    for state in [held(12, "theirs"), released(13)] {
+        bench.pass(ms(200));
+        bench.answer("Watch {", Ok(Answer::Lock(state.clone())));
+        assert!(!bench.asks("Acquire"));
+        bench.answer_read(state);
+    }
+    assert!(!bench.asks("Acquire"));
+    bench.pass(D);
+    assert!(bench.asks("Acquire"));
+}
+
+#[test]
+fn who_stops_during_that_wait_does_not_say_that_no_address_is_up() {
+    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    bench.answer_read(abandoned(6));
+    bench.pass(D + ms(10));
+    bench.answer("Watch {", Ok(Answer::Lock(held(9, "theirs"))));
+    bench.answer("Acquire", Ok(Answer::Done));
+    bench.step(Event::Stop);
+    bench.off();
+    assert!(!bench.asks("Release") && bench.asks("Destroy"));
+}
+
+#[test]
+fn a_voter_whose_late_acquire_is_carried_out_keeps_its_promise() {
+    let mut bench = after_a_loss(&[("web2", 2), ("web1", 1)]);
+    bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(D))));
+    for index in [21, 8] {
+        bench.pass(ms(200));
+        restored(&mut bench, left(index, "web2", Some(NUMBER)));
+    }
+    bench.pass(D - ms(500));
+    bench.vouched.clear();
+    bench.step(heartbeat(bench.now.sequence()));
+    assert!(!bench.vouched.is_empty());
+    bench.pass(ms(1_000));
+    restored(&mut bench, held(30, "ours"));
+    assert!(!bench.leads());
+    bench.pass(D - ms(900));
+    bench.answer_read(held(30, "ours"));
     assert!(bench.leads());
 }
