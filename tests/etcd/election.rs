@@ -3,6 +3,7 @@
 use libtest_mimic::Trial;
 use nix::sys::signal::Signal;
 use vip_lab::parts::Part;
+use vip_store::etcd::DAEMONS;
 
 use crate::daemon::{Daemon, Site};
 use crate::member::Member;
@@ -191,12 +192,16 @@ fn a_lost_liveness_check_is_no_failed_health_check() {
     let site = member.site("web1");
     let daemon = site.start();
     daemon.says(LEADS, 1);
-    let key = member.ctl(&[
-        "get",
-        "--write-out=json",
-        "--prefix",
-        vip_store::etcd::DAEMONS,
-    ]);
+    // It registers anew as the leader, which would hide the loss.
+    let is_listed = || {
+        let daemons = member.ctl(&["get", "--prefix", DAEMONS]);
+        daemons
+            .contains(r#""leads":true"#)
+            .then_some(())
+            .ok_or(daemons)
+    };
+    vip_lab::time::until("the leader's own word", crate::GENEROUS, is_listed).unwrap();
+    let key = member.ctl(&["get", "--write-out=json", "--prefix", DAEMONS]);
     let lease =
         serde_json::from_str::<serde_json::Value>(&key).unwrap()["kvs"][0]["lease"].as_i64();
     member.ctl(&["lease", "revoke", &format!("{:x}", lease.unwrap())]);

@@ -87,7 +87,14 @@ pub(super) async fn an_acquire_fails_if_anybody_has_led_since_its_read(server: i
         panic!("a release must not be waited out")
     };
     ask(&ours, acquire(&s, index)).await;
-    assert_eq!(holder(&theirs).await, Some(s));
+    assert_eq!(holder(&theirs).await, Some(s.clone()));
+    // A tenure also counts if it has ended with its session, and so has written nothing at its end.
+    ask(&theirs, Call::Depose(s)).await;
+    let refused = refusal(&theirs, acquire(&t, index)).await;
+    assert!(
+        matches!(refused, FailureKind::Changed | FailureKind::LockDelayed),
+        "{refused:?}"
+    );
 }
 
 pub(super) async fn the_end_of_a_session_does_not_look_like_a_release(server: impl Server) {
