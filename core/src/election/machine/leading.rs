@@ -406,6 +406,8 @@ impl Leading {
             | LockState::Abandoned { .. }
             | LockState::NotALock { .. } => ending_of(state),
         };
+        // Otherwise a store that is restored to this tenure would not seem to have gone back.
+        core.record_lock_state(now, &read);
         Some(Next::StandBy(
             Standby::seeing(core, now, read.state),
             ending,
