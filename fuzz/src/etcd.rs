@@ -36,6 +36,10 @@ pub(crate) fn take(input: &[u8]) {
 }
 
 /// Each input has a client of its own, because a client remembers its cluster.
+#[expect(
+    clippy::unwrap_in_result,
+    reason = "only a failure of the client is a result"
+)]
 fn run(choice: u8, answers: &[u8]) -> Result<(), Failure> {
     let runtime = Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {
