@@ -206,7 +206,7 @@ fn a_lost_liveness_check_is_no_failed_health_check() {
         serde_json::from_str::<serde_json::Value>(&key).unwrap()["kvs"][0]["lease"].as_i64();
     member.ctl(&["lease", "revoke", &format!("{:x}", lease.unwrap())]);
     daemon.says("the liveness check is gone", 1);
-    let said = daemon.stop();
+    let said = daemon.said();
     assert!(
         !said.contains("Health check") && !said.contains(LOSES),
         "{said}"
