@@ -460,9 +460,8 @@ impl MachineContext {
         self.history.has_trace = true;
         let terms = &self.params.terms;
         if self.history.led_elsewhere_at > index && terms.keeps(Rule::RestoredStateIsWaitedOut) {
-            self.history.led_elsewhere_at = 0;
-            // No state of the key shows that this wait is over: the lock is ours.
-            self.wait_for_forgotten_leader(now, u64::MAX);
+            let forgotten = core::mem::take(&mut self.history.led_elsewhere_at);
+            self.wait_for_forgotten_leader(now, forgotten);
         }
     }
 

@@ -369,6 +369,8 @@ impl Leading {
                 .schedule_next(sent, retry.max(sent.issued_at + interval / 2));
             return None;
         };
+        // A loss, too. Otherwise a store that is restored to this tenure would not seem to have gone back.
+        core.record_lock_state(now, &read);
         let state = &read.state;
         if core.is_left_to_us(now, state) {
             // Our session has ended, and nobody else has had the lock.
@@ -385,7 +387,6 @@ impl Leading {
                 core.observe_lock(now, *index, *list);
                 self.prolong(core, sent, now, again, core.read_gives_lease(*list));
                 core.record_sign_of_life();
-                core.record_lock_state(now, &read);
                 core.peers.beat_now(now);
                 self.tenure.taken_at = self.tenure.taken_at.or(state.index());
                 match &self.restore {
@@ -406,8 +407,6 @@ impl Leading {
             | LockState::Abandoned { .. }
             | LockState::NotALock { .. } => ending_of(state),
         };
-        // Otherwise a store that is restored to this tenure would not seem to have gone back.
-        core.record_lock_state(now, &read);
         Some(Next::StandBy(
             Standby::seeing(core, now, read.state),
             ending,

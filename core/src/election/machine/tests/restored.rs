@@ -465,3 +465,40 @@ fn a_voter_whose_late_acquire_is_carried_out_keeps_its_promise() {
     bench.answer_read(held(30, "ours"));
     assert!(bench.leads());
 }
+
+/// A handover looks like this, too, if an earlier acquire has had no answer.
+#[test]
+fn the_wait_after_a_late_acquire_also_ends_when_another_host_leads() {
+    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    bench.answer_read(released(6));
+    bench.answer("Acquire", Err(failure(FailureKind::Unavailable)));
+    bench.pass(ms(100));
+    bench.answer_read(held(9, "theirs"));
+    restored(&mut bench, held(12, "ours"));
+    bench.answer("DestroySession", Ok(Answer::Done));
+    bench
+        .under_way
+        .retain(|(_, call)| !matches!(call, Call::Watch { .. }));
+    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("next"))));
+    bench.answer_read(abandoned(13));
+    bench.pass(D * 2);
+    assert!(!bench.asks("Acquire"));
+    restored(&mut bench, held(20, "third"));
+    bench.answer("Watch {", Ok(Answer::Lock(released(21))));
+    assert!(bench.asks("Acquire"));
+}
+
+#[test]
+fn a_loss_that_only_a_confirm_has_shown_is_remembered() {
+    let mut bench = Bench::leader(LeaseTerms::managed(D, T));
+    bench.pass(ms(400));
+    bench.answer_read(held(41, "ours"));
+    bench.pass(ms(400));
+    bench.answer_read(abandoned(42));
+    bench.off();
+    restored(&mut bench, held(41, "ours"));
+    assert!(!bench.leads());
+    bench.pass(D + ms(10));
+    bench.answer_read(held(41, "ours"));
+    assert!(bench.leads());
+}
