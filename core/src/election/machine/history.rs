@@ -10,11 +10,12 @@
 //! A Consul that has lost everything counts from zero. What it writes from then on has lower indexes
 //! than were seen before, but belongs to a key that was created anew.
 
+mod sessions;
+
 use alloc::collections::VecDeque;
 
+use super::MachineContext;
 use super::times::WAIT_EXTRA;
-use super::{CALL_TIMEOUT, MachineContext};
-use crate::election::call::Call;
 use crate::election::candidate::GroupRead;
 use crate::election::lease::MAX_LOCK_DELAY;
 use crate::election::lock::{COUNTS_AGAIN, FORCED, LockRead, LockState, VACANT};
@@ -31,6 +32,12 @@ struct Version {
 }
 
 impl Version {
+    /// A key that was deleted. Whatever state it had is an old one if it comes back.
+    const GONE: Self = Self {
+        created: u64::MAX,
+        changed: u64::MAX,
+    };
+
     fn of(read: &LockRead) -> Option<Self> {
         let created = read.created;
         let changed = read.state.index()?;
@@ -269,62 +276,6 @@ impl MachineContext {
         self.history.voter_on.contains(&list)
     }
 
-    /// Records a session of this host.
-    pub(super) fn record_session(&mut self, session: &SessionId) {
-        remember(&mut self.history.sessions, session.clone());
-    }
-
-    /// Returns whether this process has used a session.
-    pub(super) fn has_had(&self, session: &SessionId) -> bool {
-        self.history.sessions.contains(session)
-    }
-
-    /// Ends a session of this host that Consul has brought back, if it holds the lock again. Nobody
-    /// uses it any more, and everybody would wait for its TTL.
-    pub(super) fn end_restored_session(
-        &mut self,
-        now: Timestamp,
-        own: Option<&SessionId>,
-        by: &SessionId,
-    ) {
-        if Some(by) != own && self.was_ours(by) {
-            self.call(now, CALL_TIMEOUT, Call::DestroySession(by.clone()));
-        }
-    }
-
-    /// Ends a session of this host that Consul has brought back, if it holds this host's candidate
-    /// entry again.
-    pub(super) fn end_restored_candidate(&mut self, now: Timestamp, own: &SessionId) {
-        let restored = self
-            .group
-            .other_voters(own)
-            .map(|other| &other.session)
-            .find(|session| self.was_ours(session))
-            .cloned();
-        if let Some(session) = restored {
-            self.end_restored_session(now, Some(own), &session);
-        }
-    }
-
-    /// Returns whether a session was this host's. If Consul was restored, it may be that of an earlier
-    /// process, whose candidate entry names this host.
-    fn was_ours(&self, session: &SessionId) -> bool {
-        let names_us = || {
-            let machine = self.params.options.machine;
-            self.group.by_session(session).is_some_and(|entry| {
-                // Clones would end each other's sessions for ever.
-                let [theirs, ours] = [entry.contact, self.contact].map(|it| Some(it?.address.ip()));
-                machine.is_some()
-                    && entry.machine == machine
-                    && entry.value == self.params.value
-                    && theirs == ours
-            })
-        };
-        self.has_had(session)
-            || self.predecessor.as_ref() == Some(session)
-            || self.history.restored.is_some() && names_us()
-    }
-
     pub(super) const fn has_seen_other_leader(&self) -> bool {
         self.history.led_elsewhere_at > 0
     }
@@ -341,14 +292,18 @@ impl MachineContext {
 
     /// Records a consistent read that was sent at `asked_at`. Returns whether it shows an older
     /// state than was known at that time.
-    pub(super) fn has_gone_back(
+    pub(super) fn record_proof(
         &mut self,
         now: Timestamp,
         asked_at: Timestamp,
+        own: Option<&SessionId>,
         read: &LockRead,
     ) -> bool {
         let newest = self.history.newest;
         let was_known = newest.is_some_and(|(_, known)| known <= asked_at);
+        if was_known && read.state == LockState::Missing {
+            self.history.newest = newest.map(|(_, known)| (Version::GONE, known));
+        }
         let older = |_: &Version| was_known && self.is_old(read);
         let Some(shown) = Version::of(read).filter(older) else {
             self.record_lock_state(now, read);
@@ -373,6 +328,9 @@ impl MachineContext {
         self.history.led_elsewhere_at = 0;
         self.history.note(read);
         self.recognise_lock();
+        if let Some(by) = read.state.holder() {
+            self.end_restored_session(now, own, by);
+        }
         true
     }
 

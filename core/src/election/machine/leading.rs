@@ -369,7 +369,6 @@ impl Leading {
                 .schedule_next(sent, retry.max(sent.issued_at + interval / 2));
             return None;
         };
-        // A loss, too. Otherwise a store that is restored to this tenure would not seem to have gone back.
         core.record_lock_state(now, &read);
         let state = &read.state;
         if core.is_left_to_us(now, state) {
@@ -407,6 +406,8 @@ impl Leading {
             | LockState::Abandoned { .. }
             | LockState::NotALock { .. } => ending_of(state),
         };
+        // Otherwise a store that is restored to this tenure would not seem to have gone back.
+        core.record_proof(now, sent.issued_at, Some(own), &read);
         Some(Next::StandBy(
             Standby::seeing(core, now, read.state),
             ending,

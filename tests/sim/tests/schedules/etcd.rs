@@ -80,11 +80,12 @@ fn what_groups_share_breaks_no_promise_of_any() {
 /// lock that was taken too early and passed on, a thawed host that acts before it has handled all answers, a leader without
 /// its list that adds the address again, the end of another tenure at the index that a host has waited out, a loss of all
 /// data while the guard is off, a watch at a member that is cut off, and a restarted voter that hears a leader whose list
-/// was deleted.
+/// was deleted. In the last one, a handover passes for a restore.
 #[test]
 fn rare_schedules_stay_right() {
     for seed in [
         17_702, 29_503, 29_612, 35_429, 109_466, 118_811, 121_567, 388_878, 457_926, 576_066,
+        232_321,
     ] {
         let ended = one(None).run_seed(seed, Trace::default());
         assert_eq!(ended.violation, None, "seed {seed}");

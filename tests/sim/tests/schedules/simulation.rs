@@ -92,8 +92,8 @@ fn what_was_proven_before_a_group_ran_makes_no_second_holder() {
 fn rare_schedules_stay_right() {
     for seed in [
         540, 567, 692, 1_890, 4_457, 19_193, 30_808, 38_404, 39_064, 90_730, 125_561, 132_235,
-        135_639, 144_766, 172_079, 284_152, 546_855, 620_783, 698_694, 741_461, 745_214, 2_032_101,
-        2_069_253, 2_093_363,
+        135_639, 144_766, 172_079, 284_152, 546_855, 620_783, 698_694, 741_461, 745_214, 924_785,
+        2_032_101, 2_069_253, 2_093_363,
     ] {
         let ended = RunOptions::default().run_seed(seed, Trace::default());
         assert_eq!(ended.violation, None, "seed {seed}");

@@ -107,13 +107,10 @@ impl Standby {
             self.not_before = now;
             return None;
         }
-        let has_gone_back = core.has_gone_back(now, sent.issued_at, &read);
+        let has_gone_back = core.record_proof(now, sent.issued_at, own, &read);
         let LockRead { index, state, .. } = read;
         if has_gone_back {
             self.forget_ending(core);
-            if let Some(by) = state.holder() {
-                core.end_restored_session(now, own, by);
-            }
         }
         let holds = own.is_some() && state.holder() == own;
         let ours = holds || core.is_left_to_us(now, &state);

@@ -488,17 +488,26 @@ fn the_wait_after_a_late_acquire_also_ends_when_another_host_leads() {
     assert!(bench.asks("Acquire"));
 }
 
+/// The last of these is a restore itself.
 #[test]
 fn a_loss_that_only_a_confirm_has_shown_is_remembered() {
-    let mut bench = Bench::leader(LeaseTerms::managed(D, T));
-    bench.pass(ms(400));
-    bench.answer_read(held(41, "ours"));
-    bench.pass(ms(400));
-    bench.answer_read(abandoned(42));
-    bench.off();
-    restored(&mut bench, held(41, "ours"));
-    assert!(!bench.leads());
-    bench.pass(D + ms(10));
-    bench.answer_read(held(41, "ours"));
-    assert!(bench.leads());
+    let losses = [
+        (abandoned(42), "Acquire"),
+        (missing(42), "MarkAbandoned"),
+        (abandoned(28), "Acquire"),
+    ];
+    let leads_at_once = losses.map(|(loss, request)| {
+        let mut bench = Bench::leader(LeaseTerms::managed(D, T));
+        for read in [held(41, "ours"), loss] {
+            bench.pass(ms(400));
+            bench.answer_read(read);
+        }
+        bench.off();
+        bench.pass(D + ms(500));
+        bench.answer(request, Err(failure(FailureKind::Unavailable)));
+        bench.pass(ms(200));
+        restored(&mut bench, held(41, "ours"));
+        bench.leads()
+    });
+    assert_eq!(leads_at_once, [false; 3]);
 }
