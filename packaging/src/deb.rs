@@ -64,15 +64,19 @@ pub fn build(release: &Release, work: &Work, out: &Path) -> anyhow::Result<PathB
         fs::set_permissions(tree.join(&place), fs::Permissions::from_mode(0o755))?;
     }
     let package = out.join(format!("vip-elector_{version}_{architecture}.deb"));
+    // The Vagrant lab takes the newest package, so a build that is cut short must leave none.
+    let partial = package.with_extension("partial");
     tool::run(
         Command::new("dpkg-deb")
             .args(["--root-owner-group", "-Zxz"])
             .arg(format!("-z{}", work.compression))
             .arg("--build")
-            .args([tree, &package])
+            .args([tree, &partial])
             .env("SOURCE_DATE_EPOCH", release.epoch.to_string()),
         "dpkg",
     )?;
+    fs::rename(&partial, &package)
+        .with_context(|| format!("cannot write {}", package.display()))?;
     Ok(package)
 }
 
