@@ -18,13 +18,8 @@ use super::process::Process;
 use super::report::{Fault, Findings, WarningKind};
 use super::resolver::Time;
 use super::scale::{LongTimes, MANY_GROUPS, MANY_IPV6_ADDRESSES};
-use super::session::{LEAST_WITHOUT_VOTERS, SessionOptions};
+use super::session::{LEAST_WITHOUT_VOTERS, MAX_TTL, MIN_TTL, SessionOptions};
 use super::{KernelLease, Probe, ProbeTarget};
-
-// Consul's limits: <https://developer.hashicorp.com/consul/api-docs/session>. They hold on etcd, too, so that a
-// group behaves alike on both.
-const MIN_TTL: Duration = Duration::from_secs(10);
-const MAX_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// With a shorter TTL, a busy agent or host would be mistaken for a dead daemon.
 const MIN_LIVENESS_TTL: Duration = Duration::from_secs(1);

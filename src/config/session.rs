@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use vip_core::election::lease::{DIRECT_LOCK_DELAY, MAX_LOCK_DELAY};
 use vip_core::follow;
+use vip_store::access::StoreKind;
 
 use super::describe::Lines;
 use super::duration::Go;
@@ -35,6 +36,12 @@ pub(super) struct SessionOptions {
 }
 
 const DEFAULT_TTL: Duration = Duration::from_secs(10);
+
+// Consul's limits: <https://developer.hashicorp.com/consul/api-docs/session>. They hold on etcd, too, so that a
+// group behaves alike on both.
+pub(super) const MIN_TTL: Duration = Duration::from_secs(10);
+pub(super) const MAX_TTL: Duration = Duration::from_secs(24 * 60 * 60);
+
 /// The time that vip-manager needs, in addition to its interval, to remove an address.
 const LOCK_DELAY_BEYOND_INTERVAL: Duration = Duration::from_secs(1);
 /// Long enough for the kernel's own expiry of the address to be in time without the daemon.
@@ -70,7 +77,7 @@ impl SessionOptions {
             Some(_) => follow::LOCK_DELAY,
             None => LOCK_DELAY_MANAGED,
         });
-        let terms = Self {
+        let mut terms = Self {
             removal_time,
             check_id: resolver.text(&CHECK_ID),
             ttl: resolver.option(&TTL, Time::default(DEFAULT_TTL), Time::parse),
@@ -89,6 +96,16 @@ impl SessionOptions {
             ),
             service_port: resolver.option(&SERVICE_PORT, 0, number_within(0..=u16::MAX)),
         };
+        // The Go tool passes such a TTL on to etcd, so a unit that was written for it must start.
+        if let Some(ttl) = &mut terms.ttl
+            && layers.store == StoreKind::Etcd
+            && (Duration::from_secs(1)..MIN_TTL).contains(&ttl.value.duration)
+        {
+            let written = ttl.with_value(ttl.value.text.clone());
+            let caution = WarningKind::TtlRaised { least: Go(MIN_TTL) };
+            resolver.findings.warning(TTL.name, &written, caution);
+            ttl.value = Time::default(MIN_TTL);
+        }
         if interval.is_some() {
             let port = terms.service_port.as_ref();
             resolver.warn_without_effect(SERVICE_PORT.name, port, MANAGE_VIP.name);

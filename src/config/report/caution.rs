@@ -154,4 +154,8 @@ pub enum WarningKind {
     OtherPatroni,
     #[error("can match on several hosts: the first of them by name gets the address")]
     SeveralMatch,
+    #[error(
+        "is raised to {least}; leave it out, because liveness-ttl says how soon etcd notices a dead daemon"
+    )]
+    TtlRaised { least: Go },
 }

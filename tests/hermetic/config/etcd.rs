@@ -88,6 +88,16 @@ fn a_process_has_one_store_and_keeps_it() {
     );
 }
 
+/// A unit of the Go tool may have such a TTL.
+#[test]
+fn a_ttl_that_only_etcd_would_take_is_raised_with_a_warning() {
+    for (ttl, is_raised) in [("1s", true), ("9s", true), ("10s", false)] {
+        let config = etcd("").argument(format!("--ttl={ttl}")).good();
+        assert_eq!(config.groups[0].session.ttl.as_secs(), 10);
+        assert_eq!(warnings(&config).contains("is raised to 10s"), is_raised);
+    }
+}
+
 #[test]
 fn the_key_is_taken_as_it_is_written() {
     let with = |key: &str| etcd("").variable("VIP_TRIGGER_KEY", key);
@@ -236,7 +246,7 @@ fn no_mistake_or_warning_speaks_of_consul() {
         "--etcd-ca-file=/empty",
         "--etcd-cert-file=/cert",
         "--tls-server-name=10.0.0.1",
-        "--ttl=9s --lock-delay=61s",
+        "--ttl=0s --lock-delay=61s",
         "--dcs-type=Etcd",
         "--etcd-user=vip:a",
         "--etcd-ca-file=/cert",
