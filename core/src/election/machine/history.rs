@@ -118,6 +118,19 @@ impl History {
         shown.changed
     }
 
+    /// Records that the key was missing when the store had counted to `index`.
+    fn note_deletion(&mut self, index: u64) {
+        let Some((last, known)) = self.newest else {
+            return;
+        };
+        self.newest = Some((Version::GONE, known));
+        // Such a store does not tell the next key from this one, except by a higher index.
+        if last.created == COUNTS_AGAIN {
+            let changed = index;
+            self.remember_version(Version { changed, ..last });
+        }
+    }
+
     /// Records the list of voters in a read of the group, unless the store has gone back in time.
     pub(super) fn note_list(&mut self, read: &GroupRead) {
         if read.index >= self.newest_list.0 {
@@ -302,7 +315,7 @@ impl MachineContext {
         let newest = self.history.newest;
         let was_known = newest.is_some_and(|(_, known)| known <= asked_at);
         if was_known && read.state == LockState::Missing {
-            self.history.newest = newest.map(|(_, known)| (Version::GONE, known));
+            self.history.note_deletion(read.index);
         }
         let older = |_: &Version| was_known && self.is_old(read);
         let Some(shown) = Version::of(read).filter(older) else {
@@ -354,6 +367,7 @@ impl MachineContext {
         }
         let of_this_key = |seen: &&Version| seen.created == shown.created;
         match history.highest.iter().find(of_this_key) {
+            Some(_) if newest == Version::GONE && shown.created != COUNTS_AGAIN => true,
             Some(seen) => shown.changed <= seen.changed,
             None => {
                 let is_older = |seen: &Version| shown.created <= seen.changed;

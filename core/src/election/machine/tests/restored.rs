@@ -1,5 +1,7 @@
 //! Tests with a Consul that was restored from a snapshot.
 
+mod losses;
+
 use super::takeover::{options, others, ours};
 use super::vouching::{NUMBER, after_a_loss, all, guarded, heartbeat, left, show_voters, vouching};
 use super::*;
@@ -486,28 +488,4 @@ fn the_wait_after_a_late_acquire_also_ends_when_another_host_leads() {
     restored(&mut bench, held(20, "third"));
     bench.answer("Watch {", Ok(Answer::Lock(released(21))));
     assert!(bench.asks("Acquire"));
-}
-
-/// The last of these is a restore itself.
-#[test]
-fn a_loss_that_only_a_confirm_has_shown_is_remembered() {
-    let losses = [
-        (abandoned(42), "Acquire"),
-        (missing(42), "MarkAbandoned"),
-        (abandoned(28), "Acquire"),
-    ];
-    let leads_at_once = losses.map(|(loss, request)| {
-        let mut bench = Bench::leader(LeaseTerms::managed(D, T));
-        for read in [held(41, "ours"), loss] {
-            bench.pass(ms(400));
-            bench.answer_read(read);
-        }
-        bench.off();
-        bench.pass(D + ms(500));
-        bench.answer(request, Err(failure(FailureKind::Unavailable)));
-        bench.pass(ms(200));
-        restored(&mut bench, held(41, "ours"));
-        bench.leads()
-    });
-    assert_eq!(leads_at_once, [false; 3]);
 }

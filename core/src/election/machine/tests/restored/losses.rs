@@ -1,0 +1,49 @@
+//! Tests of a host that has seen the lock lost, and nothing more until the store is restored.
+
+use super::*;
+
+/// The last of these is a restore itself.
+#[test]
+fn a_loss_that_only_a_confirm_has_shown_is_remembered() {
+    let losses = [
+        (abandoned(42), "Acquire"),
+        (missing(42), "MarkAbandoned"),
+        (abandoned(28), "Acquire"),
+    ];
+    let leads_at_once = losses.map(|(loss, request)| {
+        let mut bench = Bench::leader(LeaseTerms::managed(D, T));
+        for read in [held(41, "ours"), loss] {
+            bench.pass(ms(400));
+            bench.answer_read(read);
+        }
+        bench.off();
+        bench.pass(D + ms(500));
+        bench.answer(request, Err(failure(FailureKind::Unavailable)));
+        bench.pass(ms(200));
+        restored(&mut bench, held(41, "ours"));
+        bench.leads()
+    });
+    assert_eq!(leads_at_once, [false; 3]);
+}
+
+#[test]
+fn a_state_of_a_deleted_key_is_old_even_if_it_was_never_seen() {
+    // A read that Consul answers for several groups has no index for a missing key.
+    let on_consul = [held(9, "theirs"), missing(1), released(10)];
+    let on_etcd = [held(9, "theirs"), missing(12), released(10)].map(again);
+    let asks = [on_consul, on_etcd].map(|[seen, deleted, unseen]| {
+        let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+        bench.answer_read(seen);
+        bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(D))));
+        restored(&mut bench, deleted);
+        bench.pass(D + ms(500));
+        bench.answer("MarkAbandoned", Err(failure(FailureKind::Unavailable)));
+        bench.pass(ms(200));
+        bench.answer_read(unseen);
+        [D, ms(10)].map(|time| {
+            bench.pass(time);
+            bench.asks("Acquire")
+        })
+    });
+    assert_eq!(asks, [[false, true]; 2]);
+}
