@@ -272,7 +272,7 @@ fn judge_configuration(config: &Config, mistakes: Option<&Problems>, findings: &
         findings.warning(
             "configuration",
             warning.to_string(),
-            "vip-elector check-config shows where each value comes from",
+            "vip-elector check-config --config=FILE shows where each value comes from",
         );
     }
 }

@@ -5,9 +5,13 @@ use std::time::Duration;
 
 use vip_core::election::call::{Failure, FailureKind};
 use vip_store::etcd::probe::{Asked, OTHER_CLUSTER, Status, WRONG_PASSWORD};
+use vip_store::text::shell_word;
 
 use super::acl::etcd::Need;
 use super::report::Findings;
+
+const GIVE_USER: &str =
+    "give the daemon and doctor a user that etcd knows: check etcd-user and etcd-password-file";
 
 /// What etcd has said.
 #[derive(Debug, Default)]
@@ -15,6 +19,8 @@ pub(super) struct Facts {
     pub(super) endpoints: Vec<Asked>,
     /// How many members have a vote.
     pub(super) members: Option<usize>,
+    /// The name with which the rights were tried.
+    pub(super) user: Option<String>,
     pub(super) rights: Vec<(Need, Result<(), Failure>)>,
     /// The trigger keys that another program holds.
     pub(super) held_by_others: Vec<String>,
@@ -34,7 +40,7 @@ pub(super) fn judge(facts: &Facts, longest_answer: Duration, findings: &mut Find
         judge_endpoint(endpoint, reached, longest_answer, findings);
     }
     judge_members(facts, &statuses, findings);
-    judge_rights(&facts.rights, findings);
+    judge_rights(facts, findings);
     for key in &facts.held_by_others {
         let what = format!("{key} is held by another program, such as the Go vip-elector");
         match facts.manages_vip {
@@ -71,7 +77,7 @@ fn judge_endpoint(
             format!("{label} is no help when the others fail: start it, or leave it out"),
         ),
         Err(failure) if failure.kind == FailureKind::Denied || failure.message.contains(WRONG_PASSWORD) => {
-            findings.problem("user", &failure.message, "give the daemon and doctor a user that etcd knows");
+            findings.problem("user", &failure.message, GIVE_USER);
         }
         Err(failure) if failure.message.contains("certificate") => {
             findings.problem("etcd", &failure.message, "etcd runs there: correct the settings for TLS");
@@ -146,7 +152,19 @@ fn revokes_after_stall(version: &str) -> bool {
     )
 }
 
-fn judge_rights(rights: &[(Need, Result<(), Failure>)], findings: &mut Findings) {
+fn judge_rights(Facts { user, rights, .. }: &Facts, findings: &mut Findings) {
+    // The shell that has made the role often still has root's name in it.
+    if user.as_deref() == Some("root") {
+        findings.warning(
+            "user",
+            "doctor has logged in as root, which says nothing about the rights of another user",
+            "unset ETCDCTL_USER, which wins over the file; give the daemon a user with the role that acl-policy prints",
+        );
+    }
+    let give_role = match user {
+        Some(user) => format!("etcdctl user grant-role {} vip-elector", shell_word(user)),
+        None => "set etcd-user, or give the role to the user that has the common name of the client certificate".to_owned(),
+    };
     let refused = rights
         .iter()
         .filter_map(|(need, tried)| Some((need, tried.as_ref().err()?)));
@@ -175,19 +193,12 @@ fn judge_rights(rights: &[(Need, Result<(), Failure>)], findings: &mut Findings)
                 );
             }
             _ if !failure.message.contains("permission denied") => {
-                return findings.problem(
-                    "user",
-                    &failure.message,
-                    "give the daemon and doctor a user that etcd knows",
-                );
+                return findings.problem("user", &failure.message, GIVE_USER);
             }
             (true, None) => findings.problem(
                 "user",
                 format!("this host may not write {keys}: nobody leads"),
-                format!(
-                    "{}; and if that is done: etcdctl user grant-role USER vip-elector",
-                    need.command()
-                ),
+                format!("{}; and if that is done: {give_role}", need.command()),
             ),
             (true, Some(without)) => {
                 findings.warning(

@@ -33,6 +33,10 @@ pub(crate) fn trials() -> Vec<Trial> {
         ),
         vec![
             trial(
+                "doctor_says_whose_rights_it_has_tried",
+                doctor_says_whose_rights_it_has_tried,
+            ),
+            trial(
                 "the_ca_of_the_file_counts_as_for_the_go_tool",
                 the_ca_of_the_file_counts_as_for_the_go_tool,
             ),
@@ -163,6 +167,21 @@ fn each_thing_that_is_missing_is_named(part: Part) {
             );
         }
         site.start().says(named, 1);
+    }
+}
+
+fn doctor_says_whose_rights_it_has_tried() {
+    let member = secured(Part::Etcd35);
+    let without_user = || site(&member, "web1", &USER);
+    let as_user = |name| without_user().variable("ETCDCTL_USER", &format!("{name}:{PASSWORD}"));
+    for (site, named) in [
+        (as_user("root"), "unset ETCDCTL_USER"),
+        (as_user("nobody"), "grant-role nobody vip-elector"),
+        (without_user(), "set etcd-user"),
+    ] {
+        let (_, said) = run(&site, &["doctor"]);
+        let said = Vec::from_iter(said.split_whitespace()).join(" ");
+        assert!(said.contains(named) && !said.contains("sesame"), "{said}");
     }
 }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use secrecy::ExposeSecret;
 use vip_store::etcd::Client;
 use vip_store::etcd::probe::Asked;
 
@@ -49,8 +50,11 @@ pub(super) async fn look(config: &Config, client: &Client) -> Facts {
             }
         }
     }
+    let login = config.access.http_auth.as_ref();
+    let user = login.and_then(|login| login.expose_secret().split(':').next());
     Facts {
         endpoints,
+        user: user.map(str::to_owned),
         manages_vip: config.manage_vip,
         ..facts
     }
