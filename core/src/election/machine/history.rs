@@ -367,7 +367,8 @@ impl MachineContext {
         }
         let of_this_key = |seen: &&Version| seen.created == shown.created;
         match history.highest.iter().find(of_this_key) {
-            Some(_) if newest == Version::GONE && shown.created != COUNTS_AGAIN => true,
+            // That key was deleted or replaced, so only a restore brings it back.
+            Some(_) if shown.created != newest.created && shown.created != COUNTS_AGAIN => true,
             Some(seen) => shown.changed <= seen.changed,
             None => {
                 let is_older = |seen: &Version| shown.created <= seen.changed;

@@ -47,3 +47,22 @@ fn a_state_of_a_deleted_key_is_old_even_if_it_was_never_seen() {
     });
     assert_eq!(asks, [[false, true]; 2]);
 }
+
+#[test]
+fn the_states_of_a_deleted_key_stay_old_when_the_next_key_is_there() {
+    let leads = [released(10), held(10, "ours")].map(|unseen| {
+        let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+        bench.answer_read(held(9, "theirs"));
+        bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(D))));
+        restored(&mut bench, missing(12));
+        bench.answer("MarkAbandoned", Ok(Answer::Done));
+        bench.answer_read(LockRead {
+            created: 13,
+            ..abandoned(13)
+        });
+        bench.pass(ms(500));
+        restored(&mut bench, unseen);
+        bench.leads() || bench.asks("Acquire")
+    });
+    assert_eq!(leads, [false; 2]);
+}
