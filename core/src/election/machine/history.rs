@@ -303,8 +303,8 @@ impl MachineContext {
         self.history.lock.is_some() && self.params.terms.keeps(Rule::GuardIsRestored)
     }
 
-    /// Records a consistent read that was sent at `asked_at`. Returns whether it shows an older
-    /// state than was known at that time.
+    /// Records a consistent read that was sent at `asked_at`. Returns whether it shows that the
+    /// store has gone back in time.
     pub(super) fn record_proof(
         &mut self,
         now: Timestamp,
@@ -317,7 +317,9 @@ impl MachineContext {
         if was_known && read.state == LockState::Missing {
             self.history.note_deletion(read.index);
         }
-        let older = |_: &Version| was_known && self.is_old(read);
+        // A watch may have overtaken the read, but then the read cannot have the higher index.
+        let is_later = |shown: &Version| newest.is_some_and(|(it, _)| shown.changed > it.changed);
+        let older = |shown: &Version| (was_known || is_later(shown)) && self.is_old(read);
         let Some(shown) = Version::of(read).filter(older) else {
             self.record_lock_state(now, read);
             if self.is_over(&read.state) {

@@ -1,5 +1,6 @@
 //! Tests of a host that has seen the lock lost, and nothing more until the store is restored.
 
+use super::super::answers::overwritten;
 use super::*;
 
 /// The last of these is a restore itself.
@@ -63,6 +64,25 @@ fn the_states_of_a_deleted_key_stay_old_when_the_next_key_is_there() {
         bench.pass(ms(500));
         restored(&mut bench, unseen);
         bench.leads() || bench.asks("Acquire")
+    });
+    assert_eq!(leads, [false; 2]);
+}
+
+#[test]
+fn a_restore_is_noticed_by_a_read_that_was_sent_before_the_next_key_was_seen() {
+    let leads = [held(20, "ours"), overwritten(20)].map(|back| {
+        let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+        bench.answer_read(held(9, "theirs"));
+        bench.answer("SessionLockDelay", Ok(Answer::LockDelay(Some(D))));
+        bench.answer("Watch {", Ok(Answer::Lock(missing(12))));
+        bench.pass(ms(200));
+        let next = LockRead {
+            created: 13,
+            ..held(14, "next")
+        };
+        bench.answer("Watch {", Ok(Answer::Lock(next)));
+        bench.answer_read(back);
+        bench.leads()
     });
     assert_eq!(leads, [false; 2]);
 }
