@@ -6,6 +6,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
+use nix::sys::signal::Signal;
 use vip_lab::cluster::{Cluster, Host, Program, SETTLE_LIMIT, Setup};
 use vip_lab::time::until;
 
@@ -25,7 +26,12 @@ pub(crate) fn trials() -> Vec<Trial> {
         let program = Program::manager(DAEMON).args(arguments.iter().copied());
         Setup::new().servers(1).daemon(program)
     };
-    let tests: [(&str, Setup, Test); 4] = [
+    let tests: [(&str, Setup, Test); 5] = [
+        (
+            "a_longer_lock_delay_rides_out_the_same_pause_of_a_voter_and_the_store",
+            with(&["--lock-delay=3s"]).hosts(2),
+            voter_and_store,
+        ),
         (
             "a_pause_moves_nothing_and_a_death_costs_one_lock_delay",
             with(&["--lock-delay=2s"]),
@@ -94,6 +100,31 @@ fn pause_and_death(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Er
     let took = cluster.wait_for_successor(died, &leader, LIMIT)?.at - died;
     assert!(took > LONG * 3 / 4 && took < LONG * 3 / 2, "{took:?}");
     assert_eq!(cluster.breach(start..Instant::now())?, Duration::ZERO);
+    Ok(())
+}
+
+fn voter_and_store(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
+    let voter = cluster
+        .others(leader)
+        .next()
+        .ok_or("no voter")?
+        .name()
+        .to_owned();
+    let start = Instant::now();
+    for _ in 0..2 {
+        cluster.freeze_daemon(&voter)?;
+        cluster.signal_every_store(Signal::SIGSTOP)?;
+        sleep(Duration::from_millis(1900));
+        cluster.signal_every_store(Signal::SIGCONT)?;
+        cluster.thaw_daemon(&voter)?;
+        sleep(LONG);
+    }
+    assert!(!cluster.has_lost_an_address(start..Instant::now())?);
+    let outage = cluster.outage(start..Instant::now());
+    assert!(
+        outage < LONG / 2,
+        "the address has stayed mute for {outage:?}"
+    );
     Ok(())
 }
 

@@ -23,7 +23,8 @@
 //!
 //! With a shorter lock-delay, the kernel removes the address too late. It *mutes* the address in
 //! time instead, if it can: a fence drops all packets to and from an address whose lease is over.
-//! Two hosts may then have the address for a moment, but only one answers.
+//! Two hosts may then have the address for a moment, but only one answers. The end of a longer
+//! lease is fenced, too, if no confirm comes in time: otherwise it would ride out less than a short one.
 //!
 //! Only after a release does nobody have to wait: a leader releases the lock when its address is
 //! off.
@@ -156,7 +157,7 @@ impl LeaseTerms {
     }
 
     /// Has the kernel mute the address exactly when the lease ends. This makes a difference only
-    /// where the kernel would remove the address too late.
+    /// where the kernel would remove the address too late, or too early.
     pub const fn with_fence(self) -> Self {
         Self {
             has_fence: true,
@@ -491,6 +492,12 @@ impl Lease {
             return Some(KernelLifetime::MutedAt(self.end() + late));
         }
         self.terms.kernel_lifetime(self.left(now))
+    }
+
+    /// Returns whether a fence can keep the address up for the end of a long lease, which leaves no whole second for
+    /// the kernel's lifetime.
+    pub(crate) fn may_end_fenced(&self) -> bool {
+        self.terms.has_fence && self.terms.is_removed_in_time()
     }
 
     /// Returns when to prolong the address for the last time: just before the lifetime would be

@@ -289,6 +289,13 @@ impl Reconciler {
         {
             return Some(Step::Refresh { prefix, lifetime });
         }
+        if self.fence_at(lease, seen).is_some_and(|at| at <= now)
+            && self.may_act(now)
+            && lease.kernel_lifetime(now).is_none()
+        {
+            let lifetime = KernelLifetime::MutedAt(lease.end());
+            return Some(Step::Refresh { prefix, lifetime });
+        }
         match vip.state {
             VipState::Tentative | VipState::Duplicate => None,
             // The next step adds it again, behind the addresses of others.
@@ -328,7 +335,7 @@ impl Reconciler {
                         confirmed_at: lease.confirmed_at(),
                         at: now,
                         ends,
-                        is_fenced: lease.terms().is_fenced(),
+                        is_fenced: matches!(lifetime, KernelLifetime::MutedAt(_)),
                     });
                 }
                 if matches!(step, Step::Add { .. }) {
@@ -396,6 +403,7 @@ impl Reconciler {
         }
         if let VipTarget::HeldUntil(lease) = &order.target {
             at.push(lease.end());
+            at.extend(self.fence_at(lease, seen));
             at.extend([&self.put_back, &self.lent_again].map(|pace| pace.next(now)));
             at.extend(self.announce.as_ref().and_then(Schedule::next));
             if seen.is_held() && lease.kernel_lifetime(self.refresh_at(lease)).is_some() {
@@ -429,6 +437,14 @@ impl Reconciler {
             }),
             None => Timestamp::ZERO,
         }
+    }
+
+    /// Returns when to put the address behind the fence for the rest of a long lease: just before the kernel would end it
+    /// early. Until then the address does not depend on the fence, and it never does if that is known not to work.
+    fn fence_at(&self, lease: &Lease, seen: &Observed) -> Option<Timestamp> {
+        let works = lease.may_end_fenced() && !seen.lacks_fence && seen.bypass.is_none();
+        let ends = self.given_lifetime?.ends?;
+        (works && ends < lease.end()).then(|| ends.before(REFRESH_AHEAD))
     }
 
     /// Whether this lifetime would make the kernel keep the address longer than it does anyway.

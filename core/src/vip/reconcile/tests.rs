@@ -141,6 +141,29 @@ fn an_address_that_the_kernel_keeps_for_long_is_not_prolonged_by_every_confirm()
     assert!((3..=5).contains(&prolonged.count()), "{:?}", world.steps);
 }
 
+#[test]
+fn a_fence_that_works_keeps_the_address_for_the_end_of_a_long_lease() {
+    for (lock_delay, lacks_fence) in [(2500, false), (3000, false), (10_000, false), (3000, true)] {
+        let mut world = World::new();
+        world.lacks_fence = lacks_fence;
+        let terms = LeaseTerms::managed(ms(lock_delay), ms(10_000)).with_fence();
+        let end = world.hold(terms).end();
+        let fenced = Step::Refresh {
+            prefix: 32,
+            lifetime: KernelLifetime::MutedAt(end),
+        };
+        world.pass(end.since(world.now) - ms(1700));
+        assert!(!world.steps.contains(&fenced));
+        world.pass(ms(300));
+        assert_eq!(world.steps.contains(&fenced), !lacks_fence, "{lock_delay}");
+        let next = world.hold(terms);
+        assert!(
+            world.ours_until <= Some(next.end()),
+            "the kernel removes it in time again"
+        );
+    }
+}
+
 /// The kernel's part of the lease is about `D - margin - 1.3 s`, although lifetimes are whole
 /// seconds and timers are late.
 #[test]
