@@ -45,6 +45,7 @@ fn op(actions: &[Action], name: &str) -> OpId {
         | Action::Send { .. }
         | Action::Vouch { .. }
         | Action::Probe { .. }
+        | Action::AskForHolder { .. }
         | Action::LookForAddress
         | Action::AskNeighbours { .. } => None,
     });

@@ -183,8 +183,8 @@ pub struct Flags {
     #[arg(long, value_name = "DURATION", help_heading = "Address")]
     pub carrier_delay: Option<String>,
 
-    /// How long to ask the network whether another machine has the address before it is added, up to
-    /// 2s; 0s: do not ask [default: 0s]
+    /// Ask the network before the address is added. auto: wait while another host of the group has it; up to
+    /// 2s: ask for so long whether any machine has it; 0s: do not ask [default: auto]
     #[arg(long, value_name = "DURATION", help_heading = "Address")]
     pub probe_before_takeover: Option<String>,
 

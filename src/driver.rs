@@ -94,6 +94,7 @@ pub(crate) fn run_with_probes<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
     probes: Option<Box<dyn Probes>>,
 ) -> impl Future<Output = Outcome> + Send + use<S, C, M, O> {
     params.options.probes &= probes.is_some();
+    params.options.asks_before_adding &= probes.is_some();
     let Environment {
         store,
         clock,

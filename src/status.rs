@@ -96,6 +96,12 @@ pub struct GroupReport {
     /// Which machine has answered for an address of a key that has never had a leader, as a sentence. This host waits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub occupied: Option<String>,
+    /// Which machine has answered for an address that the store would let this host take, as a sentence. This host waits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub old_holder: Option<String>,
+    /// Whether nobody answers this host on the network of the address.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cut_off: bool,
     /// The virtual IPs of this host and of others that have none in common with it, as a sentence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mismatch: Option<String>,

@@ -11,6 +11,7 @@ pub mod conflict_questions;
 pub mod fence;
 mod journal;
 pub mod kernel;
+pub(crate) mod old_holder;
 mod own_routes;
 pub(crate) mod probe;
 pub mod reach;

@@ -28,7 +28,7 @@ pub(crate) fn take(input: &[u8]) {
 
 /// Reads arbitrary bytes from the network. A claim that is accepted must name an address.
 fn hear(input: &[u8]) {
-    if let Some(claim) = Claim::read(input) {
+    if let Some(claim) = Claim::read(input).or(Claim::of_echo_reply(input)) {
         assert!(!claim.address.is_unspecified(), "{claim:?}");
     }
 }

@@ -10,6 +10,7 @@ use nix::sys::socket::{
 
 use crate::error::{Error, Operation};
 use crate::link::{Link, Mac};
+use crate::ping;
 use crate::wire::{self, Audience, NodeKind};
 
 /// Sends announcements, on any interface.
@@ -96,6 +97,20 @@ impl Announcer {
             (_, _) => Err(io::ErrorKind::InvalidInput.into()),
         };
         sent.map_err(|source| Error::refused(operation(), source))
+    }
+
+    /// Pings an address on an interface, in a broadcast frame and in the name of this host's own address `source`. Only
+    /// the kernel of a machine that has the address answers that. [`crate::Listener`] receives the answer.
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`Announcer::solicit`].
+    pub fn ping(&self, link: &Link, source: IpAddr, address: IpAddr) -> Result<(), Error> {
+        let operation = || Operation::Probe(address, link.name.clone());
+        ping::request(ethernet_address(link, operation)?, source, address)
+            .ok_or_else(|| io::ErrorKind::InvalidInput.into())
+            .and_then(|(frame, protocol)| self.send(link.index, &frame, protocol))
+            .map_err(|source| Error::refused(operation(), source))
     }
 
     fn gratuitous_arp(&self, index: u32, mac: Mac, address: Ipv4Addr) -> io::Result<()> {

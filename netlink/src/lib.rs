@@ -12,7 +12,7 @@
 //! after which the kernel removes it whatever has happened to this process, and with
 //! [`PROTOCOL_MARK`], by which a later process recognises it.
 //!
-//! - [`address`], [`prefix`], [`link`](mod@link), `route`, [`tables`], [`message`], [`wire`] and
+//! - [`address`], [`prefix`], [`link`](mod@link), `route`, [`tables`], [`message`], [`wire`], `ping` and
 //!   [`claim`] are pure.
 //! - [`netlink`], `orders`, `request`, `mirror`, `neighbours` and [`changes`] talk to the kernel
 //!   over netlink, [`announce`] and [`listen`] use packet sockets, [`resets`] uses a raw socket,
@@ -35,6 +35,7 @@ mod mirror;
 mod neighbours;
 pub mod netlink;
 mod orders;
+mod ping;
 pub mod prefix;
 mod request;
 pub mod resets;

@@ -43,6 +43,10 @@ pub enum Interest {
     Arp,
     /// All Neighbor Advertisements.
     Advertisements,
+    /// All echo replies of ICMP.
+    EchoRepliesV4,
+    /// All echo replies of ICMPv6.
+    EchoRepliesV6,
 }
 
 impl Listener {
@@ -100,14 +104,10 @@ fn open(interest: Interest) -> io::Result<AsyncFd<OwnedFd>> {
         None,
     )?;
     filter(&socket, &program(interest))?;
-    let is_arp = match interest {
-        Interest::Arp => true,
-        Interest::Advertisements => false,
-    };
-    let protocol = if is_arp {
-        libc::ETH_P_ARP
-    } else {
-        libc::ETH_P_IPV6
+    let protocol = match interest {
+        Interest::Arp => libc::ETH_P_ARP,
+        Interest::EchoRepliesV4 => libc::ETH_P_IP,
+        Interest::Advertisements | Interest::EchoRepliesV6 => libc::ETH_P_IPV6,
     };
     bind(socket.as_raw_fd(), &link_address(0, protocol)?)?;
     #[expect(
@@ -121,7 +121,8 @@ fn open(interest: Interest) -> io::Result<AsyncFd<OwnedFd>> {
 fn receive(socket: &AsyncFd<OwnedFd>) -> Result<Option<(u32, Claim)>, Errno> {
     let mut frame = [0; FRAME];
     let (length, from) = recvfrom::<LinkAddr>(socket.get_ref().as_raw_fd(), &mut frame)?;
-    let claim = Claim::read(frame.get(..length).unwrap_or_default());
+    let frame = frame.get(..length).unwrap_or_default();
+    let claim = Claim::read(frame).or_else(|| Claim::of_echo_reply(frame));
     let interface = from.and_then(|from| u32::try_from(from.ifindex()).ok());
     Ok(interface.zip(claim))
 }
@@ -137,6 +138,10 @@ const ARP_SENDER: u32 = 28;
 const NEXT_HEADER: u32 = 20;
 const ICMP_TYPE: u32 = 54;
 
+/// Those of the protocol in IPv4, and of the type in ICMP.
+const PROTOCOL_V4: u32 = 23;
+const ICMP_TYPE_V4: u32 = 34;
+
 fn program(interest: Interest) -> Vec<libc::sock_filter> {
     match interest {
         Interest::Arp => vec![
@@ -145,12 +150,16 @@ fn program(interest: Interest) -> Vec<libc::sock_filter> {
             code(RETURN, 0, 0, 0),
             code(RETURN, FRAME as u32, 0, 0),
         ],
-        Interest::Advertisements => all_equal(&advertisement()),
+        Interest::Advertisements => all_equal(&icmpv6(136)),
+        Interest::EchoRepliesV4 => {
+            all_equal(&[(LOAD_BYTE, PROTOCOL_V4, 1), (LOAD_BYTE, ICMP_TYPE_V4, 0)])
+        }
+        Interest::EchoRepliesV6 => all_equal(&icmpv6(129)),
     }
 }
 
-const fn advertisement() -> [(u32, u32, u32); 2] {
-    [(LOAD_BYTE, NEXT_HEADER, 58), (LOAD_BYTE, ICMP_TYPE, 136)]
+const fn icmpv6(kind: u32) -> [(u32, u32, u32); 2] {
+    [(LOAD_BYTE, NEXT_HEADER, 58), (LOAD_BYTE, ICMP_TYPE, kind)]
 }
 
 /// Accepts the frames that have all of these values. Each entry is a load instruction, an offset

@@ -23,8 +23,10 @@ pub struct AddressOptions {
     /// How long a lost carrier is tolerated; at most 60 s.
     pub carrier_delay: Duration,
     /// How long to ask the network for another holder before the address is added; at most 2 s.
-    /// `None`: do not ask.
+    /// `None`: do not ask in that way.
     pub probe: Option<Duration>,
+    /// Whether to ask instead, before the lock is taken, whether a host of the group still has the address.
+    pub asks_hosts: bool,
     /// Whether clients follow an address that moves: their connections to the previous host are
     /// reset.
     pub resets_clients: bool,
@@ -41,7 +43,8 @@ pub(super) struct Draft {
     ipv6_dad: Option<Sourced<bool>>,
     vip_source: Option<Sourced<bool>>,
     carrier_delay: Option<Sourced<Time>>,
-    probe: Option<Sourced<Time>>,
+    /// Without a time, it is `auto`.
+    probe: Option<Sourced<Option<Time>>>,
     reset_clients: Option<Sourced<bool>>,
     vouch: Option<Sourced<bool>>,
     witness: Option<Sourced<bool>>,
@@ -51,6 +54,9 @@ pub(super) struct Draft {
 const DEFAULT_CARRIER_DELAY: Duration = Duration::from_millis(300);
 const MAX_CARRIER_DELAY: Duration = Duration::from_secs(60);
 const MAX_PROBE: Duration = Duration::from_secs(2);
+
+/// The default of `probe-before-takeover`.
+pub(super) const AUTO: &str = "auto";
 
 impl Draft {
     pub(super) fn resolve(
@@ -68,11 +74,10 @@ impl Draft {
                 Time::default(DEFAULT_CARRIER_DELAY),
                 time_within(Duration::ZERO..=MAX_CARRIER_DELAY),
             ),
-            probe: resolver.option(
-                &PROBE_BEFORE_TAKEOVER,
-                Time::default(Duration::ZERO),
-                time_within(Duration::ZERO..=MAX_PROBE),
-            ),
+            probe: resolver.option(&PROBE_BEFORE_TAKEOVER, None, |text| match text {
+                AUTO => Ok(None),
+                _ => time_within(Duration::ZERO..=MAX_PROBE)(text).map(Some),
+            }),
             reset_clients: resolver.choice(&RESET_CLIENTS, true),
             vouch: resolver.choice(&VOUCH, true),
             witness: resolver.option(&WITNESS, false, boolean),
@@ -105,7 +110,9 @@ impl Draft {
         let source = self.vip_source.as_ref();
         lines.add_choice(&VIP_SOURCE, source);
         lines.add(CARRIER_DELAY.name, self.carrier_delay.as_ref(), Time::show);
-        lines.add(PROBE_BEFORE_TAKEOVER.name, self.probe.as_ref(), Time::show);
+        lines.add(PROBE_BEFORE_TAKEOVER.name, self.probe.as_ref(), |time| {
+            time.as_ref().map_or(AUTO.to_owned(), Time::show)
+        });
         let resets = self.reset_clients.as_ref();
         lines.add_choice(&RESET_CLIENTS, resets);
         lines.add_choice(&VOUCH, self.vouch.as_ref());
@@ -116,12 +123,18 @@ impl Draft {
 
     /// Returns the options, or `None` if a problem was reported.
     pub(super) fn finish(&self) -> Option<AddressOptions> {
-        let probe = self.probe.as_ref()?.value.duration;
+        let probe = self
+            .probe
+            .as_ref()?
+            .value
+            .as_ref()
+            .map(|time| time.duration);
         Some(AddressOptions {
             ipv6_dad: self.ipv6_dad.as_ref()?.value,
             is_source: self.vip_source.as_ref()?.value,
             carrier_delay: self.carrier_delay.as_ref()?.value.duration,
-            probe: (!probe.is_zero()).then_some(probe),
+            probe: probe.filter(|time| !time.is_zero()),
+            asks_hosts: probe.is_none(),
             resets_clients: self.reset_clients.as_ref()?.value,
             vouches: self.vouch.as_ref()?.value,
             is_witness: self.witness.as_ref()?.value,

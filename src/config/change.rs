@@ -211,6 +211,7 @@ impl Changes {
             is_source,
             carrier_delay,
             probe,
+            asks_hosts,
             resets_clients,
             vouches,
             is_witness,
@@ -223,7 +224,15 @@ impl Changes {
             Some(carrier_delay),
             Some(to.carrier_delay),
         );
-        self.time(&options::PROBE_BEFORE_TAKEOVER, probe, to.probe);
+        let show = |is_auto, time: Option<Duration>| match is_auto {
+            true => Some(super::address_options::AUTO.to_owned()),
+            false => Some(Go(time.unwrap_or_default()).to_string()),
+        };
+        self.value(
+            &options::PROBE_BEFORE_TAKEOVER,
+            &show(asks_hosts, probe),
+            &show(to.asks_hosts, to.probe),
+        );
         self.choice(&options::RESET_CLIENTS, resets_clients, to.resets_clients);
         self.choice(&options::VOUCH, vouches, to.vouches);
         self.switch(&options::WITNESS, is_witness, to.is_witness);

@@ -2,6 +2,7 @@
 
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hasher};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,10 +10,10 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::{Semaphore, oneshot, watch};
 use tracing::warn;
-use vip_base::clock::BootClock;
+use vip_base::clock::{self, BootClock};
 use vip_core::election::candidate::Contact;
 use vip_core::election::health::Health;
-use vip_core::election::machine::{Options, Params};
+use vip_core::election::machine::{Event, Options, Params};
 use vip_core::election::note::PreviousSession;
 use vip_core::election::status::{Occupant, Outcome};
 use vip_store::connection::ProvenLock;
@@ -137,6 +138,21 @@ impl driver::Probes for GroupProbes {
     fn occupant(&self, is_urgent: bool) -> BoxFuture<'static, Option<Occupant>> {
         let (prober, group) = (Arc::clone(&self.prober), Arc::clone(&self.group));
         Box::pin(async move { prober.occupant(&group, is_urgent).await })
+    }
+
+    fn old_holder(
+        &self,
+        hosts: Option<Vec<IpAddr>>,
+        last: Option<Occupant>,
+    ) -> BoxFuture<'static, Event> {
+        let (prober, group) = (Arc::clone(&self.prober), Arc::clone(&self.group));
+        Box::pin(async move {
+            let (asked_at, found) = match &prober.old_holders {
+                Some(search) => search.ask(&group.vips, hosts.as_deref(), last).await,
+                None => (clock::now(), None),
+            };
+            Event::HolderAnswer { asked_at, found }
+        })
     }
 
     fn look_for_address(&self) -> (Option<Duration>, bool) {

@@ -442,7 +442,7 @@ impl Peers for GroupPeers {
                 // If Consul runs on another machine of that network, it counts as a neighbour that
                 // answers. A leader is deposed only after Consul has shown it as the leader during
                 // its silence, so Consul has answered in that time.
-                Some(peer::Neighbours::Nobody) | None => {
+                Some(peer::Neighbours::Nobody | peer::Neighbours::Alone) | None => {
                     let store = own.store.answered_from();
                     store
                         .filter(|store| own::goes_through(interface, store.ip()))

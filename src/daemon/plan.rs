@@ -119,7 +119,12 @@ impl GroupPlan {
         let machine = host.machine.filter(|_| pacing.vouches);
         let obstacle = ShortLeaseObstacle::of(config, &group, pacing.allows_short_lease);
         let usual = terms(config, &group);
-        let terms = match (host.has_fence, machine.is_some() && obstacle.is_none()) {
+        // Hundreds of long leases that end together would each wait for a change of nftables.
+        let wants_fence = pacing.allows_short_lease || !usual.kernel_suffices();
+        let terms = match (
+            host.has_fence && wants_fence,
+            machine.is_some() && obstacle.is_none(),
+        ) {
             (false, _) => usual,
             (true, false) => usual.with_fence(),
             (true, true) => usual
@@ -154,6 +159,7 @@ fn options(config: &Config, group: &Group, machine: Option<MachineId>) -> Option
         addresses: addresses_id(group),
         vips: group.vips.iter().map(|vip| vip.address).collect(),
         probes: true,
+        asks_before_adding: config.manage_vip && config.address_options.asks_hosts,
         health: Health::Unknown,
         ..Options::default()
     }
@@ -273,7 +279,7 @@ mod tests {
         let config = config_with("ip: 10.77.0.100, netmask: 24");
         let features = |groups| {
             let plan = plan(&config, groups);
-            let is_quick = plan.terms != terms(&config, &plan.group).with_fence();
+            let is_quick = plan.terms.may_be_direct();
             (is_quick, plan.options.machine.is_some())
         };
         assert_eq!([100, 101].map(features), [(true, true), (false, true)]);

@@ -7,7 +7,7 @@ use vip_store::admin::{READ_SESSIONS, RegularKey, TriggerKey};
 
 use super::report::Findings;
 use crate::operate::{bring_back, lost_leader, seconds, way_out};
-use crate::status::mistakes::{IF_MISMATCHED, IF_OCCUPIED};
+use crate::status::mistakes::{IF_MISMATCHED, IF_OCCUPIED, of_network};
 use crate::status::takeover::OPEN_THE_PORT;
 use crate::status::{GroupReport, Role, twin_words};
 use crate::wording;
@@ -124,6 +124,12 @@ pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
         findings.problem("address", what, remedy);
     }
     let daemon = facts.daemon.as_ref();
+    for (what, remedy) in daemon
+        .iter()
+        .flat_map(|it| of_network(it.old_holder.as_ref(), it.cut_off))
+    {
+        findings.problem("address", what, remedy);
+    }
     if let Some(unanswered) = daemon.and_then(|it| it.unanswered.as_ref()) {
         let (what, remedy) = unanswered.words();
         findings.problem("address", what, remedy);

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::future::{Future, ready};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,6 +53,13 @@ pub trait SessionRecorder: Send {
 pub(crate) trait Probes: Send {
     /// Carries out [`Action::Probe`].
     fn occupant(&self, is_urgent: bool) -> BoxFuture<'static, Option<Occupant>>;
+
+    /// Carries out [`Action::AskForHolder`].
+    fn old_holder(
+        &self,
+        hosts: Option<Vec<IpAddr>>,
+        last: Option<Occupant>,
+    ) -> BoxFuture<'static, Event>;
 
     /// Carries out [`Action::LookForAddress`]. Returns the fields of [`Event::Looked`].
     fn look_for_address(&self) -> (Option<Duration>, bool);
@@ -147,6 +155,10 @@ impl<S: Store, M: SessionRecorder, O: Peers> ActionRunner<S, M, O> {
                 Action::Probe { is_urgent } => {
                     let asking = self.probes.as_ref().map(|it| it.occupant(is_urgent));
                     self.probe = asking.map(|it| it.map(Event::Probed).map(Some).boxed());
+                }
+                Action::AskForHolder { hosts, last } => {
+                    let asking = self.probes.as_ref().map(|it| it.old_holder(hosts, last));
+                    self.probe = asking.map(|it| it.map(Some).boxed());
                 }
                 Action::LookForAddress => {
                     let found = self.probes.as_ref().map(|it| it.look_for_address());

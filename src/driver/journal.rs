@@ -11,7 +11,9 @@ use vip_core::election::status::{
 use vip_core::election::time::Timestamp;
 
 use crate::logging::{REPEATED, TRANSITION, code};
-use crate::status::mistakes::{IF_MISMATCHED, IF_OCCUPIED, list};
+use crate::status::mistakes::{
+    CUT_OFF, IF_CUT_OFF, IF_MISMATCHED, IF_OCCUPIED, IF_STILL_HELD, STILL_HELD, list,
+};
 use crate::wording;
 
 /// How late a process must wake up to count as paused: most of what a short lease has to spare.
@@ -123,10 +125,13 @@ fn log_takeover(group: &str, before: &Status, after: &Status) {
         (false, false) | (true, true) => {}
     }
     match (before.cut_off, after.cut_off) {
+        (false, true) if matches!(after.phase, Phase::Leading(_)) => warn!(
+            group,
+            "{CUT_OFF}, and it gives way to a standby that reaches a machine there; {IF_CUT_OFF}"
+        ),
         (false, true) => warn!(
             group,
-            "nobody answers this host on the network of the address, and it cannot lead until somebody does; see its \
-             cable, its switch port and its VLAN"
+            "{CUT_OFF}, and it cannot lead until somebody does; {IF_CUT_OFF}"
         ),
         (true, false) => info!(group, "this host reaches the network of the address again"),
         (false, false) | (true, true) => {}
@@ -173,7 +178,7 @@ fn log_takeover(group: &str, before: &Status, after: &Status) {
             }
             false => {
                 "and no other host hears it, its session was ended; if that host is healthy, let \
-                      UDP of --peer-listen through between the hosts"
+                      UDP of --peer-listen through between the hosts, and see its switch port"
             }
         };
         warn!(
@@ -190,6 +195,9 @@ fn log_takeover(group: &str, before: &Status, after: &Status) {
 fn log_mistakes(group: &str, before: &Status, after: &Status) {
     if let Some(occupant) = after.occupant.filter(|it| Some(*it) != before.occupant) {
         warn!(group, reason = %occupant, "nobody has led by this trigger key, but its address is in use, so this host waits; {IF_OCCUPIED}");
+    }
+    if let Some(holder) = after.old_holder.filter(|it| Some(*it) != before.old_holder) {
+        warn!(group, reason = %holder, "{STILL_HELD}; {IF_STILL_HELD}");
     }
     if let Some(mismatch) = after
         .mismatch

@@ -8,7 +8,7 @@ use vip_core::election::lock::{FORCED, LockState, VACANT};
 use super::data::HostData;
 use super::text::{one_line, seconds, sentence, since_when};
 use super::view::{GroupView, HostRole, Lock};
-use crate::status::mistakes::{IF_OCCUPIED, list};
+use crate::status::mistakes::{IF_OCCUPIED, list, of_network};
 use crate::status::{GroupReport, twin_words};
 use crate::wording;
 
@@ -43,6 +43,12 @@ pub(super) fn faults(
         faults.push(sentence(&format!("{what}; {remedy}")));
     }
     let daemon = view.daemon.as_ref();
+    for (what, remedy) in daemon
+        .iter()
+        .flat_map(|it| of_network(it.old_holder.as_ref(), it.cut_off))
+    {
+        faults.push(sentence(&format!("{what}; {remedy}")));
+    }
     if let Some(unanswered) = daemon.and_then(|it| it.unanswered.as_ref()) {
         let (what, remedy) = unanswered.words();
         let what = since_when(&what, &unanswered.since);
@@ -125,6 +131,9 @@ fn nobody(view: &GroupView, state: &LockState) -> String {
     let daemon = view.daemon.as_ref();
     if let Some(occupied) = daemon.and_then(|daemon| daemon.occupied.as_ref()) {
         return format!("nobody leads: {}; {IF_OCCUPIED}", sentence(occupied));
+    }
+    if daemon.is_some_and(|daemon| daemon.old_holder.is_some()) {
+        return "nobody leads by this store".to_owned();
     }
     let wait = daemon.and_then(GroupReport::long_wait_ms);
     if let Some(left) = wait.filter(|_| state.holder().is_none()) {

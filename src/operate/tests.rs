@@ -144,6 +144,8 @@ pub(super) fn daemon(value: &str, role: Own, why: Option<&str>) -> GroupReport {
         unlisted_wait_left_ms: None,
         twin: None,
         occupied: None,
+        old_holder: None,
+        cut_off: false,
         mismatch: None,
         voters: None,
         no_voters: None,

@@ -1,5 +1,6 @@
-//! Pure: what the log, `status` and `doctor` say about a wrong key or address on one host.
+//! Pure: what the log, `status` and `doctor` say about a wrong key, address, store or port on one host.
 
+use std::fmt::Display;
 use std::net::IpAddr;
 
 use vip_core::election::status::Mismatch;
@@ -7,6 +8,25 @@ use vip_core::election::status::Mismatch;
 /// What to do if the address of a key without a leader is in use.
 pub(crate) const IF_OCCUPIED: &str = "compare trigger-key and ip with the other hosts; if both are right, take the address off \
     that machine: this host leads once it has been silent for longer than a failover takes, or after `vip-elector failover --force`";
+
+/// Why a host does not take over, and what to do about it.
+pub(crate) const STILL_HELD: &str = "the address is still in use, so this host does not take over";
+pub(crate) const IF_STILL_HELD: &str = "it does once the address has been silent for a lock-delay; if this lasts, see that all hosts \
+    use the same store, and stop vip-elector on that machine or take the address off there";
+
+/// The same for a host that is cut off.
+pub(crate) const CUT_OFF: &str = "nobody answers this host on the network of the address";
+pub(crate) const IF_CUT_OFF: &str = "see its cable, its switch port and its VLAN";
+
+/// Returns what the network says against the store's word, each with its remedy.
+pub(crate) fn of_network(
+    old_holder: Option<impl Display>,
+    is_cut_off: bool,
+) -> impl Iterator<Item = (String, &'static str)> {
+    let held = old_holder.map(|it| (format!("{STILL_HELD}: {it}"), IF_STILL_HELD));
+    held.into_iter()
+        .chain(is_cut_off.then(|| (CUT_OFF.to_owned(), IF_CUT_OFF)))
+}
 
 /// What to do if hosts have different addresses.
 pub(crate) const IF_MISMATCHED: &str = "compare `ip` and `addresses` in the files of the hosts";

@@ -206,6 +206,7 @@ impl Snapshot {
                 | Event::Vouched(_)
                 | Event::Neighbours(_)
                 | Event::Probed(_)
+                | Event::HolderAnswer { .. }
                 | Event::Looked { .. }
                 | Event::Withdraw
                 | Event::Reachability { .. }
@@ -441,6 +442,7 @@ impl Snapshot {
             | NotLeading::WasBlocked(_)
             | NotLeading::Follows(_)
             | NotLeading::Occupied(_)
+            | NotLeading::StillHeld(_)
             | NotLeading::HealthUnknown
             | NotLeading::Trouble(_)
             | NotLeading::Free(_) => None,

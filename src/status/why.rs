@@ -14,6 +14,7 @@ use vip_core::election::target::Blocker;
 #[doc(hidden)]
 pub use crate::compat::renamed::status_why::*;
 use crate::status::change::stopped;
+use crate::status::mistakes::STILL_HELD;
 use crate::wording;
 
 /// The words by which a command knows that a host pauses after setbacks.
@@ -36,6 +37,7 @@ pub(super) enum NotLeading<'a> {
     HealthUnknown,
     Trouble(&'a StoreProblem),
     Occupied(Occupant),
+    StillHeld(Occupant),
     LockDelay(LockDelay),
     Free(Option<&'a Ending>),
 }
@@ -54,6 +56,9 @@ impl<'a> NotLeading<'a> {
             Phase::Resigning => Self::Resigning(ending),
             Phase::Stopped(outcome) => Self::Stopped(outcome),
             Phase::Standby => {
+                if let Some(old_holder) = status.old_holder {
+                    return Some(Self::StillHeld(old_holder));
+                }
                 let holder = status.holder.as_ref().map(|holder| &holder.value);
                 let leader = holder.or(status.vouches_for.as_ref());
                 match (&status.not_a_lock, &status.health, &status.blocker, leader) {
@@ -92,7 +97,9 @@ impl<'a> NotLeading<'a> {
     pub(super) fn for_other_hosts(&self) -> Option<String> {
         match self {
             Self::Unhealthy(reason) => Some((*reason).to_owned()),
-            Self::Blocked(_) | Self::WasBlocked(_) | Self::Occupied(_) => Some(self.to_string()),
+            Self::Blocked(_) | Self::WasBlocked(_) | Self::Occupied(_) | Self::StillHeld(_) => {
+                Some(self.to_string())
+            }
             Self::Trouble(trouble) => match trouble.kind {
                 FailureKind::CheckCritical
                 | FailureKind::CheckPending
@@ -148,6 +155,7 @@ impl fmt::Display for NotLeading<'_> {
                 wording::of_core(blocker)
             ),
             Self::Occupied(occupant) => write!(f, "nobody has led by this trigger key, and {occupant}"),
+            Self::StillHeld(holder) => write!(f, "{STILL_HELD}: {holder}"),
             Self::Follows(leader) => write!(f, "{leader} leads"),
             Self::HealthUnknown => f.write_str("it is not known yet whether this host is healthy"),
             Self::Trouble(trouble) => f.write_str(&trouble.message),

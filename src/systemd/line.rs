@@ -91,6 +91,8 @@ mod tests {
             unlisted_wait_left_ms: None,
             twin: None,
             occupied: None,
+            old_holder: None,
+            cut_off: false,
             mismatch: None,
             voters: None,
             no_voters: None,

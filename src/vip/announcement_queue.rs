@@ -20,7 +20,7 @@ use vip_base::error_chain::Chain;
 use vip_base::lock::lock;
 use vip_core::election::time::Timestamp;
 use vip_core::vip::pace::RateLimit;
-use vip_netlink::{Announcer, Error, Link, Mac, Netlink, NodeKind, ipv6_forwarding};
+use vip_netlink::{Announcer, Error, Interest, Link, Mac, Netlink, NodeKind, ipv6_forwarding};
 
 use crate::clients::Clients;
 use crate::vip::answers::{Answers, ExpectedAnswers};
@@ -95,7 +95,7 @@ impl AnnouncementQueue {
         task.spawn(async move { running.run_routine().await });
         Ok(Self {
             shared,
-            answers: Answers::default(),
+            answers: Answers::new([Interest::Arp, Interest::Advertisements]),
             _task: task,
         })
     }
@@ -183,6 +183,11 @@ impl AnnouncementQueue {
             None => self.shared.announcer.probe(link, address)?,
         }
         Ok(answers)
+    }
+
+    /// As [`Announcer::ping`].
+    pub(super) fn ping(&self, link: &Link, source: IpAddr, address: IpAddr) -> Result<(), Error> {
+        self.shared.announcer.ping(link, source, address)
     }
 
     async fn answer_to(

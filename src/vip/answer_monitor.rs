@@ -30,7 +30,7 @@ use crate::vip::reach::Reach;
 const REPEAT_GAP: Duration = Duration::from_millis(200);
 
 /// How many addresses of a group are asked.
-const MOST_ADDRESSES: usize = 8;
+pub(super) const MOST_ADDRESSES: usize = 8;
 
 /// Asks whether the addresses of other leaders answer.
 pub struct AnswerMonitor {

@@ -37,7 +37,7 @@ pub(super) async fn find(
 
 /// Returns an address of this host itself that `vip` can answer to, the best one first: an address of the
 /// same network.
-fn own_address(tables: &Tables, link: &Link, vip: IpAddr) -> Option<IpAddr> {
+pub(super) fn own_address(tables: &Tables, link: &Link, vip: IpAddr) -> Option<IpAddr> {
     let own = tables.addresses(link.index).filter(|own| {
         let is_settled = !own.tentative && !own.dad_failed;
         // To ask in the name of a virtual IP would claim it.

@@ -27,10 +27,11 @@ type Place = (u32, IpAddr);
 type Waiting = Mutex<BTreeMap<Place, Vec<UnboundedSender<Mac>>>>;
 
 /// The answers of other machines, for all who ask.
-#[derive(Default)]
 pub(super) struct Answers {
+    /// What counts as an answer, for IPv4 and for IPv6.
+    interests: [Interest; 2],
     waiting: Arc<Waiting>,
-    /// The tasks that read the sockets, for ARP and for NDP.
+    /// The tasks that read the sockets, in the same order.
     readers: Mutex<[JoinSet<()>; 2]>,
 }
 
@@ -42,6 +43,14 @@ pub(super) struct ExpectedAnswers {
 }
 
 impl Answers {
+    pub(super) fn new(interests: [Interest; 2]) -> Self {
+        Self {
+            interests,
+            waiting: Arc::default(),
+            readers: Mutex::default(),
+        }
+    }
+
     /// Receives the answers from now on, so it must be called before the question is sent.
     ///
     /// # Errors
@@ -52,13 +61,10 @@ impl Answers {
         interface: u32,
         address: IpAddr,
     ) -> Result<ExpectedAnswers, Error> {
-        let interest = match address {
-            IpAddr::V4(_) => Interest::Arp,
-            IpAddr::V6(_) => Interest::Advertisements,
-        };
-        let reader = &mut lock(&self.readers)[usize::from(address.is_ipv6())];
+        let family = usize::from(address.is_ipv6());
+        let reader = &mut lock(&self.readers)[family];
         if reader.is_empty() {
-            let listener = Listener::open(interest)?;
+            let listener = Listener::open(self.interests[family])?;
             reader.spawn(read(listener, Arc::downgrade(&self.waiting)));
         }
         let place = (interface, address);
@@ -73,6 +79,11 @@ impl Answers {
 }
 
 impl ExpectedAnswers {
+    /// Returns the machines that have answered by now.
+    pub(super) fn so_far(mut self) -> Vec<Mac> {
+        std::iter::from_fn(|| self.answers.try_recv().ok()).collect()
+    }
+
     /// Waits for the next machine that answers. Cancel safe.
     pub(super) async fn next(&mut self) -> Mac {
         match self.answers.recv().await {

@@ -19,6 +19,7 @@ use vip_netlink::{Error, Link, Mac, Tables};
 use crate::config::{Group, Vip};
 use crate::peers::own::lacks_address;
 use crate::vip::conflict_questions::{own_addresses, source};
+use crate::vip::old_holder::HolderSearch;
 use crate::vip::shared_kernel::SharedKernel;
 
 /// How long a machine may take to answer for an address that it has.
@@ -35,6 +36,7 @@ const AT_REST: RateLimit = RateLimit::new(1, Duration::from_millis(500));
 pub(crate) struct Prober {
     /// `None` beside vip-manager.
     kernel: Option<Arc<SharedKernel>>,
+    pub(crate) old_holders: Option<HolderSearch>,
     /// What vip-manager was told for each group: its address, and how long it may need to take that off.
     managers: Mutex<BTreeMap<String, (Option<IpAddr>, Duration)>>,
     vips: Mutex<BTreeSet<IpAddr>>,
@@ -52,6 +54,7 @@ struct Network<'a> {
 impl Prober {
     pub(crate) fn new(kernel: Option<Arc<SharedKernel>>) -> Self {
         Self {
+            old_holders: kernel.clone().map(HolderSearch::new),
             kernel,
             managers: Mutex::default(),
             vips: Mutex::default(),
@@ -167,7 +170,7 @@ impl Network<'_> {
         address: IpAddr,
         within: Duration,
     ) -> Result<Vec<Mac>, Error> {
-        sleep(self.take_turn()).await;
+        sleep(take_turn(self.pace)).await;
         let mut answers = self
             .kernel
             .announcements
@@ -187,14 +190,14 @@ impl Network<'_> {
         }
         Ok(machines)
     }
+}
 
-    /// Returns how long to wait before the next question may be sent.
-    fn take_turn(&self) -> Duration {
-        let (mut pace, now) = (lock(self.pace), clock::now());
-        let at = pace.next(now);
-        pace.sent(at);
-        at.since(now)
-    }
+/// Returns how long to wait before the next question may be sent.
+pub(super) fn take_turn(pace: &Mutex<RateLimit>) -> Duration {
+    let (mut pace, now) = (lock(pace), clock::now());
+    let at = pace.next(now);
+    pace.sent(at);
+    at.since(now)
 }
 
 fn manager(group: &Group) -> Option<(Option<IpAddr>, Duration)> {

@@ -74,8 +74,7 @@ impl Reach {
     /// Asks which machines answer on an interface's network, and whether the host at `leader` does.
     /// The `vips` are not asked.
     ///
-    /// Returns `None` if nobody answers and no machine but the leader's host is known there. Takes
-    /// no longer than `within`.
+    /// Returns `None` if nobody can be asked there. Takes no longer than `within`.
     pub async fn ask(
         &self,
         interface: &str,
@@ -116,7 +115,10 @@ impl Reach {
         others.retain(|one| !vips.contains(one) && Some(*one) != leader);
         others.truncate(ASKED);
         // If only the leader's host was asked, its silence says nothing about this host.
-        let nobody = (!others.is_empty()).then_some(Neighbours::Nobody);
+        let nobody = match others.is_empty() {
+            true => (link.arp && link.mac.is_some()).then_some(Neighbours::Alone),
+            false => Some(Neighbours::Nobody),
+        };
         let others = self.any_answers(&link, others, vips, within);
         let leader = async {
             let leader = leader?;

@@ -1,5 +1,5 @@
-//! Tests of a standby that no longer hears the leader because it is cut off itself. Nothing must
-//! happen to the leader.
+//! Tests of a host that is cut off from the clients, but not from the store. A standby takes nothing from the
+//! leader then, and a leader gives way.
 
 use std::error::Error;
 use std::net::Ipv4Addr;
@@ -23,7 +23,7 @@ const WHILE: Duration = Duration::from_secs(5);
 const SILENT: &str = "the leader is silent";
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let tests: [(&str, &'static [&str], Test); 6] = [
+    let tests: [(&str, &'static [&str], Test); 8] = [
         ("a_standby_that_is_cut_off_takes_nothing", &[], cut_off),
         ("a_standby_that_is_cut_off_is_given_nothing", &[], asked_for),
         (
@@ -35,6 +35,16 @@ pub(crate) fn trials() -> Vec<Trial> {
             "a_leader_whose_carrier_flickers_keeps_the_address",
             &[],
             flickers,
+        ),
+        (
+            "a_leader_that_is_cut_off_gives_way_although_it_was_never_heard",
+            &[],
+            never_heard,
+        ),
+        (
+            "a_leader_that_is_cut_off_gives_way_although_it_is_heard_on_another_network",
+            &[],
+            heard_elsewhere,
         ),
         ("of_two_hosts_one_replaces_the_other", &[], one_of_two),
         (
@@ -115,6 +125,51 @@ fn asked_for(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> 
     cluster.switch_over(&other)?;
     std::thread::sleep(Duration::from_secs(2));
     nothing_happened(cluster, leader, since)
+}
+
+fn never_heard(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
+    let others = Vec::from_iter(cluster.others(leader).map(|it| it.name().to_owned()));
+    for other in &others {
+        cluster.stop_daemon(other)?;
+    }
+    cluster.cut_off(leader, Network::Clients)?;
+    let since = Instant::now();
+    for other in &others {
+        // They know no machine but each other, and that only from the store.
+        cluster
+            .host(other)?
+            .namespace()
+            .ip(&["neighbour", "flush", "dev", "eth0"])?;
+        cluster.start_daemon(other)?;
+    }
+    gives_way(cluster, leader, since)
+}
+
+fn heard_elsewhere(cluster: &mut Cluster, _: &str) -> Result<(), Box<dyn Error>> {
+    let hosts = cluster
+        .hosts()
+        .iter()
+        .map(|it| (it.name().to_owned(), it.store_address()));
+    for (host, address) in Vec::from_iter(hosts) {
+        let listen = format!("--peer-listen={address}:8547");
+        cluster.install_daemon(&host, Program::manager(DAEMON).args([listen]))?;
+        cluster.stop_daemon(&host)?;
+        cluster.start_daemon(&host)?;
+    }
+    let leader = cluster.settle(LIMIT)?;
+    until_all_stand(cluster, &leader)?;
+    cluster.cut_off(&leader, Network::Clients)?;
+    gives_way(cluster, &leader, Instant::now())
+}
+
+fn gives_way(cluster: &Cluster, leader: &str, since: Instant) -> Result<(), Box<dyn Error>> {
+    cluster.wait_for_successor(since, leader, LIMIT)?;
+    cluster
+        .host(leader)?
+        .log()
+        .wait_for("it gives way to a standby", 0, LIMIT)?;
+    assert_eq!(cluster.breach(since..Instant::now())?, Duration::ZERO);
+    Ok(())
 }
 
 fn renumbered(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {

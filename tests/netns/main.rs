@@ -29,6 +29,7 @@ mod many;
 mod members;
 mod mistakes;
 mod network;
+mod old_holder;
 mod operate;
 mod pauses;
 mod postgres;
@@ -79,6 +80,7 @@ fn main() -> ExitCode {
         .chain(operate::trials())
         .chain(failover::trials())
         .chain(mistakes::trials())
+        .chain(old_holder::trials())
         .chain(stopping::trials())
         .chain(endings::trials())
         .chain(daemon::trials())

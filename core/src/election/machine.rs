@@ -33,6 +33,7 @@ mod liveness;
 mod member;
 mod member_entry;
 mod notice;
+mod old_holder;
 mod params;
 mod peers;
 mod predecessor;
@@ -65,6 +66,7 @@ pub use self::exchange::{Action, DeadlineReason, Event};
 pub use self::heartbeat_monitor::doubted_at;
 use self::joining::Joining;
 use self::member::{Member, Position};
+pub use self::old_holder::HOLDER_ANSWER_TIME;
 pub use self::params::{Options, Params};
 pub use self::peers::LONGEST_SPARSE_BEAT;
 use self::preflight::Preflight;
@@ -189,8 +191,14 @@ impl Machine {
                 }
             }
             Event::Vouched(answers) => self.vouched(now, &answers),
-            Event::Neighbours(neighbours) => self.core.record_neighbours(now, neighbours),
+            Event::Neighbours(neighbours) => {
+                let leads = self.member.leading().is_some();
+                self.core.record_neighbours(now, neighbours, leads);
+            }
             Event::Probed(found) => self.core.probed(now, found),
+            Event::HolderAnswer { asked_at, found } => {
+                self.core.old_holder.answered(asked_at, found)
+            }
             Event::Looked { stays_for, is_seen } => {
                 if let State::Resigning(resigning) = &mut self.state {
                     resigning.looked(&mut self.core, now, stays_for, is_seen);
@@ -412,6 +420,7 @@ impl Machine {
         self.core.wants_turn = false;
         self.core.look_at_setbacks(now);
         self.core.forget_old_answers(now);
+        self.core.forget_old_silence(now);
         self.core.check_carried(now);
         self.order();
         while let Some(role) = self.next_state(now) {

@@ -26,6 +26,8 @@ pub enum Neighbours {
     LeaderHost,
     /// Of the machines that answered recently, none answers now.
     Nobody,
+    /// No machine but the leader's host is known there, and that does not answer.
+    Alone,
 }
 
 /// Whether the address of another leader answers this host.

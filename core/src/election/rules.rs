@@ -114,6 +114,12 @@ pub enum Rule {
     /// A leader whose health has long been unknown gives way to a host that is well. If broken, it counts
     /// as well itself.
     StaleLeaderGivesWay,
+    /// A host asks the network before it leads, unless the address was handed to it. If broken, it believes the store.
+    NetworkIsAsked,
+    /// Once another host has answered, the address must be silent for a lock-delay. If broken, one question is enough.
+    SilenceFollowsAnswer,
+    /// A leader that reaches nobody on the network of the address says so, and is replaced. If broken, it does not look.
+    CutOffLeaderGivesWay,
     /// A read that several groups share answers only the groups that asked before it was sent. If
     /// broken, an answer that has just arrived is given to a group that asks later.
     ReadAnswersEarlierCalls,
@@ -138,7 +144,7 @@ impl Rule {
     ];
 
     /// All rules about a single group.
-    pub const ALL: [Self; 36] = [
+    pub const ALL: [Self; 39] = [
         Self::LeaseWithinLockDelay,
         Self::ConfirmByConsistentRead,
         Self::LeaseCountsFromRequest,
@@ -175,6 +181,9 @@ impl Rule {
         Self::MemberNeedsNoSession,
         Self::IllLeaderLetsGo,
         Self::StaleLeaderGivesWay,
+        Self::NetworkIsAsked,
+        Self::SilenceFollowsAnswer,
+        Self::CutOffLeaderGivesWay,
     ];
 
     /// Returns the rule as a short sentence.
@@ -216,6 +225,9 @@ impl Rule {
             Self::MemberNeedsNoSession => "a member needs neither health nor a session",
             Self::IllLeaderLetsGo => "an ill leader lets go, with a session or without",
             Self::StaleLeaderGivesWay => "a leader of unknown health gives way",
+            Self::NetworkIsAsked => "the network is asked before the address is added",
+            Self::SilenceFollowsAnswer => "a lock-delay of silence follows an answer",
+            Self::CutOffLeaderGivesWay => "a leader that nobody reaches gives way",
             Self::ReadAnswersEarlierCalls => "a shared read answers those who asked before it",
             Self::LeftSessionIsNotReturned => "a group is never given a session that it has left",
             Self::OneGroupEndsNoOther => "a group does not end a session that others use",

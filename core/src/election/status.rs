@@ -82,11 +82,13 @@ pub struct Status {
     pub came_unanswered: bool,
     /// The machine because of which this host does not become the first leader of its key.
     pub occupant: Option<Occupant>,
+    /// The machine because of which this host does not take over, although the store would let it.
+    pub old_holder: Option<Occupant>,
     /// The virtual IPs of this host and of others, if they have none in common.
     pub mismatch: Option<Mismatch>,
 }
 
-/// A machine outside of the group that answers for one of its addresses.
+/// A machine that answers for an address of the group, and should not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Occupant {
     pub address: IpAddr,

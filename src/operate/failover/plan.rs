@@ -64,6 +64,8 @@ pub(super) enum Refusal {
     ProcessAnswers(String, SocketAddr),
     #[error("{0} still answers, {1}; take the address off there, or switch that machine off")]
     AddressAnswers(IpAddr, String),
+    #[error("{0}; stop vip-elector there, take the address off, or switch that machine off")]
+    StillHeld(String),
     #[error("cannot ask whether {0} answers: {1}; run this as root on a standby")]
     CannotAsk(IpAddr, String),
     #[error(
@@ -110,6 +112,9 @@ pub(super) fn wait(
             vips: Vec::new(),
             occupied: Some(sentence(occupied)),
         }));
+    }
+    if let Some(holder) = daemon.and_then(|it| it.old_holder.as_ref()) {
+        return Err(Refusal::StillHeld(sentence(holder)));
     }
     let leader = lost_leader(lock);
     let followed = daemon.and_then(|daemon| daemon.leader.as_deref());

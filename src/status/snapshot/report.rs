@@ -51,6 +51,8 @@ impl Snapshot {
             unlisted_wait_left_ms: self.unlisted_wait_left(now).map(millis),
             twin: self.status.twin,
             occupied: self.status.occupant.map(|it| it.to_string()),
+            old_holder: self.status.old_holder.map(|it| it.to_string()),
+            cut_off: self.status.cut_off,
             mismatch: self.status.mismatch.as_ref().map(mistakes::describe),
             voters: self.voters().map(<[String]>::to_vec),
             silent_hosts: self.status.silent_hosts.clone(),

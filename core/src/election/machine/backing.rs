@@ -26,7 +26,7 @@ use crate::election::voters::{Host, ListNumber, Voters};
 
 /// How long a host may be silent before it is taken off the list. A daemon that is restarted
 /// answers again before that.
-const SILENT_FOR: Duration = Duration::from_secs(2);
+pub(super) const SILENT_FOR: Duration = Duration::from_secs(2);
 
 /// The shortest time between two changes of the list.
 const LIST_PACE: Duration = Duration::from_secs(1);

@@ -51,6 +51,13 @@ pub enum Event {
     Neighbours(Neighbours),
     /// The answer to [`Action::Probe`].
     Probed(Option<Occupant>),
+    /// The answer to [`Action::AskForHolder`].
+    HolderAnswer {
+        /// When the question was sent.
+        asked_at: Timestamp,
+        /// The machine that has an address. Also `None` if nobody could be asked.
+        found: Option<Occupant>,
+    },
     /// The answer to [`Action::LookForAddress`].
     Looked {
         /// How long vip-manager may need to take the address off; `None` if it is not on this host.
@@ -115,7 +122,7 @@ pub enum Action {
     /// Find out whether this host is the one that is cut off. If there is any machine to ask,
     /// report the result with [`Event::Neighbours`].
     AskNeighbours {
-        /// The address of the leader's host, if it is known.
+        /// The address of the leader's host, if it is known. A leader names a standby.
         leader: Option<IpAddr>,
         /// How long an answer is of use.
         within: Duration,
@@ -124,6 +131,14 @@ pub enum Action {
     Probe {
         /// Whether the group's start waits for it. The others may go on for days, and must be few.
         is_urgent: bool,
+    },
+    /// Ask whether the kernel of another host answers for one of the addresses, and report the result with
+    /// [`Event::HolderAnswer`]. An earlier question is no longer waited for.
+    AskForHolder {
+        /// Only a machine that also has one of these addresses counts. With `None`, every machine does.
+        hosts: Option<Vec<IpAddr>>,
+        /// The machine that has answered the last question.
+        last: Option<Occupant>,
     },
     /// Look whether vip-manager has the address on this host, and report the result with [`Event::Looked`].
     LookForAddress,

@@ -126,7 +126,7 @@ impl MachineContext {
 
     /// Returns how long a group with this host's settings takes to replace a daemon that only the store finds dead: by its
     /// liveness check, or else after twice the TTL.
-    fn failover_time(&self, liveness_ttl: Option<Duration>) -> Duration {
+    pub(super) fn failover_time(&self, liveness_ttl: Option<Duration>) -> Duration {
         let terms = &self.params.terms;
         liveness_ttl.unwrap_or(terms.ttl() * 2) + terms.lock_delay() + MARGIN
     }

@@ -145,9 +145,12 @@ impl HeartbeatMonitor {
 
     /// Returns for how long the leader has been silent, if that was looked into. A group that sleeps has not looked.
     pub(super) fn known_silence(&self, now: Timestamp) -> Option<Duration> {
-        let is_known =
-            self.suspicion.is_some() || self.heartbeat.is_none_or(|it| it.at < self.since);
-        is_known.then(|| self.silence(now))
+        self.is_missed().then(|| self.silence(now))
+    }
+
+    /// Returns whether the leader was never heard, or not since its silence was last looked into.
+    pub(super) fn is_missed(&self) -> bool {
+        self.suspicion.is_some() || self.heartbeat.is_none_or(|it| it.at < self.since)
     }
 
     /// Returns when the leader was last heard, if it was heard in this tenure.

@@ -243,6 +243,7 @@ impl MachineContext {
 
     /// Records the candidates and the list of voters, as a read of the group has shown them.
     pub(super) fn record_group(&mut self) {
+        self.meet_hosts();
         self.recognise_lock();
         let Some(read) = self.group.voters() else {
             return;

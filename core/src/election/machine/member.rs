@@ -139,6 +139,7 @@ impl Member {
         match (&mut self.position, own) {
             (Position::Leading(leading), Some(own)) => {
                 core.beat(now, own);
+                core.look_whether_reached(now, own, leading.tenure.since);
                 core.send_receipt(now, own);
                 leading.send(core, now, own);
                 self.entry.delete_silent(core, now, leading.tenure.since);
@@ -149,7 +150,7 @@ impl Member {
                     _ if core.carried.is_some() => {}
                     Some(own) => {
                         core.listen(now, own, standby.seen_leader());
-                        core.look_for_neighbours(now);
+                        core.look_for_neighbours(now, own);
                         core.tell_reachability(now, own, standby.holder().as_ref());
                     }
                     None => core.follow(standby.holder()),
@@ -287,6 +288,7 @@ impl Member {
             Next::Seen(index) => self.watches.proven(index),
             Next::Lead(leading) => {
                 core.begin_to_be_reached();
+                core.old_holder.begin_tenure();
                 core.vouching.begin_tenure();
                 self.position = Position::Leading(leading);
             }
@@ -307,7 +309,7 @@ impl Member {
     /// unlike a release, the end of a session is waited out, and our lease is over
     /// before that wait is.
     ///
-    /// A leader goes on until then, and longer if its voters vouch for it.
+    /// A leader goes on until then, and longer if its voters vouch for it. One that is cut off gives way.
     fn session_gone(
         &mut self,
         core: &mut MachineContext,
@@ -316,7 +318,9 @@ impl Member {
     ) -> State {
         let standby = Position::Standby(Standby::unknown(now));
         match core::mem::replace(&mut self.position, standby) {
-            Position::Leading(leading) if core.params.options.machine.is_some() => {
+            Position::Leading(leading)
+                if core.params.options.machine.is_some() && !core.is_cut_off() =>
+            {
                 core.carry(now, &session.id, leading.tenure);
             }
             Position::Leading(_) => {

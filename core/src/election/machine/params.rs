@@ -73,6 +73,8 @@ pub struct Options {
     /// Whether the driver can tell who has them: see [`Action::Probe`](super::Action::Probe) and
     /// [`Action::LookForAddress`](super::Action::LookForAddress).
     pub probes: bool,
+    /// Whether this host asks the network before it leads: see [`Action::AskForHolder`](super::Action::AskForHolder).
+    pub asks_before_adding: bool,
     /// Whether a leader hands over when its address answers no standby.
     pub gives_up_unanswered: bool,
     /// The health of this host, until an event changes it.
@@ -99,6 +101,7 @@ impl Default for Options {
             addresses: None,
             vips: Arc::default(),
             probes: false,
+            asks_before_adding: false,
             gives_up_unanswered: false,
             health: Health::Good,
         }

@@ -21,7 +21,10 @@
 //!
 //! A host that has ended a session, or whose own session was ended, does not end another one for a
 //! while. Otherwise a link that comes and goes would move the address back and forth.
+//!
+//! A leader that finds itself cut off is replaced without all this: see [`cut_off`].
 
+mod cut_off;
 mod heartbeats;
 
 use alloc::collections::BTreeMap;
@@ -29,12 +32,13 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use self::cut_off::CUT_OFF_PACE;
 pub use self::heartbeats::LONGEST_SPARSE_BEAT;
 use super::heartbeat_monitor::{HeartbeatMonitor, Verdict};
 use super::{Action, DeadlineReason, MachineContext};
 use crate::election::call::{Answer, Call, Failure, FailureKind, OpId, Pending};
 use crate::election::candidate::Contact;
-use crate::election::peer::{Datagram, Message, Neighbours};
+use crate::election::peer::{Datagram, Message};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
 use crate::election::status::{Feature, Holder, StoreOperation};
@@ -48,14 +52,6 @@ const HOLD_OFF: Duration = Duration::from_secs(10);
 /// to elect another one.
 const DEPOSE_PAUSE: Duration = Duration::from_millis(250);
 const DEPOSE_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// How often a host that is cut off checks whether it still is. Also how soon a host that hears no
-/// leader checks whether it is cut off.
-const CUT_OFF_PACE: Duration = Duration::from_secs(1);
-
-/// How often a host that hears no leader checks that later on. Some networks let no heartbeat
-/// through.
-const UNHEARD_PACE: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub(super) struct Peers {
@@ -89,6 +85,10 @@ pub(super) struct Peers {
     /// When to ask on that network, unless the leader has shown by then that this host is connected
     /// to it.
     neighbours_at: Timestamp,
+    /// When that was last asked.
+    neighbours_asked_at: Timestamp,
+    /// Whether a third machine has answered since, and the leader's host has not.
+    reaches_others: bool,
 }
 
 impl Peers {
@@ -110,6 +110,8 @@ impl Peers {
             deposing: None,
             cut_off: false,
             neighbours_at: now,
+            neighbours_asked_at: now,
+            reaches_others: false,
         }
     }
 
@@ -202,6 +204,7 @@ impl MachineContext {
             Some(hearing) if hearing.leader.session == leader.session => hearing,
             _ => {
                 self.peers.neighbours_at = now + CUT_OFF_PACE;
+                self.peers.reaches_others = false;
                 self.peers.followed = Some(leader.session.clone());
                 let mut hearing = HeartbeatMonitor::new(leader, now);
                 if let Some((came, said)) = self.peers.early.take()
@@ -251,49 +254,6 @@ impl MachineContext {
         if let Some(leader) = leader {
             self.peers.followed = Some(leader.session);
         }
-    }
-
-    /// Records who answers on the network of the address.
-    pub(super) fn record_neighbours(&mut self, now: Timestamp, neighbours: Neighbours) {
-        self.peers.cut_off = neighbours == Neighbours::Nobody;
-        match neighbours {
-            Neighbours::Others(at) => {
-                if let Some(hearing) = &mut self.peers.hearing {
-                    hearing.connected(at.min(now));
-                }
-            }
-            Neighbours::LeaderHost => {
-                if let Some(hearing) = &mut self.peers.hearing {
-                    hearing.host_answered();
-                }
-            }
-            Neighbours::Nobody => self.peers.neighbours_at = now + CUT_OFF_PACE,
-        }
-    }
-
-    /// Returns whether this host seems to be cut off, so that nobody could reach the address here.
-    pub(super) const fn is_cut_off(&self) -> bool {
-        self.peers.cut_off
-    }
-
-    /// Asks who answers on the network of the address, if no heartbeat shows that this host is
-    /// connected to it. It may have been cut off from that network since it was started.
-    pub(super) fn look_for_neighbours(&mut self, now: Timestamp) {
-        if self.neighbours_due().is_some_and(|at| now >= at) {
-            self.peers.neighbours_at = now + UNHEARD_PACE;
-            let leader = self.listens_to();
-            let leader = leader.and_then(|leader| self.group.by_session(leader)?.contact);
-            self.actions.push(Action::AskNeighbours {
-                leader: leader.map(|contact| contact.address.ip()),
-                within: CUT_OFF_PACE / 2,
-            });
-        }
-    }
-
-    fn neighbours_due(&self) -> Option<Timestamp> {
-        let hearing = self.peers.hearing.as_ref();
-        let unheard = hearing.is_some_and(|hearing| hearing.heard_at().is_none());
-        (self.peers.cut_off || unheard).then_some(self.peers.neighbours_at)
     }
 
     /// Records that this host receives datagrams at another address from now on. Until the leader
@@ -348,9 +308,6 @@ impl MachineContext {
     /// Ends the session of the silent leader, if we may. The others were first asked about it at
     /// `asked_at`.
     fn depose(&mut self, now: Timestamp, asked_at: Timestamp) {
-        let Some(hearing) = &self.peers.hearing else {
-            return;
-        };
         if now < self.peers.not_before || !self.may_depose() {
             return;
         }
@@ -359,6 +316,13 @@ impl MachineContext {
             self.peers.not_before = now + DEPOSE_PAUSE;
             return;
         }
+        self.end_leaders_session(now);
+    }
+
+    fn end_leaders_session(&mut self, now: Timestamp) {
+        let Some(hearing) = &self.peers.hearing else {
+            return;
+        };
         let (leader, silence) = (hearing.leader.clone(), hearing.silence(now));
         let call = Call::Depose(leader.session.clone());
         let pending = self.call(now, DEPOSE_TIMEOUT, call);
@@ -404,6 +368,9 @@ impl MachineContext {
         let Some(interval) = self.peer_interval() else {
             return;
         };
+        if let Message::Heartbeat { .. } = said.message {
+            self.old_holder.hear_leader(came.1.ip());
+        }
         if let Message::Asked { group, silence } = said.message {
             if own == Some(&said.leader) && group == self.params.group {
                 self.record_told(now, said, silence);

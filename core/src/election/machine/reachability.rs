@@ -24,7 +24,7 @@ use crate::election::status::{Holder, Unanswered};
 use crate::election::time::Timestamp;
 
 /// How often a standby repeats what it has found.
-const REPEAT: Duration = Duration::from_secs(5);
+pub(super) const REPEAT: Duration = Duration::from_secs(5);
 
 /// How long that counts. Two datagrams may be lost.
 const LASTS: Duration = Duration::from_secs(12);
@@ -229,6 +229,16 @@ impl MachineContext {
         let mut others = self.group.others(own).filter(|one| knows(&one.session));
         let next = others.find_map(|one| self.successor(own, Some(&one.value)))?;
         Some(next.value)
+    }
+
+    /// Returns whether a standby has just said that this leader's address answers it; `Some(false)` if all say that
+    /// it does not.
+    pub(super) fn is_told_reached(&self, now: Timestamp) -> Option<bool> {
+        let mut told = self.reachability.told.values();
+        match told.any(|told| told.silent_since.is_none() && now < told.at + HEARING) {
+            true => Some(true),
+            false => self.reachability.silent_since().map(|_| false),
+        }
     }
 
     /// Returns whether the address did not answer before this host led.

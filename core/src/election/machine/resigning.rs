@@ -292,9 +292,10 @@ impl Resigning {
     /// successor, to the first host that asks for it.
     fn give_away(&self, core: &MachineContext, now: Timestamp) -> Step {
         let to = self.plan.to.as_deref();
-        let successor = core
-            .has_candidates()
-            .then(|| core.successor(&self.session, to));
+        // A successor does not ask the network, so only a host that has led hands over.
+        let may_hand_over = self.led_since.is_some() || !core.asks_for_old_holder();
+        let successor =
+            (core.has_candidates() && may_hand_over).then(|| core.successor(&self.session, to));
         match successor.flatten() {
             Some(successor) => Step::HandOver(successor, Attempt::Due(now)),
             None => Step::Release(Attempt::Due(now)),

@@ -12,6 +12,7 @@ use super::first_leader::FirstLeader;
 use super::group::Group;
 use super::history::History;
 use super::liveness::Liveness;
+use super::old_holder::OldHolder;
 use super::peers::Peers;
 use super::question::LockDelayQuery;
 use super::reachability::AddressReachability;
@@ -61,6 +62,7 @@ pub(super) struct MachineContext {
     /// Whether this host stops, or is about to.
     pub(super) has_withdrawn: bool,
     pub(super) first_leader: FirstLeader,
+    pub(super) old_holder: OldHolder,
     /// Whether one of several groups wants to give up its lock, and whether it may.
     pub(super) wants_turn: bool,
     /// The last leader, if it waits to hear that this host leads.
@@ -145,6 +147,7 @@ impl MachineContext {
             stopping: false,
             has_withdrawn: false,
             first_leader: FirstLeader::default(),
+            old_holder: OldHolder::default(),
             wants_turn: false,
             receipt_to: None,
             has_turn: false,

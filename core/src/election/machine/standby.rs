@@ -24,7 +24,7 @@ use super::peers::KnownLeader;
 use super::tenure::Tenure;
 use super::times::{DELAY_AFTER_SETBACK, WAIT_EXTRA};
 use crate::election::backoff::Backoff;
-use crate::election::call::Pending;
+use crate::election::call::{OpId, Pending};
 use crate::election::lease::Lease;
 use crate::election::lock::{LockProof, LockRead, LockState, NotALock};
 use crate::election::rules::Rule;
@@ -43,6 +43,8 @@ pub(super) struct Standby {
     earlier: Vec<Pending>,
     /// When the last proof was sent.
     asked_at: Option<Timestamp>,
+    /// The last request on which this host may lead without another question to the network.
+    cleared: Option<OpId>,
     held: Option<HeldLock>,
     lapse: Option<Lapse>,
     not_before: Timestamp,
@@ -78,8 +80,17 @@ pub(super) struct Standby {
 enum View {
     Unknown,
     Known(LockState),
-    /// Our session holds the lock at this index, beside a list with which only a write gives a lease.
-    Ours(u64),
+    /// Our session holds the lock, and this host leads once this request has succeeded.
+    Ours(Claim),
+}
+
+/// What gives a lease on a lock that is ours already.
+#[derive(Debug)]
+enum Claim {
+    /// Another proof, because the network was not asked before the last one.
+    Proof,
+    /// A write at this index, because of the list beside the lock.
+    Write(u64),
 }
 
 impl MachineContext {
@@ -103,6 +114,7 @@ impl Standby {
             under_way: None,
             earlier: Vec::new(),
             asked_at: None,
+            cleared: None,
             held: None,
             lapse: None,
             not_before: now,
@@ -168,18 +180,8 @@ impl Standby {
     }
 
     pub(super) fn may_hold(&self) -> bool {
-        let takes = matches!(
-            self.under_way,
-            Some((
-                _,
-                Request::Acquire { .. }
-                    | Request::TakeOver {
-                        session: Some(_),
-                        ..
-                    }
-            ))
-        );
-        self.may_hold || takes
+        let under_way = self.under_way.as_ref();
+        self.may_hold || under_way.is_some_and(|(_, request)| request.takes_lock())
     }
 
     /// Returns whether the lock is ours, but the proofs of that come too late to hold the address.
@@ -291,6 +293,7 @@ impl Standby {
         }
         self.lapse = None;
         self.see_holder(core, now, &state);
+        core.see_lock_for_old_holder(now, &state);
         core.vouching.see(&state);
         self.view = View::Known(state);
     }

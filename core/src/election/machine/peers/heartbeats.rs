@@ -38,7 +38,6 @@ impl MachineContext {
     pub(in crate::election::machine) fn beat(&mut self, now: Timestamp, own: &SessionId) {
         self.peers.hearing = None;
         self.peers.due = None;
-        self.peers.cut_off = false;
         let Some(interval) = self.peer_interval() else {
             return;
         };

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use super::{Request, Standby, View};
+use super::{Claim, Request, Standby, View};
 use crate::election::backoff::jitter;
 use crate::election::call::{Answer, Failure, FailureKind, OpId, Pending, VotersChange};
 use crate::election::lease::Lease;
@@ -118,6 +118,11 @@ impl Standby {
             core.drop_carried(now, ending_of(&state));
         }
         if holds {
+            // It has gone from another session to ours without a request of ours.
+            let is_handed_over = self.held.is_some() && self.unanswered.is_none();
+            if is_handed_over {
+                self.cleared = Some(sent.op);
+            }
             if let Some((index, at)) = self.unanswered.take()
                 && now < at + MAX_DELIVERY
             {
@@ -217,7 +222,7 @@ impl Standby {
         if let Some(carried) = core.carried.take() {
             return Some(Next::Lead(Leading::new(carried.tenure)));
         }
-        self.view = View::Ours(index);
+        self.view = View::Ours(Claim::Write(index));
         None
     }
 
@@ -238,6 +243,10 @@ impl Standby {
         core.forget_mode();
         let lease = Lease::from_confirm(core.tenure_terms(), sent.issued_at, now);
         if lease.kernel_lifetime(now).is_some() {
+            if self.has_to_ask(core) && self.cleared != Some(sent.op) {
+                (self.view, self.not_before) = (View::Ours(Claim::Proof), now);
+                return None;
+            }
             return Some(Next::Lead(Leading::new(Tenure::new(lease, taken_at))));
         }
         self.late = self.late.saturating_add(1);

@@ -3,10 +3,11 @@
 use alloc::vec::Vec;
 
 use super::acquire_order::AFTER_ALL_RANKS;
-use super::{Standby, View};
+use super::{Claim, Standby, View};
 use crate::election::call::{Call, Change, VotersChange};
 use crate::election::lock::{LockState, VACANT};
 use crate::election::machine::agreement::GIVES_WAY_FOR;
+use crate::election::machine::old_holder::Clearance;
 use crate::election::machine::{CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
@@ -42,6 +43,19 @@ pub(super) enum Request {
     },
 }
 
+impl Request {
+    pub(super) const fn takes_lock(&self) -> bool {
+        matches!(
+            self,
+            Self::Acquire { .. }
+                | Self::TakeOver {
+                    session: Some(_),
+                    ..
+                }
+        )
+    }
+}
+
 impl Standby {
     pub(in crate::election::machine) fn deadlines(
         &self,
@@ -49,7 +63,13 @@ impl Standby {
         own: Option<&SessionId>,
         into: &mut Vec<(Timestamp, DeadlineReason)>,
     ) {
-        into.extend(self.wanted(core, own).map(|(at, reason, _)| (at, reason)));
+        if let Some((at, reason, request)) = self.wanted(core, own) {
+            into.extend(match self.clearance(core, at, &request) {
+                None | Some(Clearance::Given) => Some((at, reason)),
+                Some(Clearance::AskAt(at)) => Some((at, DeadlineReason::WaitedOut)),
+                Some(Clearance::Awaited) => None,
+            });
+        }
         into.extend(self.beat_deadline(core).filter(|_| own.is_some()));
         into.extend(core.probe_deadline().filter(|_| self.waits_for_lock(own)));
     }
@@ -73,8 +93,11 @@ impl Standby {
         let Some((at, _, request)) = self.wanted(core, own) else {
             return;
         };
-        if now < at {
-            return;
+        let clearance = self.clearance(core, at, &request);
+        match clearance {
+            None | Some(Clearance::Given) if now >= at => {}
+            Some(Clearance::AskAt(at)) if now >= at => return core.ask_for_old_holder(now),
+            None | Some(_) => return,
         }
         let call = match request {
             Request::Proof => Call::Read,
@@ -131,7 +154,39 @@ impl Standby {
             | Request::Free { .. } => self.earlier.clear(),
         }
         let timeout = core.queued_timeout(CALL_TIMEOUT);
-        self.under_way = Some((core.call(now, timeout, call), request));
+        let sent = core.call(now, timeout, call);
+        self.cleared = clearance.map(|_| sent.op).or(self.cleared);
+        self.under_way = Some((sent, request));
+    }
+
+    /// Returns whether the network allows a request that is due at `at`; `None` if the request is not meant to
+    /// make this host add the address.
+    fn clearance(
+        &self,
+        core: &MachineContext,
+        at: Timestamp,
+        request: &Request,
+    ) -> Option<Clearance> {
+        let lock = match &self.view {
+            _ if self.has_address(core) || self.under_way.is_some() => return None,
+            View::Ours(_) => None,
+            View::Known(lock) if request.takes_lock() => Some(lock),
+            View::Known(_) | View::Unknown => return None,
+        };
+        Some(match core.asks_for_old_holder() {
+            true => core.clearance(at, lock),
+            false => Clearance::Given,
+        })
+    }
+
+    pub(super) fn has_to_ask(&self, core: &MachineContext) -> bool {
+        core.asks_for_old_holder() && !self.has_address(core)
+    }
+
+    /// Returns whether the address has stayed here while the session or the process has changed.
+    fn has_address(&self, core: &MachineContext) -> bool {
+        let report = core.vip.as_ref().and_then(|vip| vip.report.as_ref());
+        core.carried.is_some() || self.adopted && report.is_some_and(|report| report.held)
     }
 
     /// Returns the next request, when to send it, and why then.
@@ -171,7 +226,8 @@ impl Standby {
             View::Unknown => urgent()
                 .filter(|(urgent_at, ..)| *urgent_at < at)
                 .or(retry(Request::Proof)),
-            View::Ours(index) => retry(Request::Reclaim {
+            View::Ours(Claim::Proof) => retry(Request::Proof),
+            View::Ours(Claim::Write(index)) => retry(Request::Reclaim {
                 session: own?.clone(),
                 index: *index,
             }),

@@ -181,7 +181,9 @@ impl Bench {
                 }
                 Action::Vouch { question, .. } => self.vouched.push(question),
                 Action::AskNeighbours { .. } => self.asked_neighbours += 1,
-                Action::Probe { .. } | Action::LookForAddress => self.probe = Some(action),
+                Action::Probe { .. } | Action::AskForHolder { .. } | Action::LookForAddress => {
+                    self.probe = Some(action)
+                }
                 Action::Remember { op, note } => {
                     let kept = self.remembers;
                     if kept {

@@ -7,7 +7,7 @@ use crate::election::peer::Neighbours;
 const DELAY: Duration = Duration::from_millis(850);
 
 /// A voter that has just vouched for the leader.
-fn voter(is_direct: bool) -> Bench {
+pub(super) fn voter(is_direct: bool) -> Bench {
     let mut bench = Bench::with(vouching(), all());
     let mut read = listing(7, NUMBER, &[("web2", 2), ("web1", 1)], DELAY);
     read.candidates[1].session = SessionId::new("theirs");

@@ -1,0 +1,122 @@
+//! Tests of a leader that nobody reaches on the network of the address.
+
+use super::takeover::{confirmed_for, ours};
+use super::vouching::{NUMBER, all, heartbeat, listing, voter, vouches, vouching};
+use super::*;
+use crate::election::candidate::{Candidate, Member};
+use crate::election::peer::{Neighbours, Reachability};
+
+fn leader(candidates: Vec<Candidate>) -> Bench {
+    let options = Options {
+        first_contact: ours().contact,
+        ..vouching()
+    };
+    let mut bench = Bench::leading(options, candidates);
+    bench.answer("RegisterCandidate", Ok(Answer::Done));
+    bench
+}
+
+#[test]
+fn a_leader_asks_nobody_while_it_hears_a_standby_or_has_none() {
+    let (mut heard, mut alone) = (leader(all()), leader(vec![ours()]));
+    for _ in 0..20 {
+        heard.step(vouches(3, heard.now));
+        confirmed_for(&mut heard, 500);
+        confirmed_for(&mut alone, 500);
+    }
+    assert_eq!((heard.asked_neighbours, alone.asked_neighbours), (0, 0));
+}
+
+#[test]
+fn a_leader_that_nobody_answers_leads_on_but_is_no_candidate() {
+    for (found, is_cut_off) in [
+        (Neighbours::Nobody, true),
+        (Neighbours::Alone, true),
+        (Neighbours::LeaderHost, false),
+    ] {
+        let mut bench = leader(all());
+        confirmed_for(&mut bench, 5_200);
+        assert!(bench.asked_neighbours > 0);
+        bench.step(Event::Neighbours(found));
+        confirmed_for(&mut bench, 500);
+        assert!(bench.leads());
+        assert_eq!(bench.asks("UnregisterCandidate"), is_cut_off);
+        bench.answer("RenewSession", Err(failure(FailureKind::SessionGone)));
+        assert_eq!(
+            bench.leads(),
+            !is_cut_off,
+            "it does not take its lock again"
+        );
+    }
+}
+
+/// A standby whose leader has the entry of a member, or that of a candidate.
+fn standby(is_leader_cut_off: bool) -> Bench {
+    let mut bench = Bench::with(vouching(), all());
+    let mut read = listing(7, NUMBER, &[], D);
+    (read.voters, read.candidates) = (None, vec![ours()]);
+    let Candidate {
+        value,
+        contact,
+        machine,
+        ..
+    } = voter(2);
+    match is_leader_cut_off {
+        true => read.members.push(Member {
+            value,
+            index: 7,
+            contact: contact.unwrap(),
+            machine,
+        }),
+        false => read.candidates.push(Candidate {
+            session: SessionId::new("theirs"),
+            ..voter(2)
+        }),
+    }
+    bench.answer("WatchGroup", Ok(Answer::Group(read)));
+    bench
+}
+
+fn deposes(bench: &mut Bench, hears: bool, found: impl Fn(Timestamp) -> Neighbours) -> bool {
+    for _ in 0..60 {
+        bench.pass(ms(50));
+        if hears {
+            bench.step(heartbeat(bench.now.sequence()));
+        }
+        if std::mem::take(&mut bench.asked_neighbours) > 0 {
+            bench.step(Event::Neighbours(found(bench.now)));
+        }
+        if bench.asks("Read") {
+            bench.answer_read(held(5, "theirs"));
+        }
+    }
+    bench.asks("Depose")
+}
+
+#[test]
+fn a_leader_that_was_never_heard_gives_way_only_if_it_reaches_nobody_and_a_standby_does() {
+    assert!(deposes(&mut standby(true), false, Neighbours::Others));
+    assert!(!deposes(&mut standby(false), false, Neighbours::Others));
+    for found in [
+        Neighbours::Nobody,
+        Neighbours::Alone,
+        Neighbours::LeaderHost,
+    ] {
+        assert!(!deposes(&mut standby(true), false, |_| found));
+    }
+    let mut ill = standby(true);
+    ill.step(Event::Health(Health::Bad("disk full".into())));
+    assert!(!deposes(&mut ill, false, Neighbours::Others));
+}
+
+#[test]
+fn heartbeats_on_another_network_do_not_keep_a_leader_whose_address_is_silent() {
+    let mut bench = standby(true);
+    assert!(!deposes(&mut bench, true, Neighbours::Others));
+    let (leader, found) = (
+        SessionId::new("theirs"),
+        Some(Reachability::SilentSince(bench.now)),
+    );
+    bench.step(Event::Reachability { leader, found });
+    assert!(deposes(&mut bench, true, Neighbours::Others));
+}

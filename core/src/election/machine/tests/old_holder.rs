@@ -1,0 +1,168 @@
+//! Tests of the question whether another host still has the address.
+
+use std::net::Ipv4Addr;
+
+use super::takeover::{options, others};
+use super::vouching::{NUMBER, guarded, left};
+use super::*;
+use crate::election::lock::FORCED;
+use crate::election::status::Occupant;
+
+fn asking(mut bench: Bench) -> Bench {
+    bench.machine.core.params.options.asks_before_adding = true;
+    bench
+}
+
+fn voter() -> Bench {
+    asking(direct_takeover::voter(true))
+}
+
+fn new_process() -> Bench {
+    asking(Bench::standby(LeaseTerms::managed(D, T)))
+}
+
+/// Answers the question under way, after the time that this takes.
+fn answer(bench: &mut Bench, is_held: bool) {
+    bench.probe.take().expect("a question");
+    let (address, mac) = ([10, 0, 0, 9].into(), [2; 6]);
+    let (asked_at, found) = (bench.now, is_held.then_some(Occupant { address, mac }));
+    bench.pass(HOLDER_ANSWER_TIME);
+    bench.step(Event::HolderAnswer { asked_at, found });
+}
+
+/// Returns after how many milliseconds this host asks for the lock. `is_held` says when the address answers.
+fn takes_after(bench: &mut Bench, lock: &LockRead, is_held: impl Fn(u128) -> bool) -> Option<u128> {
+    let start = bench.now;
+    while let passed @ ..10_000 = bench.now.since(start).as_millis() {
+        if bench.asks("TakeOver") || bench.asks("Acquire") {
+            return Some(passed);
+        } else if bench.asks("Read") {
+            bench.answer_read(lock.clone());
+        } else if bench.probe.is_some() {
+            answer(bench, is_held(passed));
+        } else {
+            bench.pass(ms(1));
+        }
+    }
+    None
+}
+
+#[test]
+fn a_leader_that_answers_until_its_lease_ends_delays_no_takeover() {
+    let mut bench = voter();
+    assert_eq!(
+        takes_after(&mut bench, &guarded(7, "theirs", NUMBER), |at| at < 800),
+        Some(860)
+    );
+    bench.answer("TakeOver", Ok(Answer::Done));
+    assert!(bench.leads());
+}
+
+#[test]
+fn a_host_waits_and_says_so_while_the_address_answers_and_until_somebody_leads() {
+    let mut bench = voter();
+    assert_eq!(
+        takes_after(&mut bench, &guarded(7, "theirs", NUMBER), |_| true),
+        None
+    );
+    assert!(bench.machine.status().old_holder.is_some());
+    takes_after(&mut bench, &held(8, "theirs"), |_| true);
+    assert_eq!(bench.machine.status().old_holder, None);
+}
+
+#[test]
+fn after_an_answer_only_a_lock_delay_of_silence_counts() {
+    let is_held = |at| at < 2_000 || (2_700..4_000).contains(&at);
+    for (rule, expected) in [
+        (None, 4_860..5_200),
+        (Some(Rule::SilenceFollowsAnswer), 2_000..2_100),
+    ] {
+        let mut bench = voter();
+        bench.break_rule(rule);
+        let after = takes_after(&mut bench, &guarded(7, "theirs", NUMBER), is_held).unwrap();
+        assert!(expected.contains(&after), "{after}");
+    }
+}
+
+#[test]
+fn a_new_process_asks_all_through_its_wait() {
+    assert_eq!(
+        takes_after(&mut new_process(), &abandoned(6), |_| false),
+        Some(3_040)
+    );
+    let in_failover = |at| !(2_500..3_500).contains(&at);
+    assert_eq!(
+        takes_after(&mut new_process(), &abandoned(6), in_failover),
+        None
+    );
+}
+
+#[test]
+fn strangers_count_until_the_group_was_seen_at_work_or_an_operator_has_forced_it() {
+    for (watched, value, knows) in [(1, "web2", false), (25, "web2", true), (1, FORCED, true)] {
+        let mut bench = asking(Bench::with(options(), others()));
+        bench.pass(Duration::from_secs(watched));
+        bench.answer_group(7, Vec::new(), None);
+        bench.answer("Watch {", Ok(Answer::Lock(left(8, value, None))));
+        bench.answer_read(left(8, value, None));
+        bench.pass(D);
+        let hosts = knows.then(|| vec![Ipv4Addr::LOCALHOST.into()]);
+        assert_eq!(
+            bench.probe,
+            Some(Action::AskForHolder { hosts, last: None })
+        );
+    }
+}
+
+#[test]
+fn a_silence_from_before_a_pause_counts_for_nothing() {
+    let mut bench = new_process();
+    bench.answer_read(released(6));
+    bench.probe.take().expect("a question");
+    let asked_at = bench.now;
+    bench.now = asked_at + ms(1_000);
+    bench.step(Event::HolderAnswer {
+        asked_at,
+        found: None,
+    });
+    assert!(!bench.asks("Acquire"));
+    answer(&mut bench, false);
+    assert!(bench.asks("Acquire"));
+}
+
+#[test]
+fn nobody_is_asked_after_a_handover() {
+    let mut bench = voter();
+    bench.answer("Watch {", Ok(Answer::Lock(held(8, "ours"))));
+    bench.answer_read(held(8, "ours"));
+    assert!(bench.leads() && bench.probe.is_none());
+}
+
+/// A leader whose lease has run out, and that finds the lock still its own.
+fn lapsed() -> Bench {
+    let mut bench = asking(Bench::leading(options(), others()));
+    bench.pass(D);
+    bench.off();
+    while bench.asks("Read") {
+        bench.answer_read(held(8, "ours"));
+    }
+    assert!(!bench.leads());
+    bench
+}
+
+#[test]
+fn a_host_asks_before_it_goes_on_with_its_own_lock() {
+    let mut bench = lapsed();
+    answer(&mut bench, false);
+    bench.answer_read(held(8, "ours"));
+    assert!(bench.leads());
+}
+
+#[test]
+fn a_host_that_waits_with_the_lock_hands_it_to_nobody() {
+    let mut bench = lapsed();
+    answer(&mut bench, true);
+    assert!(!bench.asks("Read"));
+    bench.step(Event::Stop);
+    assert!(bench.asks("Release"));
+}

@@ -1,0 +1,201 @@
+//! Tests of the question before a takeover: a host of the group that still has the address holds it up, and nothing else does.
+
+use std::net::IpAddr;
+use std::os::fd::AsRawFd;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use libtest_mimic::Trial;
+use nix::sys::socket::{
+    AddressFamily, LinkAddr, MsgFlags, SockFlag, SockProtocol, SockType, recvfrom, sendto, socket,
+};
+use vip_lab::cluster::{Cluster, Program, Setup};
+
+use crate::DAEMON;
+use crate::failover::{LIMIT, Outcome, run};
+
+/// A test gets the leader, the standby, and a machine at an address that the standby has never met.
+type Test = fn(&mut Cluster, [&str; 3]) -> Outcome;
+
+const WAITS: &str = "the address is still in use";
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let with = |arguments: &[&str]| {
+        let daemon = Program::manager(DAEMON).args(arguments.iter().copied());
+        Setup::new().servers(1).store_apart().daemon(daemon)
+    };
+    // The address of a dead daemon then stays.
+    let lasting = || with(&["--kernel-lease=off"]);
+    let tests: [(&str, Setup, Test); 5] = [
+        (
+            "a_host_waits_while_the_kernel_of_a_dead_leader_answers",
+            lasting(),
+            left_behind,
+        ),
+        (
+            "a_host_waits_while_the_kernel_of_a_dead_leader_answers_by_ipv6",
+            lasting().ipv6(),
+            left_behind,
+        ),
+        (
+            "a_stranger_with_the_address_holds_up_a_new_process_but_no_failover",
+            with(&[]),
+            stranger,
+        ),
+        (
+            "a_switch_that_answers_from_its_cache_holds_up_no_failover",
+            with(&[]),
+            cached,
+        ),
+        (
+            "a_host_that_serves_behind_the_address_holds_nobody_up",
+            with(&[]),
+            on_loopback,
+        ),
+    ];
+    let trial = |(name, setup, test): (&str, Setup, Test)| {
+        Trial::test(name, move || {
+            Ok(setup.run(|cluster, leader| {
+                let others = Vec::from_iter(cluster.others(leader).map(|it| it.name().to_owned()));
+                cluster.stop_daemon(&others[1])?;
+                cluster.renumber(&others[1], [10, 77, 0, 77].into())?;
+                test(cluster, [leader, &others[0], &others[1]])
+            })?)
+        })
+    };
+    tests.map(trial).into()
+}
+
+fn left_behind(cluster: &mut Cluster, [leader, standby, _]: [&str; 3]) -> Outcome {
+    let began = Instant::now();
+    cluster.kill_daemon(leader)?;
+    cluster.host(standby)?.log().wait_for(WAITS, 0, LIMIT)?;
+    for command in ["status", "doctor"] {
+        let (is_well, said) = run(cluster, standby, &[command])?;
+        assert!(
+            !is_well && said.contains(&mac_of(cluster, leader)?),
+            "{said}"
+        );
+    }
+    let removed = Instant::now();
+    let flush = [
+        "address",
+        "flush",
+        "dev",
+        "eth0",
+        "to",
+        &cluster.vip().to_string(),
+    ];
+    cluster.host(leader)?.namespace().ip(&flush)?;
+    let taken = cluster.wait_for_successor(began, leader, LIMIT)?.at;
+    assert!(taken >= removed + Duration::from_secs(3));
+    assert_eq!(cluster.breach(began..Instant::now())?, Duration::ZERO);
+    Ok(())
+}
+
+fn stranger(cluster: &mut Cluster, [leader, standby, stranger]: [&str; 3]) -> Outcome {
+    add_address(cluster, stranger, "eth0")?;
+    fails_over(cluster, leader, standby)?;
+    cluster.stop_daemon(standby)?;
+    cluster.start_daemon(standby)?;
+    cluster.host(standby)?.log().wait_for(WAITS, 0, LIMIT)?;
+    Ok(())
+}
+
+fn on_loopback(cluster: &mut Cluster, [leader, standby, _]: [&str; 3]) -> Outcome {
+    cluster
+        .host(leader)?
+        .namespace()
+        .sysctl("net/ipv4/conf/all/arp_ignore", "1")?;
+    add_address(cluster, leader, "lo")?;
+    // After a kill, the fence would mute the copy as well.
+    cluster.stop_daemon(standby)?;
+    cluster.stop_daemon(leader)?;
+    let from = cluster.host(standby)?.log().len();
+    cluster.start_daemon(standby)?;
+    leads_without_waiting(cluster, standby, from)
+}
+
+fn cached(cluster: &mut Cluster, [leader, standby, switch]: [&str; 3]) -> Outcome {
+    let IpAddr::V4(vip) = cluster.vip() else {
+        return Err("ARP needs an IPv4 address".into());
+    };
+    let mac = mac_of(cluster, leader)?;
+    let mac: Vec<u8> = mac
+        .split(':')
+        .map(|byte| u8::from_str_radix(byte, 16))
+        .collect::<Result<_, _>>()?;
+    let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
+    let open = || {
+        socket(
+            AddressFamily::Packet,
+            SockType::Raw,
+            flags,
+            SockProtocol::EthAll,
+        )
+    };
+    let port = cluster.host(switch)?.namespace().enter(open)??;
+    let (answered_tx, answered) = std::sync::mpsc::channel();
+    let end = Instant::now() + LIMIT * 2;
+    std::thread::spawn(move || {
+        let mut asked = [0; 42];
+        while Instant::now() < end {
+            let Ok((_, Some(from))) = recvfrom::<LinkAddr>(port.as_raw_fd(), &mut asked) else {
+                sleep(Duration::from_millis(2));
+                continue;
+            };
+            if asked[12..14] == [8, 6] && asked[21] == 1 && asked[38..] == vip.octets() {
+                let reply = [
+                    &asked[6..12],
+                    &[2, 0, 0, 0, 0, 99],
+                    &asked[12..21],
+                    &[2],
+                    &mac,
+                    &vip.octets(),
+                    &asked[22..32],
+                ];
+                let _ = answered_tx.send(sendto(
+                    port.as_raw_fd(),
+                    &reply.concat(),
+                    &from,
+                    MsgFlags::empty(),
+                ));
+            }
+        }
+    });
+    answered.recv_timeout(LIMIT)??;
+    fails_over(cluster, leader, standby)
+}
+
+fn fails_over(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
+    let from = cluster.host(standby)?.log().len();
+    cluster.kill_daemon(leader)?;
+    leads_without_waiting(cluster, standby, from)
+}
+
+fn leads_without_waiting(cluster: &Cluster, host: &str, from: usize) -> Outcome {
+    let log = cluster.host(host)?.log();
+    log.wait_for("LOCK ACQUIRED", from, LIMIT)?;
+    assert!(!log.tail(200).contains(WAITS));
+    Ok(())
+}
+
+fn add_address(cluster: &Cluster, host: &str, interface: &str) -> Outcome {
+    let add = [
+        "address",
+        "add",
+        &cluster.vip().to_string(),
+        "dev",
+        interface,
+    ];
+    cluster.host(host)?.namespace().ip(&add)?;
+    Ok(())
+}
+
+fn mac_of(cluster: &Cluster, host: &str) -> Result<String, Box<dyn std::error::Error>> {
+    let link = cluster
+        .host(host)?
+        .namespace()
+        .ip(&["-brief", "link", "show", "eth0"])?;
+    Ok(link.split_whitespace().nth(2).ok_or("no MAC")?.to_owned())
+}
