@@ -164,8 +164,7 @@ fn unsorted(group: &Snapshot, now: Now<'_>, said: &BTreeSet<&str>) -> Vec<Proble
         add(Level::Warning, format!("{own}: {what}; {remedy}"));
     }
     for (what, remedy) in mistakes::of_network(group.status.old_holder, group.status.cut_off) {
-        let level = if leads { Level::Down } else { Level::Warning };
-        add(level, format!("{own}: {what}; {remedy}"));
+        add(Level::Warning, format!("{own}: {what}; {remedy}"));
     }
     if let Some(unanswered) = group.unanswered() {
         let (what, remedy) = unanswered.words();

@@ -103,22 +103,30 @@ impl HolderSearch {
             }
             // The addresses of a group move together, so one tells for all.
             if !machines.is_empty() {
-                let found = self.check(&sockets, vip, hosts).await?;
-                return Ok(found.map(|Mac(mac)| Occupant { address, mac }));
+                let mut holders = self.check(&sockets, vip, hosts).await?;
+                if holders.is_empty() {
+                    // A frame may have been lost, or the address was between two hosts.
+                    holders = self.check(&sockets, vip, hosts).await?;
+                }
+                let found = holders
+                    .into_iter()
+                    .find(|(_, is_known)| *is_known || hosts.is_none());
+                return Ok(found.map(|(Mac(mac), _)| Occupant { address, mac }));
             }
         }
         Ok(None)
     }
 
-    /// Returns a machine that counts. All is asked at one instant, because the address may be moving.
+    /// Returns the machines that answer both a ping and ARP or NDP, and whether each is one of the `hosts`. All is asked at
+    /// one instant, because the address may be moving.
     async fn check(
         &self,
         sockets: &Answers,
         vip: &Vip,
         hosts: Option<&[IpAddr]>,
-    ) -> Result<Option<Mac>, Error> {
+    ) -> Result<Vec<(Mac, bool)>, Error> {
         let Some(ping) = self.ping(sockets, &vip.interface, vip.address).await? else {
-            return Ok(None);
+            return Ok(Vec::new());
         };
         let claims =
             self.kernel
@@ -131,10 +139,13 @@ impl HolderSearch {
         sleep(HOLDER_ANSWER_TIME).await;
         let known = Vec::from_iter(of_hosts.into_iter().flat_map(|it| it.replies.so_far()));
         let claims = claims.so_far();
-        let counts = |mac: &Mac| claims.contains(mac) && (hosts.is_none() || known.contains(mac));
-        let machines = ping.replies.so_far().into_iter();
-        let other = |tables: &Tables| machines.filter(counts).find(|mac| !tables.is_own(*mac));
-        self.kernel.netlink.look(other).await
+        let mut machines = ping.replies.so_far();
+        let keep_others =
+            |tables: &Tables| machines.retain(|mac| claims.contains(mac) && !tables.is_own(*mac));
+        self.kernel.netlink.look(keep_others).await?;
+        Ok(Vec::from_iter(
+            machines.iter().map(|mac| (*mac, known.contains(mac))),
+        ))
     }
 
     /// Returns `None` where nobody can be asked, or no reply would mean anything.

@@ -192,7 +192,7 @@ impl Machine {
             }
             Event::Vouched(answers) => self.vouched(now, &answers),
             Event::Neighbours(neighbours) => {
-                let leads = self.member.leading().is_some();
+                let leads = self.member.leading().is_some() || self.core.carried.is_some();
                 self.core.record_neighbours(now, neighbours, leads);
             }
             Event::Probed(found) => self.core.probed(now, found),

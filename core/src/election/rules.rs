@@ -121,7 +121,7 @@ pub enum Rule {
     /// A leader that reaches nobody on the network of the address says so, and is replaced. If broken, it does not look.
     CutOffLeaderGivesWay,
     /// A read that several groups share answers only the groups that asked before it was sent. If
-    /// broken, an answer that has just arrived is given to a group that asks later.
+    /// broken, a call joins a read that is under way.
     ReadAnswersEarlierCalls,
     /// A group never gets a session back that it has detached from. If broken, it does if other
     /// groups still use the session.

@@ -39,7 +39,9 @@ impl Reason for Outcome {
     fn kind(&self) -> Self {
         let mut kind = self.clone();
         match &mut kind {
-            Self::Waits(Promise::Unused(quoted)) | Self::NotWritten(quoted) => {
+            Self::Waits(Promise::Unused(quoted))
+            | Self::Refused(Refusal::StillHeld(quoted))
+            | Self::NotWritten(quoted) => {
                 *quoted = without_numbers(quoted);
             }
             Self::Refused(Refusal::ProcessAnswers(_, at)) => *at = SocketAddr::new(ANY, 0),

@@ -117,6 +117,7 @@ impl Member {
         let Some(session) = session else { return };
         session.deadlines(core, into);
         match &self.position {
+            Position::Standby(_) if core.carried.is_some() => {}
             Position::Standby(standby) => {
                 core.listen_deadlines(into);
                 into.extend(core.reachability_deadline(standby.holder().as_ref()));
@@ -139,7 +140,7 @@ impl Member {
         match (&mut self.position, own) {
             (Position::Leading(leading), Some(own)) => {
                 core.beat(now, own);
-                core.look_whether_reached(now, own, leading.tenure.since);
+                core.look_whether_reached(now, leading.tenure.since);
                 core.send_receipt(now, own);
                 leading.send(core, now, own);
                 self.entry.delete_silent(core, now, leading.tenure.since);
@@ -293,6 +294,7 @@ impl Member {
                 self.position = Position::Leading(leading);
             }
             Next::StandBy(standby, ending) => {
+                core.look_why_deposed(now);
                 core.ending = Some(ending);
                 core.peers.hold_off(now);
                 self.position = Position::Standby(standby);
@@ -309,17 +311,22 @@ impl Member {
     /// unlike a release, the end of a session is waited out, and our lease is over
     /// before that wait is.
     ///
-    /// A leader goes on until then, and longer if its voters vouch for it. One that is cut off gives way.
+    /// A leader goes on until then, and longer if its voters vouch for it. One that is cut off gives way,
+    /// unless the store was silent: then no standby has ended the session.
     fn session_gone(
         &mut self,
         core: &mut MachineContext,
         now: Timestamp,
         session: &Session,
     ) -> State {
+        if self.leading().is_some() {
+            core.look_why_deposed(now);
+        }
         let standby = Position::Standby(Standby::unknown(now));
         match core::mem::replace(&mut self.position, standby) {
             Position::Leading(leading)
-                if core.params.options.machine.is_some() && !core.is_cut_off() =>
+                if core.params.options.machine.is_some()
+                    && (!core.is_cut_off() || leading.is_proof_old(now)) =>
             {
                 core.carry(now, &session.id, leading.tenure);
             }

@@ -32,6 +32,8 @@ pub(super) struct OldHolder {
     hosts: VecDeque<IpAddr>,
     /// Whether it has seen the group at work, and so can tell its hosts from strangers.
     knows_group: bool,
+    /// Whether an operator has accepted a stranger, with `failover --force`.
+    is_forced: bool,
     /// Since when the lock has been seen held.
     held_since: Option<Timestamp>,
     /// The index at which it was last seen held.
@@ -45,7 +47,7 @@ pub(super) struct OldHolder {
     /// When the first question was sent since which nobody has answered.
     silent_since: Option<Timestamp>,
     /// The last host that has answered, until somebody leads.
-    pub(super) found: Option<Occupant>,
+    found: Option<Occupant>,
 }
 
 /// What has to happen before a request that makes this host lead.
@@ -63,9 +65,8 @@ impl OldHolder {
         }
     }
 
-    /// Records a heartbeat, which no copy of the keys can send.
-    pub(super) fn hear_leader(&mut self, host: IpAddr) {
-        self.meet(host);
+    /// Records a heartbeat of the leader that the store names, which no copy of the keys can send.
+    pub(super) const fn hear_leader(&mut self) {
         self.knows_group = true;
     }
 
@@ -98,6 +99,13 @@ impl MachineContext {
             && !self.would_lead_first()
     }
 
+    /// Returns the machine because of which this host waits. Once it has stopped asking, something else is in the way.
+    pub(super) fn awaited_holder(&self, now: Timestamp) -> Option<Occupant> {
+        let own = &self.old_holder;
+        own.found
+            .filter(|_| self.may_lead() && now < own.asked_at + self.longest_wait())
+    }
+
     /// Remembers the hosts in the last read of the group. Their entries may go before their addresses do.
     pub(super) fn meet_hosts(&mut self) {
         let group = &self.group;
@@ -116,9 +124,8 @@ impl MachineContext {
         let longest = self.failover_time(None);
         let own = &mut self.old_holder;
         let has_lived = own.held_since.is_some_and(|since| now > since + longest);
-        // With `failover --force`, an operator has accepted the stranger.
-        let is_forced = matches!(state, LockState::Abandoned { value, .. } if value == FORCED);
-        own.knows_group |= has_lived && own.found.is_none() || is_forced;
+        own.is_forced |= matches!(state, LockState::Abandoned { value, .. } if value == FORCED);
+        own.knows_group |= has_lived && own.found.is_none() || own.is_forced;
         own.held_since = state.holder().map(|_| own.held_since.unwrap_or(now));
         if state.holder().is_some() && own.held_at != state.index() {
             // This leader is meant to answer.
@@ -169,8 +176,11 @@ impl MachineContext {
     pub(super) fn ask_for_old_holder(&mut self, now: Timestamp) {
         let own = &mut self.old_holder;
         own.asking = Some(now);
+        // Without heartbeats, no host publishes an address.
+        let here = self.contact.map(|it| it.address.ip());
+        let knows_others = own.knows_group && own.hosts.iter().any(|host| Some(*host) != here);
         self.actions.push(Action::AskForHolder {
-            hosts: own.knows_group.then(|| own.hosts.clone().into()),
+            hosts: (knows_others || own.is_forced).then(|| own.hosts.clone().into()),
             last: own.found.filter(|_| own.silent_since.is_none()),
         });
     }

@@ -211,6 +211,7 @@ impl MachineContext {
                     && said.leader == hearing.leader.session
                     && let Message::Heartbeat { patience, .. } = said.message
                 {
+                    self.old_holder.hear_leader();
                     hearing.heartbeat(came, said.sequence, patience);
                 }
                 self.peers.hearing.insert(hearing)
@@ -369,7 +370,10 @@ impl MachineContext {
             return;
         };
         if let Message::Heartbeat { .. } = said.message {
-            self.old_holder.hear_leader(came.1.ip());
+            self.old_holder.meet(came.1.ip());
+            if self.last_followed() == Some(&said.leader) {
+                self.old_holder.hear_leader();
+            }
         }
         if let Message::Asked { group, silence } = said.message {
             if own == Some(&said.leader) && group == self.params.group {

@@ -25,7 +25,8 @@ use crate::election::pacing::Pacing;
 use crate::election::peer::Datagram;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
-use crate::election::status::{Outcome, StoreOperation};
+use crate::election::status::{Ending, Outcome, StoreOperation};
+use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
 
 /// How long a stop waits for the liveness check to be removed. Consul would do that by itself
@@ -292,8 +293,10 @@ impl Resigning {
     /// successor, to the first host that asks for it.
     fn give_away(&self, core: &MachineContext, now: Timestamp) -> Step {
         let to = self.plan.to.as_deref();
-        // A successor does not ask the network, so only a host that has led hands over.
-        let may_hand_over = self.led_since.is_some() || !core.asks_for_old_holder();
+        // A successor does not ask the network, so a host that has not had the address does not hand over.
+        let was_refused = matches!(core.ending, Some(Ending::Blocked(Blocker::Refused(_))));
+        let may_hand_over =
+            !was_refused && (self.led_since.is_some() || !core.asks_for_old_holder());
         let successor =
             (core.has_candidates() && may_hand_over).then(|| core.successor(&self.session, to));
         match successor.flatten() {

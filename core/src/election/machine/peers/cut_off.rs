@@ -46,8 +46,8 @@ impl MachineContext {
             Neighbours::Alone => self.peers.cut_off,
         };
         let peers = &mut self.peers;
-        peers.reaches_others =
-            matches!(neighbours, Neighbours::Others(at) if at >= peers.neighbours_asked_at);
+        // The groups of a process share a question, so its answer may be a little older than this group's.
+        peers.reaches_others = matches!(neighbours, Neighbours::Others(at) if at + CUT_OFF_PACE >= peers.neighbours_asked_at);
         if peers.cut_off {
             peers.neighbours_at = now + CUT_OFF_PACE;
         }
@@ -63,11 +63,9 @@ impl MachineContext {
     pub(in crate::election::machine) fn look_whether_reached(
         &mut self,
         now: Timestamp,
-        own: &SessionId,
         since: Timestamp,
     ) {
-        let terms = &self.params.terms;
-        if !terms.is_managed() || !terms.keeps(Rule::CutOffLeaderGivesWay) {
+        if !self.may_give_way() {
             self.peers.cut_off = false;
             return;
         }
@@ -77,25 +75,39 @@ impl MachineContext {
         } else {
             REPEAT
         };
-        let is_due =
-            self.peers.neighbours_asked_at + CUT_OFF_PACE / 2 < self.shared_instant(now, pace);
-        if is_due && (self.peers.cut_off || self.misses_standbys(now, own, since)) {
+        let round = |at: Timestamp| at.since_boot().as_secs() / pace.as_secs();
+        let is_due = round(self.peers.neighbours_asked_at + CUT_OFF_PACE / 2) < round(now);
+        if is_due && (self.peers.cut_off || self.misses_standbys(now, since)) {
             self.ask_neighbours(now, self.standby_host());
         }
     }
 
-    /// A witness does not count, because it may be on any network. So may the heartbeats: what a standby says about the
-    /// address comes first.
-    fn misses_standbys(&self, now: Timestamp, own: &SessionId, since: Timestamp) -> bool {
-        let is_recent = |at| now < at + SILENT_FOR * self.pacing.voter_time_factor;
-        let is_reached = self.is_told_reached(now).unwrap_or_else(|| {
-            let mut answers = self
-                .group
-                .others(own)
-                .filter_map(|it| self.backing.last_answer_of(&it.value));
-            is_recent(since) || answers.any(is_recent)
-        });
-        !is_reached && self.contact.is_some() && self.standby_host().is_some()
+    /// Lets a leader that has lost its lock ask, too. If it was deposed because it is cut off, it must not win again.
+    pub(in crate::election::machine) fn look_why_deposed(&mut self, now: Timestamp) {
+        let is_heard = self.standby_heard_at() >= Some(now.before(self.voter_patience()));
+        if self.may_give_way() && !is_heard && self.standby_host().is_some() {
+            self.ask_neighbours(now, self.standby_host());
+        }
+    }
+
+    fn may_give_way(&self) -> bool {
+        let terms = &self.params.terms;
+        terms.is_managed() && self.contact.is_some() && terms.keeps(Rule::CutOffLeaderGivesWay)
+    }
+
+    /// The heartbeats may go over another network, so what a standby says about the address comes first.
+    fn misses_standbys(&self, now: Timestamp, since: Timestamp) -> bool {
+        let lately = now.before(SILENT_FOR * self.pacing.voter_time_factor);
+        let is_heard = || since > lately || self.standby_heard_at() > Some(lately);
+        !self.is_told_reached(now).unwrap_or_else(is_heard) && self.standby_host().is_some()
+    }
+
+    /// A witness does not count, because it may be on any network.
+    fn standby_heard_at(&self) -> Option<Timestamp> {
+        self.group
+            .fit()
+            .filter_map(|it| self.backing.last_answer_of(&it.value))
+            .max()
     }
 
     fn standby_host(&self) -> Option<IpAddr> {

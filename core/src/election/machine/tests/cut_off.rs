@@ -120,3 +120,25 @@ fn heartbeats_on_another_network_do_not_keep_a_leader_whose_address_is_silent() 
     bench.step(Event::Reachability { leader, found });
     assert!(deposes(&mut bench, true, Neighbours::Others));
 }
+
+#[test]
+fn a_late_answer_leaves_a_leader_without_a_session_no_deadline_that_it_cannot_meet() {
+    let mut bench = leader(all());
+    confirmed_for(&mut bench, 5_200);
+    bench.answer("RenewSession", Err(failure(FailureKind::SessionGone)));
+    bench.step(Event::Neighbours(Neighbours::Nobody));
+    bench.answer("DestroySession", Ok(Answer::Done));
+    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("next"))));
+    bench.now = bench.now + ms(1_100);
+    bench.step(Event::DeadlineReached);
+    assert!(bench.leads() && bench.machine.deadline().unwrap().0 > bench.now);
+}
+
+#[test]
+fn a_leader_that_is_deposed_before_it_has_looked_does_so_then() {
+    let mut bench = leader(all());
+    bench.pass(ms(600));
+    assert_eq!(bench.asked_neighbours, 0);
+    bench.answer_read(abandoned(10));
+    assert_eq!(bench.asked_neighbours, 1);
+}

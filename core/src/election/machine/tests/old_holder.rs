@@ -166,3 +166,23 @@ fn a_host_that_waits_with_the_lock_hands_it_to_nobody() {
     bench.step(Event::Stop);
     assert!(bench.asks("Release"));
 }
+
+#[test]
+fn a_leader_whose_own_probe_has_found_a_machine_hands_the_lock_to_nobody() {
+    let mut bench = Bench::leading(options(), others());
+    bench.report(
+        false,
+        Some(Blocker::Refused("another machine answers".into())),
+    );
+    bench.off();
+    assert!(bench.asks("Release"));
+}
+
+#[test]
+fn a_host_that_has_stopped_asking_names_no_holder() {
+    let mut bench = new_process();
+    takes_after(&mut bench, &abandoned(6), |_| true);
+    bench.answer("RenewSession", Err(failure(FailureKind::SessionGone)));
+    bench.pass(T);
+    assert_eq!(bench.machine.status().old_holder, None);
+}

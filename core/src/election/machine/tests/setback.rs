@@ -18,7 +18,7 @@ fn gives_back(bench: &mut Bench) {
         let refused = Blocker::Refused("permission denied".to_owned());
         bench.report(false, Some(refused));
     }
-    bench.answer("HandOver", Ok(Answer::Done));
+    bench.answer("Release", Ok(Answer::Done));
     bench.answer("DestroySession", Ok(Answer::Done));
     // The requests of the old session are not answered any more.
     let creates = |call: &Call| matches!(call, Call::CreateSession { .. });
