@@ -6,6 +6,7 @@ use super::times::{WATCH_DELAY_AFTER_NEWS, WATCH_PACE};
 use super::{CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::backoff::Backoff;
 use crate::election::call::{Answer, Call, Failure, OpId};
+use crate::election::lock::LockState;
 use crate::election::status::Feature;
 use crate::election::time::Timestamp;
 
@@ -20,6 +21,8 @@ pub(super) struct GroupWatch {
     index: u64,
     /// How often the first read has failed.
     unseen: u32,
+    /// Whether the last answer about the trigger key has shown none.
+    is_key_missing: bool,
 }
 
 impl GroupWatch {
@@ -29,6 +32,7 @@ impl GroupWatch {
             backoff: Backoff::default(),
             index: 0,
             unseen: 0,
+            is_key_missing: false,
         }
     }
 
@@ -60,6 +64,9 @@ impl GroupWatch {
         op: OpId,
         result: &Result<Answer, Failure>,
     ) -> Option<bool> {
+        if let Ok(Answer::Lock(read)) = result {
+            self.look_for_deletion(core, now, &read.state);
+        }
         let sent_at = self.watch.answered_by(op)?.issued_at;
         let read = match result {
             Ok(Answer::Group(read)) => read.clone(),
@@ -80,8 +87,8 @@ impl GroupWatch {
         self.backoff.reset();
         if read.index < self.index {
             // The server has fallen behind, or was restored. The entries that it no longer shows
-            // may still exist.
-            self.index = read.index.max(1);
+            // may still exist, so the store's leader is asked.
+            self.index = 0;
             self.watch = Attempt::Due(sent_at + WATCH_PACE);
             return Some(false);
         }
@@ -108,5 +115,15 @@ impl GroupWatch {
             Drain::Off
         };
         Some(true)
+    }
+
+    /// Reads the group anew if the list of voters may have been deleted together with the trigger key: nobody can mark the
+    /// missing key beside a list that is gone. When a whole tree is deleted, Consul's index of a folder in it may fall to that
+    /// of an earlier deletion, and a watch ends only if its index rises.
+    fn look_for_deletion(&mut self, core: &MachineContext, now: Timestamp, key: &LockState) {
+        let was_missing = core::mem::replace(&mut self.is_key_missing, *key == LockState::Missing);
+        if self.is_key_missing && !was_missing && core.group.voters().is_some() {
+            (self.watch, self.index) = (Attempt::Due(now), 0);
+        }
     }
 }

@@ -10,6 +10,7 @@ mod direct_takeover;
 mod drain;
 mod first_leader;
 mod giving_way;
+mod group_watch;
 mod large;
 mod lists;
 mod lock_delay;

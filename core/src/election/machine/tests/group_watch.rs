@@ -1,0 +1,24 @@
+//! Tests that the keys below the trigger key are read anew when their watch would not show a change.
+
+use super::vouching::after_a_loss;
+use super::*;
+
+const ANEW: &str = "WatchGroup { index: 0 }";
+
+#[test]
+fn a_list_is_read_anew_once_when_its_lock_was_deleted() {
+    let mut bench = after_a_loss(&[("web2", 2), ("web1", 1)]);
+    bench.answer("Watch {", Ok(Answer::Lock(missing(9))));
+    assert!(bench.asks(ANEW));
+    bench.lose(ANEW);
+    bench.answer_read(missing(10));
+    assert!(!bench.asks(ANEW));
+}
+
+#[test]
+fn a_group_is_read_anew_when_its_index_has_fallen() {
+    let mut bench = after_a_loss(&[("web2", 2), ("web1", 1)]);
+    bench.answer_group(3, Vec::new(), None);
+    bench.pass(ms(200));
+    assert!(bench.asks(ANEW));
+}
