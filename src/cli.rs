@@ -9,7 +9,7 @@ pub mod output;
 pub(crate) mod similar;
 pub mod style;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -106,6 +106,11 @@ impl Cli {
 /// Every flag.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Flags {
+    /// The flags that were given again with another value.
+    #[doc(hidden)]
+    #[arg(skip)]
+    pub repeated: BTreeSet<String>,
+
     /// The same as --config, by the Go vip-elector's name
     #[arg(long, value_name = "FILE", action = ArgAction::Append)]
     pub vip_manager_config: Vec<PathBuf>,
@@ -523,6 +528,7 @@ fn parse_all(arguments: &[OsString]) -> Result<Cli, clap::Error> {
         let files = std::mem::take(&mut cli.flags.follow.config);
         cli.add_files(files);
     }
+    cli.flags.repeated = repeated(arguments);
     let mut named = BTreeSet::new();
     let files = &mut cli.flags.vip_manager_config;
     files.retain(|file| named.insert(file.clone()));
@@ -534,6 +540,24 @@ fn parse_all(arguments: &[OsString]) -> Result<Cli, clap::Error> {
 /// Returns the definitions of all flags and commands, with the help as `--help` shows it.
 pub fn command() -> clap::Command {
     help::full(Cli::command())
+}
+
+/// Returns the flags that stand there with different values. The parser keeps only the last value, as Go's does.
+fn repeated(arguments: &[OsString]) -> BTreeSet<String> {
+    let mut words = arguments.iter().filter_map(|it| it.to_str()).peekable();
+    let mut values = BTreeMap::new();
+    let mut repeated = BTreeSet::new();
+    while let Some(word) = words.find(|it| it.starts_with("--")) {
+        let next = words.peek().copied().unwrap_or_default();
+        let (flag, value) = word.split_once('=').unwrap_or((word, next));
+        if values
+            .insert(flag, value)
+            .is_some_and(|earlier| earlier != value)
+        {
+            repeated.insert(flag.to_owned());
+        }
+    }
+    repeated
 }
 
 /// What was typed that this command does nothing with.

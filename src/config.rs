@@ -18,6 +18,7 @@ mod files;
 mod follow;
 mod group;
 mod hooks;
+mod ignored_checks;
 mod layers;
 pub(crate) mod options;
 mod origin;
@@ -331,6 +332,7 @@ fn load_up_to(
         &mut lines,
     );
     let probe = probe::resolve(&layers, &mut findings, &mut lines);
+    ignored_checks::warn(&layers, &mut findings);
     let hooks = hooks::resolve(&layers, &mut findings, &mut lines);
     let keeps_privileges = hooks::keeps_privileges(&layers, &mut findings, &mut lines);
     let access = access::resolve(&layers, &mut findings, &mut lines);

@@ -3,6 +3,7 @@
 
 mod addresses;
 mod conversion;
+mod tags;
 mod toml;
 pub(super) mod variables;
 mod yaml;
@@ -18,7 +19,7 @@ use super::options::{self, ADDRESSES, CONFIG, OWN_OPTIONS, VIP_MANAGER_CONFIG};
 use super::origin::{Origin, Written};
 use super::report::{Fault, Findings, WarningKind};
 use crate::cli::similar::similar;
-use crate::config::text::is_template;
+use crate::config::text::{has_gap, is_about_health, is_template};
 
 /// The settings of vip-manager that vip-elector uses, each with its older names: those that
 /// vip-manager reads up to version 4.2, and `hosting-type` from the sample file that it ships.
@@ -160,10 +161,11 @@ impl File {
     fn take(&mut self, node: Node, follows: bool, findings: &mut Findings) {
         // vip-manager does not distinguish `IP` from `ip`.
         let lower = node.key.to_lowercase();
+        let written = self.key(&node, None);
+        tags::report(&node, &written, findings);
         if lower == OWN {
             return self.take_own(node, findings);
         }
-        let written = self.key(&node, None);
         if follows && lower == "hosting-type" {
             // vip-manager's own sample file has it, so nearly every file does.
             if !matches!(&node.content, Content::One(text) if text == "basic") {
@@ -254,6 +256,7 @@ impl File {
         };
         for option in options {
             let origin = self.key(&option, Some(OWN));
+            tags::report(&option, &origin, findings);
             if option.key == ADDRESSES.name {
                 self.addresses = addresses::read(option.content, &origin, findings);
                 continue;
@@ -263,8 +266,19 @@ impl File {
                 findings.problem_at(&option.key, &origin, fault);
                 continue;
             };
-            if let Some(entry) = self.entry(name, &option, origin, findings) {
-                self.own.insert(name, entry);
+            if is_about_health(name) && lacks_a_value(&option.content, LISTS.contains(&name)) {
+                let spelling = format!("{name}: 'VALUE'");
+                findings.warning_at(name, &origin, WarningKind::EmptyCheck { spelling });
+            }
+            // YAML takes `vip-elector:` and `VIP-Elector:` for two mappings.
+            if let Some(entry) = self.entry(name, &option, origin.clone(), findings)
+                && let Some(earlier) = self.own.insert(name, entry)
+            {
+                findings.warning_at(
+                    name,
+                    &earlier.origin,
+                    WarningKind::Replaced { other: origin },
+                );
             }
         }
     }
@@ -394,6 +408,17 @@ fn unreadable_line(bytes: &[u8]) -> usize {
         .iter()
         .filter(|byte| **byte == b'\n')
         .count()
+}
+
+fn lacks_a_value(content: &Content, is_list: bool) -> bool {
+    match content {
+        Content::Nothing => true,
+        Content::One(text) => has_gap(text, is_list),
+        Content::List(items) => {
+            items.is_empty() || items.iter().any(|(_, item)| lacks_a_value(item, is_list))
+        }
+        Content::Mapping(_) => false,
+    }
 }
 
 fn item(

@@ -175,7 +175,9 @@ fn targets(resolver: &mut Resolver<'_>) -> Vec<Option<Sourced<ProbeTarget>>> {
             );
         }
     }
-    if let Some(command) = resolver.text(&HEALTH_COMMAND) {
+    // A shell that is given only blanks exits with 0, which would look like a check that passes.
+    let command = resolver.text(&HEALTH_COMMAND);
+    if let Some(command) = command.filter(|it| !it.value.trim().is_empty()) {
         targets.push(Some(
             command.with_value(ProbeTarget::Command(command.value.clone())),
         ));
@@ -194,7 +196,7 @@ fn url_target(url: &Written, findings: &mut Findings) -> Option<Sourced<ProbeTar
     }
 }
 
-/// Reads a name as systemctl(1) does. Of the other kinds of units, it cannot be seen whether they are active.
+/// Reads a name as systemctl(1) does. Only of a service can it be seen that it has ended while systemd cannot be asked.
 fn unit(text: &str) -> Result<ProbeTarget, Fault> {
     const OTHER_KINDS: [&str; 10] = [
         "automount",

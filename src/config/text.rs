@@ -1,4 +1,4 @@
-//! Pure: finds placeholders in a text of the configuration, and makes such a text safe to print.
+//! Pure: finds placeholders and gaps in a text of the configuration, and makes such a text safe to print.
 
 /// Returns whether a text still contains placeholders of an Ansible, Salt or Helm template.
 pub(super) fn is_template(text: &str) -> bool {
@@ -17,4 +17,15 @@ pub(super) fn plain(text: &str) -> String {
         }
     }
     plain
+}
+
+/// Returns whether an option is a health check, or says how one is judged.
+pub(super) fn is_about_health(option: &str) -> bool {
+    option.starts_with("health-") || option.starts_with("check-")
+}
+
+/// Returns whether a value is blank, or one in a list with commas is, as a variable that is not set leaves it.
+pub(super) fn has_gap(text: &str, is_list: bool) -> bool {
+    text.split(|letter| is_list && letter == ',')
+        .any(|part| part.trim().is_empty())
 }

@@ -12,6 +12,7 @@ mod endpoints;
 mod etcd;
 mod follow;
 mod groups;
+mod ignored_checks;
 mod judge;
 mod pem;
 mod precedence;

@@ -22,6 +22,7 @@ fn mapping(text: &str, table: &DeTable<'_>) -> Content {
         line: line_at(text, key.span().start),
         content: content(text, value),
         plain: false,
+        tag: None,
     });
     let mut nodes = Vec::from_iter(nodes);
     nodes.sort_by_key(|node| node.line);

@@ -6,7 +6,7 @@
 use std::fmt;
 
 use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
-use serde_yaml::{Error, Location, Spanned, UserMessageFormatter};
+use serde_yaml::{Error, Location, Spanned, Tagged, UserMessageFormatter};
 
 use super::super::report::Fault;
 
@@ -17,7 +17,12 @@ pub(super) struct Node {
     pub(super) content: Content,
     /// Whether the value is a single one without quotes.
     pub(super) plain: bool,
+    /// The tag of the value, or of something in its list.
+    pub(super) tag: Option<String>,
 }
+
+/// The tag that a `!` by itself is.
+pub(super) const BARE_TAG: &str = "!";
 
 /// The value of a key, or the whole document.
 pub(super) enum Content {
@@ -86,8 +91,8 @@ enum Tree {
     /// A value without quotes that YAML reads as a number or a boolean.
     Plain,
     Text(String),
-    List(Vec<Spanned<Tree>>),
-    Mapping(Vec<(Spanned<String>, Spanned<Tree>)>),
+    List(Vec<Tagged<Spanned<Tree>>>),
+    Mapping(Vec<(Spanned<String>, Tagged<Spanned<Tree>>)>),
 }
 
 fn resolve(text: &str, tree: Spanned<Tree>) -> Result<Content, String> {
@@ -97,7 +102,7 @@ fn resolve(text: &str, tree: Spanned<Tree>) -> Result<Content, String> {
         Tree::Plain => Content::One(spelling(text, at)?),
         Tree::Text(value) => Content::One(value),
         Tree::List(items) => {
-            let items = items.into_iter().map(|item| {
+            let items = items.into_iter().map(|Tagged(item, _)| {
                 let line = item.referenced.line();
                 Ok((line, resolve(text, item)?))
             });
@@ -106,17 +111,32 @@ fn resolve(text: &str, tree: Spanned<Tree>) -> Result<Content, String> {
         Tree::Mapping(entries) => {
             let entries = entries.into_iter().map(|(key, value)| {
                 let line = key.referenced.line();
+                let tag = tag(&value, false).cloned();
+                let Tagged(value, _) = value;
                 let plain = is_plain(text, &value);
                 Ok(Node {
                     key: key.value,
                     line,
                     content: resolve(text, value)?,
                     plain,
+                    tag,
                 })
             });
             Content::Mapping(entries.collect::<Result<_, String>>()?)
         }
     })
+}
+
+/// Returns a tag of a value, a bare one before others. A mapping outside of a list is not looked into: its keys are reported
+/// one by one.
+fn tag(Tagged(tree, own): &Tagged<Spanned<Tree>>, is_in_list: bool) -> Option<&String> {
+    let below = match &tree.value {
+        Tree::List(items) => items.iter().collect(),
+        Tree::Mapping(entries) if is_in_list => entries.iter().map(|(_, value)| value).collect(),
+        Tree::Mapping(_) | Tree::Nothing | Tree::Plain | Tree::Text(_) => Vec::new(),
+    };
+    let below = below.into_iter().filter_map(|value| tag(value, true));
+    own.iter().chain(below).max_by_key(|tag| *tag == BARE_TAG)
 }
 
 fn is_plain(text: &str, tree: &Spanned<Tree>) -> bool {

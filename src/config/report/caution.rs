@@ -158,4 +158,19 @@ pub enum WarningKind {
         "is raised to {least}; leave it out, because liveness-ttl says how soon etcd notices a dead daemon"
     )]
     TtlRaised { least: Go },
+    #[error(
+        "has a word that begins with `!`, which to YAML is a tag and no part of the value; leave it out, or put the whole \
+         value in quotes, as in `health-command: '! test -e FILE'`"
+    )]
+    Tag,
+    #[error("has an empty value, which is ignored; write `{spelling}`, or leave it out")]
+    EmptyCheck { spelling: String },
+    #[error("is given more than once, and only the last one counts; {advice}")]
+    RepeatedCheck { advice: &'static str },
+    #[error("is ignored, because {other} replaces it; write it in one place only")]
+    Replaced { other: Origin },
+    #[error(
+        "is not read from the environment; write --{name}=VALUE, or `{name}: VALUE` below `vip-elector:`"
+    )]
+    NoVariable { name: &'static str },
 }

@@ -45,6 +45,8 @@ pub enum Fault {
     TemplateFile { line: usize },
     #[error("is not YAML: {reason}")]
     NotYaml { reason: String },
+    #[error("has a `!` that YAML drops, so it would mean the opposite; write `{spelling}`")]
+    Negation { spelling: String },
     #[error(
         "holds more than {most} values, which no file of vip-manager's needs; see whether an alias repeats itself"
     )]
