@@ -21,6 +21,7 @@ mod polled;
 mod probe;
 mod rise;
 mod store_checks;
+mod unit;
 mod url;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +40,7 @@ pub(crate) use self::poll::GroupChecks;
 pub use self::probe::ProbeResult;
 use self::probe::report_change;
 use self::store_checks::{Report, StoreChecks};
+pub(crate) use self::unit::UNIT_ADVICE;
 use crate::config::{CheckMode, Config, Probe};
 use crate::logging::TRANSITION;
 

@@ -6,6 +6,7 @@ set -e
 case "$1" in
   purge | 0)
     rm -f /etc/systemd/system/multi-user.target.wants/vip-elector.service \
+      /etc/systemd/system/sockets.target.wants/vip-elector-is-active.socket \
       /etc/systemd/system/multi-user.target.wants/vip-elector@*.service \
       /etc/systemd/system/multi-user.target.wants/vip-elector-follow@*.service
     ;;

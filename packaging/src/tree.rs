@@ -40,7 +40,9 @@ pub fn lay_out(release: &Release, daemon: &Path, tree: &Path) -> anyhow::Result<
         // The units are written for a manual installation, which is below /usr/local.
         let text = text.replace("/usr/local/bin/", "/usr/bin/");
         let place = match file.extension() {
-            Some(kind) if kind == "service" => format!("usr/lib/systemd/system/{}", file.display()),
+            Some(kind) if kind == "service" || kind == "socket" => {
+                format!("usr/lib/systemd/system/{}", file.display())
+            }
             _ => format!("{DOC}/examples/{}", file.display()),
         };
         put(tree, &place, text.as_bytes())?;

@@ -4,7 +4,7 @@
 use super::AS_ROOT;
 use super::report::Findings;
 use crate::config::{Probe, ProbeTarget};
-use crate::health::ProbeResult;
+use crate::health::{ProbeResult, UNIT_ADVICE};
 use crate::process::command::SCRIPTS_DROP_IN;
 use crate::wording;
 
@@ -51,7 +51,10 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
         (ProbeResult::NotAsked(why), _) => findings.unknown(
             "health",
             format!("{what} {why}"),
-            "see that processes can be started (ulimit -u), and look again",
+            match matches!(what, ProbeTarget::Unit(_)) {
+                true => UNIT_ADVICE,
+                false => "see that processes can be started (ulimit -u), and look again",
+            },
         ),
         (ProbeResult::Answered(Ok(())), Some((false, health))) => findings.warning(
             "health",
@@ -112,7 +115,7 @@ fn remedy(what: &ProbeTarget) -> String {
             format!("start what should answer there, or correct --{option}")
         }
         ProbeTarget::Unit(unit) => format!(
-            "systemctl start {unit}; if it runs, write the name that `systemctl status {unit}` shows first, and no alias"
+            "systemctl start {unit}, and see `systemctl status {unit}`; or correct --{option}"
         ),
         ProbeTarget::Interface(name) => format!("see `ip link show {name}`, or correct --{option}"),
         ProbeTarget::Command(_) => format!("correct the service or --{option}; {SCRIPTS_DROP_IN}"),
@@ -122,6 +125,14 @@ fn remedy(what: &ProbeTarget) -> String {
 /// Returns the advice for the case that the probe and the daemon keep disagreeing.
 fn differs(what: &ProbeTarget) -> &'static str {
     match what.has_command() {
+        false
+            if what
+                .parts()
+                .iter()
+                .any(|it| matches!(it, ProbeTarget::Unit(_))) =>
+        {
+            "if that stays so, see that it was started with the same flags, and that vip-elector-is-active.socket is active"
+        }
         false => "if that stays so, see that it was started with the same flags",
         true => {
             "if that stays so, see that it was started with the same flags, and what its unit has for Environment="

@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use super::command::{self, CommandProbe};
 use super::host;
 use super::probe::{Ask, ProbeResult};
+use super::unit::{self, UnitProbe};
 use super::url::UrlProbe;
 use crate::config::{Probe, ProbeTarget};
 
@@ -20,7 +21,7 @@ pub(super) struct Parts<'a> {
 enum Part<'a> {
     Url(UrlProbe),
     Command(CommandProbe),
-    Unit(&'a str),
+    Unit(UnitProbe<'a>),
     Port(SocketAddr, Duration),
     Interface(&'a str),
 }
@@ -51,7 +52,7 @@ impl<'a> Part<'a> {
             ProbeTarget::Command(command) => {
                 Self::Command(CommandProbe::new(command.clone(), timeout))
             }
-            ProbeTarget::Unit(name) => Self::Unit(name),
+            ProbeTarget::Unit(name) => Self::Unit(UnitProbe::new(name, timeout)),
             ProbeTarget::Port(address) => Self::Port(*address, timeout),
             ProbeTarget::Interface(name) => Self::Interface(name),
             ProbeTarget::All(_) => return None,
@@ -62,7 +63,7 @@ impl<'a> Part<'a> {
         match self {
             Self::Url(url) => url.ask().await,
             Self::Command(command) => command.ask().await,
-            Self::Unit(name) => host::unit(name),
+            Self::Unit(unit) => unit.ask().await,
             Self::Port(address, timeout) => host::port(*address, *timeout).await,
             Self::Interface(name) => host::interface(name),
         }
@@ -84,6 +85,7 @@ pub(super) async fn try_once(
                 Ok(mut asking) => asking.ask().await,
                 Err(why) => ProbeResult::Answered(Err(why)),
             },
+            (ProbeTarget::Unit(name), _) => unit::try_once(name, probe.timeout).await,
             (_, Some(mut part)) => part.ask().await,
             (_, None) => continue,
         });

@@ -22,7 +22,7 @@ pub enum ProbeResult {
     /// The probe has answered, or has run into its timeout. An error is the reason, worded so that
     /// it continues `health-url http://h/`.
     Answered(Result<(), String>),
-    /// The probe could not be started, so nothing new is known; with the reason.
+    /// The probe could not be started, or systemd did not answer it, so nothing new is known; with the reason.
     NotAsked(String),
 }
 
@@ -60,7 +60,7 @@ pub(super) async fn follow(probe: &Probe, mut asking: impl Ask, report: &watch::
                 let since = *blind_since.get_or_insert_with(|| {
                     warn!(
                         "{why}: going on with what is known of this host's health, for {} at most; see that processes \
-                         can be started (TasksMax=, a container's limit, ulimit -u)",
+                         can be started (TasksMax=, a container's limit, ulimit -u), and for health-unit that systemd answers",
                         Go(BLIND)
                     );
                     Instant::now()

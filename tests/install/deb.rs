@@ -84,8 +84,12 @@ pub(crate) fn nothing_is_below_usr_local(root: &Root) -> Result<(), String> {
     // This includes the documents and drop-ins, because operators copy from them.
     let places = "/usr/lib/systemd/system/vip-elector*.service /usr/share/doc/vip-elector";
     let started = root.run(&format!("grep -rh '^ExecStart=.' {places}"))?;
-    assert_eq!(started.lines().count(), 6, "{started}");
-    for line in started.lines() {
+    assert_eq!(started.lines().count(), 7, "{started}");
+    root.run("test -f /usr/lib/systemd/system/vip-elector-is-active.socket")?;
+    for line in started
+        .lines()
+        .filter(|it| !it.contains("$(systemctl is-active "))
+    {
         assert!(
             line.starts_with("ExecStart=/usr/bin/vip-elector "),
             "{line}"

@@ -156,6 +156,8 @@ fn install(machine: &Machine, name: &str, address: Ipv4Addr) -> Outcome {
         "vip-elector.service",
         "vip-elector@.service",
         "vip-elector-follow@.service",
+        "vip-elector-is-active.socket",
+        "vip-elector-is-active@.service",
     ] {
         let text = fs::read_to_string(units.join(unit))?;
         machine.write(&format!("/etc/systemd/system/{unit}"), &text)?;

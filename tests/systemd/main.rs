@@ -4,6 +4,7 @@
 //! The assertions rely on what systemd, the journal, Consul and the kernel report.
 
 mod companion;
+mod health_unit;
 mod hosts;
 mod journal;
 mod keepalived;
@@ -28,6 +29,7 @@ fn main() -> ExitCode {
         .into_iter()
         .chain(trouble::trials())
         .chain(walls::trials())
+        .chain(health_unit::trials())
         .chain(journal::trials())
         .chain(template::trials())
         .chain(companion::trials())

@@ -61,7 +61,12 @@ impl Site {
             network.ip(&["link", "set", link, "up"])?;
         }
         let site = Self { machine };
-        for unit in [UNIT, "vip-elector@.service"] {
+        for unit in [
+            UNIT,
+            "vip-elector@.service",
+            "vip-elector-is-active.socket",
+            "vip-elector-is-active@.service",
+        ] {
             site.install(unit, unit)?;
         }
         site.group("/etc/vip-manager.yml", KEY, VIP, "")?;

@@ -1,0 +1,197 @@
+//! Applier: finds out what `systemctl is-active` says of a service.
+//!
+//! In the units' sandbox `systemctl` does not reach systemd, so `vip-elector-is-active.socket` runs it for us. Where that
+//! socket is missing, we run it ourselves. Where that fails too, we only see whether the service has been started.
+
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::UnixStream;
+use tokio::time::timeout;
+use tracing::warn;
+
+use super::probe::{Ask, ProbeResult, too_late};
+use crate::process::command::Running;
+
+/// What to do if systemd cannot be asked.
+pub(crate) const UNIT_ADVICE: &str = "see that systemd answers, and that the units of this version are installed; then run \
+     `systemctl enable --now vip-elector-is-active.socket`";
+
+const SOCKET: &str = "/run/vip-elector-is-active.sock";
+
+/// systemd (236 and later) keeps a link here for each service, from its start until it has stopped or failed, and none for
+/// an alias. The directory is in memory, so nothing waits.
+const LINKS: &str = "/run/systemd/units";
+
+/// How much of an answer is read, in bytes.
+const LONGEST_ANSWER: u64 = 160;
+
+/// A state such as `activating`, or why there is none.
+type State = Result<String, String>;
+
+/// A service that has to be active.
+pub(super) struct UnitProbe<'a> {
+    name: &'a str,
+    timeout: Duration,
+    /// Kept, because systemd starts a service for each connection, and logs that.
+    connection: Option<UnixStream>,
+    /// A question outlasts its try, so that a systemd that is slower than the timeout is still heard.
+    question: Option<BoxFuture<'a, (Option<UnixStream>, State)>>,
+    has_answered: bool,
+    /// Whether the name has ever had a link. Then it is no alias, and a missing link means that the service has ended.
+    had_link: bool,
+    has_warned: bool,
+}
+
+impl<'a> UnitProbe<'a> {
+    pub(super) const fn new(name: &'a str, timeout: Duration) -> Self {
+        Self {
+            name,
+            timeout,
+            connection: None,
+            question: None,
+            has_answered: false,
+            had_link: false,
+            has_warned: false,
+        }
+    }
+
+    /// Returns `None` if there is no answer yet. Cancel safe.
+    async fn state(&mut self) -> Option<State> {
+        let ask = || Box::pin(ask_systemd(self.name, self.connection.take(), false)) as _;
+        let question = self.question.get_or_insert_with(ask);
+        let (connection, state) = timeout(self.timeout, question).await.ok()?;
+        (self.connection, self.question) = (connection, None);
+        Some(state)
+    }
+}
+
+impl Ask for UnitProbe<'_> {
+    async fn ask(&mut self) -> ProbeResult {
+        let state = self.state().await;
+        let link = link(self.name);
+        self.had_link |= link.is_ok();
+        match state {
+            Some(Ok(state)) => {
+                self.has_answered = true;
+                judge(&state)
+            }
+            // The units of earlier versions start no socket, and their hosts have to stay able to lead.
+            Some(Err(error)) if !self.has_answered => {
+                if !std::mem::replace(&mut self.has_warned, true) {
+                    warn!(
+                        unit = self.name,
+                        error,
+                        "health-unit cannot ask systemd, so a service also passes while it starts or stops, and an alias \
+                         never does; {UNIT_ADVICE}"
+                    );
+                }
+                ProbeResult::Answered(link)
+            }
+            _ if self.had_link && link.is_err() => ProbeResult::Answered(link),
+            // systemd is silent during a daemon-reload or a reexec, often on all hosts at once. Its services go on.
+            Some(Err(why)) => unknown(&why),
+            None => unknown(&too_late(self.timeout)),
+        }
+    }
+}
+
+/// Asks once, without another thread, which the kernel may refuse.
+pub(super) async fn try_once(name: &str, limit: Duration) -> ProbeResult {
+    match timeout(limit, ask_systemd(name, None, true)).await {
+        Ok((_, Ok(state))) => judge(&state),
+        Ok((_, Err(why))) => match link(name) {
+            Ok(()) => unknown(&why),
+            missing => ProbeResult::Answered(missing),
+        },
+        Err(_) => unknown(&too_late(limit)),
+    }
+}
+
+/// Passes the states for which `is-active` exits with 0. The status itself is not used: in a chroot, it is always 0.
+fn judge(state: &str) -> ProbeResult {
+    ProbeResult::Answered(match state {
+        "active" | "reloading" | "refreshing" => Ok(()),
+        "inactive" => Err("does not run".to_owned()),
+        state => Err(format!("does not run ({state})")),
+    })
+}
+
+fn unknown(why: &str) -> ProbeResult {
+    ProbeResult::NotAsked(format!("cannot be seen, because systemctl {why}"))
+}
+
+/// Also returns the connection for the next question.
+async fn ask_systemd(
+    name: &str,
+    connection: Option<UnixStream>,
+    on_this_thread: bool,
+) -> (Option<UnixStream>, State) {
+    match ask_socket(name, connection).await {
+        // The rest of a line that was cut would be taken for the next answer.
+        Ok((connection, line)) => (line.ends_with('\n').then_some(connection), state_in(&line)),
+        Err(_) => (None, run_systemctl(name, on_this_thread).await),
+    }
+}
+
+async fn ask_socket(
+    name: &str,
+    connection: Option<UnixStream>,
+) -> io::Result<(UnixStream, String)> {
+    let mut connection = match connection {
+        Some(connection) => connection,
+        None => UnixStream::connect(SOCKET).await?,
+    };
+    connection.write_all(format!("{name}\n").as_bytes()).await?;
+    let line = first_line(&mut connection).await?;
+    Ok((connection, line))
+}
+
+async fn run_systemctl(name: &str, on_this_thread: bool) -> State {
+    // A sandbox that hides process 1 looks like a chroot to systemctl. The configuration allows no quote in a name.
+    let command = format!(
+        "SYSTEMD_IGNORE_CHROOT=1 SYSTEMD_LOG_LEVEL=err exec systemctl is-active -- '{name}'"
+    );
+    let (mut running, output) = match on_this_thread {
+        true => Running::start_here(&command, None)?,
+        false => Running::start_with(&command, &[]).await?,
+    };
+    let line = first_line(output).await;
+    running.end().await?;
+    state_in(&line.map_err(|error| format!("gave no answer: {error}"))?)
+}
+
+async fn first_line(from: impl AsyncRead + Unpin) -> io::Result<String> {
+    let mut line = Vec::new();
+    match BufReader::new(from.take(LONGEST_ANSWER))
+        .read_until(b'\n', &mut line)
+        .await?
+    {
+        0 => Err(io::ErrorKind::UnexpectedEof.into()),
+        _ => Ok(String::from_utf8_lossy(&line).into_owned()),
+    }
+}
+
+/// A state is one word; anything else is a complaint.
+fn state_in(line: &str) -> State {
+    let line = line.trim();
+    match !line.is_empty() && line.bytes().all(|it| it.is_ascii_lowercase()) {
+        true => Ok(line.to_owned()),
+        false => Err(format!("said {line:?}")),
+    }
+}
+
+fn link(name: &str) -> Result<(), String> {
+    let links = Path::new(LINKS);
+    match links.join(format!("invocation:{name}")).symlink_metadata() {
+        Ok(_) => Ok(()),
+        Err(_) if !links.exists() => Err(format!(
+            "cannot be seen: there is no {LINKS}, as without systemd"
+        )),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Err("does not run".to_owned()),
+        Err(error) => Err(format!("cannot be seen in {LINKS}: {error}")),
+    }
+}

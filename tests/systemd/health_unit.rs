@@ -1,0 +1,219 @@
+//! Tests that `health-unit` agrees with `systemctl is-active`, from inside the units' sandbox. The machine has no D-Bus
+//! daemon unless a test starts one.
+
+use libtest_mimic::Trial;
+
+use crate::site::{KEY, Outcome, Site, UNIT, VIP, message, trial};
+
+const TEMPLATE: &str = "vip-elector@web.service";
+const SOCKET: &str = "vip-elector-is-active.socket";
+
+/// A service that stays in a step for as long as a file named after that step exists.
+const SERVICE: &str = "[Service]
+Type=notify
+NotifyAccess=all
+ExecStart=/bin/sh -c 'sh /etc/step start; systemd-notify --ready; exec sleep 1000'
+ExecReload=/bin/sh /etc/step reload
+ExecStop=/bin/sh /etc/step stop
+";
+const STEP: &str = "for _ in $(seq 900); do [ -e /run/hold-$1 ] || break; sleep 0.1; done";
+
+pub(crate) fn trials() -> Vec<Trial> {
+    vec![
+        trial("health_unit_follows_every_state_of_a_service", states),
+        trial("health_unit_takes_aliases_instances_and_oneshots", names),
+        trial("health_unit_rides_out_a_systemd_that_is_busy", busy),
+        trial(
+            "health_unit_works_on_in_a_released_unit_and_warns",
+            released,
+        ),
+        trial("health_unit_needs_no_socket_as_root", as_root),
+        trial("health_unit_socket_takes_a_line_for_a_name_only", bad_lines),
+    ]
+}
+
+fn states(site: &Site) -> Outcome {
+    prepare(site, "db")?;
+    site.systemctl(&["start", TEMPLATE])?;
+    through_all_states(site)
+}
+
+fn as_root(site: &Site) -> Outcome {
+    prepare(site, "db")?;
+    shell(site, &format!("rm /etc/systemd/system/{SOCKET}"))?;
+    site.drop_in(TEMPLATE, "[Service]\nDynamicUser=no\n")?;
+    site.systemctl(&["start", TEMPLATE])?;
+    through_all_states(site)
+}
+
+fn through_all_states(site: &Site) -> Outcome {
+    for (script, state, leads) in [
+        ("true", "inactive", false),
+        (
+            "touch /run/hold-start; systemctl start --no-block db",
+            "activating",
+            false,
+        ),
+        ("rm /run/hold-start", "active", true),
+        (
+            "touch /run/hold-reload; systemctl reload --no-block db",
+            "reloading",
+            true,
+        ),
+        ("rm /run/hold-reload", "active", true),
+        (
+            "touch /run/hold-stop; systemctl stop --no-block db",
+            "deactivating",
+            false,
+        ),
+        ("rm /run/hold-stop; systemctl start db", "active", true),
+        ("systemctl kill -s KILL db", "failed", false),
+    ] {
+        shell(site, script)?;
+        site.wait_for("db", "ActiveState", |it| it == state)?;
+        await_tries(site)?;
+        site.wait_for_address(VIP, leads)
+            .map_err(|error| format!("while the service is {state}: {error}"))?;
+    }
+    site.wait_for_entry(TEMPLATE, "db.service does not run (deactivating)", 1)?;
+    Ok(())
+}
+
+/// In the other unit, which also has a user namespace, and beside a D-Bus daemon.
+fn names(site: &Site) -> Outcome {
+    prepare(site, r"[other-name, 'db@16\x2dmain', once]")?;
+    start_dbus(site)?;
+    let all = ["db", r"db@16\x2dmain", "once"];
+    site.systemctl(&[&["start"], &all[..]].concat())?;
+    shell(
+        site,
+        "sed '/manage-vip/d' /etc/vip-elector/web.yml >/etc/vip-manager.yml",
+    )?;
+    site.systemctl(&["start", UNIT])?;
+    for (unit, count) in all.into_iter().zip(1..) {
+        site.wait_for_entry(UNIT, "LOCK ACQUIRED", count)?;
+        site.systemctl(&["stop", unit])?;
+        site.wait_for_status(UNIT, "does not run")?;
+        site.systemctl(&["start", unit])?;
+    }
+    Ok(())
+}
+
+fn busy(site: &Site) -> Outcome {
+    prepare(site, "[other-name, once]")?;
+    site.systemctl(&["start", "db", "once"])?;
+    site.systemctl(&["start", TEMPLATE])?;
+    site.wait_for_address(VIP, true)?;
+    // systemd answers nobody while its generators run, here for longer than the check's timeout.
+    site.write(
+        "/etc/systemd/system-generators/slow",
+        "#!/bin/sh\nsleep 3\n",
+    )?;
+    for script in [
+        "chmod +x /etc/systemd/system-generators/slow; systemctl daemon-reload",
+        "systemctl daemon-reexec; timeout 30 sh -c 'until systemctl is-active db; do sleep 0.1; done'",
+        "systemctl kill -s KILL 'vip-elector-is-active@*'",
+        "systemctl kill -s STOP 'vip-elector-is-active@*'",
+    ] {
+        shell(site, script)?;
+        await_tries(site)?;
+        assert!(!has_logged(site, "not healthy")?, "{script}");
+        assert!(site.has(VIP)?, "{script}");
+    }
+    // A service that ends is noticed even now that no answer comes.
+    site.systemctl(&["stop", "once"])?;
+    site.wait_for_entry(TEMPLATE, "not healthy", 1)?;
+    Ok(site.wait_for_address(VIP, false)?)
+}
+
+fn released(site: &Site) -> Outcome {
+    prepare(site, "db")?;
+    // The last released unit differs only in that it does not name the socket.
+    shell(
+        site,
+        "sed -i /is-active/d /etc/systemd/system/vip-elector@.service; systemctl daemon-reload",
+    )?;
+    site.systemctl(&["start", "db", TEMPLATE])?;
+    site.wait_for_address(VIP, true)?;
+    site.wait_for_entry(TEMPLATE, &format!("systemctl enable --now {SOCKET}"), 1)?;
+    site.systemctl(&["stop", "db"])?;
+    site.wait_for_address(VIP, false)?;
+    site.systemctl(&["start", "db"])?;
+    site.wait_for_address(VIP, true)?;
+
+    // What an upgrade of the package does.
+    let lock = site.key(KEY)?;
+    let session = lock.lines().find(|it| it.starts_with("Session"));
+    site.install("vip-elector@.service", "vip-elector@.service")?;
+    site.systemctl(&["daemon-reload"])?;
+    site.systemctl(&["kill", "--kill-who=main", "--signal=USR2", TEMPLATE])?;
+    site.wait_for(SOCKET, "NConnections", |it| it == "1")?;
+    await_tries(site)?;
+    assert!(site.key(KEY)?.contains(session.ok_or("no session")?));
+    assert!(site.has(VIP)?);
+    shell(site, "touch /run/hold-stop; systemctl stop --no-block db")?;
+    Ok(site.wait_for_address(VIP, false)?)
+}
+
+fn bad_lines(site: &Site) -> Outcome {
+    const CLIENT: &str = r#"use IO::Socket::UNIX; alarm 120; $SIG{PIPE} = "IGNORE";
+my $s = IO::Socket::UNIX->new("/run/vip-elector-is-active.sock") or die;
+for ('--version', '$(echo consul)', 'x; echo active', 'x consul', '', '*.nothing', 'consul') {
+    print $s "$_\n"; print <$s> eq "active\n" ? "yes " : "no ";
+}
+for (1..32) { print $s "x" x 2**20 or do { print "closed"; last } }"#;
+    site.systemctl(&["start", SOCKET])?;
+    assert_eq!(
+        site.run(&["perl", "-e", CLIENT])?,
+        "no no no no no no yes closed"
+    );
+    Ok(())
+}
+
+/// Writes the services, and a group for which one failure of a check is enough. Its command counts the tries.
+fn prepare(site: &Site, units: &str) -> Outcome {
+    site.write("/etc/step", STEP)?;
+    site.write("/etc/systemd/system/db.service", SERVICE)?;
+    site.write("/etc/systemd/system/db@.service", SERVICE)?;
+    let once = "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n";
+    site.write("/etc/systemd/system/once.service", once)?;
+    let own = format!(
+        "vip-elector:
+  manage-vip: true
+  lock-delay: 10s
+  health-unit: {units}
+  health-command: echo >>$RUNTIME_DIRECTORY/tries
+  health-interval: 200ms
+  health-timeout: 2s
+  health-fall: 1
+  health-rise: 1
+"
+    );
+    site.group("/etc/vip-elector/web.yml", KEY, VIP, &own)?;
+    shell(
+        site,
+        "ln -s db.service /etc/systemd/system/other-name.service; systemctl daemon-reload",
+    )
+}
+
+/// Waits until the daemon has run its checks a few more times.
+fn await_tries(site: &Site) -> Outcome {
+    let wait = "cd /run/vip-elector@web; for _ in 1 2 3 4 5; do rm -f tries; until [ -e tries ]; do sleep 0.05; done; done";
+    site.run(&["timeout", "40", "sh", "-ec", wait]).map(drop)
+}
+
+fn start_dbus(site: &Site) -> Outcome {
+    shell(
+        site,
+        "rm /etc/systemd/system/dbus.s*; systemd-sysusers; systemctl daemon-reload; systemctl start dbus",
+    )
+}
+
+fn has_logged(site: &Site, text: &str) -> Result<bool, Box<dyn std::error::Error>> {
+    let entries = site.journal(TEMPLATE)?;
+    Ok(entries.iter().any(|entry| message(entry).contains(text)))
+}
+
+fn shell(site: &Site, script: &str) -> Outcome {
+    site.run(&["sh", "-ec", script]).map(drop)
+}
