@@ -48,7 +48,9 @@ fn as_root(site: &Site) -> Outcome {
 
 fn through_all_states(site: &Site) -> Outcome {
     for (script, state, leads) in [
-        ("true", "inactive", false),
+        // It leads first: a daemon that has just started has no address anyway.
+        ("systemctl start db", "active", true),
+        ("systemctl stop db", "inactive", false),
         (
             "touch /run/hold-start; systemctl start --no-block db",
             "activating",
