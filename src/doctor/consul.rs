@@ -5,6 +5,7 @@ use std::time::Duration;
 use vip_core::election::call::Failure;
 use vip_core::election::health::Health;
 use vip_store::admin::{Check, CheckState};
+use vip_store::clusters::OTHER_CLUSTER;
 use vip_store::consul::GOES_WITHOUT_TOKEN;
 use vip_store::consul::probe::{AgentSettings, CheckSettings, Token, Verdict};
 
@@ -123,6 +124,11 @@ fn judge_endpoint(one: &Endpoint, reached: bool, wanted: &Wanted, findings: &mut
         took,
     } = one;
     match answer {
+        Err(why) if why.contains(OTHER_CLUSTER) => findings.problem(
+            "consul",
+            why,
+            "name the agents of one cluster only: each cluster would elect a leader of its own",
+        ),
         Err(why) if reached => findings.warning(
             "consul",
             why,

@@ -12,6 +12,7 @@ mod backend;
 mod binding;
 mod blocking;
 mod client;
+mod cluster;
 mod connect;
 mod connection;
 mod endpoint;

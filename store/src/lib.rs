@@ -17,6 +17,8 @@ pub mod admin;
 #[doc(hidden)]
 pub mod any;
 mod build_error;
+#[doc(hidden)]
+pub mod clusters;
 pub mod connection;
 pub mod consul;
 mod deadline;

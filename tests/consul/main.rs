@@ -11,11 +11,14 @@ mod agent;
 mod borrowed_token;
 mod candidates;
 mod checks;
+#[path = "../store/clusters.rs"]
+mod clusters;
 mod conformance;
 #[path = "../store/daemon.rs"]
 mod daemon;
 mod doctor;
 mod election;
+mod endpoints;
 mod failover;
 mod foreign;
 mod go_tool;
@@ -56,6 +59,7 @@ fn main() -> ExitCode {
     let trials = [
         store::trials::<agent::Agent>(),
         election::trials(),
+        endpoints::trials(),
         candidates::trials(),
         together::trials(),
         checks::trials(),

@@ -3,7 +3,8 @@
 use libtest_mimic::Trial;
 use nix::sys::signal::Signal;
 use vip_lab::parts::Part;
-use vip_store::etcd::DAEMONS;
+use vip_store::access::{Access, Endpoint};
+use vip_store::etcd::{Client, DAEMONS, Transport};
 
 use crate::daemon::{Daemon, Site};
 use crate::member::Member;
@@ -22,6 +23,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         a_trigger_key_that_is_deleted_or_overwritten_is_put_back,
         a_lost_liveness_check_is_no_failed_health_check,
         members_that_are_gone_or_silent_are_passed_over,
+        a_change_does_not_go_to_a_member_that_is_silent,
         a_member_of_another_cluster_makes_no_second_leader,
     ];
     trials.extend(on_both(
@@ -154,6 +156,23 @@ fn members_that_are_gone_or_silent_are_passed_over() {
         "{said}"
     );
     first.stop();
+}
+
+/// No read comes before the change, and shows which member is alive.
+fn a_change_does_not_go_to_a_member_that_is_silent() {
+    let members = [(); 2].map(|()| Member::start(Part::Etcd35, &[]));
+    members[0].signal(Signal::SIGSTOP);
+    let endpoints = members
+        .iter()
+        .map(|it| Endpoint::Http(it.url.parse().unwrap()));
+    let transport = Transport::prepare(&Access::plain(endpoints.collect()));
+    let client = Client::new(transport.unwrap(), None);
+    crate::block_on(async {
+        let time = crate::GENEROUS;
+        // This only opens the connections.
+        client.statuses(time / 30).await;
+        client.grant(1, time, time).await.unwrap();
+    });
 }
 
 fn without_space_the_leader_stays(part: Part) {

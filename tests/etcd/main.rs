@@ -5,10 +5,13 @@
 )]
 
 mod access;
+#[path = "../store/clusters.rs"]
+mod clusters;
 #[expect(dead_code, reason = "Consul's tests use the rest")]
 #[path = "../store/daemon.rs"]
 mod daemon;
 mod election;
+mod endpoints;
 mod member;
 mod model;
 mod others;
@@ -47,6 +50,7 @@ fn main() -> ExitCode {
         ),
         access::trials(),
         election::trials(),
+        endpoints::trials(),
         others::trials(),
         watches::trials(),
     ];

@@ -20,12 +20,12 @@ use vip_core::election::call::{Failure, FailureKind};
 use self::borrowed_token::{MayElect, Trials};
 use crate::access::Access;
 use crate::consul::endpoint::{BuildError, Endpoint};
-use crate::consul::error;
 use crate::consul::exchange::{AttemptError, Reply, send_to_endpoint};
 use crate::consul::reload::ReloadRequests;
 use crate::consul::request::Request;
 use crate::consul::tenancy::Tenancy;
 use crate::consul::transport::Transport;
+use crate::consul::{cluster, error};
 use crate::deadline::Deadline;
 
 /// A client for Consul. Clones share connections, secrets and the choice of endpoint.
@@ -274,6 +274,12 @@ impl Client {
         let mut unreached = Vec::new();
         for tried in 0..count {
             let at = (first + tried) % endpoints.len();
+            if let Some(why) = cluster::refusal(way, at, deadline).await {
+                if !unreached.contains(&why) {
+                    unreached.push(why);
+                }
+                continue;
+            }
             let share = deadline.left() / u32::try_from(count - tried).unwrap_or(1);
             let answer = send_to_endpoint(way, &endpoints[at], request, share, deadline);
             let turn_away = || way.prefer(first, (at + 1) % endpoints.len());

@@ -13,6 +13,7 @@ use secrecy::zeroize::Zeroizing;
 use secrecy::{ExposeSecret, SecretString};
 
 use crate::access::Access;
+use crate::clusters::Clusters;
 use crate::consul::endpoint::{BuildError, Endpoint};
 use crate::consul::tenancy::Tenancy;
 
@@ -20,6 +21,7 @@ use crate::consul::tenancy::Tenancy;
 #[derive(Clone)]
 pub struct Transport {
     endpoints: Arc<Endpoints>,
+    clusters: Option<Arc<Clusters>>,
     token: Option<HeaderValue>,
     token_file: Option<PathBuf>,
     borrowed: Option<BorrowedToken>,
@@ -69,14 +71,18 @@ impl Transport {
             token: token_header(access.token.as_ref())?,
             token_file: access.token_file.clone(),
             borrowed: None,
+            clusters: None,
             authorization: access.http_auth.as_ref().map(basic).transpose()?,
             tenancy: Arc::new(tenancy),
         })
     }
 
-    /// Does the same where the token may be vip-manager's. `borrowed_for` then has the trigger keys of all groups.
+    /// Does the same for the program, which uses the endpoints of one cluster only. If the token is vip-manager's,
+    /// `borrowed_for` has the trigger keys of all groups.
     pub fn of(access: &Access, borrowed_for: Option<Arc<[String]>>) -> Result<Self, BuildError> {
         let mut way = Self::prepare(access)?;
+        let labels = way.endpoints().iter().map(ToString::to_string);
+        way.clusters = (labels.len() > 1).then(|| Clusters::new(labels));
         let token = way.token.clone().zip(borrowed_for);
         way.borrowed = token.map(|(token, keys)| BorrowedToken {
             token,
@@ -118,8 +124,11 @@ impl Transport {
         }
     }
 
-    /// Keeps the choice of the transport that this one replaces, if it was about the same token.
+    /// Keeps the cluster of the transport that this one replaces, and its choice if that was about the same token.
     pub(super) fn after(self, last: &Self) -> Self {
+        if let Some((new, old)) = self.clusters().zip(last.clusters()) {
+            new.inherit(old);
+        }
         match (self.borrowed(), last.borrowed()) {
             (Some(new), Some(old)) if old.is_tried && new.token == old.token => {
                 self.with_choice(last.token.clone())
@@ -172,6 +181,11 @@ impl Transport {
     /// Returns all endpoints, in order; there is always at least one.
     pub(super) fn endpoints(&self) -> &[Endpoint] {
         &self.endpoints.endpoints
+    }
+
+    /// Returns what the endpoints have said of their clusters, if they are compared.
+    pub(super) const fn clusters(&self) -> Option<&Arc<Clusters>> {
+        self.clusters.as_ref()
     }
 
     /// Returns the index of the endpoint that is asked first.

@@ -60,6 +60,7 @@ impl Client {
     }
 
     pub(super) fn replace_transport(&self, transport: Transport) {
+        transport.inherit(&self.transport());
         *lock(&self.0.transport) = transport;
         lock(&self.0.events).outdate();
     }

@@ -1,7 +1,7 @@
 //! Driver: gRPC calls to one member of etcd. They all share one connection.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use http::HeaderMap;
@@ -16,6 +16,7 @@ use vip_base::lock::lock;
 use super::error::{Cause, Error, Speaks};
 use super::wire;
 use crate::access::{Endpoint, Tls};
+use crate::clusters::{Cluster, Clusters};
 use crate::names::NamedHost;
 use crate::tls::{Unusable, over_tcp, with_tls};
 
@@ -51,15 +52,9 @@ pub enum BuildError {
     },
 }
 
-/// The id of the cluster that has answered first. A member that was set up anew as a cluster of its own knows nothing of the
-/// leader, and would give the lock to a second one.
-pub(super) type Cluster = Arc<OnceLock<u64>>;
-
-/// What the message about a member of another cluster begins with.
-pub const OTHER_CLUSTER: &str =
-    "it belongs to another cluster than the member that has answered first";
-
 pub(super) struct Member {
+    /// Its place among the endpoints.
+    pub(super) number: usize,
     pub(super) label: String,
     /// When it has last answered a transaction, which it cannot do without a majority.
     pub(super) answered_at: Mutex<Option<Instant>>,
@@ -67,7 +62,6 @@ pub(super) struct Member {
     unreached: Mutex<Option<Error>>,
     base: Url,
     http: reqwest::Client,
-    cluster: Cluster,
     speaks: Speaks,
 }
 
@@ -77,18 +71,15 @@ pub(super) struct Reply {
     pub(super) first: Vec<u8>,
     body: Body,
     arrived: Vec<u8>,
-    cluster: Cluster,
+    clusters: Arc<Clusters>,
+    number: usize,
     speaks: Speaks,
     pub(super) from: Option<SocketAddr>,
 }
 
 impl Member {
     /// Prepares the connection without opening it.
-    pub(super) fn new(
-        endpoint: &Endpoint,
-        tls: &Tls,
-        cluster: Cluster,
-    ) -> Result<Self, BuildError> {
+    pub(super) fn new(endpoint: &Endpoint, tls: &Tls, number: usize) -> Result<Self, BuildError> {
         // An error only means that a provider is installed already.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let Endpoint::Http(base) = endpoint else {
@@ -126,7 +117,7 @@ impl Member {
             unreached: Mutex::default(),
             base,
             http,
-            cluster,
+            number,
             speaks,
         })
     }
@@ -137,6 +128,7 @@ impl Member {
         method: &str,
         body: Vec<u8>,
         token: Option<HeaderValue>,
+        clusters: &Arc<Clusters>,
     ) -> Result<Reply, Error> {
         let mut url = self.base.clone();
         url.set_path(method);
@@ -162,7 +154,8 @@ impl Member {
             from: answer.remote_addr(),
             body: http::Response::from(answer).into_body(),
             arrived: Vec::new(),
-            cluster: Arc::clone(&self.cluster),
+            clusters: Arc::clone(clusters),
+            number: self.number,
             speaks: self.speaks,
         };
         reply.first = reply.next().await?;
@@ -201,9 +194,10 @@ impl Reply {
                 let message = message.map_err(unusable)?;
                 let header = decode::<wire::AnyAnswer>(&message)?.header;
                 let cluster = header.map_or(0, |header| header.cluster);
-                if cluster != 0 && *self.cluster.get_or_init(|| cluster) != cluster {
-                    let why =
-                        format!("{OTHER_CLUSTER}; if etcd was set up anew, restart the daemon");
+                if cluster != 0 {
+                    self.clusters.record(self.number, &Cluster::Id(cluster));
+                }
+                if let Some(why) = self.clusters.refusal(self.number) {
                     return Err(Error::new(Cause::Unanswered, why));
                 }
                 return Ok(message);

@@ -11,12 +11,12 @@ use vip_core::election::call::Failure;
 use super::client::Client;
 pub use super::error::WRONG_PASSWORD;
 use super::error::{Cause, Error};
-pub use super::member::OTHER_CLUSTER;
 use super::member::decode;
 use super::seen::Keys;
 use super::txn::{Compare, NO_LEASE, Op, Txn};
 use super::wire;
 use crate::access::Endpoint;
+pub use crate::clusters::OTHER_CLUSTER;
 pub use crate::owner::patroni_siblings;
 use crate::text::shorten;
 

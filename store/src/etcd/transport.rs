@@ -16,9 +16,10 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use vip_base::lock::lock;
 
 use super::error::{Cause, ENDING, Error};
-use super::member::{BuildError, Cluster, Member, Reply, decode};
+use super::member::{BuildError, Member, Reply, decode};
 use super::wire;
 use crate::access::Access;
+use crate::clusters::Clusters;
 use crate::deadline::Deadline;
 
 /// How long a member may be silent before the next one is asked, too. The member of a dead leader's host must not hold up the
@@ -46,6 +47,7 @@ pub struct Transport(Arc<Inner>);
 
 struct Inner {
     members: Vec<Member>,
+    clusters: Arc<Clusters>,
     /// The member that has last been the first to answer.
     preferred: AtomicUsize,
     /// `user:password`.
@@ -62,15 +64,21 @@ impl Transport {
         if access.endpoints.is_empty() {
             return Err(BuildError::NoEndpoint);
         }
-        let (members, cluster) = (access.endpoints.iter(), Cluster::default());
-        let members =
-            members.map(|endpoint| Member::new(endpoint, &access.tls, Arc::clone(&cluster)));
+        let members = access.endpoints.iter().enumerate();
+        let members = members.map(|(number, endpoint)| Member::new(endpoint, &access.tls, number));
+        let members: Vec<_> = members.collect::<Result<_, _>>()?;
         Ok(Self(Arc::new(Inner {
-            members: members.collect::<Result<_, _>>()?,
+            clusters: Clusters::new(members.iter().map(|it| it.label.clone())),
+            members,
             preferred: AtomicUsize::new(0),
             user: access.http_auth.clone(),
             login: Mutex::default(),
         })))
+    }
+
+    /// Keeps to the cluster of the transport that this one replaces.
+    pub(super) fn inherit(&self, last: &Self) {
+        self.0.clusters.inherit(&last.0.clusters);
     }
 
     pub(super) fn members(&self) -> &[Member] {
@@ -109,8 +117,27 @@ impl Transport {
         };
         match route {
             Route::Any => self.ask(deadline, call).await,
-            Route::Once => self.send(deadline, call).await,
+            Route::Once => {
+                self.prefer_one_that_answers(deadline).await;
+                self.send(deadline, call).await
+            }
         }
+    }
+
+    /// Finds a member for a change, which cannot go on to a second one. Changes are most urgent just after a host has died, and
+    /// its member with it. A member answers an empty transaction by itself, without its disk or the others.
+    async fn prefer_one_that_answers(&self, deadline: Deadline) {
+        let members = self.members();
+        if members.len() == 1 || is_busy(&members[self.preferred()]) {
+            return;
+        }
+        let turns = u32::try_from(members.len() + 1).unwrap_or(u32::MAX);
+        let deadline = Deadline::within((HEAD_START * turns).min(deadline.left() / 2));
+        let nothing = wire::frames([&wire::Txn::default()]);
+        // If all are slow, the preferred one is as good as any.
+        let _ = self
+            .ask(deadline, |it| self.call(it, wire::TXN, &nothing))
+            .await;
     }
 
     /// Asks what may be asked twice: one member after the other, without waiting for those before. The first answer counts.
@@ -161,9 +188,7 @@ impl Transport {
             };
             let was_sent = error.cause != Cause::Unreached;
             // The next member may be dead. So this one stays preferred if it is only busy, or if the call had no time left.
-            let answered_at = *lock(&member.answered_at);
-            let is_busy = answered_at.is_some_and(|at| at.elapsed() < HEAD_START);
-            if !was_sent || deadline.given >= HEAD_START && !is_busy {
+            if !was_sent || deadline.given >= HEAD_START && !is_busy(member) {
                 self.prefer((number + 1) % self.members().len());
             }
             failed.push((number, error));
@@ -200,7 +225,13 @@ impl Transport {
         method: &str,
         body: &[u8],
     ) -> Result<Reply, Error> {
-        let call = |token| member.call(method, body.to_vec(), token);
+        let clusters = &self.0.clusters;
+        clusters.ask(|number| self.clone().ask_for_cluster(number).boxed());
+        clusters.first_answers(member.number).await;
+        if let Some(why) = clusters.refusal(member.number) {
+            return Err(Error::new(Cause::Unreached, why));
+        }
+        let call = |token| member.call(method, body.to_vec(), token, clusters);
         let needs_token = method != wire::AUTHENTICATE;
         let Some(login) = needs_token.then(|| self.login(None)).flatten() else {
             return call(None).await;
@@ -221,6 +252,17 @@ impl Transport {
                 None => Err(error),
             },
             result => result,
+        }
+    }
+
+    /// Has a member name its cluster, unless it is in use: every answer does that. A watch needs no majority, and even its
+    /// refusal names the cluster. So no token is needed, which would be that of one cluster only.
+    async fn ask_for_cluster(self, number: usize) {
+        let (member, clusters) = (&self.members()[number], &self.0.clusters);
+        if !clusters.is_ours(number) {
+            let create = Some(wire::Range::key("vip-elector"));
+            let body = wire::frames([&wire::Watch { create }]);
+            let _ = member.call(wire::WATCH, body, None, clusters).await;
         }
     }
 
@@ -264,6 +306,11 @@ impl Transport {
             Err(error) => Err(error),
         }
     }
+}
+
+/// Returns whether a member has answered a transaction within the head start.
+fn is_busy(member: &Member) -> bool {
+    lock(&member.answered_at).is_some_and(|at| at.elapsed() < HEAD_START)
 }
 
 /// Waits until a member that was just asked has answered nothing for the head start.

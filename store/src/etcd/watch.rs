@@ -38,7 +38,7 @@ impl Client {
             if found.index != index || waits.left().is_zero() {
                 return Ok(found);
             }
-            // After it, so that the order of the endpoints has decided which cluster counts. A reload during the read is news.
+            // A reload during the read is news.
             if matches!(news.has_changed(), Ok(false))
                 && let Some(streams) = lock(self.events()).renew(self.transport())
             {

@@ -1,0 +1,131 @@
+//! Driver: asks the endpoints of a store which cluster they belong to, and keeps requests from all clusters but one.
+//!
+//! A server that was set up anew as a cluster of its own knows nothing of the leader, and would give the lock to a second one.
+
+mod votes;
+
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout, timeout_at};
+use tracing::{info, warn};
+use vip_base::lock::lock;
+
+pub(crate) use self::votes::Cluster;
+pub use self::votes::OTHER_CLUSTER;
+use self::votes::Votes;
+
+/// How long the first requests wait for endpoints that are silent. A leader that restarts has 0.6 s to prove its lock.
+const FIRST_WAIT: Duration = Duration::from_millis(200);
+
+/// How often an endpoint is asked at most, and how long it has to answer.
+pub(crate) const PACE: Duration = Duration::from_secs(1);
+
+/// What the endpoints of one transport have said. They are known by their place in the configuration.
+pub(crate) struct Clusters {
+    votes: Mutex<Votes>,
+    questions: Mutex<Vec<Question>>,
+    first_asked_at: OnceLock<Instant>,
+    question_ended: Notify,
+}
+
+#[derive(Clone, Default)]
+struct Question {
+    asked_at: Option<Instant>,
+    has_ever_ended: bool,
+}
+
+impl Clusters {
+    pub(crate) fn new(labels: impl ExactSizeIterator<Item = String>) -> Arc<Self> {
+        Arc::new(Self {
+            questions: Mutex::new(vec![Question::default(); labels.len()]),
+            votes: Mutex::new(Votes::new(labels)),
+            first_asked_at: OnceLock::new(),
+            question_ended: Notify::new(),
+        })
+    }
+
+    /// Goes on from the transport that a reload replaces.
+    pub(crate) fn inherit(&self, last: &Self) {
+        if !std::ptr::eq(self, last) {
+            lock(&self.votes).inherit(&lock(&last.votes));
+        }
+    }
+
+    /// Starts a question to each endpoint for which one is due. A question [records](Self::record) its answer.
+    pub(crate) fn ask(self: &Arc<Self>, question: impl Fn(usize) -> BoxFuture<'static, ()>) {
+        for (number, last) in lock(&self.questions).iter_mut().enumerate() {
+            if last.asked_at.is_some_and(|at| at.elapsed() < PACE) {
+                continue;
+            }
+            last.asked_at = Some(Instant::now());
+            let (clusters, question) = (Arc::clone(self), question(number));
+            tokio::spawn(async move {
+                // An endpoint that does not answer keeps its vote. The requests that go there say why it fails.
+                let _ = timeout(PACE, question).await;
+                lock(&clusters.questions)[number].has_ever_ended = true;
+                clusters.question_ended.notify_waiters();
+            });
+        }
+    }
+
+    /// Records the cluster that an endpoint has named.
+    pub(crate) fn record(&self, number: usize, cluster: &Cluster) {
+        let mut votes = lock(&self.votes);
+        let before = votes.conflict();
+        votes.record(number, cluster);
+        match votes.conflict() {
+            same if same == before => {}
+            Some(conflict) => warn!("{conflict}"),
+            None => info!("the endpoints belong to one cluster again"),
+        }
+    }
+
+    /// Waits until the first questions have shown whether this endpoint may be used, or have had their time.
+    pub(crate) async fn first_answers(&self, number: usize) {
+        let until = *self.first_asked_at.get_or_init(Instant::now) + FIRST_WAIT;
+        while Instant::now() < until {
+            let ended = self.question_ended.notified();
+            let have_all_ended = lock(&self.questions).iter().all(|it| it.has_ever_ended);
+            if have_all_ended || lock(&self.votes).is_settled_for(number) {
+                return;
+            }
+            let _ = timeout_at(until, ended).await;
+        }
+    }
+
+    /// Returns whether the endpoint is known to belong to the cluster that counts.
+    pub(crate) fn is_ours(&self, number: usize) -> bool {
+        lock(&self.votes).is_ours(number)
+    }
+
+    /// Returns why the endpoint must not be used, if so.
+    pub(crate) fn refusal(&self, number: usize) -> Option<String> {
+        lock(&self.votes).refusal(number)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_silent_endpoint_delays_only_a_start_without_a_majority() {
+        for (endpoints, wait) in [(3, Duration::ZERO), (2, FIRST_WAIT)] {
+            let clusters = Clusters::new((0..endpoints).map(|it: u8| it.to_string()));
+            let start = Instant::now();
+            clusters.ask(|number| match (number, Arc::clone(&clusters)) {
+                (0, _) => std::future::pending().boxed(),
+                (_, all) => async move { all.record(number, &Cluster::Id(7)) }.boxed(),
+            });
+            for _ in 0..2 {
+                clusters.first_answers(1).await;
+                assert_eq!((start.elapsed(), clusters.refusal(1)), (wait, None));
+            }
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! Driver: tells Consul's clusters apart by their servers. No other answer shows the cluster, so each endpoint is asked regularly.
+
+use std::collections::BTreeSet;
+
+use futures_util::FutureExt;
+use tokio::time::timeout_at;
+
+use crate::clusters::{Cluster, PACE};
+use crate::consul::exchange::send_to_endpoint;
+use crate::consul::request::{Operation, Request};
+use crate::consul::transport::Transport;
+use crate::deadline::Deadline;
+
+/// Returns why the endpoint with this index must get no request, if so.
+pub(super) async fn refusal(way: &Transport, at: usize, deadline: Deadline) -> Option<String> {
+    let clusters = way.clusters()?;
+    clusters.ask(|at| ask_for_servers(way.clone(), at).map(drop).boxed());
+    match timeout_at(deadline.at, clusters.first_answers(at)).await {
+        Ok(()) => clusters.refusal(at),
+        Err(_) => Some("the endpoints have not named their cluster yet".to_owned()),
+    }
+}
+
+/// Needs no right, and no raft leader.
+async fn ask_for_servers(way: Transport, at: usize) -> Option<()> {
+    let doing = "ask for the servers".to_owned();
+    let request = Request::get(Operation::ReadChecks, "status/peers", doing).query("stale", "");
+    let reply = send_to_endpoint(
+        &way,
+        &way.endpoints()[at],
+        &request,
+        PACE,
+        Deadline::within(PACE),
+    );
+    let servers: BTreeSet<String> = reply.await.ok()?.json().ok()?;
+    // A server that waits to join a cluster lists none.
+    if !servers.is_empty() {
+        way.clusters()?.record(at, &Cluster::Servers(servers));
+    }
+    Some(())
+}

@@ -1,0 +1,20 @@
+//! Tests of endpoints that belong to different clusters.
+
+use libtest_mimic::Trial;
+
+use crate::agent::Agent;
+use crate::{clusters, trial};
+
+pub(crate) fn trials() -> Vec<Trial> {
+    vec![
+        trial("the_cluster_of_most_endpoints_counts", async || {
+            let [ours, stranger] = [Agent::server(), Agent::server()];
+            let by_name = ours.url().replace("127.0.0.1", "localhost");
+            clusters::most_endpoints_count([&ours.url(), &by_name], &stranger.url());
+        }),
+        trial("no_cluster_counts_in_a_tie", async || {
+            let [one, other] = [Agent::server(), Agent::server()];
+            clusters::none_counts_in_a_tie([&one.url(), &other.url()]);
+        }),
+    ]
+}
