@@ -34,6 +34,7 @@ mod operate;
 mod pauses;
 mod postgres;
 mod privileges;
+mod procedures;
 mod reload;
 mod remembered;
 mod roster;
@@ -63,6 +64,7 @@ fn main() -> ExitCode {
         .chain(many::trials())
         .chain(adoption::trials())
         .chain(etcd::trials())
+        .chain(procedures::trials())
         .chain(takeover::trials())
         .chain(pauses::trials())
         .chain(cut_off::trials())
@@ -101,6 +103,7 @@ fn main() -> ExitCode {
     let parts = [
         Part::Consul,
         Part::Etcd,
+        Part::Etcdctl,
         Part::VipManager,
         Part::VipManager2,
         Part::Promtool,
