@@ -6,6 +6,7 @@ use core::time::Duration;
 
 use super::{Batch, BatchId, BatchKind, CHANGES, LocalGroupId, OPERATIONS, Sharing, Ticket};
 use crate::election::call::{Answer, Call, Change, Failure, VotersChange};
+use crate::election::rules::Rule;
 use crate::election::time::Timestamp;
 
 /// How many reads, and how many single calls, are under way at most. Calls that are made meanwhile are combined
@@ -106,8 +107,12 @@ impl Sharing {
     }
 
     pub(super) fn queue_read(&mut self, ticket: Ticket, group: LocalGroupId) {
+        let joins = !self.keeps(Rule::ReadAnswersEarlierCalls);
         for kind in self.under_way.values_mut() {
             if let UnderWay::Read(reading) = kind {
+                if joins && reading.groups.contains(&group) {
+                    return reading.tickets.push(ticket);
+                }
                 reading.overdue |= reading.groups.contains(&group);
             }
         }

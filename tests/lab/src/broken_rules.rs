@@ -7,7 +7,7 @@ use std::ops::Range;
 use vip_core::election::rules::Rule;
 use vip_sim::sweep::sweep;
 use vip_sim::world::{CountedViolations, RunOptions, why_never_noticed};
-use vip_sim::{StoreKind, follow, many};
+use vip_sim::{StoreKind, follow};
 
 /// The seeds that are searched for each rule.
 const SEEDS: Range<u64> = 0..20_000;
@@ -70,9 +70,10 @@ pub(crate) fn print_of_follower() -> io::Result<bool> {
 }
 
 fn of_several(store: StoreKind, rule: Rule) -> Option<String> {
-    let options = many::RunOptions {
+    let options = RunOptions {
         store,
-        broken: Some(rule),
+        has_several_groups: true,
+        ..RunOptions::breaking(rule)
     };
     let failed = sweep(SEEDS, options, 1).failures.into_iter().next()?;
     Some(format!(

@@ -8,11 +8,12 @@ use std::time::Instant;
 use anyhow::bail;
 use clap::Args;
 use vip_core::election::rules::Rule;
+use vip_sim::invariants::Violation;
 use vip_sim::shrink::shrink;
 use vip_sim::simulation::Simulation;
 use vip_sim::sweep::{Failed, Swept, sweep};
 use vip_sim::trace::Trace;
-use vip_sim::{StoreKind, follow, many, world};
+use vip_sim::{StoreKind, follow, world};
 
 use crate::broken_rules;
 
@@ -88,13 +89,11 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     if arguments.rules {
         return Ok(broken_rules::print(store, arguments.many)?);
     }
-    if arguments.many {
-        return simulate(arguments, many::RunOptions { store, broken });
-    }
     let options = world::RunOptions {
         store,
         broken,
         looks_ahead: arguments.looks_ahead,
+        has_several_groups: arguments.many,
         ..world::RunOptions::default()
     };
     simulate(arguments, options)
@@ -127,7 +126,7 @@ fn one<S: Simulation>(arguments: &Arguments, simulation: S, seed: u64) -> anyhow
     Ok(ended.violation.is_none())
 }
 
-fn all(arguments: &Arguments, simulation: impl Simulation) -> anyhow::Result<bool> {
+fn all<S: Simulation>(arguments: &Arguments, simulation: S) -> anyhow::Result<bool> {
     let begun = Instant::now();
     let seeds = arguments.from..arguments.from.saturating_add(arguments.seeds);
     let Swept { tally, failures } = sweep(seeds, simulation, PATIENCE);
@@ -150,6 +149,16 @@ fn all(arguments: &Arguments, simulation: impl Simulation) -> anyhow::Result<boo
             write!(out, "{}", shrunk.schedule)?;
             writeln!(out, "{}\nreplay: {line}", shrunk.violation)?;
         }
+    }
+    let kinds = failures.iter().map(|it| S::kind(&it.violation));
+    let overlaps = kinds.filter(|kind| *kind == Violation::TWO_HOLDERS).count();
+    let excused: u64 = tally.excused.values().sum();
+    writeln!(out, "two holders: {overlaps}, and {excused} excused")?;
+    for ((exception, hidden_by), count) in &tally.excused {
+        writeln!(
+            out,
+            "  {exception:<22} hidden by {hidden_by:<20} {count:>8}"
+        )?;
     }
     writeln!(out, "violations: {}", failures.len())?;
     Ok(failures.is_empty())

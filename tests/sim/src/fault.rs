@@ -190,11 +190,23 @@ pub enum Fault {
     NoSpace,
     /// Other programs change their keys in etcd so often that a snapshot from before does not catch up with that.
     OthersWrite,
+    /// Like `Restore`, but etcd gets a new token, and with it another cluster id.
+    RestoreAsNewCluster,
+    /// The daemon gets SIGTERM, and another one is started as soon as it has ended.
+    Restart { whom: Target, record: Record },
+    /// Somebody copies the keys of the group to the second store.
+    CopyKeys,
+    /// Like `Restart`, but the new daemon uses the second store.
+    Move { whom: Target, record: Record },
+    /// The group is taken out of the daemon's configuration, and put back when the fault ends.
+    StopGroup { whom: Target },
+    /// The store answers nobody.
+    Silence,
 }
 
 impl Fault {
     /// The names of all kinds, as returned by [`kind`](Self::kind).
-    const KINDS: [&str; 41] = [
+    const KINDS: [&str; 47] = [
         "kill",
         "freeze",
         "freeze daemon and server",
@@ -236,9 +248,15 @@ impl Fault {
         "key of etcd overwritten",
         "no space",
         "others write much",
+        "restored as a new cluster",
+        "restart",
+        "keys copied",
+        "host moved",
+        "group stopped",
+        "store silent",
     ];
 
-    /// Returns the names of the kinds that the schedules have on a store.
+    /// Returns the names of the kinds that the schedules of one group have on a store.
     pub fn kinds(store: StoreKind) -> Vec<&'static str> {
         let lacks: &[&str] = match store {
             StoreKind::Consul => &[
@@ -246,11 +264,14 @@ impl Fault {
                 "key of etcd overwritten",
                 "no space",
                 "others write much",
+                "restored as a new cluster",
             ],
             StoreKind::Etcd => &["check flap", "service down"],
         };
         let all = Self::KINDS.into_iter();
-        all.filter(|kind| !lacks.contains(kind)).collect()
+        let of_several = ["group stopped", "store silent"];
+        all.filter(|kind| !lacks.contains(kind) && !of_several.contains(kind))
+            .collect()
     }
 
     /// Returns the name of the fault's kind.
@@ -297,6 +318,12 @@ impl Fault {
             Self::OverwriteKey(_) => 38,
             Self::NoSpace => 39,
             Self::OthersWrite => 40,
+            Self::RestoreAsNewCluster => 41,
+            Self::Restart { .. } => 42,
+            Self::CopyKeys => 43,
+            Self::Move { .. } => 44,
+            Self::StopGroup { .. } => 45,
+            Self::Silence => 46,
         }]
     }
 
@@ -325,6 +352,9 @@ impl Fault {
             | Self::CutPort { whom }
             | Self::ServiceDown { whom, .. }
             | Self::Rename { whom }
+            | Self::Restart { whom, .. }
+            | Self::Move { whom, .. }
+            | Self::StopGroup { whom }
             | Self::Replace { whom }
             | Self::RemoveFence { whom, .. }
             | Self::NoMemory { whom, .. } => Some(*whom),
@@ -343,6 +373,9 @@ impl Fault {
             | Self::OverwriteKey(_)
             | Self::NoSpace
             | Self::OthersWrite
+            | Self::RestoreAsNewCluster
+            | Self::CopyKeys
+            | Self::Silence
             | Self::Replay => None,
         }
     }

@@ -7,6 +7,28 @@ use vip_core::election::voters::MachineId;
 
 const PORT: u16 = 8547;
 
+/// One group on one host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Seat {
+    /// The number of the host.
+    pub host: usize,
+    /// The number of the group.
+    pub group: usize,
+}
+
+impl Seat {
+    /// Returns the first group on a host. Most schedules have no other.
+    pub const fn first(host: usize) -> Self {
+        Self { host, group: 0 }
+    }
+
+    /// Returns the same group on another host.
+    #[must_use]
+    pub const fn on(self, host: usize) -> Self {
+        Self { host, ..self }
+    }
+}
+
 /// What a host calls itself. A clone has the identity of another host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {

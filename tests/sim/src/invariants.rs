@@ -53,23 +53,22 @@ mod bounds;
 mod death;
 mod promise;
 mod restored;
+mod sessions;
 #[cfg(test)]
 mod tests;
+mod violation;
 
-use std::collections::BTreeMap;
-use std::fmt;
 use std::time::Duration;
 
 use vip_core::election::lease::{KERNEL_LATENESS, STRICT_LOCK_DELAY};
-use vip_core::election::session::SessionId;
 
-pub use self::bounds::{TIDYING, recovery_bound, takeover_bound};
+pub use self::bounds::{TIDYING, answer_bound, recovery_bound, takeover_bound};
 pub use self::death::Cause;
 use self::death::Death;
 pub use self::promise::Promise;
 pub use self::restored::{Restored, Shows};
-use crate::request::Request;
-use crate::schedule::TTL;
+pub use self::sessions::Sessions;
+pub use self::violation::Violation;
 use crate::world::CountedViolations;
 
 /// How long a daemon that was just started or thawed may need before it can remove the address
@@ -79,105 +78,8 @@ const COMING_TO: Duration = Duration::from_millis(100);
 /// A duration that is longer than any simulation.
 const FOR_EVER: Duration = Duration::from_secs(86_400);
 
-/// A violated invariant.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Violation {
-    /// Two hosts have the address.
-    TwoHolders(usize, usize),
-    /// A host has the address without a lease, which ended this long ago.
-    NoLease(usize, Duration),
-    /// A process of this host has these live sessions.
-    TwoSessions(usize, String),
-    /// There is no stable leader this long after the last fault.
-    NoLeader(Duration),
-    /// No host has taken over this long after a leader's daemon ended.
-    SlowTakeover(Duration),
-    /// Other hosts have ended the sessions of this many healthy leaders. That is more than the
-    /// schedule's only fault explains.
-    WrongDepose(u32),
-    /// A drained host has the address this long after it was drained.
-    DrainedLeads(usize, Duration),
-    /// The machine of this host asks again and again to be called at the same instant.
-    Spins(usize),
-    /// The lease of the first host ends this long after a list of voters may let the second one lead.
-    BeyondList(usize, usize, Duration),
-    /// This host has taken the lock as if there were no list of voters, beside one that it is not on.
-    ListIgnored(usize),
-    /// A promise about this host was not kept in time.
-    Broken(Promise, usize),
-}
-
-impl Violation {
-    /// Returns the name of the violation's kind.
-    pub const fn kind(&self) -> &'static str {
-        match self {
-            Self::TwoHolders(..) => "two holders",
-            Self::NoLease(..) => "address without a lease",
-            Self::TwoSessions(..) => "two sessions of one process",
-            Self::NoLeader(_) => "no leader within the bound",
-            Self::SlowTakeover(_) => "no takeover within the bound",
-            Self::WrongDepose(_) => "a leader that is well deposed",
-            Self::DrainedLeads(..) => "a drained host with the address",
-            Self::Spins(_) => "a machine that spins",
-            Self::BeyondList(..) => "lease beyond a list",
-            Self::ListIgnored(_) => "lock taken past a list",
-            Self::Broken(promise, _) => promise.breach(),
-        }
-    }
-}
-
-impl fmt::Display for Violation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::TwoHolders(a, b) => write!(f, "host{a} and host{b} both have the address"),
-            Self::NoLease(host, over) => write!(
-                f,
-                "host{host} has the address {:.4} s after its lease",
-                over.as_secs_f64()
-            ),
-            Self::TwoSessions(host, sessions) => {
-                write!(f, "one process of host{host} has the sessions {sessions}")
-            }
-            Self::NoLeader(since) => write!(
-                f,
-                "no leader {:.1} s after the last fault was over",
-                since.as_secs_f64()
-            ),
-            Self::SlowTakeover(since) => write!(
-                f,
-                "nobody has taken over {:.3} s after the leader's daemon ended",
-                since.as_secs_f64()
-            ),
-            Self::WrongDepose(times) => {
-                write!(f, "{times} leaders deposed, which were well")
-            }
-            Self::DrainedLeads(host, over) => write!(
-                f,
-                "host{host} has the address {:.3} s after it was drained",
-                over.as_secs_f64()
-            ),
-            Self::Spins(host) => write!(f, "the machine of host{host} spins"),
-            Self::ListIgnored(host) => write!(
-                f,
-                "host{host} has taken the lock past a list that it is not on"
-            ),
-            Self::BeyondList(host, other, by) => write!(
-                f,
-                "the lease of host{host} ends {:.4} s after a list may let host{other} lead",
-                by.as_secs_f64()
-            ),
-            Self::Broken(promise, host) => write!(
-                f,
-                "{} for more than {:?} (host{host})",
-                promise.breach(),
-                promise.bound()
-            ),
-        }
-    }
-}
-
 /// What the invariants look at on one host.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Seen {
     /// Whether the kernel has the address.
     pub up: bool,
@@ -198,6 +100,8 @@ pub struct Seen {
     /// When the fence would have muted the address, if somebody has removed the fence and the daemon
     /// was killed or frozen before it had put it back.
     pub forsaken_since: Option<Duration>,
+    /// Whether its last lease is from the second store.
+    pub is_moved: bool,
 }
 
 impl Seen {
@@ -210,7 +114,7 @@ impl Seen {
     }
 }
 
-/// Checks the invariants of a simulation.
+/// Checks the invariants of one group.
 #[derive(Debug)]
 pub struct Invariants {
     /// How long a host that is no voter waits.
@@ -237,23 +141,6 @@ pub struct Invariants {
     pub restored: Option<Restored>,
     /// For each host, the last end of a session that held the trigger key.
     deaths: Vec<Option<Death>>,
-    owners: BTreeMap<SessionId, Owner>,
-}
-
-/// The process that a session belongs to, and what is known of the session.
-#[derive(Clone, Copy, Debug)]
-struct Owner {
-    host: usize,
-    process: u64,
-    taken_up: bool,
-    /// When the last renewal was sent.
-    renewed: Duration,
-    ttl: Duration,
-    /// Whether Consul created it after the daemon had given up the request, or by carrying out a
-    /// request twice.
-    orphan: bool,
-    /// Whether it had ended and came back when the store was restored from a snapshot.
-    returned: bool,
 }
 
 impl Invariants {
@@ -271,7 +158,6 @@ impl Invariants {
             died: None,
             restored: None,
             deaths: vec![None; hosts],
-            owners: BTreeMap::new(),
         }
     }
 
@@ -326,104 +212,10 @@ impl Invariants {
         self.cut_short = Some((host, self.last_proof(host)));
     }
 
-    /// Records that the session that held the trigger key has ended.
-    pub fn died(&mut self, now: Duration, session: &SessionId, cause: Cause) {
+    /// Records that the session with which a host held the trigger key has ended.
+    pub fn died(&mut self, now: Duration, host: usize, cause: Cause) {
         self.died = Some(now);
-        if let Some(host) = self.owner(session) {
-            self.deaths[host] = Some(Death { at: now, cause });
-        }
-    }
-
-    /// Records that a session that had ended lives again, because Consul is restored from a
-    /// snapshot.
-    pub fn returned(&mut self, session: &SessionId) {
-        if let Some(owner) = self.owners.get_mut(session) {
-            owner.returned = true;
-        }
-    }
-
-    /// Records that a request sent at `sent` has renewed a session.
-    pub fn renewed(&mut self, session: &SessionId, sent: Duration) {
-        if let Some(owner) = self.owners.get_mut(session) {
-            owner.renewed = owner.renewed.max(sent);
-        }
-    }
-
-    /// Returns why a session ended that Consul or an operator has destroyed: because of its TTL, if
-    /// that was over.
-    pub fn forgotten(&self, session: &SessionId, now: Duration) -> Cause {
-        let last = self.ran_out(session, now);
-        last.map_or(Cause::Other, |last| Cause::silence(last, TTL / 2))
-    }
-
-    /// Returns when the last renewal of a session was sent, if its TTL is over.
-    pub fn ran_out(&self, session: &SessionId, now: Duration) -> Option<Duration> {
-        let owner = self.owners.get(session)?;
-        (owner.renewed + owner.ttl.mul_f64(0.99) <= now).then_some(owner.renewed)
-    }
-
-    /// Returns the host that a session belongs to.
-    pub fn owner(&self, session: &SessionId) -> Option<usize> {
-        self.owners.get(session).map(|owner| owner.host)
-    }
-
-    /// Records that the store has created a session. `orphan` says that no process waits for this
-    /// session.
-    pub fn made(&mut self, session: &SessionId, request: &Request, ttl: Duration, orphan: bool) {
-        let owner = Owner {
-            host: request.host,
-            process: request.process,
-            taken_up: false,
-            renewed: request.sent,
-            ttl,
-            orphan,
-            returned: false,
-        };
-        self.owners.insert(session.clone(), owner);
-    }
-
-    /// Records that a process uses a session, because an answer has named this session or because
-    /// the process renews it.
-    pub fn taken_up(&mut self, session: &SessionId, by: u64, live: impl Fn(&SessionId) -> bool) {
-        let Some(owner) = self.owners.get_mut(session) else {
-            return;
-        };
-        let was_orphan = std::mem::replace(&mut owner.orphan, false);
-        owner.taken_up = true;
-        // The process has adopted the session if it belonged to an earlier process.
-        owner.process = owner.process.max(by);
-        let process = owner.process;
-        if was_orphan {
-            // Consul has created two sessions for one name. The daemon uses this one, so the other
-            // one is the orphan.
-            let twin = self
-                .owners
-                .iter_mut()
-                .filter(|(id, _)| live(id))
-                .find(|(_, other)| other.process == process && !other.taken_up && !other.orphan);
-            if let Some((_, twin)) = twin {
-                twin.orphan = true;
-            }
-        }
-    }
-
-    /// Returns a violation if the process that owns the session `of` has more than one of the
-    /// `live` sessions. `of` must be one of them.
-    pub fn sessions<'a>(
-        &self,
-        of: &SessionId,
-        live: impl Iterator<Item = &'a SessionId>,
-    ) -> Option<Violation> {
-        let owner = self.owners.get(of)?;
-        let siblings: Vec<&str> = live
-            .filter(|id| {
-                let counts = |other: &Owner| !other.orphan && !other.returned;
-                let known = self.owners.get(id).filter(|other| counts(other));
-                known.is_some_and(|other| other.process == owner.process)
-            })
-            .map(SessionId::as_str)
-            .collect();
-        (siblings.len() > 1).then(|| Violation::TwoSessions(owner.host, siblings.join(" and ")))
+        self.deaths[host] = Some(Death { at: now, cause });
     }
 
     /// Checks the kernels of all hosts. What is true now has been true since the last check.
@@ -455,7 +247,9 @@ impl Invariants {
                         && now <= end + excuse
                         && !self.had_its_time(host, &hosts[host])
                 };
-                if is_forsaken || hosts[other].is_forsaken(now) {
+                if seen.is_moved != hosts[other].is_moved {
+                    excused = Excused::TwoStores;
+                } else if is_forsaken || hosts[other].is_forsaken(now) {
                     excused = Excused::FenceRemoved;
                 } else if late(host) || late(other) {
                     let limited = seen.kernel_lease && hosts[other].kernel_lease;
@@ -538,7 +332,7 @@ impl Invariants {
     /// Returns when a host's lease ends, and how much later the kernel may remove the address by
     /// itself.
     fn lease(&self, now: Duration, host: usize, seen: &Seen) -> (Duration, Duration) {
-        let (proof, lock_delay) = self.proofs[host];
+        let (_, lock_delay) = self.proofs[host];
         let alone = seen
             .running_since
             .is_none_or(|since| now.saturating_sub(since) < COMING_TO);
@@ -549,9 +343,15 @@ impl Invariants {
         } else {
             Duration::ZERO
         };
+        (self.lease_end(host), excuse)
+    }
+
+    /// Returns when a host's lease ends at the latest.
+    pub fn lease_end(&self, host: usize) -> Duration {
+        let (proof, lock_delay) = self.proofs[host];
         // A leader that others vouch for may act for longer, but not for ever.
         let vouched = (self.vouches[host] + lock_delay).min(proof + self.unlisted_wait);
-        (vouched.max(proof + lock_delay), excuse)
+        vouched.max(proof + lock_delay)
     }
 }
 
@@ -578,4 +378,24 @@ pub enum Excused {
     /// Two hosts answer after somebody has removed the fence of one whose daemon was then killed or
     /// frozen.
     FenceRemoved,
+    /// Two hosts have the address, and their locks are in different stores.
+    TwoStores,
+}
+
+impl Excused {
+    /// Returns the cause, in words.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Nothing => "nothing",
+            Self::KernelAlone => "the kernel alone",
+            Self::NoKernelLease => "no kernel lease",
+            Self::LockDelayUnknown => "lock-delay unknown",
+            Self::LockDelayForgotten => "lock-delay forgotten",
+            Self::Restored => "store restored",
+            Self::IndexReused => "index used again",
+            Self::ListDeleted => "list deleted",
+            Self::FenceRemoved => "fence removed",
+            Self::TwoStores => "two stores",
+        }
+    }
 }

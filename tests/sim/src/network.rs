@@ -7,7 +7,7 @@ use fastrand::Rng;
 use crate::fault::{NetworkConditions, Ways};
 
 /// The largest number of nodes in any schedule.
-const NODES: usize = 4;
+pub const NODES: usize = 4;
 
 /// The usual network conditions: now and then a message is lost, late or duplicated.
 const FINE: NetworkConditions = NetworkConditions {
@@ -30,6 +30,8 @@ pub struct Network {
     /// How many active faults have removed each node's port from the network of the address. Consul
     /// has a network of its own.
     ports: [u32; NODES],
+    /// How many active faults cut each node off from all other machines, in one direction or both.
+    isolated: [u32; NODES],
     /// How many active faults replay old datagrams.
     pub replays: u32,
     /// How many active faults lose or delay transactions.
@@ -50,9 +52,19 @@ impl Network {
         }
     }
 
-    /// Returns whether no message is lost or late, except on links that are cut.
+    /// From now on, messages are lost, late or duplicated only by faults.
+    pub const fn calm_down(&mut self) {
+        self.calm = true;
+    }
+
+    /// Returns whether no fault loses or delays messages, except on links that are cut.
     pub fn is_calm(&self) -> bool {
-        self.calm && self.weather.is_empty() && self.slow_writes == 0
+        self.weather.is_empty() && self.slow_writes == 0
+    }
+
+    /// Returns whether a node and the clients reach each other.
+    pub const fn has_clients(&self, node: usize) -> bool {
+        self.ports[node] + self.isolated[node] == 0
     }
 
     /// Returns whether messages from one node reach another.
@@ -98,6 +110,12 @@ impl Network {
     /// Does the same only to the datagrams between the daemons of two nodes.
     pub fn cut_peers(&mut self, a: usize, b: usize, ways: Ways, heal: bool) {
         cut(&mut self.peers, a, b, ways, heal);
+    }
+
+    /// Cuts a node off from all others and from the clients, or with `heal` ends that.
+    pub fn isolate(&mut self, node: usize, ways: Ways, heal: bool) {
+        count(&mut self.isolated[node], true, heal);
+        (0..NODES).for_each(|other| self.cut(node, other, ways, heal));
     }
 
     /// Removes a node's port from the network of the address, or with `heal` puts it back.

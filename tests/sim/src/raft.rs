@@ -7,6 +7,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use vip_store::Outcome;
 use vip_store::access::StoreKind;
 
 use crate::clock::Clock;
@@ -20,6 +21,10 @@ pub const SERVERS: usize = 3;
 /// The servers, and the log that they have agreed on.
 #[derive(Debug)]
 pub struct Cluster {
+    /// Its id. etcd gets another one if it is restored with a new token.
+    pub id: u64,
+    /// The id that it has after the next restore.
+    pub next_id: u64,
     /// The servers, each with its own part of the log applied.
     pub servers: Vec<Server>,
     /// The commands that a majority has accepted.
@@ -82,6 +87,8 @@ pub struct Proposal {
     pub command: Command,
     /// The request that waits for the result, if there is one.
     pub request: Option<Rc<Request>>,
+    /// The results of the parts of that request before the one that this command is for.
+    pub earlier: Vec<Outcome>,
 }
 
 impl Cluster {
@@ -101,6 +108,8 @@ impl Cluster {
             })
             .collect();
         Self {
+            id: 0,
+            next_id: 0,
             servers,
             log: Vec::new(),
             leader: Some(0),

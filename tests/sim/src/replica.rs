@@ -83,6 +83,14 @@ impl Command {
         }
     }
 
+    /// Returns whether this is a transaction, which changes nothing but keys.
+    pub const fn is_transaction(&self) -> bool {
+        matches!(
+            self,
+            Self::Consul(store::Command::Txn(_)) | Self::Etcd(etcd::Command::Txn(_))
+        )
+    }
+
     /// Returns whether an etcd without space refuses this.
     pub fn needs_space(&self) -> bool {
         match self {
@@ -285,16 +293,15 @@ impl Replica {
         self.ttl(id).is_some()
     }
 
-    /// Returns a live session with this name, and with this id if there is one. A lease has no name.
+    /// Returns the live session with this id or, without one, with this name. A lease has no name, and a session that groups
+    /// share has the one that the first of them gave it.
     pub fn find(&self, name: &str, id: Option<&SessionId>) -> Option<SessionId> {
-        let is_wanted = |other: &SessionId| id.is_none_or(|id| id == other);
-        match self {
-            Self::Consul(store) => {
-                let mut all = store.sessions();
-                let found = all.find(|(id, session)| session.name == name && is_wanted(id));
+        match (self, id) {
+            (Self::Consul(store), None) => {
+                let found = store.sessions().find(|(_, session)| session.name == name);
                 found.map(|(id, _)| id.clone())
             }
-            Self::Etcd(_) => id.filter(|id| self.has_session(id)).cloned(),
+            (_, id) => id.filter(|id| self.has_session(id)).cloned(),
         }
     }
 
@@ -358,6 +365,39 @@ impl Replica {
             Self::Etcd(_) => Command::Etcd(abandon(key, value, Vec::new(), None)),
         };
         [Command::Delete(key.to_owned()), write]
+    }
+
+    /// Returns what copies a trigger key and the keys below it, without their sessions, unless the new key is in use.
+    pub fn copy(&self, from: &str, to: &str) -> Command {
+        let renamed = |key: &str| key.replacen(from, to, 1);
+        match self {
+            Self::Consul(store) => {
+                let keys = store.list(from).entries.into_iter();
+                let writes = keys.map(|(key, entry)| {
+                    store::Op::Set(Write {
+                        key: renamed(&key),
+                        value: entry.value.unwrap_or_default(),
+                        flags: entry.flags,
+                    })
+                });
+                let unused = store::Op::CheckNotExists(to.to_owned());
+                Command::Consul(store::Command::Txn(
+                    [unused].into_iter().chain(writes).collect(),
+                ))
+            }
+            Self::Etcd(store) => {
+                let puts = store.range(from).map(|it| Op::Put {
+                    key: renamed(&it.key),
+                    value: it.value.clone(),
+                    lease: NO_LEASE,
+                });
+                Command::Etcd(etcd::Command::Txn(Txn {
+                    compares: vec![Compare::ChangedAt(LockNames::of(to).holder, 0)],
+                    operations: puts.collect(),
+                    or: Vec::new(),
+                }))
+            }
+        }
     }
 
     /// Returns what `failover --force` sends.

@@ -7,17 +7,26 @@ use std::time::Duration;
 use vip_core::election::call::{Answer, Call, Change, Failure, FailureKind, OpId, VotersChange};
 use vip_core::election::lock::{LockRead, LockState};
 use vip_core::election::session::SessionId;
+use vip_core::sharing::{BatchId, LocalGroupId};
+use vip_store::Outcome;
 use vip_store::access::StoreKind;
 
 use crate::change::Sender;
-use crate::group;
+use crate::group::{self, Seat};
 use crate::reads;
 use crate::replica::{Command, Replica};
-use crate::schedule::HostPlan;
+use crate::schedule::{HostPlan, Schedule, TTL};
 use crate::store::{Reply, Session};
 
-/// The trigger key.
+/// The trigger key of the first group.
 pub const KEY: &str = "service/pg/leader";
+
+/// The trigger keys of all groups.
+pub const KEYS: [&str; 5] = [KEY, "g1/leader", "g2/leader", "g3/leader", "g4/leader"];
+
+/// The trigger key of the first group in the second store. That store has keys and sessions of its own. It runs on the
+/// servers of the first one, and so has the same outages.
+pub const MOVED_KEY: &str = "second/pg/leader";
 
 /// The check of each host that its sessions are bound to, besides `serfHealth`.
 pub const CHECK: &str = "pg";
@@ -36,32 +45,69 @@ pub struct Request {
     pub host: usize,
     /// The node that it is sent to: the host's agent, or a member of etcd.
     pub via: usize,
-    /// The session that the process had then, if the request keeps a lease of etcd alive without naming it.
-    pub session: Option<SessionId>,
+    /// The leases of etcd that the request keeps alive without naming them.
+    pub sessions: Vec<SessionId>,
     /// The process of that host that sent it.
     pub process: u64,
     /// The number of its secret.
     pub secret: u64,
     /// The configuration of that process.
     pub plan: HostPlan,
-    /// The id of the request within the process.
-    pub op: OpId,
-    /// The call.
-    pub call: Call,
+    /// Who gets the answer.
+    pub asker: Asker,
+    /// What it asks for each group: one call, or several reads, or several changes.
+    pub parts: Vec<Part>,
     /// When it was sent, in true time.
     pub sent: Duration,
-    /// The index of the lock that its process was last shown, and since when it had been shown no other.
-    pub shown: Option<(u64, Duration)>,
     /// When the daemon stops waiting for the answer, in true time.
     pub times_out: Duration,
-    /// For a request that ends the session of a silent leader: when the newest heartbeat that has
-    /// arrived from this leader was sent.
-    pub last_heartbeat_sent: Option<Duration>,
     /// Whether its timeout is scheduled, so that the daemon does not wait for ever.
     pub timeout_scheduled: Cell<bool>,
     /// Whether it has been through the log. If it is carried out once more, it does what nobody
     /// asked for.
     pub carried_out: Cell<bool>,
+}
+
+/// Who in a process waits for the answer to a request.
+#[derive(Clone, Copy, Debug)]
+pub enum Asker {
+    /// What the groups share.
+    Sharing(BatchId),
+    /// The driver of a group, for a watch.
+    Driver(LocalGroupId, OpId),
+}
+
+/// What a request asks for one group.
+#[derive(Debug)]
+pub struct Part {
+    /// The group, and the host that asks.
+    pub seat: Seat,
+    /// Its trigger key.
+    pub key: &'static str,
+    /// The call.
+    pub call: Call,
+    /// The index of the lock that its process was last shown, and since when it had been shown no other.
+    pub shown: Option<(u64, Duration)>,
+    /// For a request that ends the session of a silent leader: when the newest heartbeat that has
+    /// arrived from this leader was sent.
+    pub last_heartbeat_sent: Option<Duration>,
+}
+
+impl Request {
+    /// Returns the first call. Any others are of its kind, and take its way.
+    pub fn call(&self) -> &Call {
+        &self.parts[0].call
+    }
+
+    /// Returns the trigger key of that call.
+    pub fn key(&self) -> &'static str {
+        self.parts[0].key
+    }
+
+    /// Returns the results if the whole request fails.
+    pub fn failed(&self, kind: FailureKind) -> Vec<Outcome> {
+        vec![Err(failure(kind)); self.parts.len()]
+    }
 }
 
 /// Returns the name of a host's node in Consul's catalog.
@@ -74,27 +120,27 @@ pub fn value(host: usize) -> String {
     format!("host{host}")
 }
 
-/// Returns the command for a request, if it goes through the log. `id` makes the name of a session
+/// Returns the command for a part of a request, if it goes through the log. `id` makes the name of a session
 /// that it creates.
-pub fn command(store: StoreKind, request: &Request, ttl: Duration, id: u64) -> Option<Command> {
-    let plan = &request.plan;
-    if let Call::CreateSession { name, liveness } = &request.call {
+pub fn command(schedule: &Schedule, request: &Request, part: &Part, id: u64) -> Option<Command> {
+    let (store, plan) = (schedule.store, &request.plan);
+    if let Call::CreateSession { name, liveness } = &part.call {
         // On etcd, the lease is the liveness check.
         let is_check = *liveness && store == StoreKind::Etcd;
         let session = Session {
             name: name.clone(),
             node: node(request.host),
-            ttl: plan.liveness_ttl.filter(|_| is_check).unwrap_or(ttl),
+            ttl: plan.liveness_ttl.filter(|_| is_check).unwrap_or(TTL),
             lock_delay: plan.terms().session_lock_delay(),
-            checks: bound_to(*liveness),
+            checks: bound_to(schedule.session_classes[part.seat.group], *liveness),
             keeps_keys: plan.vouches(),
         };
         return Some(Command::create(store, session, id));
     }
-    if let Call::DestroySession(session) | Call::Depose(session) = &request.call {
+    if let Call::DestroySession(session) | Call::Depose(session) = &part.call {
         return Some(Command::EndSession(session.clone()));
     }
-    let Call::Change(change) = &request.call else {
+    let Call::Change(change) = &part.call else {
         return None;
     };
     let change = &if plan.old {
@@ -102,7 +148,7 @@ pub fn command(store: StoreKind, request: &Request, ttl: Duration, id: u64) -> O
     } else {
         change.clone()
     };
-    Some(sender(request).command(store, KEY, change))
+    Some(sender(request).command(store, part.key, change))
 }
 
 fn sender(request: &Request) -> Sender {
@@ -130,8 +176,15 @@ fn without_list(change: &Change) -> Change {
 
 /// Returns the answer to a read or a watch, as the host that has sent it understands it. An earlier
 /// version knows neither voters nor witnesses nor members.
-pub fn read(store: &Replica, request: &Request) -> Answer {
-    let mut answer = reads::answer(store, KEY, &request.call);
+pub fn read(store: &Replica, request: &Request) -> Vec<Outcome> {
+    let parts = request.parts.iter();
+    parts
+        .map(|part| Ok(read_part(store, request, part)))
+        .collect()
+}
+
+fn read_part(store: &Replica, request: &Request, part: &Part) -> Answer {
+    let mut answer = reads::answer(store, part.key, &part.call);
     if let Answer::Lock(read) = answer {
         return Answer::Lock(seen_by(&request.plan, read));
     }
@@ -172,15 +225,20 @@ pub fn seen_by(plan: &HostPlan, mut read: LockRead) -> LockRead {
     read
 }
 
-fn bound_to(liveness: bool) -> Vec<String> {
-    let checks = [SERF, CHECK].into_iter().chain(liveness.then_some(LIVE));
+fn bound_to(class: u64, liveness: bool) -> Vec<String> {
+    let checks = [
+        Some(SERF),
+        (class == 0).then_some(CHECK),
+        liveness.then_some(LIVE),
+    ];
+    let checks = checks.into_iter().flatten();
     checks.map(str::to_owned).collect()
 }
 
 /// Returns what the client makes of the reply to the command of a request.
-pub fn answer(request: &Request, command: &Command, reply: Reply) -> Result<Answer, Failure> {
-    if let Call::Change(change) = &request.call {
-        return sender(request).outcome(KEY, change, command, &reply);
+pub fn answer(request: &Request, part: &Part, command: &Command, reply: Reply) -> Outcome {
+    if let Call::Change(change) = &part.call {
+        return sender(request).outcome(part.key, change, command, &reply);
     }
     reply.map_err(failure)?;
     Ok(command.created().map_or(Answer::Done, Answer::Created))

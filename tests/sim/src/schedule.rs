@@ -4,7 +4,10 @@ mod added;
 mod direct;
 mod etcd;
 mod mix;
+mod moves;
 mod plan;
+mod ports;
+mod several;
 mod shipped;
 
 use std::fmt;
@@ -21,6 +24,7 @@ use vip_store::access::StoreKind;
 
 use crate::fault::{Fault, Record, Target};
 use crate::group::Identity;
+use crate::request::{KEYS, MOVED_KEY};
 
 /// The session TTL: the default of the daemon, and the shortest that Consul accepts by default.
 pub const TTL: Duration = Duration::from_secs(10);
@@ -46,6 +50,10 @@ pub struct Schedule {
     /// Whether the hosts have the shipped defaults and constants, and the network loses nothing by
     /// itself. The times that the manual promises are checked then.
     pub is_shipped: bool,
+    /// The session class of each group. Only the sessions of class 0 are bound to the check of the service.
+    pub session_classes: Vec<u64>,
+    /// The one of several groups that all faults concern, if there is such a one.
+    pub only_group: Option<usize>,
 }
 
 /// The configuration of one host.
@@ -92,6 +100,8 @@ pub struct HostPlan {
     pub unknown: bool,
     /// The feature that Consul's ACL refuses to it, if any.
     pub denied: Option<Feature>,
+    /// Whether it uses the second store.
+    pub is_moved: bool,
 }
 
 /// A fault and its time.
@@ -114,6 +124,12 @@ impl Schedule {
         if direct::has(seed) {
             return direct::draw(seed);
         }
+        if ports::has(seed) {
+            return ports::draw(seed);
+        }
+        if moves::has(seed) {
+            return moves::draw(seed);
+        }
         let mut draw = Rng::with_seed(seed);
         let count = [2, 3, 3, 3, 3, 3, 3, 4][draw.usize(..8)];
         let mut hosts = plan::hosts(&mut draw, count);
@@ -133,13 +149,41 @@ impl Schedule {
         if added::has(seed) {
             added::to(seed, &mut hosts, &mut faults);
         }
+        Self::new(seed, hosts, faults)
+    }
+
+    /// Draws the schedule of a seed whose processes have several groups.
+    pub fn draw_several(store: StoreKind, seed: u64) -> Self {
+        match store {
+            StoreKind::Consul => several::draw(seed),
+            StoreKind::Etcd => etcd::translate(several::draw(seed)),
+        }
+    }
+
+    /// Returns a schedule of one group on Consul.
+    fn new(seed: u64, hosts: Vec<HostPlan>, mut faults: Vec<Timed>) -> Self {
+        faults.sort_by_key(|timed| timed.at);
         Self {
             seed,
             store: StoreKind::Consul,
             hosts,
             faults,
             is_shipped: false,
+            session_classes: vec![0],
+            only_group: None,
         }
+    }
+
+    /// Returns how many groups each process has.
+    pub const fn groups(&self) -> usize {
+        self.session_classes.len()
+    }
+
+    /// Returns the group that a fault concerns, or whose leader it hits. It goes by the time, which is random, and stays the
+    /// same when other faults are left out.
+    pub fn group_of(&self, timed: &Timed) -> usize {
+        self.only_group
+            .unwrap_or(timed.at.subsec_millis() as usize % self.groups())
     }
 
     /// Draws the schedule of a seed on either store.
@@ -163,7 +207,7 @@ impl Schedule {
 
     /// Returns whether the schedule has only one fault, whose exact outcome is checked.
     pub const fn is_alone(&self) -> bool {
-        self.faults.len() == 1 && !self.is_shipped
+        self.faults.len() == 1 && !self.is_shipped && self.groups() == 1
     }
 
     /// Returns how long a host that is no voter waits.
@@ -256,6 +300,9 @@ impl Schedule {
                     | Fault::Replace { .. }
                     | Fault::NoMemory { .. }
                     | Fault::Restore
+                    | Fault::RestoreAsNewCluster
+                    | Fault::Restart { .. }
+                    | Fault::Move { .. }
                     | Fault::LoseData
             ) || matches!(fault, Fault::Kill { record, .. } if *record != Record::Kept)
         };
@@ -286,6 +333,15 @@ impl Schedule {
 }
 
 impl HostPlan {
+    /// Returns the trigger key of a group, in the store that the host uses.
+    pub const fn key(&self, group: usize) -> &'static str {
+        if self.is_moved {
+            MOVED_KEY
+        } else {
+            KEYS[group]
+        }
+    }
+
     /// Returns the terms of its leases.
     pub fn terms(&self) -> LeaseTerms {
         let mut terms = LeaseTerms::managed(self.lock_delay, TTL);
@@ -365,9 +421,20 @@ impl fmt::Display for Schedule {
                 plan.starts
             )?;
         }
-        for Timed { at, until, fault } in &self.faults {
+        if self.groups() > 1 {
+            writeln!(
+                f,
+                "session classes of the groups: {:?}",
+                self.session_classes
+            )?;
+        }
+        for timed @ Timed { at, until, fault } in &self.faults {
             let (at, until) = (at.as_secs_f64(), until.as_secs_f64());
-            writeln!(f, "{at:>8.3} to {until:>8.3} s: {fault}")?;
+            write!(f, "{at:>8.3} to {until:>8.3} s: {fault}")?;
+            match self.groups() {
+                1 => writeln!(f)?,
+                _ => writeln!(f, ", g{}", self.group_of(timed))?,
+            }
         }
         Ok(())
     }

@@ -18,6 +18,9 @@ pub struct Tally {
     pub faults: BTreeMap<&'static str, u64>,
     /// How often anything else was seen, by name.
     pub seen: BTreeMap<&'static str, u64>,
+    /// How often two hosts answered and were excused: by the documented exception, and by what kept the question to the
+    /// network from showing it.
+    pub excused: BTreeMap<(&'static str, &'static str), u64>,
     /// The longest time from the end of the last fault to a stable leader.
     pub longest_recovery: Duration,
     /// The longest time from the end of a leader's daemon to another leader, if nothing else went
@@ -59,6 +62,9 @@ impl Tally {
         }
         for (what, count) in &other.seen {
             *self.seen.entry(what).or_default() += count;
+        }
+        for (cause, count) in &other.excused {
+            *self.excused.entry(*cause).or_default() += count;
         }
         self.longest_recovery = self.longest_recovery.max(other.longest_recovery);
         for (longest, other) in self.longest_takeover.iter_mut().zip(other.longest_takeover) {

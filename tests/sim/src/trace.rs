@@ -3,6 +3,8 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use crate::group::Seat;
+
 /// Collects lines if they are wanted, and costs nothing if not.
 #[derive(Debug, Default)]
 pub struct Trace {
@@ -14,6 +16,8 @@ pub struct Trace {
 pub enum Who {
     /// A host, its daemon or its kernel.
     Host(usize),
+    /// One group of a host. The first one goes by the name of the host.
+    Seat(Seat),
     /// The servers of the store.
     Store,
     /// The simulation itself: its faults and the violations that it finds.
@@ -35,12 +39,13 @@ impl Trace {
         let indent = match who {
             Who::Fate => 0,
             Who::Store => 2,
-            Who::Host(host) => 4 + 2 * host,
+            Who::Host(host) | Who::Seat(Seat { host, .. }) => 4 + 2 * host,
         };
         let name = match who {
             Who::Fate => "**".to_owned(),
             Who::Store => "store".to_owned(),
-            Who::Host(host) => format!("host{host}"),
+            Who::Host(host) | Who::Seat(Seat { host, group: 0 }) => format!("host{host}"),
+            Who::Seat(Seat { host, group }) => format!("host{host} g{group}"),
         };
         // Writing into a string cannot fail.
         let _ = write!(line, "{:indent$}{name}: {}", "", what());

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use super::promise::CATCHING_UP;
 use crate::network::LATEST;
+use crate::schedule::Schedule;
 
 /// For how long after the last fault an operator removes values that are not a lock from the
 /// trigger key.
@@ -46,4 +48,15 @@ pub fn recovery_bound(lock_delay: Duration, silence: Duration) -> Duration {
 /// refused, and half a dozen messages.
 pub fn takeover_bound(silence: Duration, lock_delay: Duration) -> Duration {
     (silence + lock_delay).mul_f64(1.005) + Duration::from_secs(1)
+}
+
+/// Returns for how long clients may get no answer while one and the same host could give it, whatever faults last.
+///
+/// With the shipped settings, that is the time in which a host catches up with the store. With others, the last leader's
+/// session may have to end by itself first. Then the store refuses the lock for a lock-delay, and a standby waits for one.
+pub fn answer_bound(schedule: &Schedule) -> Duration {
+    match schedule.is_shipped {
+        true => CATCHING_UP,
+        false => CATCHING_UP + schedule.silence() + 2 * schedule.longest_lock_delay(),
+    }
 }

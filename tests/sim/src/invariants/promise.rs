@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// How long a host may need to act on the store after it reaches it again: a lost watch times out
 /// after 13 s, and is followed by a pause or by the lock-delay.
-const CATCHING_UP: Duration = Duration::from_secs(20);
+pub(super) const CATCHING_UP: Duration = Duration::from_secs(20);
 
 /// A state that must not last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

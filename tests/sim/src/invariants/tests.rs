@@ -12,6 +12,7 @@ fn off() -> Seen {
         kernel_lease: true,
         has_fence: false,
         forsaken_since: None,
+        is_moved: false,
     }
 }
 
@@ -84,21 +85,8 @@ fn the_kernel_alone_is_not_excused_where_its_daemons_silence_ended_the_session()
     };
     let check = |cause: Option<Cause>| {
         let mut invariants = proven([lock_delay; 2]);
-        let session = SessionId::new("s");
-        invariants.owners.insert(
-            session.clone(),
-            Owner {
-                host: 0,
-                process: 1,
-                taken_up: true,
-                renewed: Duration::ZERO,
-                ttl: TTL,
-                orphan: false,
-                returned: false,
-            },
-        );
         if let Some(cause) = cause {
-            invariants.died(now - lock_delay, &session, cause);
+            invariants.died(now - lock_delay, 0, cause);
         }
         invariants
             .check(now, &[dead, up(now)], CountedViolations::Overlap)

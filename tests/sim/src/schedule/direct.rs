@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use vip_core::election::lease::{DIRECT_LOCK_DELAY, LONGEST_DIRECT_LOCK_DELAY};
-use vip_store::access::StoreKind;
 
 use super::{CALM, HostPlan, Schedule, Timed, millis, mix, plan};
 use crate::fault::{Fault, NetworkConditions, Record, Target};
@@ -30,16 +29,11 @@ pub(super) fn draw(seed: u64) -> Schedule {
         ..host
     };
     let hosts = plan::shipped_hosts(draw, count).into_iter();
-    Schedule {
-        seed,
-        store: StoreKind::Consul,
-        hosts: hosts.map(with_direct).collect(),
-        faults: match draw.u8(..4) {
-            0 => vec![pause(draw, direct)],
-            _ => races(draw, count, direct),
-        },
-        is_shipped: false,
-    }
+    let faults = match draw.u8(..4) {
+        0 => vec![pause(draw, direct)],
+        _ => races(draw, count, direct),
+    };
+    Schedule::new(seed, hosts.map(with_direct).collect(), faults)
 }
 
 /// Draws a pause of the leader that must move nothing, or one that must.
@@ -72,7 +66,6 @@ fn races(draw: &mut Rng, hosts: usize, lock_delay: Duration) -> Vec<Timed> {
         let (until, fault) = (until.max(at), Fault::Restore);
         faults.push(Timed { at, until, fault });
     }
-    faults.sort_by_key(|timed| timed.at);
     faults
 }
 

@@ -6,10 +6,11 @@ use std::time::Duration;
 use fastrand::Rng;
 use vip_store::access::StoreKind;
 
-use super::{CALM, Schedule, Timed, millis, spread};
+use super::{CALM, Schedule, Timed, millis, moves, spread};
 use crate::fault::{Fault, Keys, LockKey, Target, Ways};
 
-pub(super) fn convert(mut schedule: Schedule) -> Schedule {
+/// Gives the hosts and the faults their form on etcd.
+pub(super) fn translate(mut schedule: Schedule) -> Schedule {
     let draw = &mut Rng::with_seed(schedule.seed.rotate_left(16) ^ 0x6574_6364);
     schedule.store = StoreKind::Etcd;
     for host in &mut schedule.hosts {
@@ -19,6 +20,13 @@ pub(super) fn convert(mut schedule: Schedule) -> Schedule {
     for timed in &mut schedule.faults {
         timed.fault = counterpart(draw, timed.fault);
     }
+    schedule
+}
+
+/// Does the same, and adds faults that only etcd has.
+pub(super) fn convert(schedule: Schedule) -> Schedule {
+    let mut schedule = translate(schedule);
+    let draw = &mut Rng::with_seed(schedule.seed.rotate_left(24) ^ 0x6574_6364);
     let faults = &mut schedule.faults;
     if faults.len() == 1 {
         return schedule;
@@ -28,6 +36,12 @@ pub(super) fn convert(mut schedule: Schedule) -> Schedule {
     let busy = snapshots.filter(|_| draw.bool());
     let busy: Vec<_> = busy.map(|it| moment(it.at, Fault::OthersWrite)).collect();
     faults.extend(busy);
+    // Only these schedules restart the daemons, which refuse a new cluster.
+    if moves::has(schedule.seed) && draw.u8(..4) > 0 {
+        for timed in faults.iter_mut().filter(|it| it.fault == Fault::Restore) {
+            timed.fault = Fault::RestoreAsNewCluster;
+        }
+    }
     match draw.u8(..32) {
         0..4 => faults.push(no_space(draw, faults)),
         4 if !schedule.is_shipped => {

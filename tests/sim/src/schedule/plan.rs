@@ -137,5 +137,6 @@ fn host(draw: &mut Rng, common: &Common, number: usize) -> HostPlan {
         old: draw.u8(..24) == 0,
         unknown: common.unknown,
         denied: common.denied,
+        is_moved: false,
     }
 }

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use fastrand::Rng;
-use vip_store::access::StoreKind;
 
 use super::{CALM, HostPlan, Schedule, Timed, millis, mix, plan, spread};
 use crate::fault::{Fault, NetworkConditions, Record, Symptom, Target};
@@ -21,17 +20,13 @@ pub(super) fn draw(seed: u64) -> Schedule {
     if draw.u8(..8) == 0 {
         hosts[count - 1].identity = hosts[draw.usize(..count - 1)].identity;
     }
-    let mut faults = match draw.u8(..3) {
+    let faults = match draw.u8(..3) {
         0 => storm(draw, &hosts),
         _ => outages(draw, &hosts),
     };
-    faults.sort_by_key(|timed| timed.at);
     Schedule {
-        seed,
-        store: StoreKind::Consul,
-        hosts,
-        faults,
         is_shipped: true,
+        ..Schedule::new(seed, hosts, faults)
     }
 }
 
@@ -93,7 +88,7 @@ fn outages(draw: &mut Rng, hosts: &[HostPlan]) -> Vec<Timed> {
     faults
 }
 
-fn fault(draw: &mut Rng, hosts: &[HostPlan]) -> Fault {
+pub(super) fn fault(draw: &mut Rng, hosts: &[HostPlan]) -> Fault {
     let whom = [Target::LastLeader, Target::Standby][draw.usize(..2)];
     let (with, ways) = (draw.usize(..hosts.len()), mix::ways(draw));
     match draw.u8(..32) {
@@ -124,7 +119,7 @@ fn fault(draw: &mut Rng, hosts: &[HostPlan]) -> Fault {
     }
 }
 
-fn illness(draw: &mut Rng, hosts: &[HostPlan], whom: Target) -> Fault {
+pub(super) fn illness(draw: &mut Rng, hosts: &[HostPlan], whom: Target) -> Fault {
     let symptoms = [Symptom::Loud, Symptom::Silent, Symptom::Deregistered];
     match symptoms.get(draw.usize(..4)) {
         Some(&symptom) if hosts[0].has_check_id => Fault::ServiceDown { whom, symptom },

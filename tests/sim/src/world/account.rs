@@ -11,7 +11,7 @@ use vip_core::election::session::SessionId;
 use super::{Event, World};
 use crate::invariants::{Cause, Violation};
 use crate::replica::Command;
-use crate::request::{LIVE, Request};
+use crate::request::{LIVE, Part, Request};
 use crate::schedule::TTL;
 use crate::store::{self, Health};
 
@@ -27,28 +27,29 @@ impl World<'_> {
     pub(super) fn cause(
         &self,
         command: &Command,
-        request: Option<&Request>,
+        asked: Option<(&Request, &Part)>,
         holder: &SessionId,
     ) -> Cause {
-        let owner = self.invariants.owner(holder);
-        match (command, request) {
+        let owner = self.sessions.owner(holder);
+        match (command, asked) {
             (Command::EndSession(_), None) => match owner {
                 Some(host) if self.is_etcd() && self.hosts[host].plan.liveness_ttl.is_some() => {
                     // As with Consul's check below.
-                    let last = self.invariants.ran_out(holder, self.now);
+                    let last = self.sessions.ran_out(holder, self.now);
                     let last = last.filter(|last| *last == self.hosts[host].fed);
                     last.map_or(Cause::Other, |last| self.unfed(host, last))
                 }
-                Some(_) | None => self.invariants.forgotten(holder, self.now),
+                Some(_) | None => self.sessions.forgotten(holder, self.now),
             },
             (
                 Command::EndSession(_),
-                Some(Request {
-                    call: Call::Depose(_),
-                    last_heartbeat_sent: Some(word),
-                    plan,
-                    ..
-                }),
+                Some((
+                    Request { plan, .. },
+                    Part {
+                        last_heartbeat_sent: Some(word),
+                        ..
+                    },
+                )),
             ) => {
                 let interval = plan.peer_interval.unwrap_or_default();
                 Cause::silence(*word, interval + PROMPT)
@@ -77,21 +78,21 @@ impl World<'_> {
 
     /// Counts a request that has come through the log. `ended` says whether it has ended a live
     /// session.
-    pub(super) fn count(&mut self, request: &Request, done: bool, ended: bool) {
+    pub(super) fn count(&mut self, request: &Request, part: &Part, done: bool, ended: bool) {
         if done {
-            self.look_for_reuse(request);
+            self.look_for_reuse(part);
         }
         if done
             && matches!(
-                request.call,
+                part.call,
                 Call::Change(
                     Change::Free { .. } | Change::Release { .. } | Change::HandOver { .. }
                 )
             )
         {
-            self.passed_on(request);
+            self.passed_on(request, part);
         }
-        match (&request.call, done) {
+        match (&part.call, done) {
             (Call::Change(Change::HandOver { requested, .. }), true) => {
                 self.tally.saw("handovers");
                 if *requested {
@@ -103,8 +104,8 @@ impl World<'_> {
                 if let VotersChange::Kept { .. } = voters {
                     self.tally.saw("locks taken again by their leader");
                 }
-                self.acquired(request);
-                self.look_at_acquire(request);
+                self.acquired(request, part);
+                self.look_at_acquire(request, part);
             }
             (Call::Change(Change::SetVoters { voters, .. }), true) => {
                 self.tally.saw(match voters {
@@ -116,6 +117,9 @@ impl World<'_> {
                 self.tally.saw("locks freed by a voter");
             }
             (Call::Change(Change::RegisterMember), true) => self.tally.saw("members registered"),
+            (Call::Change(Change::DetachSession { .. }), true) => {
+                self.tally.saw("sessions left with a proof")
+            }
             (Call::Change(Change::Release { .. }), true) => self.tally.saw("releases"),
             (Call::Change(Change::RegisterCandidate(_)), true) => {
                 self.tally.saw("candidates registered")
@@ -141,8 +145,8 @@ impl World<'_> {
                     None => "locks taken from their holder for others",
                 });
                 self.count_depose();
-                self.took_over(request);
-                self.look_at_takeover(request, holder);
+                self.took_over(request, part);
+                self.look_at_takeover(part.seat, holder);
             }
             _ => {}
         }
@@ -160,7 +164,7 @@ impl World<'_> {
     /// liveness check yet, or does not yet show it as passing. Returns whether it was requested
     /// again.
     pub(super) fn asks_again(&mut self, leader: usize, request: &Rc<Request>) -> bool {
-        let Call::CreateSession { liveness: true, .. } = request.call else {
+        let Call::CreateSession { liveness: true, .. } = request.call() else {
             return false;
         };
         let known = self.check_at(leader, request.host, LIVE);
@@ -178,11 +182,9 @@ impl World<'_> {
     }
 
     /// Returns whether the process that sent a request still waits for the answer.
-    fn waits(&self, request: &Request) -> bool {
+    fn waits(&self, request: &Rc<Request>) -> bool {
         let process = self.hosts[request.host].process.as_ref();
-        process.is_some_and(|process| {
-            process.number == request.process && process.pending.contains_key(&request.op)
-        })
+        process.is_some_and(|process| process.pending.iter().any(|it| Rc::ptr_eq(it, request)))
     }
 
     /// Records which process a new session belongs to, and checks that the process has no other
@@ -198,8 +200,23 @@ impl World<'_> {
         let ttl = store.ttl(id).unwrap_or(TTL);
         // Nobody can look for a lease by a name, so it is nobody's until its answer has come.
         let orphan = orphan || self.is_etcd();
-        self.invariants.made(id, request, ttl, orphan);
-        if let Some(violation) = self.invariants.sessions(id, store.sessions().iter()) {
+        self.sessions.made(id, request, ttl, orphan);
+        self.count_sessions(leader, id, request.host);
+    }
+
+    /// Checks that a process has no more sessions than it needs. One group has one. Several have one each and one more, and a
+    /// group that has ended may leave one behind for twice the TTL.
+    pub(super) fn count_sessions(&mut self, leader: usize, id: &SessionId, host: usize) {
+        let departures = self.hosts[host]
+            .process
+            .iter()
+            .flat_map(|it| &it.departures);
+        let most = match self.groups.len() {
+            1 => 1,
+            groups => groups + 1 + departures.filter(|at| self.now <= **at + 2 * TTL).count(),
+        };
+        let live = self.cluster.servers[leader].store.sessions();
+        if let Some(violation) = self.sessions.too_many(id, most, live.iter()) {
             self.violation = Some(violation);
         }
     }

@@ -34,13 +34,13 @@ pub(super) struct Service {
 
 impl World<'_> {
     /// Returns whether Consul's ACL refuses a request.
-    pub(super) const fn is_denied(request: &Request) -> bool {
+    pub(super) fn is_denied(request: &Request) -> bool {
         let Some(feature) = request.plan.denied else {
             return false;
         };
         match feature {
             Feature::Candidates => matches!(
-                request.call,
+                request.call(),
                 Call::WatchGroup { .. }
                     | Call::Change(Change::RegisterCandidate(_))
                     | Call::Change(Change::UnregisterCandidate(_))
@@ -49,13 +49,13 @@ impl World<'_> {
                     | Call::Change(Change::DropSwitchover { .. })
             ),
             Feature::Liveness => matches!(
-                request.call,
+                request.call(),
                 Call::RegisterLivenessCheck { .. }
                     | Call::PassLivenessCheck
                     | Call::DeregisterLivenessCheck
             ),
-            Feature::PeerWatch => matches!(request.call, Call::Depose(_)),
-            Feature::Voters => matches!(request.call, Call::Change(Change::SetVoters { .. })),
+            Feature::PeerWatch => matches!(request.call(), Call::Depose(_)),
+            Feature::Voters => matches!(request.call(), Call::Change(Change::SetVoters { .. })),
         }
     }
 
@@ -63,11 +63,11 @@ impl World<'_> {
     pub(super) fn serve(&mut self, request: &Rc<Request>) {
         let node = request.host;
         let known = self.nodes[node].service.is_some();
-        let registers = matches!(request.call, Call::RegisterLivenessCheck { .. });
+        let registers = matches!(request.call(), Call::RegisterLivenessCheck { .. });
         let result = if !registers && !known {
             Err(failure(FailureKind::CheckMissing))
         } else {
-            if let Call::DeregisterLivenessCheck = request.call {
+            if let Call::DeregisterLivenessCheck = request.call() {
                 self.nodes[node].service = None;
                 self.tell_soon(node);
             } else {
@@ -75,7 +75,7 @@ impl World<'_> {
             }
             Ok(Answer::Done)
         };
-        self.answer(node, request, result, Duration::ZERO);
+        self.answer(node, request, vec![result], Duration::ZERO);
     }
 
     /// Passes the liveness check, and registers its service if that is missing.

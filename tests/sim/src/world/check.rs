@@ -78,6 +78,7 @@ impl World<'_> {
             self.ask_agent(host);
         }
         self.look_at_promises();
+        self.look_for_answers();
         self.after(POLL_INTERVAL, Event::Poll);
     }
 

@@ -14,7 +14,7 @@ use crate::etcd;
 use crate::fault::{Keys, LockKey};
 use crate::raft::SERVERS;
 use crate::replica::Command;
-use crate::request::{self, KEY, Request};
+use crate::request::{self, Request};
 
 impl World<'_> {
     pub(super) fn is_etcd(&self) -> bool {
@@ -52,25 +52,25 @@ impl World<'_> {
     pub(super) fn has_missed_end_of_entry(&self, request: &Request) -> bool {
         let host = &self.hosts[request.host];
         let is_stranded = |watch: &Rc<Request>| {
-            matches!(watch.call, Call::WatchGroup { .. })
+            matches!(watch.call(), Call::WatchGroup { .. })
                 && watch.via != host.member
                 && !self.network.joined(request.host, watch.via)
         };
-        let entry = entries::candidate_key(KEY, &request.plan.identity.value());
+        let entry = entries::candidate_key(request.key(), &request.plan.identity.value());
         let process = host.process.as_ref().filter(|_| self.is_etcd());
-        process.is_some_and(|it| it.pending.values().any(is_stranded))
+        process.is_some_and(|it| it.pending.iter().any(is_stranded))
             && !self.cluster.newest().has_key(&entry)
     }
 
     /// Returns the answer to a request if the client of etcd gives it by itself.
     pub(super) fn own_answer(&self, request: &Request) -> Option<Answer> {
-        match request.call {
+        match request.call() {
             _ if !self.is_etcd() => None,
             Call::SessionLockDelay(_) => Some(Answer::LockDelay(Some(Duration::ZERO))),
             Call::FindSession { id: None, .. } => Some(Answer::Found(None)),
             Call::DeregisterLivenessCheck => Some(Answer::Done),
             Call::RegisterLivenessCheck { .. } | Call::PassLivenessCheck => {
-                request.session.is_none().then_some(Answer::Done)
+                request.sessions.is_empty().then_some(Answer::Done)
             }
             Call::CreateSession { .. }
             | Call::FindSession { .. }
@@ -93,10 +93,24 @@ impl World<'_> {
         match self.cluster.leader.filter(|it| asks && is_reached(it)) {
             Some(leader) => {
                 let read = request::read(&self.cluster.servers[leader].store, request);
-                self.answer(leader, request, Ok(read), Duration::ZERO);
+                self.answer(leader, request, read, Duration::ZERO);
             }
             None => self.schedule_timeout(request),
         }
+    }
+
+    /// Returns whether the sender of a request refuses its answer, because another cluster has answered it first. The request
+    /// is carried out all the same.
+    pub(super) fn is_of_another_cluster(&mut self, request: &Request) -> bool {
+        let (id, process) = (self.cluster.id, self.hosts[request.host].process.as_mut());
+        process
+            .is_some_and(|it| it.number == request.process && *it.cluster.get_or_insert(id) != id)
+    }
+
+    /// Returns whether the daemon of a host has first used a cluster that is gone.
+    pub(super) fn is_stranded(&self, host: usize) -> bool {
+        let first = self.hosts[host].process.as_ref().and_then(|it| it.cluster);
+        first.is_some_and(|id| id != self.cluster.id)
     }
 
     /// Returns whether etcd has no space for a command. It then refuses most of them, and carries out the others without
@@ -133,25 +147,29 @@ impl World<'_> {
     }
 
     /// Lets somebody write over one key of the lock. It loses its lease.
-    pub(super) fn overwrite_key(&mut self, key: LockKey) {
-        self.invariants.deleted(self.now);
-        self.by_hand(Command::Put(name(key), "by hand".to_owned()));
+    pub(super) fn overwrite_key(&mut self, group: usize, key: LockKey) {
+        self.groups[group].invariants.deleted(self.now);
+        self.by_hand(Command::Put(
+            name(self.key_in_use(group), key),
+            "by hand".to_owned(),
+        ));
     }
 
     /// Lets somebody delete keys of the lock.
-    pub(super) fn delete_keys(&mut self, keys: Keys) {
-        self.invariants.deleted(self.now);
+    pub(super) fn delete_keys(&mut self, group: usize, keys: Keys) {
+        let trigger = self.key_in_use(group);
+        self.groups[group].invariants.deleted(self.now);
         let all = |prefix| Command::Etcd(etcd::Command::DeletePrefix(prefix));
         self.by_hand(match keys {
-            Keys::One(key) => Command::Delete(name(key)),
-            Keys::Below => all(entries::prefix(KEY)),
-            Keys::All => all(KEY.to_owned()),
+            Keys::One(key) => Command::Delete(name(trigger, key)),
+            Keys::Below => all(entries::prefix(trigger)),
+            Keys::All => all(trigger.to_owned()),
         });
     }
 }
 
-fn name(key: LockKey) -> String {
-    let names = LockNames::of(KEY);
+fn name(trigger: &str, key: LockKey) -> String {
+    let names = LockNames::of(trigger);
     match key {
         LockKey::Holder => names.holder,
         LockKey::Lock => names.lock,

@@ -1,13 +1,15 @@
-//! Pure: the events of a simulation of one group.
+//! Pure: the events of a simulation.
 
 use std::rc::Rc;
 use std::time::Duration;
 
-use vip_core::election::call::{Answer, Failure};
 use vip_core::election::candidate::Secret;
 use vip_core::election::peer::{Datagram, Neighbours};
 use vip_core::election::voters::VoterKind;
+use vip_core::sharing::LocalGroupId;
+use vip_store::Outcome;
 
+use crate::group::Seat;
 use crate::raft::Proposal;
 use crate::request::Request;
 
@@ -23,7 +25,7 @@ pub(super) enum Event {
     /// A blocking read has waited for as long as it may.
     WatchOver { server: usize, request: Rc<Request> },
     /// An answer reaches its daemon.
-    Reply(Rc<Request>, Box<Result<Answer, Failure>>),
+    Reply(Rc<Request>, Vec<Outcome>),
     /// A request of a daemon times out.
     Timeout(Rc<Request>),
     /// The TTL of a session may be over.
@@ -40,7 +42,7 @@ pub(super) enum Event {
     Reap { node: usize, number: u64 },
     /// A datagram reaches a host.
     Hear {
-        host: usize,
+        seat: Seat,
         from: usize,
         secret: u64,
         sent: Duration,
@@ -48,15 +50,15 @@ pub(super) enum Event {
     },
     /// A host hears that another one vouches for it, in answer to this question.
     Vouched {
-        host: usize,
+        seat: Seat,
         by: Secret,
         question: u64,
         voter: VoterKind,
     },
     /// A daemon learns which neighbours answer on the network of the address.
     Answered {
-        host: usize,
-        process: u64,
+        seat: Seat,
+        id: LocalGroupId,
         found: Neighbours,
     },
     /// A daemon learns the health of its host.
@@ -65,14 +67,14 @@ pub(super) enum Event {
     Drive { host: usize, process: u64 },
     /// A VIP task may have something to do.
     Look {
-        host: usize,
-        process: u64,
+        seat: Seat,
+        id: LocalGroupId,
         turn: u64,
     },
     /// A daemon learns that somebody has removed its fence, or can put it back.
     Fence { host: usize, process: u64 },
     /// The lifetime of an address may be over.
-    Expire { host: usize, token: u64 },
+    Expire { seat: Seat, token: u64 },
     /// A supervisor starts a daemon.
     Start { host: usize },
     /// A stop may have taken too long.
@@ -87,6 +89,8 @@ pub(super) enum Event {
     Healed,
     /// An operator removes what is not a lock from the trigger key.
     Tidy,
-    /// Nothing happens, but the simulation checks whether there is a leader.
-    Nothing,
+    /// A daemon starts and stops groups to match its configuration.
+    Reload { host: usize },
+    /// The stop of one group may have taken too long.
+    GroupTooLong { seat: Seat, id: LocalGroupId },
 }

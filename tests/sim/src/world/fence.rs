@@ -16,12 +16,15 @@ impl World<'_> {
         if !it.plan.has_fence {
             return;
         }
-        it.kernel.remove_fence();
+        let is_awake = it.is_awake();
+        for seat in &mut it.seats {
+            seat.kernel.remove_fence();
+            if !is_awake {
+                seat.kernel.forsake();
+            }
+        }
         if goes_on {
             it.nftables_busy_until = self.now + OTHERS_CHANGE;
-        }
-        if it.process.as_ref().is_none_or(|process| process.frozen > 0) {
-            it.kernel.forsake();
         }
         self.mind_fence(host);
     }
@@ -30,7 +33,7 @@ impl World<'_> {
     pub(super) fn mind_fence(&mut self, host: usize) {
         let it = &self.hosts[host];
         if let Some(process) = &it.process
-            && it.kernel.lacks_fence
+            && it.seats.iter().any(|seat| seat.kernel.lacks_fence)
         {
             let process = process.number;
             let pause = self.millis(2, 20);
@@ -55,8 +58,10 @@ impl World<'_> {
             return;
         }
         // A frozen process is told when it thaws.
-        if it.kernel.lacks_fence && process.frozen == 0 {
-            it.kernel.restore_fence(self.now);
+        if it.seats.iter().any(|seat| seat.kernel.lacks_fence) && process.frozen == 0 {
+            for seat in &mut it.seats {
+                seat.kernel.restore_fence(self.now);
+            }
             self.tally.saw("fences put back");
             self.trace
                 .say(self.now, Who::Host(host), || "the fence is back".to_owned());

@@ -7,15 +7,16 @@
 use std::time::Duration;
 
 use vip_core::election::call::{Call, Change};
+use vip_core::election::lease::Lease;
 use vip_core::election::rules::Rule;
 use vip_core::election::session::SessionId;
 use vip_core::election::target::VipTarget;
 use vip_core::election::voters::Voters;
 
 use super::World;
-use crate::group::{self, Identity};
+use crate::group::{self, Identity, Seat};
 use crate::invariants::Violation;
-use crate::request::{KEY, Request};
+use crate::request::{Part, Request};
 
 /// By how much an instant may differ after it was converted to a host's clock and back.
 const ROUNDING: Duration = Duration::from_millis(1);
@@ -24,6 +25,7 @@ const ROUNDING: Duration = Duration::from_millis(1);
 #[derive(Debug)]
 pub(super) struct SentList {
     host: usize,
+    key: &'static str,
     sent: Duration,
     /// The index of the lock that the request checks.
     index: u64,
@@ -34,14 +36,16 @@ pub(super) struct SentList {
 
 impl World<'_> {
     /// Records a request if it writes a list.
-    pub(super) fn record_list(&mut self, request: &Request) {
-        let Call::Change(Change::SetVoters { index, voters, .. }) = &request.call else {
+    pub(super) fn record_list(&mut self, request: &Request, part: &Part) {
+        let Call::Change(Change::SetVoters { index, voters, .. }) = &part.call else {
             return;
         };
         let direct = voters.as_ref().filter(|it| it.is_direct);
-        self.direct_lists.extend(direct.map(|it| it.number));
-        self.lists.push(SentList {
+        let group = &mut self.groups[part.seat.group];
+        group.direct_lists.extend(direct.map(|it| it.number));
+        group.lists.push(SentList {
             host: request.host,
+            key: part.key,
             sent: request.sent,
             index: *index,
             voters: voters.clone(),
@@ -49,87 +53,130 @@ impl World<'_> {
                 .as_ref()
                 .map_or(request.plan.lock_delay, |it| it.lock_delay),
         });
-        self.look_at_lists(request.host);
+        self.look_at_lease(part.seat);
     }
 
     /// Checks the lease that a host has ordered, if it leads.
-    pub(super) fn look_at_lists(&mut self, host: usize) {
-        // An index says nothing in a store that has gone back in time.
-        if self.invariants.restored.is_some() {
-            return;
-        }
-        let it = &self.hosts[host];
-        let order = it
-            .process
-            .as_ref()
-            .and_then(|process| process.machine.vip_order());
-        let Some(VipTarget::HeldUntil(lease)) = order.map(|order| order.target) else {
+    pub(super) fn look_at_lease(&mut self, seat: Seat) {
+        let Some(lease) = self.lease(seat) else {
             return;
         };
-        let end = it.clock.when(lease.end());
-        let (from, granted) = (it.clock.when(lease.confirmed_at()), it.granted);
-        let (last_from, last_end) = std::mem::replace(&mut self.hosts[host].lease, (from, end));
+        let (host, clock) = (seat.host, self.hosts[seat.host].clock);
+        let (from, end) = (clock.when(lease.confirmed_at()), clock.when(lease.end()));
+        let (last_from, last_end) = std::mem::replace(&mut self.hosts[seat].lease, (from, end));
         // A voter may have sent its takeover when the last lease ended, and vouch all the same.
-        if self.now > last_end + ROUNDING && from > last_from.max(granted) + ROUNDING {
-            self.violation = Some(Violation::NoLease(host, self.now - last_end));
+        if self.now > last_end + ROUNDING
+            && from > last_from.max(self.hosts[seat].granted) + ROUNDING
+        {
+            self.violate(seat.group, Violation::NoLease(host, self.now - last_end));
         }
-        if self.lists.is_empty() {
+        let latest = self.groups[seat.group].invariants.lease_end(host);
+        if end > latest {
+            self.violate(seat.group, Violation::BeyondProof(host, end - latest));
+        }
+        if self.beyond_list(seat, end).is_none() {
             return;
         }
-        let lock = self.cluster.newest().lock(KEY).state;
-        self.lists.retain(|list| {
+        // To read the lock takes long, so void lists are dropped only when one is in the way.
+        let store = self.cluster.newest();
+        self.groups[seat.group].lists.retain(|list| {
+            let lock = store.lock(list.key).state;
             let is_in_force = |voters: &Voters| Some(voters.number) == lock.list();
             Some(list.index) == lock.index() || list.voters.as_ref().is_some_and(is_in_force)
         });
-        let proof = self.invariants.last_proof(host);
-        for list in self.lists.iter().filter(|list| list.host == host) {
-            for other in (0..self.hosts.len()).filter(|other| *other != host) {
-                let is_direct = list.voters.as_ref().is_some_and(|it| it.is_direct);
-                let proof = if is_direct { granted } else { proof };
-                let leads = proof.max(list.sent).max(self.hosts[other].vouched) + list.lock_delay;
-                if end > leads
-                    && list
-                        .voters
-                        .as_ref()
-                        .is_none_or(|it| self.is_listed(other, it))
-                {
-                    self.violation = Some(Violation::BeyondList(host, other, end - leads));
-                }
-            }
+        if let Some(violation) = self.beyond_list(seat, end) {
+            self.violate(seat.group, violation);
         }
+    }
+
+    /// Returns the lease that the machine of a group has ordered, if it leads.
+    pub(super) fn lease(&self, seat: Seat) -> Option<Lease> {
+        match self.hosts[seat]
+            .election
+            .as_ref()?
+            .machine
+            .vip_order()?
+            .target
+        {
+            VipTarget::HeldUntil(lease) => Some(lease),
+            VipTarget::Absent | VipTarget::Kept => None,
+        }
+    }
+
+    fn beyond_list(&self, seat: Seat, end: Duration) -> Option<Violation> {
+        let group = &self.groups[seat.group];
+        let mut own = group
+            .lists
+            .iter()
+            .filter(|it| it.host == seat.host && it.key == self.key(seat));
+        own.find_map(|list| {
+            let voters = list.voters.as_ref();
+            let proof = match voters.is_some_and(|it| it.is_direct) {
+                true => self.hosts[seat].granted,
+                false => group.invariants.last_proof(seat.host),
+            };
+            self.seats_of(seat.group)
+                .filter(|other| *other != seat)
+                .find_map(|other| {
+                    let leads =
+                        proof.max(list.sent).max(self.hosts[other].vouched) + list.lock_delay;
+                    (end > leads && voters.is_none_or(|it| self.is_listed(other.host, it)))
+                        .then(|| Violation::BeyondList(seat.host, other.host, end - leads))
+                })
+        })
     }
 
     /// Checks an acquire that was just carried out. A host that has waited for a list deletes it, and the
     /// leader that wrote it keeps the guard.
-    pub(super) fn look_at_acquire(&mut self, request: &Request) {
+    pub(super) fn look_at_acquire(&mut self, request: &Request, part: &Part) {
         let store = self.cluster.newest();
-        let is_guarded = store.lock(KEY).state.list().is_some();
+        let is_guarded = store.lock(part.key).state.list().is_some();
         let list = store
-            .voters(KEY)
+            .voters(part.key)
             .filter(|_| !is_guarded && !request.plan.old);
         if list.is_some_and(|list| !self.is_listed(request.host, &list)) {
-            self.violation = Some(Violation::ListIgnored(request.host));
+            self.violate(part.seat.group, Violation::ListIgnored(request.host));
         }
     }
 
     /// Checks a takeover that was just carried out: the holder's lease must be over.
-    pub(super) fn look_at_takeover(&mut self, request: &Request, holder: &SessionId) {
-        let owner = self.invariants.owner(holder);
-        let Some(host) = owner.filter(|_| self.invariants.restored.is_none()) else {
+    pub(super) fn look_at_takeover(&mut self, taker: Seat, holder: &SessionId) {
+        let Some(seat) = self.sessions.owner(holder).map(|host| taker.on(host)) else {
             return;
         };
-        let (_, end) = self.hosts[host].lease;
-        let process = self.hosts[host].process.as_ref();
-        let order = process.and_then(|process| process.machine.vip_order());
-        if end > self.now && order.is_some_and(|it| matches!(it.target, VipTarget::HeldUntil(_))) {
-            self.violation = Some(Violation::BeyondList(host, request.host, end - self.now));
+        let (it, restored) = (
+            &self.hosts[seat],
+            &self.groups[seat.group].invariants.restored,
+        );
+        // A restored list says nothing about a lease that the store has forgotten.
+        let is_forgotten = restored
+            .as_ref()
+            .is_some_and(|restored| restored.came_after(it.granted));
+        let (_, end) = it.lease;
+        if end > self.now
+            && !is_forgotten
+            && self.lease(seat).is_some()
+            && self.key(seat) == self.key(taker)
+        {
+            self.violate(
+                seat.group,
+                Violation::BeyondList(seat.host, taker.host, end - self.now),
+            );
         }
     }
 
-    /// Returns the list in force, if it is a direct one that was sent by then.
+    /// Returns the list in force for the first group, if it is a direct one that was sent by then.
     pub(super) fn direct_list(&self, sent_by: Duration) -> Option<&Voters> {
-        let in_force = self.cluster.newest().lock(KEY).state.list()?;
-        let old = self.lists.iter().filter(|list| list.sent <= sent_by);
+        let in_force = self
+            .cluster
+            .newest()
+            .lock(self.key_in_use(0))
+            .state
+            .list()?;
+        let old = self.groups[0]
+            .lists
+            .iter()
+            .filter(|list| list.sent <= sent_by);
         old.filter_map(|list| list.voters.as_ref())
             .find(|voters| voters.number == in_force && voters.is_direct)
     }
@@ -146,9 +193,6 @@ impl World<'_> {
 
     /// Returns the identity of a host's daemon, or of its next one.
     pub(super) fn identity(&self, host: usize) -> Identity {
-        let it = &self.hosts[host];
-        it.process
-            .as_ref()
-            .map_or(it.plan.identity, |process| process.plan.identity)
+        self.hosts[host].running_plan().identity
     }
 }

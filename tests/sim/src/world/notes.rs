@@ -4,30 +4,30 @@ use vip_core::election::note::{PreviousSession, SessionRecord};
 
 use super::World;
 use crate::fault::Record;
+use crate::group::Seat;
 use crate::process::previous_session;
 use crate::trace::Who;
 
 impl World<'_> {
     /// Replaces the note, as `runtime::session` does with a file. Returns whether the next process
     /// will find this note, or at least no older one.
-    pub(super) fn remember(&mut self, host: usize, note: SessionRecord) -> bool {
-        let it = &mut self.hosts[host];
+    pub(super) fn remember(&mut self, seat: Seat, note: SessionRecord) -> bool {
+        let it = &mut self.hosts[seat.host];
         let written = it.full == 0 || note == SessionRecord::Nothing;
         if it.read_only > 0 {
             self.tally.saw("notes that were not kept");
             return false;
         }
         self.trace
-            .say(self.now, Who::Host(host), || format!("notes {note:?}"));
-        let plan = it.process.as_ref().map_or(it.plan, |process| process.plan);
-        it.note = written.then_some((note, it.boot, plan));
+            .say(self.now, Who::Seat(seat), || format!("notes {note:?}"));
+        it.seats[seat.group].note = written.then_some((note, it.boot, *it.running_plan()));
         true
     }
 
     /// Returns what the previous process left, as `runtime::session` judges it.
-    pub(super) fn before(&self, host: usize) -> PreviousSession {
-        let it = &self.hosts[host];
-        let Some((note, boot, plan)) = it.note.clone() else {
+    pub(super) fn before(&self, seat: Seat) -> PreviousSession {
+        let it = &self.hosts[seat.host];
+        let Some((note, boot, plan)) = self.hosts[seat].note.clone() else {
             return PreviousSession::Nothing;
         };
         let same_terms = boot == it.boot
@@ -39,14 +39,16 @@ impl World<'_> {
     /// Changes the note that the next process will find.
     pub(super) fn spoil_note(&mut self, host: usize, record: Record) {
         let it = &mut self.hosts[host];
-        match record {
-            Record::Kept => {}
-            Record::Lost => (it.note, it.secret) = (None, None),
-            // A note that cannot be read counts as missing.
-            Record::Garbage => it.note = None,
-            Record::OtherBoot => {
-                if let Some((_, boot, _)) = &mut it.note {
-                    *boot = u32::MAX;
+        for seat in &mut it.seats {
+            match record {
+                Record::Kept => {}
+                Record::Lost => (seat.note, it.secret) = (None, None),
+                // A note that cannot be read counts as missing.
+                Record::Garbage => seat.note = None,
+                Record::OtherBoot => {
+                    if let Some((_, boot, _)) = &mut seat.note {
+                        *boot = u32::MAX;
+                    }
                 }
             }
         }

@@ -5,7 +5,9 @@ use std::time::Duration;
 use vip_core::election::status::Feature;
 
 use super::World;
+use crate::group::Seat;
 use crate::invariants::{Excused, Seen, Violation};
+use crate::network::NODES;
 
 /// How long a drained host may keep the address. In this time, the committed drain reaches the
 /// server that the host asks, then the host, and the kernel removes the address.
@@ -14,64 +16,86 @@ const HEEDED: Duration = Duration::from_secs(1);
 impl World<'_> {
     /// Checks the invariants on the current state of the kernels.
     pub(super) fn look(&mut self) {
-        let mut seen = [Seen {
-            up: false,
-            since: Duration::ZERO,
-            running_since: None,
-            gone: Duration::ZERO,
-            known_lock_delay: Duration::ZERO,
-            kernel_lease: true,
-            has_fence: false,
-            forsaken_since: None,
-        }; 4];
-        let mut any = false;
-        for (host, seen) in self.hosts.iter().zip(&mut seen) {
-            let since = host.kernel.answers_since(self.now);
-            seen.up = since.is_some();
-            seen.since = since.unwrap_or_default();
-            seen.known_lock_delay = host.told;
-            seen.gone = host.gone;
-            seen.kernel_lease = host.plan.kernel_lease;
-            seen.has_fence = host.plan.has_fence;
-            seen.forsaken_since = host.kernel.forsaken_since();
-            any |= seen.up;
-            let running = host.process.as_ref().filter(|process| process.frozen == 0);
-            seen.running_since = running.map(|process| process.running_since);
-        }
-        if !any {
-            return;
-        }
         if self.schedule.is_alone() {
             self.look_at_drains();
         }
-        let seen = &seen[..self.hosts.len()];
-        let mut checked = self
-            .invariants
-            .check(self.now, seen, self.game.counted_violations);
-        let seniority = |it: &usize| self.invariants.seniority(*it, &seen[*it]);
-        if let Ok(Excused::LockDelayUnknown | Excused::LockDelayForgotten) = checked
-            && self.is_etcd()
-            && let holders = (0..seen.len()).filter(|it| seen[*it].up)
-            && let Some(elder) = holders.clone().min_by_key(seniority)
-            && let Some(younger) = holders.max_by_key(seniority)
-        {
-            self.invariants.cut_short(elder);
-            // Every host can read a list of voters on etcd, and the list says how long to wait.
-            if self.invariants.is_past_its_proof(self.now, elder) {
-                checked = Err(Violation::TwoHolders(elder, younger));
+        for group in 0..self.groups.len() {
+            if let Err(violation) = self.look_at_group(group) {
+                self.violate(group, violation);
             }
         }
-        match checked {
-            Ok(Excused::Nothing) => {}
-            Ok(Excused::KernelAlone) => self.tally.saw("exception: the kernel alone"),
-            Ok(Excused::NoKernelLease) => self.tally.saw("exception: no kernel lease"),
-            Ok(Excused::LockDelayUnknown) => self.tally.saw("exception: lock-delay unknown"),
-            Ok(Excused::Restored) => self.tally.saw("exception: store restored"),
-            Ok(Excused::IndexReused) => self.tally.saw("exception: index used again"),
-            Ok(Excused::ListDeleted) => self.tally.saw("exception: list deleted"),
-            Ok(Excused::LockDelayForgotten) => self.tally.saw("exception: lock-delay forgotten"),
-            Ok(Excused::FenceRemoved) => self.tally.saw("exception: fence removed"),
-            Err(violation) => self.violation = Some(violation),
+    }
+
+    fn look_at_group(&mut self, group: usize) -> Result<(), Violation> {
+        let (first, second) = {
+            let mut holders = self.seats_of(group).filter(|it| self.has_address(*it));
+            (holders.next(), holders.next())
+        };
+        if second.is_none() {
+            self.groups[group].overlaps.clear();
+            // This runs after each event, and nearly always finds one host within its lease.
+            let late =
+                first.filter(|it| self.now > self.groups[group].invariants.lease_end(it.host));
+            return late.map_or(Ok(()), |seat| self.check(group, &[seat]).map(drop));
+        }
+        let holders = Vec::from_iter(self.seats_of(group).filter(|it| self.has_address(*it)));
+        for (place, one) in holders.iter().enumerate() {
+            for other in &holders[place + 1..] {
+                let exception = self.check_pair([*one, *other])?;
+                self.judge_overlap([*one, *other], exception)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the documented exception by which two hosts have the address.
+    fn check_pair(&mut self, mut pair: [Seat; 2]) -> Result<Excused, Violation> {
+        let group = pair[0].group;
+        let exception = self.check(group, &pair)?;
+        if self.is_etcd()
+            && matches!(
+                exception,
+                Excused::LockDelayUnknown | Excused::LockDelayForgotten
+            )
+        {
+            pair.sort_by_key(|it| {
+                self.groups[group]
+                    .invariants
+                    .seniority(it.host, &self.seen(*it))
+            });
+            let ([elder, younger], invariants) = (pair, &mut self.groups[group].invariants);
+            invariants.cut_short(elder.host);
+            // Every host can read a list of voters on etcd, and the list says how long to wait.
+            if invariants.is_past_its_proof(self.now, elder.host) {
+                return Err(Violation::TwoHolders(elder.host, younger.host));
+            }
+        }
+        Ok(exception)
+    }
+
+    fn check(&self, group: usize, holders: &[Seat]) -> Result<Excused, Violation> {
+        let mut seen = [Seen::default(); NODES];
+        for seat in holders {
+            seen[seat.host] = self.seen(*seat);
+        }
+        self.groups[group]
+            .invariants
+            .check(self.now, &seen, self.game.counted_violations)
+    }
+
+    fn seen(&self, holder: Seat) -> Seen {
+        let (host, it) = (&self.hosts[holder.host], &self.hosts[holder]);
+        let running = it.election.as_ref().filter(|_| host.is_awake());
+        Seen {
+            up: true,
+            since: it.kernel.answers_since(self.now).unwrap_or(self.now),
+            running_since: running.map(|it| it.running_since),
+            gone: host.gone,
+            known_lock_delay: it.told,
+            kernel_lease: host.plan.kernel_lease,
+            has_fence: host.plan.has_fence,
+            forsaken_since: it.kernel.forsaken_since(),
+            is_moved: it.is_moved,
         }
     }
 
@@ -80,27 +104,32 @@ impl World<'_> {
     fn look_at_drains(&mut self) {
         for (number, host) in self.hosts.iter().enumerate() {
             let heeds = host.plan.candidates && host.plan.denied != Some(Feature::Candidates);
-            let Some(since) = host.drained.filter(|_| heeds) else {
+            let seat = Seat::first(number);
+            let Some(since) = self.hosts[seat].drained.filter(|_| heeds) else {
                 continue;
             };
             let over = self.now.saturating_sub(since);
-            if host.kernel.answers_since(self.now).is_some() && over > HEEDED {
+            if self.has_address(seat) && over > HEEDED {
                 self.violation = Some(Violation::DrainedLeads(number, over));
             }
         }
     }
 
-    /// Returns since when a host has had the address, if one has it.
-    pub(super) fn leader_since(&self) -> Option<Duration> {
-        self.hosts
-            .iter()
-            .find_map(|host| host.kernel.answers_since(self.now))
+    /// Returns whether a host has the address, and its kernel does not mute it.
+    pub(super) fn has_address(&self, seat: Seat) -> bool {
+        self.hosts[seat].kernel.answers_since(self.now).is_some()
+    }
+
+    /// Returns since when a host has had the address, if one has it and no other.
+    pub(super) fn leader_since(&self, group: usize) -> Option<Duration> {
+        let mut all = self
+            .seats_of(group)
+            .filter_map(|seat| self.hosts[seat].kernel.answers_since(self.now));
+        all.next().filter(|_| all.next().is_none())
     }
 
     /// Returns the host that has the address, if there is one.
-    pub(super) fn holder(&self) -> Option<usize> {
-        self.hosts
-            .iter()
-            .position(|host| host.kernel.answers_since(self.now).is_some())
+    pub(super) fn holder(&self, group: usize) -> Option<usize> {
+        self.seats_of(group).position(|seat| self.has_address(seat))
     }
 }

@@ -10,9 +10,10 @@ use vip_core::election::candidate::{Contact, Secret};
 use vip_core::election::peer::{Datagram, Message, Neighbours};
 use vip_core::election::time::Timestamp;
 use vip_core::election::voters::VoterKind;
+use vip_core::sharing::LocalGroupId;
 
 use super::{Event, World};
-use crate::group;
+use crate::group::{self, Seat};
 use crate::trace::Who;
 
 /// How many datagrams wait for a frozen process. The buffer of its socket holds no more.
@@ -28,12 +29,13 @@ const LINGERS: Duration = Duration::from_millis(180);
 
 impl World<'_> {
     /// Sends a datagram to another daemon.
-    pub(super) fn say(&mut self, from: usize, contact: &Contact, datagram: Datagram) {
+    pub(super) fn say(&mut self, sender: Seat, contact: &Contact, datagram: Datagram) {
         let (host, secret) = group::addressee(contact);
+        let (from, seat) = (sender.host, sender.on(host));
         let (sent, beats) = (self.now, is_heartbeat(&datagram));
         if !beats {
             self.tally.saw("questions and answers about a leader");
-            self.trace.say(self.now, Who::Host(from), || {
+            self.trace.say(self.now, Who::Seat(sender), || {
                 format!("says to host{host}: {:?}", datagram.message)
             });
         }
@@ -43,7 +45,7 @@ impl World<'_> {
         }
         let datagram = Rc::new(datagram);
         let event = |datagram: &Rc<Datagram>| Event::Hear {
-            host,
+            seat,
             from,
             secret,
             sent,
@@ -61,7 +63,7 @@ impl World<'_> {
         }
         match self.network.transit(&mut self.draw) {
             Some(transit) if beats && transit < AT_ONCE => {
-                self.hear((from, host), secret, sent, datagram);
+                self.hear(from, seat, secret, sent, datagram);
             }
             Some(transit) => self.after(transit, event(&datagram)),
             None => {}
@@ -69,19 +71,23 @@ impl World<'_> {
     }
 
     /// Lets a host vouch for the one that has this address.
-    pub(super) fn vouch(&mut self, from: usize, to: SocketAddr, question: u64) {
-        self.hosts[from].vouched = self.now;
+    pub(super) fn vouch(&mut self, voter: Seat, to: SocketAddr, question: u64) {
+        let from = voter.host;
+        self.hosts[voter].vouched = self.now;
         let Some(host) = group::host_at(to.ip()) else {
             return;
         };
-        let Some(process) = &self.hosts[from].process else {
+        let (Some(process), Some(election)) =
+            (&self.hosts[from].process, &self.hosts[voter].election)
+        else {
             return;
         };
-        if self.lost_voters.contains(&from) {
-            self.invariants.vouches_after(host, process.last_read);
+        let group = &mut self.groups[voter.group];
+        if group.lost_voters.contains(&from) {
+            group.invariants.vouches_after(host, election.last_read);
         }
         let event = Event::Vouched {
-            host,
+            seat: voter.on(host),
             by: group::contact(from, process.secret).secret,
             question,
             voter: match self.cluster.leader == Some(from) {
@@ -97,29 +103,33 @@ impl World<'_> {
     }
 
     /// Handles that another host vouches for this one.
-    pub(super) fn vouched(&mut self, host: usize, by: Secret, question: u64, voter: VoterKind) {
+    pub(super) fn vouched(&mut self, seat: Seat, by: Secret, question: u64, voter: VoterKind) {
+        let host = seat.host;
         let it = &mut self.hosts[host];
-        let Some(process) = &mut it.process else {
+        let Some(election) = &mut it.seats[seat.group].election else {
             return;
         };
         let asked_at = it.clock.when(Timestamp::from_sequence(question));
-        if self.invariants.vouched(host, asked_at) {
+        if self.groups[seat.group].invariants.vouched(host, asked_at) {
             self.tally.saw("answers that a leader stood on");
         }
-        process.vouched.push_back((by, question, voter));
+        election.vouched.push_back((by, question, voter));
         self.pump(host);
     }
 
     /// Finds out for a host's daemon which neighbours answer on the network of the address. These
     /// are the machines that are switched on and whose ports are in that network.
-    pub(super) fn ask_neighbours(&mut self, host: usize, leader: Option<IpAddr>, within: Duration) {
+    pub(super) fn ask_neighbours(&mut self, seat: Seat, leader: Option<IpAddr>, within: Duration) {
+        let host = seat.host;
         let leader = leader.and_then(group::host_at);
         let answers = |other: &usize| {
             let is_on = self.hosts.get(*other).is_none_or(|other| other.off == 0);
             *other != host && is_on && self.network.sees(host, *other)
         };
         let it = &self.hosts[host];
-        let Some(process) = &it.process else { return };
+        let Some(election) = &self.hosts[seat].election else {
+            return;
+        };
         let mut others = (0..self.nodes.len()).filter(|other| Some(*other) != leader);
         let found = if leader.is_some_and(|leader| answers(&leader)) {
             Neighbours::LeaderHost
@@ -128,72 +138,71 @@ impl World<'_> {
         } else {
             Neighbours::Nobody
         };
-        let process = process.number;
+        let id = election.id;
         self.tally.saw(match found {
             Neighbours::Nobody => "hosts that found themselves cut off",
             Neighbours::Others(_) | Neighbours::LeaderHost => "neighbours that answered",
         });
-        let event = Event::Answered {
-            host,
-            process,
-            found,
-        };
+        let event = Event::Answered { seat, id, found };
         self.after(within, event);
     }
 
     /// Gives the daemon the result of its question to the neighbours.
-    pub(super) fn answered(&mut self, host: usize, number: u64, found: Neighbours) {
-        if let Some(process) = &mut self.hosts[host].process
-            && process.number == number
+    pub(super) fn answered(&mut self, seat: Seat, id: LocalGroupId, found: Neighbours) {
+        if let Some(election) = &mut self.hosts[seat].election
+            && election.id == id
         {
-            process.answered = Some(found);
-            self.pump(host);
+            election.answered = Some(found);
+            self.pump(seat.host);
         }
     }
 
     /// Handles a datagram that has reached its host.
     pub(super) fn hear(
         &mut self,
-        (from, host): (usize, usize),
+        from: usize,
+        seat: Seat,
         secret: u64,
         sent: Duration,
         datagram: Rc<Datagram>,
     ) {
+        let host = seat.host;
         let it = &mut self.hosts[host];
         let local = it.clock.read(self.now);
-        let Some(process) = &mut it.process else {
+        let (Some(process), Some(election)) = (&it.process, &mut it.seats[seat.group].election)
+        else {
             return;
         };
-        if process.secret != secret || process.task.ending {
+        if process.secret != secret || election.task.ending {
             return;
         }
         if process.frozen > 0 {
-            if process.heard.len() < BUFFER {
-                process.heard.push_back((None, from, datagram));
+            if election.heard.len() < BUFFER {
+                election.heard.push_back((None, from, datagram));
             }
             return;
         }
         if !is_heartbeat(&datagram) {
-            process.heard.push_back((Some(local), from, datagram));
+            election.heard.push_back((Some(local), from, datagram));
             self.pump(host);
             return;
         }
-        if process
+        if election
             .last_heartbeat
             .as_ref()
             .is_none_or(|(leader, at)| *leader != datagram.leader || *at < sent)
         {
-            process.last_heartbeat = Some((datagram.leader.clone(), sent));
+            election.last_heartbeat = Some((datagram.leader.clone(), sent));
         }
         // The first of two successive heartbeats adds nothing to the second one.
-        if process
+        if election
             .heard
             .back()
             .is_some_and(|(_, _, last)| is_heartbeat(last) && is_older(last, &datagram))
         {
-            process.heard.pop_back();
+            election.heard.pop_back();
         }
-        process.heard.push_back((Some(local), from, datagram));
+        election.heard.push_back((Some(local), from, datagram));
         match self.hosts[from].plan.direct {
             Some(_) => self.pump(host),
             None => self.wake_driver(host, self.now + LINGERS),

@@ -10,10 +10,10 @@ use vip_store::entries;
 
 use super::World;
 use super::check::CHECK_INTERVAL;
+use crate::election::Stop;
 use crate::fault::Fault;
-use crate::group;
+use crate::group::{self, Seat};
 use crate::invariants::{Promise, Violation};
-use crate::process::Stop;
 use crate::raft::SERVERS;
 use crate::request::KEY;
 
@@ -30,7 +30,7 @@ impl World<'_> {
         }
         let store = self.cluster.newest();
         let list = store.voters(KEY);
-        let mut open = match self.holder() {
+        let mut open = match self.holder(0) {
             Some(leader) => self.owed_by_leader(leader, list.as_ref()),
             None => self.owed_without_leader(list.as_ref()),
         };
@@ -52,12 +52,12 @@ impl World<'_> {
     /// Returns whether the daemon of a host runs, and is not about to stop.
     pub(super) fn runs(&self, host: usize) -> bool {
         let process = self.hosts[host].process.as_ref();
-        process.is_some_and(|process| process.frozen == 0 && process.stop == Stop::No)
+        process.is_some_and(|process| process.frozen == 0 && !process.is_stopping)
     }
 
     fn shows_long_wait(&self, host: usize) -> bool {
-        let process = self.hosts[host].process.as_ref();
-        let shown = process.and_then(|process| process.machine.status().lock_delay);
+        let election = self.hosts[Seat::first(host)].election.as_ref();
+        let shown = election.and_then(|it| it.machine.status().lock_delay);
         matches!(shown, Some(LockDelay::Unlisted(_)))
     }
 
@@ -70,7 +70,9 @@ impl World<'_> {
     fn owed_by_leader(&self, leader: usize, list: Option<&Voters>) -> Vec<(Promise, usize)> {
         let mut open = Vec::new();
         let it = &self.hosts[leader];
-        if it.unfit > 0 || self.agent_answers(leader) && it.check.shows_illness(self.now) {
+        if self.hosts[Seat::first(leader)].unfit > 0
+            || self.agent_answers(leader) && it.check.shows_illness(self.now)
+        {
             open.push((Promise::IllLetsGo, leader));
         }
         let others = (0..self.hosts.len()).filter(|host| *host != leader);
@@ -80,7 +82,7 @@ impl World<'_> {
                 && self.network.talks(*host, leader)
         });
         // A voter cannot tell the entry of a twin from that of the leader, or from its own.
-        let is_known_well = |host| self.is_fit(host) && !self.has_twin(host);
+        let is_known_well = |host| self.is_fit(Seat::first(host)) && !self.has_twin(host);
         // Without a voter that frees the lock for it, a well host would have to wait for minutes.
         let can_free = |host| list.is_none_or(|list| self.is_listed(host, list));
         if it.plan.has_check_id
@@ -93,7 +95,7 @@ impl World<'_> {
         // A client agent may pass one watch after the other to a frozen server, and show its daemon no news.
         let may_be_blind =
             leader >= SERVERS && self.nodes[..SERVERS].iter().any(|node| node.frozen > 0);
-        if !self.is_fit(leader) || may_be_blind {
+        if !self.is_fit(Seat::first(leader)) || may_be_blind {
             return open;
         }
         for host in in_touch {
@@ -121,7 +123,7 @@ impl World<'_> {
             false => Promise::LongWaitShows,
         };
         hosts
-            .filter(|host| self.is_fit(*host))
+            .filter(|host| self.is_fit(Seat::first(*host)) && self.is_reached(Seat::first(*host)))
             .map(|host| (promise, host))
             .collect()
     }
@@ -133,7 +135,7 @@ impl World<'_> {
             && first.until + CHECK_INTERVAL <= first.at + QUICK_RESTART;
         let is_all = self.now > first.at && later.iter().all(|timed| self.now < timed.at);
         let has_voters = !(0..self.hosts.len()).any(|host| self.has_twin(host));
-        let is_kept = self.leader_since().is_some_and(|since| since < first.at);
+        let is_kept = self.leader_since(0).is_some_and(|since| since < first.at);
         (is_quick && is_all && has_voters && !is_kept)
             .then_some((Promise::RestartIsFree, self.victims[0]))
     }
@@ -142,17 +144,20 @@ impl World<'_> {
         let is_reached = |leader| self.quorum(leader) && self.network.joined(host, leader);
         self.runs(host)
             && self.network.is_calm()
+            && !self.is_stranded(host)
             && self.cluster.no_space == 0
             && self.agent_answers(host)
             && self.cluster.leader.is_some_and(is_reached)
     }
 
-    fn is_fit(&self, host: usize) -> bool {
-        let it = &self.hosts[host];
-        let drain = entries::drain_key(KEY, &self.identity(host).value());
+    /// Returns whether a group runs on a host that is healthy, is not drained, and reaches the store.
+    pub(super) fn is_fit(&self, seat: Seat) -> bool {
+        let (host, it) = (seat.host, &self.hosts[seat]);
+        let drain = entries::drain_key(self.key(seat), &self.identity(host).value());
         self.reaches_store(host)
             && it.unfit == 0
-            && it.check.symptom(self.now).is_none()
+            && it.election.as_ref().is_some_and(|it| it.stop == Stop::No)
+            && self.hosts[host].check.symptom(self.now).is_none()
             && !self.cluster.newest().has_key(&drain)
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use vip_core::election::call::FailureKind;
 use vip_core::election::session::SessionId;
 use vip_core::election::time::Timestamp;
+use vip_store::Outcome;
 
 use super::catalog::set_check;
 use super::{Event, World};
@@ -13,7 +14,7 @@ use crate::etcd;
 use crate::fault::Symptom;
 use crate::raft::{Proposal, SERVERS};
 use crate::replica::Command;
-use crate::request::{self, CHECK, KEY, Request, SERF, failure};
+use crate::request::{self, CHECK, KEYS, MOVED_KEY, Request, SERF, failure};
 use crate::store::Health;
 use crate::trace::Who;
 
@@ -47,12 +48,13 @@ impl World<'_> {
         self.nodes[server].down == 0 && self.nodes[server].frozen == 0
     }
 
-    /// Proposes a command to a server that leads, or believes that it leads.
+    /// Proposes a command to a server that leads, or believes that it leads. `asked` is the request that it is for, with the
+    /// results of its earlier parts.
     pub(super) fn propose(
         &mut self,
         server: usize,
         command: Command,
-        request: Option<Rc<Request>>,
+        asked: Option<(Rc<Request>, Vec<Outcome>)>,
     ) {
         let at = self.cluster.servers[server].clock_reads(self.now);
         let admitted = if self.lacks_space(&command) && self.draw.u8(..4) > 0 {
@@ -62,9 +64,9 @@ impl World<'_> {
             self.cluster.servers[server].store.admit(at, &command)
         };
         if let Err(kind) = admitted {
-            if let Some(request) = request {
-                let pause = Duration::ZERO;
-                self.answer(server, &request, Err(failure(kind)), pause);
+            if let Some((request, mut results)) = asked {
+                results.push(Err(failure(kind)));
+                self.propose_next_part(server, request, results);
             }
             return;
         }
@@ -74,11 +76,13 @@ impl World<'_> {
         };
         let commit = self.cluster.last_commit.max(self.now + taken);
         self.cluster.last_commit = commit;
+        let (request, earlier) = asked.unzip();
         let proposal = Proposal {
             server,
             term: self.cluster.term,
             command,
             request,
+            earlier: earlier.unwrap_or_default(),
         };
         self.at(commit, Event::Commit(Box::new(proposal)));
     }
@@ -109,31 +113,40 @@ impl World<'_> {
             return;
         };
         let Proposal {
-            command, request, ..
+            command,
+            request,
+            earlier: mut results,
+            ..
         } = proposal;
+        let asked = request.as_deref().map(|it| (it, &it.parts[results.len()]));
         self.cluster.log.push(command.clone());
         let upto = self.cluster.log.len();
         if let Command::Restore(snapshot) = &command {
             self.before_restore(leader, snapshot);
         }
-        if let Command::Etcd(etcd::Command::DeletePrefix(_)) = &command {
-            self.before_list_is_deleted(leader);
+        if let Command::Etcd(etcd::Command::DeletePrefix(prefix)) = &command {
+            self.before_list_is_deleted(leader, prefix);
         }
         if let Command::LoseData = &command {
             self.before_loss(leader);
         }
+        let mut held = match command.is_transaction() {
+            true => Vec::new(),
+            false => self.holders(leader),
+        };
         let server = &mut self.cluster.servers[leader];
-        let held = server.store.holder(KEY);
         let ended = matches!(&command, Command::EndSession(id) if server.store.has_session(id));
         let reply = server.catch_up(self.now, &self.cluster.log, upto);
-        let died = held.filter(|holder| !server.store.has_session(holder));
-        if let Some(holder) = died {
-            let cause = self.cause(&command, request.as_deref(), &holder);
-            self.invariants.died(self.now, &holder, cause);
+        held.retain(|(_, holder)| !server.store.has_session(holder));
+        for (group, holder) in held {
+            let cause = self.cause(&command, asked, &holder);
+            if let Some(host) = self.sessions.owner(&holder) {
+                self.groups[group].invariants.died(self.now, host, cause);
+            }
         }
         let reply = reply.unwrap_or(Err(FailureKind::Unavailable));
-        if let Some(request) = request.as_deref() {
-            self.count(request, reply.is_ok(), ended);
+        if let Some((request, part)) = asked {
+            self.count(request, part, reply.is_ok(), ended);
         }
         self.trace.say(self.now, Who::Store, || {
             format!(
@@ -159,8 +172,11 @@ impl World<'_> {
         }
         let goes_back = matches!(command, Command::Restore(_) | Command::LoseData);
         if goes_back && self.is_etcd() {
-            let index = self.cluster.servers[leader].store.lock(KEY).state.index();
-            self.setbacks.push((self.now, index));
+            for (group, key) in self.groups.iter_mut().zip(KEYS) {
+                let index = self.cluster.servers[leader].store.lock(key).state.index();
+                group.setbacks.push((self.now, index));
+            }
+            self.cluster.id = self.cluster.next_id;
             // Each member of etcd is stopped, and started again on other data.
             (0..SERVERS).for_each(|member| self.break_watches(member));
             self.cluster.begin_anew(self.now);
@@ -179,10 +195,19 @@ impl World<'_> {
             let reply = reply.map_err(|kind| self.told_kind(leader, request.host, kind));
             let result = match self.lacks_space(&command) {
                 true => Err(failure(FailureKind::Unavailable)),
-                false => request::answer(&request, &command, reply),
+                false => request::answer(&request, &request.parts[results.len()], &command, reply),
             };
-            self.answer(leader, &request, result, Duration::ZERO);
+            results.push(result);
+            self.propose_next_part(leader, request, results);
         }
+    }
+
+    /// Returns the sessions that hold a lock, each with its group.
+    fn holders(&self, server: usize) -> Vec<(usize, SessionId)> {
+        let keys = (0..self.groups.len()).zip(KEYS).chain([(0, MOVED_KEY)]);
+        let store = &self.cluster.servers[server].store;
+        keys.filter_map(|(group, key)| Some((group, store.holder(key)?)))
+            .collect()
     }
 
     /// Returns the kind of a failure as the client finds it out: only the check of the service says
@@ -204,6 +229,9 @@ impl World<'_> {
         id: &SessionId,
         request: &Request,
     ) -> Result<(), FailureKind> {
+        if self.sessions.is_elsewhere(id, request) {
+            return Err(FailureKind::SessionGone);
+        }
         let leads = self.cluster.leader == Some(server);
         let it = &mut self.cluster.servers[server];
         let local = it.clock.read(self.now).since_boot();
@@ -212,12 +240,11 @@ impl World<'_> {
             self.mind_ttl(server);
             let store = &self.cluster.servers[server].store;
             let live = |id: &SessionId| store.has_session(id);
-            self.invariants.taken_up(id, request.process, live);
-            self.invariants.renewed(id, request.sent);
-            let live = self.cluster.servers[server].store.sessions();
-            if let Some(violation) = self.invariants.sessions(id, live.iter()) {
-                self.violation = Some(violation);
-            }
+            self.sessions.taken_up(id, request.process, live);
+            self.sessions.renewed(id, request.sent);
+            self.count_sessions(server, id, request.host);
+        } else {
+            self.tally.saw("renewals by a deposed leader");
         }
         Ok(())
     }

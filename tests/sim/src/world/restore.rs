@@ -14,7 +14,7 @@ use super::World;
 use crate::group;
 use crate::invariants::{Restored, Shows};
 use crate::replica::Replica;
-use crate::request::{KEY, Request};
+use crate::request::{KEYS, Part, Request};
 
 impl World<'_> {
     /// Records the state of the lock just before the raft leader restores a snapshot.
@@ -25,73 +25,106 @@ impl World<'_> {
         self.tally.saw("restores from a snapshot");
         let now = &self.cluster.servers[leader].store;
         for id in snapshot.sessions().iter().filter(|id| !now.has_session(id)) {
-            self.invariants.returned(id);
+            self.sessions.returned(id);
         }
-        let led = self.record_who_knows(leader);
-        let state = snapshot.lock(KEY).state;
+        for group in 0..self.groups.len() {
+            self.record_restore(leader, group, snapshot);
+        }
+    }
+
+    fn record_restore(&mut self, leader: usize, group: usize, snapshot: &Replica) {
+        let led = self.record_who_knows(leader, group);
+        let state = snapshot.lock(self.key_in_use(group)).state;
         if self.is_etcd() {
-            self.record_who_can_tell(leader, &state);
+            self.record_who_can_tell(leader, group, &state);
         }
-        let shows = match state.holder().map(|session| self.invariants.owner(session)) {
+        let shows = match state.holder().map(|session| self.sessions.owner(session)) {
             None if state == LockState::Missing => Shows::Nothing,
             None => Shows::Free,
             Some(Some(host)) if led != Some(host) => Shows::LockOf(host),
             Some(_) => Shows::Nothing,
         };
         if state == LockState::Missing || self.is_etcd() {
-            self.invariants.deleted(self.now);
+            self.groups[group].invariants.deleted(self.now);
         }
-        let earlier = self.invariants.restored.take();
-        self.invariants.restored = Some(Restored::new(self.now, shows).after(earlier));
+        self.go_back(group, shows);
+    }
+
+    fn go_back(&mut self, group: usize, shows: Shows) {
+        let group = &mut self.groups[group];
+        let earlier = group.invariants.restored.take();
+        group.invariants.restored = Some(Restored::new(self.now, shows).after(earlier));
+        // A leader cannot know that the indexes of its earlier lists have come back. Those that it sends from now on count.
+        group.lists.clear();
     }
 
     /// Records the state of the lock just before all servers lose everything.
     pub(super) fn before_loss(&mut self, leader: usize) {
         self.tally.saw("losses of all data");
-        self.record_who_knows(leader);
-        self.invariants.deleted(self.now);
-        let earlier = self.invariants.restored.take();
-        self.invariants.restored = Some(Restored::new(self.now, Shows::NoData).after(earlier));
+        for group in 0..self.groups.len() {
+            self.record_who_knows(leader, group);
+            self.groups[group].invariants.deleted(self.now);
+            self.go_back(group, Shows::NoData);
+        }
     }
 
     /// Records which daemons have seen who holds the lock. Returns the holder's host.
-    fn record_who_knows(&mut self, leader: usize) -> Option<usize> {
-        let holder = self.cluster.servers[leader].store.holder(KEY);
+    fn record_who_knows(&mut self, leader: usize, group: usize) -> Option<usize> {
+        let holder = self.cluster.servers[leader]
+            .store
+            .holder(self.key_in_use(group));
         for host in &mut self.hosts {
-            let Some(process) = &mut host.process else {
+            let Some(election) = &mut host.seats[group].election else {
                 continue;
             };
-            let seen = process.machine.status().holder;
-            process.knew = holder.is_some() && seen.map(|seen| seen.session) == holder;
+            let seen = election.machine.status().holder;
+            election.knew = holder.is_some() && seen.map(|seen| seen.session) == holder;
         }
-        holder.and_then(|session| self.invariants.owner(&session))
+        holder.and_then(|session| self.sessions.owner(&session))
     }
 
     /// Corrects that for etcd, where it is not enough to know the holder: a daemon must have seen a newer state than the
     /// restored one. To have seen the lock abandoned, or held since the snapshot, is as good as to know its holder.
-    fn record_who_can_tell(&mut self, leader: usize, restored: &LockState) {
-        let state = self.cluster.servers[leader].store.lock(KEY).state;
+    fn record_who_can_tell(&mut self, leader: usize, group: usize, restored: &LockState) {
+        let state = self.cluster.servers[leader]
+            .store
+            .lock(self.key_in_use(group))
+            .state;
         let has_ended = matches!(state, LockState::Abandoned { .. });
-        for process in self.hosts.iter_mut().filter_map(|it| it.process.as_mut()) {
-            let saw_ending = has_ended && matches!(&process.shown, Some((it, _)) if *it == state);
-            let saw_later_holder = process.knew_holder_at > restored.index();
-            process.knew = (process.knew || saw_ending || saw_later_holder)
-                && process.has_seen_newer_than(restored);
+        for election in self
+            .hosts
+            .iter_mut()
+            .filter_map(|it| it.seats[group].election.as_mut())
+        {
+            let saw_ending = has_ended && matches!(&election.shown, Some((it, _)) if *it == state);
+            let saw_later_holder = election.knew_holder_at > restored.index();
+            election.knew = (election.knew || saw_ending || saw_later_holder)
+                && election.has_seen_newer_than(restored);
         }
     }
 
     /// Records who the voters are, just before their list is deleted together with the lock.
-    pub(super) fn before_list_is_deleted(&mut self, leader: usize) {
-        if let Some(voters) = self.cluster.servers[leader].store.voters(KEY) {
+    pub(super) fn before_list_is_deleted(&mut self, leader: usize, prefix: &str) {
+        // Only the first group has keys in the second store.
+        let group = KEYS
+            .iter()
+            .position(|key| prefix.starts_with(key))
+            .unwrap_or(0);
+        if let Some(voters) = self.cluster.servers[leader]
+            .store
+            .voters(self.key_in_use(group))
+        {
             let addresses = voters.hosts.iter().filter_map(|it| it.address);
-            self.lost_voters = addresses.filter_map(|it| group::host_at(it.ip())).collect();
-            self.invariants.list_deleted(self.now);
+            self.groups[group].lost_voters =
+                addresses.filter_map(|it| group::host_at(it.ip())).collect();
+            self.groups[group].invariants.list_deleted(self.now);
         }
     }
 
     /// Records it if a change was only carried out because etcd has come to an index for the second time. The host had
     /// seen that index before etcd went back, and no other state since.
-    pub(super) fn look_for_reuse(&mut self, request: &Request) {
+    pub(super) fn look_for_reuse(&mut self, part: &Part) {
+        let group = part.seat.group;
         let (
             Call::Change(
                 Change::Acquire { index, .. }
@@ -99,33 +132,31 @@ impl World<'_> {
                 | Change::Free { index },
             ),
             Some((shown, since)),
-        ) = (&request.call, request.shown)
+        ) = (&part.call, part.shown)
         else {
             return;
         };
         let is_passed_again = |(at, then): &(_, _)| since <= *at && *then < Some(shown);
-        if *index == shown && self.setbacks.iter().any(is_passed_again) {
+        if *index == shown && self.groups[group].setbacks.iter().any(is_passed_again) {
             self.tally.saw("indexes that came a second time");
-            self.invariants.index_reused(self.now);
+            self.groups[group].invariants.index_reused(self.now);
         }
     }
 
     /// Records that a host has got the lock.
-    pub(super) fn acquired(&mut self, request: &Request) {
-        let process = self.hosts[request.host].process.as_ref();
-        let process = process.filter(|process| process.number == request.process);
-        if let Some(restored) = &mut self.invariants.restored {
-            restored.acquired(process.is_some_and(|process| process.knew));
+    pub(super) fn acquired(&mut self, request: &Request, part: &Part) {
+        let (group, knew) = (part.seat.group, self.knew(request, part));
+        if let Some(restored) = &mut self.groups[group].invariants.restored {
+            restored.acquired(knew);
         }
     }
 
     /// Records that a host has taken the lock from its holder.
-    pub(super) fn took_over(&mut self, request: &Request) {
-        let process = self.hosts[request.host].process.as_ref();
-        let knew = process.is_some_and(|process| process.number == request.process && process.knew);
-        if let Some(restored) = &mut self.invariants.restored {
+    pub(super) fn took_over(&mut self, request: &Request, part: &Part) {
+        let (group, knew) = (part.seat.group, self.knew(request, part));
+        if let Some(restored) = &mut self.groups[group].invariants.restored {
             let frees = matches!(
-                request.call,
+                part.call,
                 Call::Change(Change::TakeOver { session: None, .. })
             );
             restored.took_over(knew && !(frees && restored.came_after(request.sent)));
@@ -133,11 +164,20 @@ impl World<'_> {
     }
 
     /// Records that a host has said that no address is up, by releasing, freeing or handing over the lock.
-    pub(super) fn passed_on(&mut self, request: &Request) {
-        let process = self.hosts[request.host].process.as_ref();
-        let knew = process.is_some_and(|process| process.number == request.process && process.knew);
-        if let Some(restored) = &mut self.invariants.restored {
+    pub(super) fn passed_on(&mut self, request: &Request, part: &Part) {
+        let (group, knew) = (part.seat.group, self.knew(request, part));
+        if let Some(restored) = &mut self.groups[group].invariants.restored {
             restored.passed_on(request.host, request.sent, knew);
         }
+    }
+
+    /// Returns whether the sender of a request had seen the last leader before the store went back.
+    fn knew(&self, request: &Request, part: &Part) -> bool {
+        let process = self.hosts[request.host].process.as_ref();
+        process.is_some_and(|it| it.number == request.process)
+            && self.hosts[part.seat]
+                .election
+                .as_ref()
+                .is_some_and(|it| it.knew)
     }
 }

@@ -3,31 +3,32 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use vip_core::election::lock::LockState;
 use vip_store::entries;
 
 use super::{Event, World};
-use crate::fault::{Fault, Symptom, Target};
-use crate::group;
-use crate::invariants::TIDYING;
+use crate::fault::{Fault, Record, Symptom, Target, Ways};
+use crate::group::{self, Seat};
 use crate::raft::SERVERS;
 use crate::replica::Command;
-use crate::request::{self, KEY};
+use crate::request::{self, MOVED_KEY};
 use crate::store;
 use crate::trace::Who;
 
 impl World<'_> {
     /// Begins a fault.
     pub(super) fn strike(&mut self, number: usize) {
-        let fault = self.schedule.faults[number].fault;
+        let timed = &self.schedule.faults[number];
+        let (fault, group) = (timed.fault, self.schedule.group_of(timed));
         let hosts = self.hosts.len();
         let host = match fault.whom() {
             Some(Target::Host(host)) => host,
-            Some(Target::Leader) => self.holder().unwrap_or_else(|| self.draw.usize(..hosts)),
-            Some(Target::LastLeader) => self.last_holder.unwrap_or_default(),
+            Some(Target::Leader) => self
+                .holder(group)
+                .unwrap_or_else(|| self.draw.usize(..hosts)),
+            Some(Target::LastLeader) => self.groups[group].last_holder.unwrap_or_default(),
             Some(Target::Standby) => {
                 let first = self.draw.usize(..hosts);
-                let holder = self.holder();
+                let holder = self.holder(group);
                 let others = (first..first + hosts).map(|host| host % hosts);
                 others
                     .clone()
@@ -42,6 +43,7 @@ impl World<'_> {
             format!("{number}: {fault} (host{host})")
         });
         self.vacate(host, &fault);
+        let (seat, key) = (Seat { host, group }, self.key_in_use(group));
         match fault {
             Fault::Kill { .. } => self.die(host),
             Fault::Freeze { .. } => self.freeze(host),
@@ -53,18 +55,16 @@ impl World<'_> {
             Fault::Crash { .. } | Fault::Replace { .. } => {
                 self.die(host);
                 self.hosts[host].off += 1;
-                self.hosts[host].kernel.remove();
+                for it in &mut self.hosts[host].seats {
+                    it.kernel.remove();
+                }
                 self.take_down(host, false);
             }
             Fault::Stop { .. } | Fault::Rename { .. } | Fault::Reconfigure { .. } => {
                 self.ask_to_stop(host)
             }
             Fault::CutAgent { ways, .. } => self.network.cut_local(host, ways, false),
-            Fault::Isolate { ways, .. } => {
-                for other in 0..self.nodes.len() {
-                    self.network.cut(host, other, ways, false);
-                }
-            }
+            Fault::Isolate { ways, .. } => self.network.isolate(host, ways, false),
             Fault::CutPair { with, ways, .. } => self.network.cut(host, with, ways, false),
             Fault::Weather(weather) => self.network.weather(number, Some(weather)),
             Fault::RestartAgent { leave, .. } => {
@@ -92,10 +92,13 @@ impl World<'_> {
                     server.lags += 1;
                 }
             }
-            Fault::DeleteKey => self.delete_key(),
+            Fault::DeleteKey => {
+                self.groups[group].invariants.deleted(self.now);
+                self.by_hand(Command::Delete(key.to_owned()));
+            }
             Fault::DestroySession => {
                 if let Some(leader) = self.cluster.leader
-                    && let Some(session) = self.cluster.servers[leader].store.holder(KEY)
+                    && let Some(session) = self.cluster.servers[leader].store.holder(key)
                 {
                     self.by_hand(Command::EndSession(session));
                 }
@@ -103,62 +106,71 @@ impl World<'_> {
             Fault::Overwrite => {
                 // The trigger key is the whole lock once the keys below it are deleted.
                 if self.is_etcd() {
-                    self.invariants.deleted(self.now);
+                    self.groups[group].invariants.deleted(self.now);
                 }
-                self.by_hand(Command::Put(KEY.to_owned(), "by hand".to_owned()));
+                self.by_hand(Command::Put(key.to_owned(), "by hand".to_owned()));
             }
             Fault::WriteValue => {
-                self.invariants.deleted(self.now);
-                for command in self.cluster.newest().abandon_by_hand(KEY) {
+                self.groups[group].invariants.deleted(self.now);
+                for command in self.cluster.newest().abandon_by_hand(key) {
                     self.by_hand(command);
                 }
             }
-            Fault::DeleteKeys(keys) => self.delete_keys(keys),
-            Fault::OverwriteKey(key) => self.overwrite_key(key),
+            Fault::DeleteKeys(keys) => self.delete_keys(group, keys),
+            Fault::OverwriteKey(key) => self.overwrite_key(group, key),
             Fault::NoSpace => self.cluster.no_space += 1,
             Fault::OthersWrite => self.let_others_write(),
             Fault::LinkDown { flushes, .. } => {
-                self.hosts[host].kernel.down += 1;
+                self.hosts[seat].kernel.down += 1;
                 if flushes {
-                    self.hosts[host].kernel.remove();
+                    self.hosts[seat].kernel.remove();
                 }
-                self.kernel_changed(host);
+                self.kernel_changed(seat);
             }
             Fault::RemoveAddress { .. } => {
-                if self.hosts[host].kernel.remove() {
-                    self.kernel_changed(host);
+                if self.hosts[seat].kernel.remove() {
+                    self.kernel_changed(seat);
                 }
             }
             Fault::Unfit { .. } => {
-                self.hosts[host].unfit += 1;
+                self.hosts[seat].unfit += 1;
                 self.probe(host);
             }
             Fault::Switchover { to } => {
                 let to = to.map_or(String::new(), request::value);
-                self.by_hand(Command::Put(entries::request_key(KEY), to));
+                self.by_hand(Command::Put(entries::request_key(key), to));
             }
             Fault::Drain { .. } => {
-                if self.holder() == Some(host) {
+                if self.holder(group) == Some(host) {
                     self.tally.saw("leaders drained");
                 }
-                self.hosts[host].drained.get_or_insert(self.now);
-                let drain = entries::drain_key(KEY, &self.hosts[host].plan.identity.value());
+                self.hosts[seat].drained.get_or_insert(self.now);
+                let drain =
+                    entries::drain_key(self.key(seat), &self.hosts[host].plan.identity.value());
                 self.by_hand(Command::Put(drain, String::new()));
             }
             Fault::CutPeers { with, ways, .. } => self.network.cut_peers(host, with, ways, false),
             Fault::CutPort { .. } => self.network.cut_port(host, false),
-            Fault::Restore => {
+            Fault::Restore | Fault::RestoreAsNewCluster => {
                 let leader = self.cluster.leader.filter(|leader| self.quorum(*leader));
                 if let Some(leader) = leader {
                     let store = self.cluster.servers[leader].store.clone();
                     self.snapshots.insert(number, Box::new(store));
                 }
             }
+            Fault::CopyKeys => self.by_hand(self.cluster.newest().copy(key, MOVED_KEY)),
+            Fault::Restart { record, .. } => self.restart(host, record),
+            Fault::Move { record, .. } => self.move_host(host, record),
+            Fault::StopGroup { .. } => {
+                self.hosts[seat].removed += 1;
+                self.reload(host);
+            }
+            Fault::Silence => self.silence(false),
             Fault::LoseData => self.by_hand(Command::LoseData),
             Fault::RemoveFence { goes_on, .. } => self.remove_fence(host, goes_on),
             Fault::Replay => self.network.replays += 1,
             Fault::DeleteEntry { .. } => {
-                let entry = entries::candidate_key(KEY, &self.hosts[host].plan.identity.value());
+                let entry = entries::candidate_key(key, &self.hosts[host].plan.identity.value());
                 self.by_hand(Command::Delete(entry));
             }
             Fault::NoMemory { full, .. } => {
@@ -173,10 +185,12 @@ impl World<'_> {
     /// Ends a fault.
     pub(super) fn mend(&mut self, number: usize) {
         let host = self.victims[number];
-        let fault = self.schedule.faults[number].fault;
+        let timed = &self.schedule.faults[number];
+        let (fault, group) = (timed.fault, self.schedule.group_of(timed));
         self.trace.say(self.now, Who::Fate, || {
             format!("{number}: over (host{host})")
         });
+        let seat = Seat { host, group };
         match fault {
             Fault::Kill { record, .. } => {
                 self.spoil_note(host, record);
@@ -201,7 +215,7 @@ impl World<'_> {
                 if let Fault::Replace { .. } = fault {
                     self.hosts[host].plan.identity.machine =
                         group::machine(self.hosts.len() + number);
-                    self.hosts[host].note = None;
+                    self.spoil_note(host, Record::Lost);
                 }
                 self.hosts[host].off -= 1;
                 if self.hosts[host].off == 0 {
@@ -210,7 +224,7 @@ impl World<'_> {
                     it.boot += 1;
                     // The runtime directory may or may not survive the boot.
                     if self.draw.bool() {
-                        it.note = None;
+                        self.spoil_note(host, Record::Lost);
                     }
                 }
                 let forgets = self.draw.bool();
@@ -220,11 +234,7 @@ impl World<'_> {
                 self.after(pause, Event::Start { host });
             }
             Fault::CutAgent { ways, .. } => self.network.cut_local(host, ways, true),
-            Fault::Isolate { ways, .. } => {
-                for other in 0..self.nodes.len() {
-                    self.network.cut(host, other, ways, true);
-                }
-            }
+            Fault::Isolate { ways, .. } => self.network.isolate(host, ways, true),
             Fault::CutPair { with, ways, .. } => self.network.cut(host, with, ways, true),
             Fault::Weather(_) => self.network.weather(number, None),
             Fault::RestartAgent { forgets, .. } => {
@@ -241,18 +251,19 @@ impl World<'_> {
                 }
             }
             Fault::LinkDown { .. } => {
-                self.hosts[host].kernel.down -= 1;
-                self.kernel_changed(host);
+                self.hosts[seat].kernel.down -= 1;
+                self.kernel_changed(seat);
             }
             Fault::Unfit { .. } => {
-                self.hosts[host].unfit -= 1;
+                self.hosts[seat].unfit -= 1;
                 self.probe(host);
             }
-            Fault::Drain { .. } => self.resume(host),
+            Fault::Drain { .. } => self.resume(seat),
             Fault::CutPeers { with, ways, .. } => self.network.cut_peers(host, with, ways, true),
             Fault::CutPort { .. } => self.network.cut_port(host, true),
-            Fault::Restore => {
+            Fault::Restore | Fault::RestoreAsNewCluster => {
                 if let Some(snapshot) = self.snapshots.remove(&number) {
+                    self.cluster.next_id += u64::from(fault == Fault::RestoreAsNewCluster);
                     self.by_hand(Command::Restore(snapshot));
                 }
             }
@@ -261,7 +272,15 @@ impl World<'_> {
                 self.hosts[host].full -= 1;
                 self.hosts[host].read_only -= u32::from(!full);
             }
+            Fault::StopGroup { .. } => {
+                self.hosts[seat].removed -= 1;
+                self.reload(host);
+            }
+            Fault::Silence => self.silence(true),
             Fault::ChangeRaftLeader
+            | Fault::CopyKeys
+            | Fault::Restart { .. }
+            | Fault::Move { .. }
             | Fault::DeleteKey
             | Fault::DestroySession
             | Fault::Overwrite
@@ -278,53 +297,11 @@ impl World<'_> {
         self.reachability_changed();
     }
 
-    /// Handles the end of the last fault. Starts the daemons that are not running, and lets an
-    /// operator remove what is not a lock from the trigger key.
-    pub(super) fn healed(&mut self) {
-        self.trace
-            .say(self.now, Who::Fate, || "all faults are over".to_owned());
+    /// Cuts all hosts off from the store, or with `heal` ends that.
+    fn silence(&mut self, heal: bool) {
         for host in 0..self.hosts.len() {
-            self.start(host);
-            // If a daemon is about to stop, another one must be started after it.
-            self.after(Duration::from_secs(5), Event::Start { host });
-            self.after(Duration::from_millis(5_100), Event::Start { host });
+            self.network.cut_local(host, Ways::Both, heal);
         }
-        self.tidy();
-    }
-
-    fn resume(&mut self, host: usize) {
-        self.hosts[host].drained = None;
-        self.by_hand(Command::Delete(entries::drain_key(
-            KEY,
-            &self.hosts[host].plan.identity.value(),
-        )));
-    }
-
-    /// Acts as an operator: removes what is not a lock from the trigger key, because daemons leave
-    /// that alone, and ends the drains that nobody could end while Consul had no leader.
-    pub(super) fn tidy(&mut self) {
-        let pause = Duration::from_secs(1);
-        if self.now + pause < self.schedule.healed() + TIDYING {
-            self.after(pause, Event::Tidy);
-        }
-        let Some(leader) = self.cluster.leader else {
-            return;
-        };
-        for host in 0..self.hosts.len() {
-            let drain = entries::drain_key(KEY, &self.hosts[host].plan.identity.value());
-            let store = &self.cluster.servers[leader].store;
-            if store.has_key(&drain) {
-                self.resume(host);
-            }
-        }
-        if let LockState::NotALock { .. } = self.cluster.servers[leader].store.lock(KEY).state {
-            self.by_hand(Command::Delete(KEY.to_owned()));
-        }
-    }
-
-    fn delete_key(&mut self) {
-        self.invariants.deleted(self.now);
-        self.by_hand(Command::Delete(KEY.to_owned()));
     }
 
     /// Ends the agent of a node. If it ends `in_order`, it may first answer the blocking reads that

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::World;
 use crate::etcd::MIN_TTL;
 use crate::fault::Fault;
+use crate::group::Seat;
 use crate::invariants::{Violation, takeover_bound};
 
 /// How long after it came up every host that listens has heard a leader.
@@ -30,7 +31,7 @@ impl World<'_> {
     /// Records that the only fault of a schedule is about to kill or freeze the leader's daemon.
     pub(super) fn vacate(&mut self, host: usize, fault: &Fault) {
         let deadly = matches!(fault, Fault::Kill { .. } | Fault::Freeze { .. });
-        if !deadly || !self.schedule.is_alone() || self.holder() != Some(host) {
+        if !deadly || !self.schedule.is_alone() || self.holder(0) != Some(host) {
             return;
         }
         if let Some(lock_delay) = self.law_for(host) {
@@ -38,7 +39,7 @@ impl World<'_> {
         }
         let longest = self.schedule.longest_lock_delay();
         // A leader that has only just come up was not heard by every host yet.
-        let leads_since = self.hosts[host].kernel.answers_since(self.now);
+        let leads_since = self.hosts[Seat::first(host)].kernel.answers_since(self.now);
         let known = leads_since.is_some_and(|since| since + KNOWN <= self.now);
         let watched = self.schedule.watched_silence(host).filter(|_| known);
         let Some(silence) = watched.or_else(|| self.schedule.silence_of(host)) else {
@@ -99,16 +100,16 @@ impl World<'_> {
     pub(super) fn see_whether_taken_over(&mut self) {
         if self
             .rides_out
-            .zip(self.holder())
-            .is_some_and(|(was, is)| was != is)
+            .is_some_and(|was| self.holder(0).is_some_and(|is| was != is))
         {
             self.violation = Some(Violation::WrongDepose(1));
         }
         let Some(vacated) = self.vacated else { return };
         let since = self.now.saturating_sub(vacated.at);
-        let others = self.hosts.iter().enumerate();
-        let mut others = others.filter(|(host, _)| *host != vacated.host);
-        if others.any(|(_, other)| other.kernel.answers_since(self.now).is_some()) {
+        if self
+            .seats_of(0)
+            .any(|it| it.host != vacated.host && self.answers(it))
+        {
             self.vacated = None;
             self.tally.takeover(since, vacated.watched);
         } else if since > vacated.bound {

@@ -8,10 +8,12 @@ use std::time::Duration;
 
 use vip_core::election::target::VipReport;
 use vip_core::election::time::Timestamp;
+use vip_core::sharing::LocalGroupId;
 use vip_core::vip::reconcile::{Next, Step};
 
 use super::{Event, World};
-use crate::process::Stage;
+use crate::election::Stage;
+use crate::group::Seat;
 use crate::trace::Who;
 
 /// How many looks and steps a pass may have, as in `vip::task`.
@@ -22,49 +24,50 @@ const BLIND_PAUSE: Duration = Duration::from_millis(100);
 
 impl World<'_> {
     /// Wakes the VIP task if it waits, because there is something new for it.
-    pub(super) fn wake_vip_task(&mut self, host: usize) {
-        if let Some(process) = &self.hosts[host].process
-            && matches!(process.task.stage, Stage::Idle)
+    pub(super) fn wake_vip_task(&mut self, seat: Seat) {
+        if let Some(election) = &self.hosts[seat].election
+            && matches!(election.task.stage, Stage::Idle)
         {
             let pause = self.nap();
-            self.plan_turn(host, pause);
+            self.plan_turn(seat, pause);
         }
     }
 
     /// Tells the VIP task that something other than the task itself has changed the kernel's state.
     /// (A real kernel also reports the task's own changes. The task then looks once more and finds
     /// nothing new.)
-    pub(super) fn kernel_changed(&mut self, host: usize) {
-        if let Some(process) = &mut self.hosts[host].process {
-            process.task.changed = true;
-            self.wake_vip_task(host);
+    pub(super) fn kernel_changed(&mut self, seat: Seat) {
+        if let Some(election) = &mut self.hosts[seat].election {
+            election.task.changed = true;
+            self.wake_vip_task(seat);
         }
     }
 
-    pub(super) fn plan_turn(&mut self, host: usize, pause: Duration) {
-        let Some(process) = &mut self.hosts[host].process else {
+    pub(super) fn plan_turn(&mut self, seat: Seat, pause: Duration) {
+        let Some(election) = &mut self.hosts[seat].election else {
             return;
         };
-        process.task.turn += 1;
+        election.task.turn += 1;
         let event = Event::Look {
-            host,
-            process: process.number,
-            turn: process.task.turn,
+            seat,
+            id: election.id,
+            turn: election.task.turn,
         };
         self.after(pause, event);
     }
 
     /// Runs the next turn of the VIP task.
-    pub(super) fn turn(&mut self, host: usize, number: u64, turn: u64) {
-        let it = &mut self.hosts[host];
-        let Some(process) = &mut it.process else {
+    pub(super) fn turn(&mut self, seat: Seat, id: LocalGroupId, turn: u64) {
+        let host = &self.hosts[seat.host];
+        let (local, is_awake) = (host.clock.read(self.now), host.is_awake());
+        let it = &mut self.hosts[seat];
+        let Some(election) = &mut it.election else {
             return;
         };
-        if process.number != number || process.task.turn != turn || process.frozen > 0 {
+        if election.id != id || election.task.turn != turn || !is_awake {
             return;
         }
-        let local = it.clock.read(self.now);
-        let task = &mut process.task;
+        let task = &mut election.task;
         match std::mem::replace(&mut task.stage, Stage::Idle) {
             Stage::Idle => {
                 task.using = task.order;
@@ -81,68 +84,68 @@ impl World<'_> {
         if task.turns > STEPS_PER_PASS {
             let again = task.news || task.changed;
             self.tally.saw("passes of the vip task cut short");
-            self.plan_turn(host, if again { Duration::ZERO } else { BLIND_PAUSE });
+            self.plan_turn(seat, if again { Duration::ZERO } else { BLIND_PAUSE });
             return;
         }
         match task.reconciler.next(local, &task.using) {
             Next::Look => task.stage = Stage::Looking(it.kernel.observe()),
             Next::Do(step) => {
-                let result = self.act(host, step);
-                if let Some(process) = &mut self.hosts[host].process {
-                    process.task.stage = Stage::Acting(step, result);
+                let result = self.act(seat, step);
+                if let Some(election) = &mut self.hosts[seat].election {
+                    election.task.stage = Stage::Acting(step, result);
                 }
             }
             Next::Rest { report, wake_at } => {
-                self.rest(host, number, report, wake_at);
+                self.rest(seat, report, wake_at);
                 return;
             }
         }
         let pause = self.nap();
-        self.plan_turn(host, pause);
+        self.plan_turn(seat, pause);
     }
 
     /// Lets the VIP task report the state of the address, and wait.
-    fn rest(&mut self, host: usize, number: u64, report: VipReport, wake_at: Option<Timestamp>) {
-        let Some(process) = &mut self.hosts[host].process else {
+    fn rest(&mut self, seat: Seat, report: VipReport, wake_at: Option<Timestamp>) {
+        let Some(election) = &mut self.hosts[seat].election else {
             return;
         };
-        let task = &mut process.task;
+        let task = &mut election.task;
         let again = task.news || task.changed;
         let off = task.using.version == task.order.version && !report.held;
         if task.ending && off {
-            self.die(host);
+            self.depart(seat);
             return;
         }
         if task.said.as_ref() != Some(&report) {
             task.said = Some(report.clone());
-            process.report = Some(report);
-            let pause = self.nap();
-            self.after(
-                pause,
-                Event::Drive {
-                    host,
-                    process: number,
-                },
-            );
+            election.report = Some(report);
+            self.wake_driver(seat.host, self.now);
         }
         if again {
-            self.plan_turn(host, Duration::ZERO);
+            self.plan_turn(seat, Duration::ZERO);
         } else if let Some(at) = wake_at {
-            let at = self.hosts[host].clock.when(at) + self.nap();
-            self.plan_turn(host, at.saturating_sub(self.now));
+            let at = self.hosts[seat.host].clock.when(at) + self.nap();
+            self.plan_turn(seat, at.saturating_sub(self.now));
         }
     }
 
     /// Carries out a step of the VIP task in the kernel.
-    fn act(&mut self, host: usize, step: Step) -> Result<(), String> {
-        let (now, it) = (self.now, &mut self.hosts[host]);
-        let clock = it.clock;
+    fn act(&mut self, seat: Seat, step: Step) -> Result<(), String> {
+        if let Step::Add { .. } | Step::Refresh { .. } = step {
+            self.take_address(seat);
+        }
+        let (now, clock) = (self.now, self.hosts[seat.host].clock);
+        let (it, last) = (
+            &mut self.hosts[seat],
+            &mut self.groups[seat.group].last_holder,
+        );
         let expiry = match step {
             Step::Add { lifetime, .. } => {
                 let added = it.kernel.add(now, lifetime, &clock, &mut self.draw);
                 if added.is_ok()
-                    && self.last_holder != Some(host)
-                    && self.last_holder.replace(host).is_some()
+                    && last
+                        .replace(seat.host)
+                        .is_some_and(|last| last != seat.host)
                 {
                     self.tally.saw("failovers");
                 }
@@ -158,24 +161,24 @@ impl World<'_> {
             Step::Announce | Step::Ask => return Ok(()),
         };
         self.trace
-            .say(now, Who::Host(host), || format!("kernel: {step:?}"));
+            .say(now, Who::Seat(seat), || format!("kernel: {step:?}"));
         if let Some(expiry) = expiry
             && let Some(at) = expiry.at
         {
             let token = expiry.token;
-            self.at(at, Event::Expire { host, token });
+            self.at(at, Event::Expire { seat, token });
         }
         Ok(())
     }
 
     /// Handles the end of an address's lifetime.
-    pub(super) fn expire(&mut self, host: usize, token: u64) {
-        if self.hosts[host].kernel.expire(token) {
+    pub(super) fn expire(&mut self, seat: Seat, token: u64) {
+        if self.hosts[seat].kernel.expire(token) {
             self.tally.saw("addresses ended by the kernel");
-            self.trace.say(self.now, Who::Host(host), || {
+            self.trace.say(self.now, Who::Seat(seat), || {
                 "kernel: the address's lifetime is over".to_owned()
             });
-            self.kernel_changed(host);
+            self.kernel_changed(seat);
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::{Event, World};
 use crate::raft::{SERVERS, Watch};
 use crate::reads::{self, WATCH_WAIT, has_news};
-use crate::request::{KEY, Request, read};
+use crate::request::{Request, read};
 
 impl World<'_> {
     /// Sends a blocking read to a server. Any server answers it from what it knows.
@@ -31,8 +31,8 @@ impl World<'_> {
         let store = &self.cluster.servers[server].store;
         let is_news = match self.is_etcd() {
             // The client begins with a read, and takes a lower index for news too.
-            true => reads::index(self.cluster.newest(), KEY, &request.call) != index,
-            false => has_news(store, KEY, &request.call, index),
+            true => reads::index(self.cluster.newest(), request.key(), request.call()) != index,
+            false => has_news(store, request.key(), request.call(), index),
         };
         if is_news {
             self.tell(server, &request);
@@ -61,7 +61,7 @@ impl World<'_> {
         watches.retain(|watch| !Rc::ptr_eq(&watch.request, request));
         if watches.len() < before {
             let answer = read(&self.cluster.servers[server].store, request);
-            self.answer(server, request, Ok(answer), Duration::ZERO);
+            self.answer(server, request, answer, Duration::ZERO);
         }
     }
 
@@ -73,7 +73,14 @@ impl World<'_> {
         }
         let (news, waiting): (Vec<Watch>, Vec<Watch>) = std::mem::take(&mut it.watches)
             .into_iter()
-            .partition(|watch| all || has_news(&it.store, KEY, &watch.request.call, watch.index));
+            .partition(|watch| {
+                all || has_news(
+                    &it.store,
+                    watch.request.key(),
+                    watch.request.call(),
+                    watch.index,
+                )
+            });
         it.watches = waiting;
         for watch in news {
             self.tell(server, &watch.request);
@@ -85,6 +92,6 @@ impl World<'_> {
             return self.read_after_watch(server, request);
         }
         let answer = read(&self.cluster.servers[server].store, request);
-        self.answer(server, request, Ok(answer), Duration::ZERO);
+        self.answer(server, request, answer, Duration::ZERO);
     }
 }

@@ -3,11 +3,11 @@
 //! `cargo lab simulate --store etcd` runs more of them.
 
 use vip_core::election::rules::Rule;
+use vip_sim::StoreKind;
 use vip_sim::fault::Fault;
 use vip_sim::simulation::Simulation;
 use vip_sim::trace::Trace;
 use vip_sim::world::{self, why_never_noticed};
-use vip_sim::{StoreKind, many};
 
 use crate::{assert_no_violation, assert_repeatable, assert_seen};
 
@@ -21,10 +21,10 @@ fn one(broken: Option<Rule>) -> world::RunOptions {
     }
 }
 
-const fn several(broken: Option<Rule>) -> many::RunOptions {
-    many::RunOptions {
-        store: STORE,
-        broken,
+fn several(broken: Option<Rule>) -> world::RunOptions {
+    world::RunOptions {
+        has_several_groups: true,
+        ..one(broken)
     }
 }
 
@@ -73,7 +73,7 @@ fn what_groups_share_breaks_no_promise_of_any() {
         ("sessions left with a proof", 150),
         ("changes of several groups", 500),
     ];
-    assert_seen(&tally, (&many::Fault::KINDS, 30), &others);
+    assert_seen(&tally, (&crate::sharing::FAULTS, 30), &others);
 }
 
 /// A second restore that leads forward, a read that is answered after a later one, a lease whose TTL etcd has raised, a

@@ -6,8 +6,8 @@
 use std::ops::Range;
 
 use vip_core::election::rules::Rule;
-use vip_sim::many::{Fault, RunOptions};
 use vip_sim::sweep::sweep;
+use vip_sim::world::RunOptions;
 
 use crate::{assert_no_violation, assert_repeatable, assert_seen};
 
@@ -21,21 +21,49 @@ const MUST_BE_SEEN: [(&str, u64); 13] = [
     ("handovers", 900),
     ("locks taken from their holder", 50),
     ("members registered", 200),
-    ("groups started with a session to adopt", 1_500),
-    ("groups started with a leftover", 100),
+    ("starts with a session to adopt", 1_500),
+    ("starts after a leftover session", 100),
     ("sessions left with a proof", 1_000),
     ("reads of several groups", 50_000),
     ("changes of several groups", 2_000),
-    ("changes told apart", 20),
+    ("restores from a snapshot", 100),
     ("sessions ended by ttl", 200),
     ("late or doubled answers", 20_000),
     ("acquires refused by lock-delay", 2_000),
 ];
 
+/// The kinds of fault that several groups must have met, on either store.
+pub(crate) const FAULTS: [&str; 17] = [
+    "kill",
+    "freeze",
+    "clean stop",
+    "group stopped",
+    "host unfit",
+    "host drained",
+    "switchover request",
+    "session destroyed",
+    "daemon cut from agent",
+    "store silent",
+    "bad weather",
+    "runtime directory broken",
+    "store restored",
+    "raft leader change",
+    "freeze raft leader",
+    "host crash",
+    "port cut",
+];
+
+fn several() -> RunOptions {
+    RunOptions {
+        has_several_groups: true,
+        ..RunOptions::default()
+    }
+}
+
 #[test]
 fn what_groups_share_breaks_no_promise_of_any() {
-    let tally = assert_no_violation(SLICE, RunOptions::default());
-    assert_seen(&tally, (&Fault::KINDS, 200), &MUST_BE_SEEN);
+    let tally = assert_no_violation(SLICE, several());
+    assert_seen(&tally, (&FAULTS, 200), &MUST_BE_SEEN);
     // The groups do share: there are fewer sessions than groups.
     let (groups, sessions) = (
         tally.count("in the end: groups"),
@@ -53,7 +81,7 @@ fn every_rule_of_what_is_shared_is_missed_where_it_is_broken() {
             SLICE,
             RunOptions {
                 broken,
-                ..RunOptions::default()
+                ..several()
             },
             1,
         );
@@ -68,5 +96,5 @@ fn every_rule_of_what_is_shared_is_missed_where_it_is_broken() {
 
 #[test]
 fn a_seed_of_many_groups_plays_the_same_twice() {
-    assert_repeatable([1, 7, 47], RunOptions::default());
+    assert_repeatable([1, 7, 47], several());
 }

@@ -1,0 +1,262 @@
+//! Pure: one run of a group in a process: the shipped machine and the shipped reconciler, and what their
+//! driver and their VIP task remember between two calls.
+
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::time::Duration;
+
+use vip_core::election::call::OpId;
+use vip_core::election::candidate::Secret;
+use vip_core::election::health::Health;
+use vip_core::election::lock::LockState;
+use vip_core::election::machine::{DeadlineReason, Machine};
+use vip_core::election::peer::{Datagram, Neighbours};
+use vip_core::election::session::SessionId;
+use vip_core::election::target::{VipOrder, VipReport};
+use vip_core::election::time::Timestamp;
+use vip_core::election::voters::VoterKind;
+use vip_core::sharing::{LocalGroupId, Ticket};
+use vip_core::vip::reconcile::{Observed, Reconciler, Step};
+use vip_store::Outcome;
+
+use crate::request::Request;
+
+/// A group that runs.
+#[derive(Debug)]
+pub struct Election {
+    /// A number that is unique in a simulation.
+    pub id: LocalGroupId,
+    /// The state machine of the election.
+    pub machine: Machine,
+    /// Its deadline after its last step.
+    pub deadline: Option<(Timestamp, DeadlineReason)>,
+    /// The calls into it at the last instant that had any.
+    pub calls_now: CallsAtOnce,
+    /// Whether each note was kept, for those notes whose result the machine does not know yet. The
+    /// machine gets these results before answers and reports.
+    pub remembered: VecDeque<(OpId, bool)>,
+    /// The session of the previous process that this one may adopt. Cleared when it first leads.
+    pub adopts: Option<SessionId>,
+    /// The last request for a holder's lock-delay, and the process's own session at that time. If
+    /// the process has another session when the answer arrives, the answer is dropped.
+    pub asking: Option<(OpId, Option<SessionId>)>,
+    /// The same for the last watch of the group, on etcd.
+    pub reading_group: Option<(OpId, Option<SessionId>)>,
+    /// The longest lock-delay in a candidate entry that it has read, on etcd. Nothing else tells it
+    /// the lock-delay of a leader there.
+    pub longest_entry: Duration,
+    /// The state of the lock that its machine was last shown, and when the first request was sent that showed it.
+    pub shown: Option<(LockState, Duration)>,
+    /// The last states that it was shown before that one.
+    pub shown_before: VecDeque<LockState>,
+    /// When the newest read was sent whose answer its machine was shown.
+    pub last_read: Duration,
+    /// Answers that have arrived and that the driver has not handled yet, with the request if that was still awaited.
+    pub inbox: VecDeque<(OpId, Outcome, Option<Rc<Request>>)>,
+    /// The calls whose answers the driver expects from what the groups share.
+    pub waits: Vec<Wait>,
+    /// The newest report of the VIP task, if the driver has not handled it yet.
+    pub report: Option<VipReport>,
+    /// The newest health of the host, if the driver has not handled it yet.
+    pub health: Option<Health>,
+    /// Datagrams that the driver has not handled yet: when each arrived, from which host, and its
+    /// content. The time is `None` if the process was frozen when the datagram arrived.
+    pub heard: VecDeque<(Option<Timestamp>, usize, Rc<Datagram>)>,
+    /// Hosts that vouch for this one: each one's secret, the question that it answers, and whether
+    /// the raft leader runs there.
+    pub vouched: VecDeque<(Secret, u64, VoterKind)>,
+    /// Which neighbours answer on the network of the address, if the driver has not handled that
+    /// yet.
+    pub answered: Option<Neighbours>,
+    /// The leader that was heard last, and when the newest heartbeat from it was sent.
+    pub last_heartbeat: Option<(SessionId, Duration)>,
+    /// Whether it had seen who held the lock when Consul was last restored from a snapshot.
+    pub knew: bool,
+    /// The index at which the machine has last named a holder. It may be shown later ones by watches that it has given up.
+    pub knew_holder_at: Option<u64>,
+    /// How far a requested stop has come.
+    pub stop: Stop,
+    /// Since when it has been running without a break.
+    pub running_since: Duration,
+    /// The VIP task.
+    pub task: Task,
+}
+
+/// A call that the driver waits for.
+#[derive(Clone, Copy, Debug)]
+pub struct Wait {
+    /// What the machine knows it by.
+    pub op: OpId,
+    /// What the process knows it by.
+    pub ticket: Ticket,
+    /// When the driver gives it up.
+    pub until: Timestamp,
+}
+
+/// Counts the calls into a machine at one instant. This reveals a machine that spins.
+#[derive(Debug, Default)]
+pub struct CallsAtOnce {
+    at: Duration,
+    calls: u32,
+}
+
+impl CallsAtOnce {
+    /// Counts a call, and returns how many there have been at this instant.
+    pub fn count(&mut self, now: Duration) -> u32 {
+        self.calls = if self.at == now { self.calls + 1 } else { 1 };
+        self.at = now;
+        self.calls
+    }
+}
+
+/// How far a stop has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stop {
+    /// No stop was requested.
+    No,
+    /// A stop was requested, but the machine does not know it yet.
+    Asked,
+    /// The machine knows that it has to stop.
+    Told,
+}
+
+/// The VIP task.
+#[derive(Debug)]
+pub struct Task {
+    /// Decides what the task does next.
+    pub reconciler: Reconciler,
+    /// The newest order from the machine.
+    pub order: VipOrder,
+    /// Whether the task has not seen the newest order yet.
+    pub news: bool,
+    /// Whether the kernel has reported a change that the task has not looked at yet.
+    pub changed: bool,
+    /// The order that the current pass follows.
+    pub using: VipOrder,
+    /// What the task waits for.
+    pub stage: Stage,
+    /// How many looks and steps the current pass has had.
+    pub turns: u32,
+    /// The last report that it sent.
+    pub said: Option<VipReport>,
+    /// Whether the driver has ended. The task then ends as soon as the address is off.
+    pub ending: bool,
+    /// The number of the next turn. A turn that was scheduled with an earlier number does not
+    /// happen.
+    pub turn: u64,
+}
+
+/// What the VIP task waits for between two turns.
+#[derive(Debug)]
+pub enum Stage {
+    /// An order, a change or its next wake-up.
+    Idle,
+    /// The result of a look at the kernel, which is already known here.
+    Looking(Observed),
+    /// The result of a step that it has asked the kernel for, which is already known here.
+    Acting(Step, Result<(), String>),
+}
+
+impl Election {
+    /// Returns a group whose machine was just started.
+    pub fn new(
+        id: LocalGroupId,
+        now: Duration,
+        machine: Machine,
+        reconciler: Reconciler,
+        first: VipOrder,
+    ) -> Self {
+        Self {
+            id,
+            deadline: machine.deadline(),
+            calls_now: CallsAtOnce::default(),
+            machine,
+            remembered: VecDeque::new(),
+            adopts: None,
+            asking: None,
+            shown: None,
+            shown_before: VecDeque::new(),
+            last_read: Duration::ZERO,
+            reading_group: None,
+            longest_entry: Duration::ZERO,
+            inbox: VecDeque::new(),
+            waits: Vec::new(),
+            report: None,
+            health: None,
+            heard: VecDeque::new(),
+            vouched: VecDeque::new(),
+            answered: None,
+            last_heartbeat: None,
+            knew: false,
+            knew_holder_at: None,
+            stop: Stop::No,
+            running_since: now,
+            task: Task {
+                reconciler,
+                order: first,
+                news: true,
+                changed: false,
+                using: first,
+                stage: Stage::Idle,
+                turns: 0,
+                said: None,
+                ending: false,
+                turn: 0,
+            },
+        }
+    }
+
+    /// Records the state of the lock that the machine is shown by the answer to a request. A watch may show an old one,
+    /// and so may a read that was overtaken.
+    pub fn show(&mut self, request: &Request, state: &LockState) {
+        let is_newest = !request.call().is_watch() && self.last_read <= request.sent;
+        if is_newest {
+            self.last_read = request.sent;
+        }
+        let is_news = self.shown.as_ref().is_none_or(|(known, since)| {
+            // The trigger key changes what a lock looks like at one index, but not what an abandoned one says.
+            let are_endings = [known, state].map(|it| matches!(it, LockState::Abandoned { .. }));
+            let differs =
+                state.index() != known.index() || are_endings == [true; 2] && known != state;
+            state.index() > known.index() || differs && is_newest && *since <= request.sent
+        });
+        if is_news && let Some((before, _)) = self.shown.replace((state.clone(), request.sent)) {
+            // With the newest one, these are the 16 that H12 speaks of.
+            self.shown_before.truncate(14);
+            self.shown_before.push_front(before);
+        }
+    }
+
+    /// Records it if the machine names the holder that it was last shown.
+    pub fn note_known_holder(&mut self) {
+        if let Some((LockState::Held { by, index, .. }, _)) = &self.shown
+            && self.knew_holder_at != Some(*index)
+            && self
+                .machine
+                .status()
+                .holder
+                .is_some_and(|it| it.session == *by)
+        {
+            self.knew_holder_at = Some(*index);
+        }
+    }
+
+    /// Returns whether the machine can tell that this state of the lock is an old one.
+    pub fn has_seen_newer_than(&self, state: &LockState) -> bool {
+        self.shown.as_ref().is_some_and(|(shown, _)| {
+            shown.index() > state.index() || shown != state && self.shown_before.contains(state)
+        })
+    }
+
+    /// Returns the index of the lock that the machine was last shown, and since when it was shown no other state.
+    pub fn shown_index(&self) -> Option<(u64, Duration)> {
+        let (state, since) = self.shown.as_ref()?;
+        Some((state.index()?, *since))
+    }
+
+    /// Returns when the newest heartbeat that has arrived from this leader was sent.
+    pub fn last_word_of(&self, leader: &SessionId) -> Option<Duration> {
+        let last = self.last_heartbeat.as_ref().filter(|(of, _)| of == leader);
+        last.map(|(_, sent)| *sent)
+    }
+}

@@ -1,0 +1,185 @@
+//! Pure: the calls of the machines on their way through the shipped `Sharing`, as `store::hub` drives it. Only a watch is
+//! a request of its own.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use vip_core::election::call::{Answer, Call, Change, FailureKind, OpId};
+use vip_core::election::machine::Event as Input;
+use vip_core::election::status::Phase;
+use vip_core::election::time::Timestamp;
+use vip_core::sharing::BatchKind;
+
+use super::World;
+use crate::election::{Election, Wait};
+use crate::group::Seat;
+use crate::invariants::Violation;
+use crate::request::{Asker, Request, failure};
+use crate::trace::Who;
+
+/// How many requests a process may have under way, besides its watches. The second summand is for overdue ones.
+const MOST_REQUESTS: usize = 15 + 16;
+
+impl World<'_> {
+    /// Makes a call for a machine.
+    pub(super) fn call(&mut self, seat: Seat, op: OpId, call: Call, timeout: Duration) {
+        self.note_call(seat, op, &call);
+        let it = &mut self.hosts[seat.host];
+        let (Some(process), Some(election)) = (&mut it.process, &mut it.seats[seat.group].election)
+        else {
+            return;
+        };
+        // An earlier version knows no members. The machine waits for no answer to this.
+        if process.plan.old && call == Call::Change(Change::RegisterMember) {
+            return;
+        }
+        let (id, local) = (election.id, it.clock.read(self.now));
+        if call.is_watch() {
+            self.send(seat.host, Asker::Driver(id, op), vec![(id, call)], timeout);
+        } else if let Some(result) = process.sharing.known(local, id, &call, timeout) {
+            self.trace.say(self.now, Who::Seat(seat), || {
+                format!("knows {call:?}: {result:?}")
+            });
+            election.inbox.push_back((op, result, None));
+        } else {
+            let (ticket, until) = (
+                process.sharing.ask(local, id, call, timeout),
+                local + timeout,
+            );
+            election.waits.push(Wait { op, ticket, until });
+            self.hand_out_answers(seat.host, None);
+        }
+    }
+
+    /// Sends the requests that are due.
+    pub(super) fn send_batches(&mut self, host: usize) {
+        while let Some(process) = &mut self.hosts[host].process
+            && let Some(batch) = process.sharing.next_batch()
+        {
+            let under_way = process
+                .pending
+                .iter()
+                .filter(|it| !it.call().is_watch())
+                .count()
+                + 1;
+            if under_way > MOST_REQUESTS {
+                self.violation = Some(Violation::TooManyRequests(host, under_way));
+            }
+            let calls = match batch.kind {
+                BatchKind::Read(ids) => ids.into_iter().map(|id| (id, Call::Read)).collect(),
+                BatchKind::Change(changes) => changes
+                    .into_iter()
+                    .map(|(id, it)| (id, Call::Change(it)))
+                    .collect(),
+                BatchKind::One(id, call) => vec![(id, call)],
+            };
+            match calls.get(1) {
+                Some((_, Call::Read)) => self.tally.saw("reads of several groups"),
+                Some(_) => self.tally.saw("changes of several groups"),
+                None => {}
+            }
+            self.send(host, Asker::Sharing(batch.id), calls, batch.timeout);
+        }
+    }
+
+    /// Gives the results of requests to the drivers that wait for them.
+    pub(super) fn hand_out_results(&mut self, host: usize, local: Timestamp) {
+        while let Some(process) = &mut self.hosts[host].process
+            && let Some((request, mut results)) = process.inbox.pop_front()
+        {
+            match request.asker {
+                Asker::Sharing(batch) => {
+                    process.sharing.done(local, batch, results);
+                    self.hand_out_answers(host, Some(&request));
+                }
+                Asker::Driver(id, op) => {
+                    let election = self.hosts[request.parts[0].seat].election.as_mut();
+                    if let Some(election) = election.filter(|it| it.id == id) {
+                        election
+                            .inbox
+                            .push_back((op, results.remove(0), Some(request)));
+                    }
+                }
+            }
+        }
+    }
+
+    fn hand_out_answers(&mut self, host: usize, request: Option<&Rc<Request>>) {
+        let it = &mut self.hosts[host];
+        let Some(process) = &mut it.process else {
+            return;
+        };
+        for (ticket, result) in process.sharing.answers() {
+            let mut elections = it.seats.iter_mut().filter_map(|it| it.election.as_mut());
+            let waiting = elections
+                .find_map(|it| Some((it.waits.iter().position(|wait| wait.ticket == ticket)?, it)));
+            if let Some((place, election)) = waiting {
+                let op = election.waits.remove(place).op;
+                election.inbox.push_back((op, result, request.cloned()));
+            }
+        }
+    }
+
+    /// Takes the result of a call for its machine, or gives up a call whose time is over. Records what the machine learns.
+    pub(super) fn next_result(&mut self, seat: Seat, local: Timestamp) -> Option<Input> {
+        let host = &mut self.hosts[seat.host];
+        let it = &mut host.seats[seat.group];
+        let election = it.election.as_mut()?;
+        let Some((op, result, request)) = election.inbox.pop_front() else {
+            let place = election.waits.iter().position(|it| it.until <= local)?;
+            let Wait { op, ticket, .. } = election.waits.remove(place);
+            host.process.as_mut()?.sharing.forget(ticket);
+            let result = Err(failure(FailureKind::Unavailable));
+            return Some(Input::Completed { op, result });
+        };
+        match (&result, request) {
+            (Ok(Answer::Lock(read)), Some(request)) => election.show(&request, &read.state),
+            (Ok(Answer::LockDelay(Some(lock_delay))), _) if listens(election, op) => {
+                it.told = it.told.max(*lock_delay)
+            }
+            (Ok(Answer::Group(read)), Some(request)) => {
+                let is_news =
+                    matches!(request.call(), Call::WatchGroup { index } if read.index >= *index);
+                if is_news && reads_group(election, op) {
+                    let lock_delays = read.candidates.iter().map(|it| it.lock_delay);
+                    election.longest_entry =
+                        lock_delays.fold(election.longest_entry, Duration::max);
+                }
+            }
+            (_, _) => {}
+        }
+        Some(Input::Completed { op, result })
+    }
+
+    /// Records what a call shows of the lock-delays that a daemon gets to know.
+    fn note_call(&mut self, seat: Seat, op: OpId, call: &Call) {
+        let is_etcd = self.is_etcd();
+        let it = &mut self.hosts[seat];
+        let Some(election) = &mut it.election else {
+            return;
+        };
+        let asked = || Some((op, election.machine.status().session));
+        if let Call::SessionLockDelay(_) = call {
+            election.asking = asked();
+        } else if is_etcd && matches!(call, Call::WatchGroup { .. }) {
+            election.reading_group = asked();
+        } else if let Call::Change(Change::Acquire { .. } | Change::TakeOver { .. }) = call {
+            it.told = it.told.max(election.longest_entry);
+        }
+    }
+}
+
+/// Returns whether the standby that has asked for a lock-delay still waits for the answer.
+fn listens(election: &Election, op: OpId) -> bool {
+    let status = election.machine.status();
+    status.phase == Phase::Standby && election.asking.as_ref() == Some(&(op, status.session))
+}
+
+/// Does the same for a watch of the group, on etcd.
+fn reads_group(election: &Election, op: OpId) -> bool {
+    election.reading_group.as_ref().is_some_and(|reading| {
+        let status = election.machine.status();
+        matches!(status.phase, Phase::Standby | Phase::Leading(_))
+            && *reading == (op, status.session)
+    })
+}

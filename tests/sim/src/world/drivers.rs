@@ -1,0 +1,260 @@
+//! Pure: the drivers, which run the shipped machines as `driver` does: one input at a time, in the
+//! driver's order, which is note, stop, report, answer, deadline.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use vip_core::election::machine::{Action, DeadlineReason, Event as Input};
+use vip_core::election::peer::VoterAnswer;
+use vip_core::election::status::{Outcome, Phase};
+use vip_core::election::target::{VipOrder, VipTarget};
+use vip_core::election::time::Timestamp;
+
+use super::{Event, World};
+use crate::election::Stop;
+use crate::group::{self, Seat};
+use crate::invariants::Violation;
+use crate::trace::Who;
+
+/// A limit on the calls into a machine at one instant. No legitimate chain of events needs as many.
+const CALLS_AT_ONCE: u32 = 200;
+
+impl World<'_> {
+    pub(super) fn drive(&mut self, host: usize, number: u64) {
+        if let Some(process) = &mut self.hosts[host].process
+            && process.number == number
+        {
+            process.wake.take_if(|wake| *wake == self.now);
+            self.pump(host);
+        }
+    }
+
+    /// Runs the drivers of a process until all have to wait, and sends their calls together.
+    pub(super) fn pump(&mut self, host: usize) {
+        if !self.hosts[host].is_awake() {
+            return;
+        }
+        let local = self.hosts[host].clock.read(self.now);
+        self.hand_out_results(host, local);
+        let mut deadline = None;
+        for seat in self.seats_on(host) {
+            deadline = self
+                .run_driver(seat, local)
+                .into_iter()
+                .chain(deadline)
+                .min();
+        }
+        self.send_batches(host);
+        if let Some(at) = deadline {
+            self.wake_driver(host, self.hosts[host].clock.when(at));
+        }
+    }
+
+    /// Runs the loop of one driver until it has to wait, and returns until when.
+    fn run_driver(&mut self, seat: Seat, local: Timestamp) -> Option<Timestamp> {
+        loop {
+            let input = self.next_input(seat, local);
+            let it = &mut self.hosts[seat.host];
+            let election = it.seats[seat.group]
+                .election
+                .as_mut()
+                .filter(|it| !it.task.ending)?;
+            let input = input.or_else(|| match election.deadline {
+                Some((at, reason)) if at <= local => {
+                    if reason == DeadlineReason::WaitedOut {
+                        self.tally.saw("unclean endings waited out");
+                    }
+                    Some(Input::DeadlineReached)
+                }
+                // The turn comes last, so that a machine which cannot wait for it is seen to spin.
+                Some(_) | None => election.machine.wants_turn().then_some(Input::Turn),
+            });
+            let Some(input) = input else {
+                let deadline = election.deadline.map(|(at, _)| at);
+                let next = election
+                    .waits
+                    .iter()
+                    .map(|it| it.until)
+                    .chain(deadline)
+                    .min();
+                // A machine that has stopped has no deadline.
+                if deadline.is_none() {
+                    self.see_whether_stopped(seat);
+                }
+                return next;
+            };
+            // A full buffer of datagrams may have waited, so they do not count as one chain of events.
+            let is_datagram = matches!(input, Input::Heard { .. } | Input::Vouched(_));
+            if !is_datagram && election.calls_now.count(self.now) > CALLS_AT_ONCE {
+                self.violate(seat.group, Violation::Spins(seat.host));
+                return None;
+            }
+            let at = if let Input::Heard { at, .. } = input {
+                at
+            } else {
+                local
+            };
+            let is_answer = matches!(input, Input::Completed { .. });
+            let actions = election.machine.step(at, input);
+            election.deadline = election.machine.deadline();
+            if is_answer {
+                election.note_known_holder();
+            }
+            self.do_all(seat, actions);
+        }
+    }
+
+    /// Takes what has come for a driver.
+    fn next_input(&mut self, seat: Seat, local: Timestamp) -> Option<Input> {
+        let election = self.hosts[seat].election.as_mut()?;
+        Some(
+            if let Some((came, from, datagram)) = election.heard.pop_front() {
+                Input::Heard {
+                    at: came.unwrap_or(local),
+                    from: group::address(from),
+                    said: Rc::unwrap_or_clone(datagram),
+                }
+            } else if let Some((by, question, voter)) = election.vouched.pop_front() {
+                Input::Vouched(vec![VoterAnswer {
+                    by,
+                    question,
+                    voter,
+                }])
+            } else if let Some(found) = election.answered.take() {
+                Input::Neighbours(found)
+            } else if let Some((op, kept)) = election.remembered.pop_front() {
+                Input::Remembered { op, kept }
+            } else if election.stop == Stop::Asked {
+                election.stop = Stop::Told;
+                Input::Stop
+            } else if let Some(health) = election.health.take() {
+                Input::Health(health)
+            } else if let Some(report) = election.report.take() {
+                Input::Vip(report)
+            } else {
+                return self.next_result(seat, local);
+            },
+        )
+    }
+
+    /// Wakes the driver at this time or shortly after it.
+    pub(super) fn wake_driver(&mut self, host: usize, at: Duration) {
+        let Some(process) = &self.hosts[host].process else {
+            return;
+        };
+        // The driver finds this deadline when it wakes up earlier, and schedules it then.
+        if process.wake.is_some_and(|wake| wake <= at) {
+            return;
+        }
+        let number = process.number;
+        let at = at + self.nap();
+        if let Some(process) = &mut self.hosts[host].process {
+            process.wake = Some(at);
+        }
+        self.at(
+            at,
+            Event::Drive {
+                host,
+                process: number,
+            },
+        );
+    }
+
+    /// Carries out the actions of the machine, then passes its newest order on to the VIP task.
+    pub(super) fn do_all(&mut self, seat: Seat, actions: Vec<Action>) {
+        for action in actions {
+            match action {
+                Action::Call { op, call, timeout } => self.call(seat, op, call, timeout),
+                Action::Send { contact, datagram } => self.say(seat, &contact, datagram),
+                Action::Vouch { to, question } => self.vouch(seat, to, question),
+                Action::Probe { .. } | Action::LookForAddress => {
+                    unreachable!("simulated hosts have no probes")
+                }
+                Action::AskNeighbours { leader, within } => {
+                    self.ask_neighbours(seat, leader, within)
+                }
+                Action::Remember { op, note } => {
+                    let kept = self.remember(seat, note);
+                    if let Some(election) = &mut self.hosts[seat].election {
+                        election.remembered.push_back((op, kept));
+                    }
+                }
+            }
+        }
+        let Some(election) = &mut self.hosts[seat].election else {
+            return;
+        };
+        let order = election.machine.vip_order();
+        if let Some(order) = order.filter(|order| *order != election.task.order) {
+            let leads = |order: VipOrder| matches!(order.target, VipTarget::HeldUntil(_));
+            let before = std::mem::replace(&mut election.task.order, order);
+            election.task.news = true;
+            match (leads(before), leads(order)) {
+                (false, true) => self.begin_tenure(seat),
+                (true, false) => self.end_tenure(seat),
+                (_, _) => {}
+            }
+            self.wake_vip_task(seat);
+            self.look_at_lease(seat);
+        }
+    }
+
+    fn begin_tenure(&mut self, seat: Seat) {
+        self.tally.saw("leaderships");
+        self.trace
+            .say(self.now, Who::Seat(seat), || "LEADS".to_owned());
+        let session = self.session(seat);
+        self.hosts[seat].is_moved = self.hosts[seat.host].running_plan().is_moved;
+        self.hosts[seat].taking.is_due = true;
+        let adopts = self.hosts[seat]
+            .election
+            .as_mut()
+            .and_then(|it| it.adopts.take());
+        if adopts.is_some() && session == adopts {
+            self.tally.saw("adoptions");
+        }
+        if session.is_some_and(|it| self.groups[seat.group].spent.contains(&it)) {
+            self.violate(seat.group, Violation::SpentSessionLeads(seat.host));
+        }
+    }
+
+    fn end_tenure(&mut self, seat: Seat) {
+        self.trace
+            .say(self.now, Who::Seat(seat), || "leads no longer".to_owned());
+        if self
+            .schedule
+            .only_group
+            .is_some_and(|only| only != seat.group)
+        {
+            self.violate(seat.group, Violation::EndsAnother(seat.host));
+        }
+    }
+
+    fn see_whether_stopped(&mut self, seat: Seat) {
+        let Some(election) = &mut self.hosts[seat].election else {
+            return;
+        };
+        let Phase::Stopped(outcome) = election.machine.status().phase else {
+            return;
+        };
+        self.trace.say(self.now, Who::Seat(seat), || {
+            format!("stopped: {outcome:?}")
+        });
+
+        election.task.ending = true;
+        election.task.order = VipOrder {
+            version: election.task.order.version + 1,
+            target: VipTarget::Absent,
+        };
+        election.task.news = true;
+        self.wake_vip_task(seat);
+        match outcome {
+            Outcome::NotALock { .. } => {
+                let pause = self.millis(1_000, 5_000);
+                self.after(pause, Event::Start { host: seat.host });
+            }
+            Outcome::SessionLeft => self.tally.saw("stops that left the session"),
+            Outcome::Stopped => self.tally.saw("clean stops"),
+        }
+    }
+}

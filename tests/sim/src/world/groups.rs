@@ -1,0 +1,234 @@
+//! Pure: how the groups of a daemon start and end, and how they learn their health.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+
+use vip_core::election::health::Health;
+use vip_core::election::lease::LeaseTerms;
+use vip_core::election::lock::{LockProof, LockState};
+use vip_core::election::machine::{Machine, Options, Params};
+use vip_core::election::note::PreviousSession;
+use vip_core::election::pacing::Pacing;
+use vip_core::election::peer::GroupId;
+use vip_core::election::rules::Rule;
+use vip_core::election::session::SessionId;
+use vip_core::sharing::{LocalGroupId, SessionClass};
+use vip_core::vip::announce::Announcing;
+use vip_core::vip::reconcile::Reconciler;
+
+use super::{Event, World};
+use crate::election::{Election, Stop};
+use crate::group::{self, Seat};
+use crate::process::STOP_TIMEOUT;
+use crate::schedule::HostPlan;
+use crate::trace::Who;
+
+const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
+
+/// How soon a group that has ended is started again, if it is back in the configuration.
+const RESTART_PAUSE: Duration = Duration::from_millis(10);
+
+impl World<'_> {
+    /// Starts and stops groups to match the configuration, and runs their drivers.
+    pub(super) fn reload(&mut self, host: usize) {
+        let mut new = Vec::new();
+        for seat in self.seats_on(host) {
+            let (id, before) = (LocalGroupId(self.number()), self.before(seat));
+            let it = &mut self.hosts[host];
+            let Some(process) = it.process.as_mut().filter(|it| it.frozen == 0) else {
+                return;
+            };
+            let is_wanted = it.seats[seat.group].removed == 0 && !process.is_stopping;
+            match &mut it.seats[seat.group].election {
+                Some(election) if !is_wanted && election.stop == Stop::No => {
+                    election.stop = Stop::Asked;
+                    let id = election.id;
+                    self.after(STOP_TIMEOUT, Event::GroupTooLong { seat, id });
+                }
+                None if is_wanted => {
+                    let class = SessionClass(self.schedule.session_classes[seat.group]);
+                    process.groups.insert(id, seat.group);
+                    process
+                        .sharing
+                        .enter(id, process.plan.key(seat.group), class, &before);
+                    new.push((seat, id, before));
+                }
+                Some(_) | None => {}
+            }
+        }
+        // All groups have entered before the first of them makes a call.
+        for (seat, id, before) in new {
+            self.start_group(seat, id, before);
+        }
+        self.pump(host);
+    }
+
+    /// Returns the terms of the leases of a daemon with this configuration.
+    pub(super) fn terms(&self, plan: &HostPlan) -> LeaseTerms {
+        let terms = plan
+            .terms()
+            .with_unlisted_wait(self.schedule.unlisted_wait());
+        // An earlier version leaves a lock alone that somebody has written over.
+        let missing = plan.old.then_some(Rule::GuardIsRestored);
+        missing
+            .or(self.game.broken)
+            .map_or(terms, |rule| terms.breaking(rule))
+    }
+
+    fn start_group(&mut self, seat: Seat, id: LocalGroupId, before: PreviousSession) {
+        let host = seat.host;
+        let Some(process) = &self.hosts[host].process else {
+            return;
+        };
+        let (plan, secret, process) = (process.plan, process.secret, process.number);
+        if plan.unknown {
+            let pause = self.millis(20, 800);
+            self.after(pause, Event::Probe { host, process });
+        }
+        self.trace.say(self.now, Who::Seat(seat), || {
+            format!("the group starts, before it: {before:?}")
+        });
+        let params = Params {
+            terms: self.terms(&plan),
+            value: plan.identity.value(),
+            session_name: format!("p{}", id.0),
+            group: GroupId(seat.group as u64 + 1),
+            previous_session: before.clone(),
+            proven: self.proven(seat),
+            options: self.options(seat, &plan, secret),
+        };
+        let (first, local) = (params.first_order(), self.hosts[host].clock.read(self.now));
+        let (machine, actions) =
+            Machine::start_paced(params, self.pacing(&plan).into(), local, self.draw.u64(..));
+        let reconciler = Reconciler::new(Announcing::of(ADDRESS));
+        let mut election = Election::new(id, self.now, machine, reconciler, first);
+        match before {
+            PreviousSession::Nothing => {}
+            PreviousSession::Leftover { .. } => self.tally.saw("starts after a leftover session"),
+            PreviousSession::Adoptable { session, .. } => {
+                election.adopts = Some(session);
+                self.tally.saw("starts with a session to adopt");
+            }
+        }
+        let it = &mut self.hosts[seat];
+        it.told = plan.lock_delay;
+        it.kernel.join_fence();
+        it.election = Some(election);
+        self.do_all(seat, actions);
+        self.plan_turn(seat, Duration::ZERO);
+    }
+
+    fn options(&self, seat: Seat, plan: &HostPlan, secret: u64) -> Options {
+        Options {
+            priority: plan.priority,
+            preempt_after: plan.preempt_after,
+            liveness_ttl: plan.liveness_ttl,
+            peer_interval: plan.peer_interval,
+            first_contact: plan
+                .peer_interval
+                .map(|_| group::contact(seat.host, secret)),
+            machine: plan.vouches().then_some(plan.identity.machine),
+            witness: plan.witness,
+            candidates: plan.candidates,
+            health: match plan.unknown || plan.has_check_id {
+                true => Health::Unknown,
+                false => self.fitness(seat),
+            },
+            ..Options::default()
+        }
+    }
+
+    /// Several groups without direct lists stand for so many that they cannot have any.
+    const fn pacing(&self, plan: &HostPlan) -> Pacing {
+        let usual = match (self.groups.len(), plan.direct) {
+            (1, _) => return Pacing::SINGLE,
+            (_, Some(_)) => Pacing::SEVERAL,
+            (_, None) => Pacing::LARGE,
+        };
+        Pacing {
+            confirm_slots: 4,
+            ..usual
+        }
+    }
+
+    fn proven(&mut self, seat: Seat) -> Option<LockProof> {
+        let (proof, boot) = self.hosts[seat].proven.take()?;
+        let is_valid = boot == self.hosts[seat.host].boot
+            && matches!(proof.read.state, LockState::Abandoned { .. });
+        if is_valid {
+            self.tally
+                .saw("locks that were proven abandoned before the group ran");
+        }
+        is_valid.then_some(proof)
+    }
+
+    pub(super) fn group_too_long(&mut self, seat: Seat, id: LocalGroupId) {
+        if self.hosts[seat]
+            .election
+            .as_ref()
+            .is_none_or(|it| it.id != id)
+        {
+            return;
+        }
+        if self.hosts[seat.host].is_awake() {
+            self.tally.saw("stops that took too long");
+            self.depart(seat);
+        } else {
+            self.after(STOP_TIMEOUT, Event::GroupTooLong { seat, id });
+        }
+    }
+
+    /// Removes a group that has ended. A process ends with its only group, or with its last one if it stops.
+    pub(super) fn depart(&mut self, seat: Seat) {
+        let host = seat.host;
+        let it = &mut self.hosts[host];
+        let (Some(process), Some(election)) =
+            (&mut it.process, it.seats[seat.group].election.take())
+        else {
+            return;
+        };
+        process.sharing.depart(election.id);
+        process.departures.push(self.now);
+        if it.seats.len() == 1
+            || process.is_stopping && it.seats.iter().all(|it| it.election.is_none())
+        {
+            self.die(host);
+        } else {
+            self.after(RESTART_PAUSE, Event::Reload { host });
+        }
+    }
+
+    /// Returns the session that a group uses.
+    pub(super) fn session(&self, seat: Seat) -> Option<SessionId> {
+        self.hosts[seat].election.as_ref()?.machine.status().session
+    }
+
+    /// Returns the health of a host, as its daemon finds it when it checks.
+    fn fitness(&self, seat: Seat) -> Health {
+        if self.hosts[seat].unfit > 0 {
+            Health::Bad("unfit".to_owned())
+        } else {
+            let process = self.hosts[seat.host].process.as_ref();
+            process.map_or(Health::Good, |process| process.checked.clone())
+        }
+    }
+
+    /// Handles the first health check of a group that was just started.
+    pub(super) fn probed(&mut self, host: usize, number: u64) {
+        let process = self.hosts[host].process.as_ref();
+        if process.is_some_and(|process| process.number == number) {
+            self.probe(host);
+        }
+    }
+
+    /// Gives the current health of a host to its groups.
+    pub(super) fn probe(&mut self, host: usize) {
+        for seat in self.seats_on(host) {
+            let health = self.fitness(seat);
+            if let Some(election) = &mut self.hosts[seat].election {
+                election.health = Some(health);
+            }
+        }
+        self.pump(host);
+    }
+}
