@@ -52,8 +52,11 @@ impl Clock {
     }
 
     fn lengthened(&self, elapsed: i64) -> i64 {
-        let wide = i128::from(elapsed) * 1_000_000 / i128::from(1_000_000 + self.drift_ppm);
-        i64::try_from(wide).unwrap_or(i64::MAX)
+        // In two steps, so that no product overflows.
+        let rate = 1_000_000 + self.drift_ppm;
+        (elapsed / rate)
+            .saturating_mul(1_000_000)
+            .saturating_add(elapsed % rate * 1_000_000 / rate)
     }
 }
 

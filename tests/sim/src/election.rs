@@ -12,6 +12,7 @@ use vip_core::election::lock::LockState;
 use vip_core::election::machine::{DeadlineReason, Machine};
 use vip_core::election::peer::{Datagram, Neighbours};
 use vip_core::election::session::SessionId;
+use vip_core::election::status::Occupant;
 use vip_core::election::target::{VipOrder, VipReport};
 use vip_core::election::time::Timestamp;
 use vip_core::election::voters::VoterKind;
@@ -19,6 +20,7 @@ use vip_core::sharing::{LocalGroupId, Ticket};
 use vip_core::vip::reconcile::{Observed, Reconciler, Step};
 use vip_store::Outcome;
 
+use crate::network::NODES;
 use crate::request::Request;
 
 /// A group that runs.
@@ -51,7 +53,7 @@ pub struct Election {
     pub shown_before: VecDeque<LockState>,
     /// When the newest read was sent whose answer its machine was shown.
     pub last_read: Duration,
-    /// Answers that have arrived and that the driver has not handled yet, with the request if that was still awaited.
+    /// Answers that have arrived and that the driver has not handled yet, with the request that has brought each.
     pub inbox: VecDeque<(OpId, Outcome, Option<Rc<Request>>)>,
     /// The calls whose answers the driver expects from what the groups share.
     pub waits: Vec<Wait>,
@@ -68,6 +70,12 @@ pub struct Election {
     /// Which neighbours answer on the network of the address, if the driver has not handled that
     /// yet.
     pub answered: Option<Neighbours>,
+    /// The same for the question who has the address: when it was sent, and who has answered.
+    pub holder_answer: Option<(Timestamp, Option<Occupant>)>,
+    /// When it last sent such a question that was answered, unless it has led since.
+    pub found_holder: Option<Duration>,
+    /// For each host, whether the machine was given a heartbeat of it.
+    pub has_heard: [bool; NODES],
     /// The leader that was heard last, and when the newest heartbeat from it was sent.
     pub last_heartbeat: Option<(SessionId, Duration)>,
     /// Whether it had seen who held the lock when Consul was last restored from a snapshot.
@@ -186,6 +194,9 @@ impl Election {
             heard: VecDeque::new(),
             vouched: VecDeque::new(),
             answered: None,
+            holder_answer: None,
+            found_holder: None,
+            has_heard: [false; NODES],
             last_heartbeat: None,
             knew: false,
             knew_holder_at: None,

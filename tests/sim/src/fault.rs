@@ -269,8 +269,8 @@ impl Fault {
             StoreKind::Etcd => &["check flap", "service down"],
         };
         let all = Self::KINDS.into_iter();
-        let of_several = ["group stopped", "store silent"];
-        all.filter(|kind| !lacks.contains(kind) && !of_several.contains(kind))
+
+        all.filter(|kind| !lacks.contains(kind) && *kind != "group stopped")
             .collect()
     }
 

@@ -1,14 +1,18 @@
 //! Pure: what must be true at every instant. It is checked from outside, on the kernels and on
 //! Consul's log, and not on what a daemon believes.
 //!
-//! - Two hosts never have the address at the same time.
+//! - Two hosts never have the address at the same time, whether or not clients reach them.
+//! - While a healthy leader or voter that is not drained reaches the clients and the store, somebody answers them within
+//!   [`answer_bound`], whatever faults last.
+//! - A host that was answered by a holder which its lock does not account for does not lead for a lock-delay.
+//! - No session leads a group after it has sent a release or a handover of its lock.
 //! - No host has the address for longer than its lock-delay after the true sending time of the
 //!   request that last proved its lock, or of the last question that another host has answered by
 //!   vouching for it.
 //! - No lease lasts until another host may lead by a list of voters that is in force or can still be
 //!   carried out. No host takes the lock as unguarded beside a list that it is not on.
 //! - With the shipped settings, each [`Promise`] is kept in time.
-//! - A process has at most one live session. A second one that nobody renews is allowed if Consul
+//! - A process with one group has at most one live session. A second one that nobody renews is allowed if Consul
 //!   created it after the daemon had given up the request, or by carrying out a duplicated request
 //!   twice.
 //! - After the last fault, there is a leader again within [`recovery_bound`], and it stays the
@@ -18,10 +22,13 @@
 //!   most one leader. What happens only to a standby makes no host end a leader's session.
 //! - If nothing else goes wrong, a drained host gives up the address, and does not get it while it
 //!   is drained.
+//! - What happens to one of several groups costs no other its leader. In the end, a group uses each live session, and each
+//!   key is locked by a session that its group uses.
 //!
-//! There are seven known exceptions. They are no wider than they are written here, and each
-//! occurrence is counted:
+//! There are eight known exceptions. They are no wider than they are written here. If clients reach both hosts, an exception
+//! is not enough: the question to the network must have been unable to show the other host. Each such overlap is counted.
 //!
+//! - The two hosts have their locks in different stores.
 //! - The lock-delay is below [`STRICT_LOCK_DELAY`], and the daemon is killed or frozen. Then only
 //!   the kernel's own expiry removes the address, up to one whole second plus the kernel's lateness
 //!   after the end of the lease. This excuses two hosts with the address only if something other
@@ -39,7 +46,8 @@
 //! - Consul was restored from a snapshot in which the lock is free or belongs to another host.
 //!   Because of that, a host got the lock, or passed it on, that had not seen the last leader, or whose request was
 //!   sent before the restore. The last leader may go on until its lease ends. If Consul has lost
-//!   everything, that is so only for a leader for whom others vouch: a missing key is waited out.
+//!   everything, or the restored holder's session has ended, that is so only for a leader for whom others vouch: these states
+//!   are waited out.
 //! - Somebody has removed the fence, and the daemon is killed or frozen before it has put it back.
 //!   The address then answers until its lifetime is over.
 //! - etcd was restored, and the lock has come to an index again that it had before. A host that had

@@ -28,6 +28,8 @@ pub struct Process {
     pub plan: HostPlan,
     /// Makes requests of all calls but watches.
     pub sharing: Sharing,
+    /// Whether that may have requests to send.
+    pub may_send: bool,
     /// The group of each id that it has ever used.
     pub groups: BTreeMap<LocalGroupId, usize>,
     /// When groups of it have ended.
@@ -58,6 +60,7 @@ impl Process {
             secret,
             plan,
             sharing,
+            may_send: false,
             groups: BTreeMap::new(),
             departures: Vec::new(),
             cluster: None,

@@ -1,6 +1,7 @@
 //! Pure: everything that a seed decides before a simulation begins.
 
 mod added;
+mod aimed;
 mod direct;
 mod etcd;
 mod mix;
@@ -124,6 +125,9 @@ impl Schedule {
         if direct::has(seed) {
             return direct::draw(seed);
         }
+        if aimed::has(seed) {
+            return aimed::draw(seed);
+        }
         if ports::has(seed) {
             return ports::draw(seed);
         }
@@ -208,6 +212,22 @@ impl Schedule {
     /// Returns whether the schedule has only one fault, whose exact outcome is checked.
     pub const fn is_alone(&self) -> bool {
         self.faults.len() == 1 && !self.is_shipped && self.groups() == 1
+    }
+
+    /// Returns whether the network drops every question for the holder of the address. Half of all networks do, so that the
+    /// rules of the lock are also tested without this second safeguard.
+    pub const fn drops_questions(&self) -> bool {
+        self.seed / 32 % 2 == 1
+    }
+
+    /// Returns whether the hosts can find out that the leader's port is cut. They need each other's addresses for that, and the
+    /// right to end a session.
+    pub fn notices_cut_ports(&self) -> bool {
+        self.hosts.iter().all(|host| {
+            host.peer_interval.is_some()
+                && !host.old
+                && !matches!(host.denied, Some(Feature::Candidates | Feature::PeerWatch))
+        })
     }
 
     /// Returns how long a host that is no voter waits.
@@ -420,6 +440,9 @@ impl fmt::Display for Schedule {
                 f64::from(i32::try_from(plan.drift_ppm).unwrap_or_default()) / 10_000.0,
                 plan.starts
             )?;
+        }
+        if self.drops_questions() {
+            writeln!(f, "the network drops questions for the holder")?;
         }
         if self.groups() > 1 {
             writeln!(

@@ -1,4 +1,4 @@
-//! Pure: what the simulations of one group and of many have in common, so that their schedules are
+//! Pure: what the simulations of electors and of followers have in common, so that their schedules are
 //! run, reduced and replayed by the same code.
 
 use std::fmt::Display;

@@ -20,6 +20,7 @@ mod observer;
 mod operator;
 mod peers;
 mod promises;
+mod questions;
 mod raft;
 mod replies;
 mod requests;
@@ -299,6 +300,7 @@ impl<'a> World<'a> {
                 voter,
             } => self.vouched(seat, by, question, voter),
             Event::Answered { seat, id, found } => self.answered(seat, id, found),
+            Event::HolderAnswer { seat, asked, found } => self.holder_answered(seat, asked, found),
             Event::Probe { host, process } => self.probed(host, process),
             Event::Drive { host, process } => self.drive(host, process),
             Event::Look { seat, id, turn } => self.turn(seat, id, turn),

@@ -10,6 +10,8 @@ pub struct Restored {
     /// Whether a host got the lock because of the restored state, and could not know that this
     /// state was old.
     believed: bool,
+    /// Whether such a host got the lock after a wait. It went by an old list of voters, or by none.
+    waited: bool,
     earlier: Option<Box<Self>>,
 }
 
@@ -34,6 +36,7 @@ impl Restored {
             at,
             shows,
             believed: false,
+            waited: false,
             earlier: None,
         }
     }
@@ -51,7 +54,8 @@ impl Restored {
 
     /// Records that a host has got the lock. `knew` says whether it had seen the last holder before the restore.
     pub fn acquired(&mut self, knew: bool) {
-        self.believed |= !knew && matches!(self.shows, Shows::Free | Shows::NoData);
+        self.believed |= !knew && self.shows == Shows::Free;
+        self.waited |= !knew;
     }
 
     /// Records the same for a lock that was held: a restored direct list says nothing about later leaders.
@@ -76,12 +80,15 @@ impl Restored {
     /// request was sent that last proved its lock. The leader is excused if the restored Consul has
     /// forgotten this proof, and another host believed Consul.
     ///
-    /// Where there is no data, everybody waits for the lock-delay. This excuses only a leader for whom
-    /// others have vouched for longer than that.
+    /// Where there is no data, or the restored lock is held and its session ends, everybody waits for the lock-delay. This
+    /// excuses only a leader for whom others have vouched for longer than that.
     pub(super) fn excuses(&self, now: Duration, (proof, lock_delay): (Duration, Duration)) -> bool {
-        let is_waited_for = self.shows == Shows::NoData && now <= proof + lock_delay;
+        let is_misled = match now <= proof + lock_delay {
+            true => self.believed && self.shows != Shows::NoData,
+            false => self.believed || self.waited,
+        };
         let earlier = self.earlier.as_ref();
-        self.believed && proof <= self.at && !is_waited_for
+        is_misled && proof <= self.at
             || earlier.is_some_and(|it| it.excuses(now, (proof, lock_delay)))
     }
 }

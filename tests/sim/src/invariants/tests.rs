@@ -244,3 +244,16 @@ fn a_removed_fence_excuses_what_its_lease_forbids_for_one_lifetime() {
         "its lifetime is over"
     );
 }
+
+#[test]
+fn a_second_store_excuses_only_hosts_on_different_ones() {
+    let check = |are_moved: [bool; 2]| {
+        let hosts = are_moved.map(|is_moved| Seen {
+            is_moved,
+            ..up(10 * SECOND)
+        });
+        proven([3 * SECOND; 2]).check(11 * SECOND, &hosts, CountedViolations::All)
+    };
+    assert_eq!(check([false, true]), Ok(Excused::TwoStores));
+    assert_eq!(check([true, true]), Err(Violation::TwoHolders(0, 1)));
+}

@@ -34,6 +34,8 @@ pub enum Violation {
     /// The first host has added the address beside the second one. The store could not prevent that, but the network would
     /// have shown it.
     Unasked(usize, usize, Excused),
+    /// This host leads so soon after another one has answered for the address. It may have met a handover between others.
+    TooSoon(usize, Duration),
     /// No client was answered for this long, although this host could have done it.
     NobodyAnswers(usize, Duration),
     /// The lease of this host ends this long after what its proofs and its voters allow.
@@ -60,6 +62,7 @@ impl Violation {
     pub const fn kind(&self) -> &'static str {
         match self {
             Self::TwoHolders(..) | Self::Unasked(..) => Self::TWO_HOLDERS,
+            Self::TooSoon(..) => "too soon after an answer",
             Self::NobodyAnswers(..) => "nobody answers",
             Self::BeyondProof(..) => "lease beyond its proof",
             Self::SpentSessionLeads(_) => "a spent session leads",
@@ -116,6 +119,11 @@ impl fmt::Display for Violation {
                 f,
                 "host{taker} answers beside host{other} ({}), which the network would have shown",
                 cause.name()
+            ),
+            Self::TooSoon(host, since) => write!(
+                f,
+                "host{host} leads {:.3} s after another host has answered it",
+                since.as_secs_f64()
             ),
             Self::NobodyAnswers(host, since) => write!(
                 f,

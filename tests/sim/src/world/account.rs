@@ -93,7 +93,15 @@ impl World<'_> {
             self.passed_on(request, part);
         }
         match (&part.call, done) {
-            (Call::Change(Change::HandOver { requested, .. }), true) => {
+            (
+                Call::Change(Change::HandOver {
+                    requested,
+                    successor,
+                    ..
+                }),
+                true,
+            ) => {
+                self.handed_over(part.seat, &successor.session);
                 self.tally.saw("handovers");
                 if *requested {
                     self.tally.saw("switchovers");
@@ -127,11 +135,11 @@ impl World<'_> {
             (Call::Change(Change::DropSwitchover { .. }), true) => {
                 self.tally.saw("switchover requests dropped")
             }
-            (Call::Depose(_), true) if ended => {
+            (Call::Depose(holder), true) if ended => {
                 self.tally.saw("deposes");
                 match self.has_missed_end_of_entry(request) {
                     true => self.tally.saw("deposes behind a stranded watch"),
-                    false => self.count_depose(),
+                    false => self.count_depose(holder),
                 }
             }
             (
@@ -144,7 +152,7 @@ impl World<'_> {
                     Some(_) => "locks taken from their holder",
                     None => "locks taken from their holder for others",
                 });
-                self.count_depose();
+                self.count_depose(holder);
                 self.took_over(request, part);
                 self.look_at_takeover(part.seat, holder);
             }
@@ -152,10 +160,15 @@ impl World<'_> {
         }
     }
 
-    fn count_depose(&mut self) {
+    fn count_depose(&mut self, holder: &SessionId) {
         self.deposes += 1;
         let most = self.schedule.deposes();
-        if most.is_some_and(|most| self.deposes > most) {
+        // A host whose port was cut before anybody led may have become the first leader.
+        let is_cut_off = self
+            .sessions
+            .owner(holder)
+            .is_some_and(|host| !self.network.has_clients(host));
+        if most.is_some_and(|most| self.deposes > most.max(u32::from(is_cut_off))) {
             self.violation = Some(Violation::WrongDepose(self.deposes));
         }
     }

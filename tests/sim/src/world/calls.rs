@@ -53,6 +53,10 @@ impl World<'_> {
 
     /// Sends the requests that are due.
     pub(super) fn send_batches(&mut self, host: usize) {
+        let process = self.hosts[host].process.as_mut();
+        if !process.is_some_and(|it| std::mem::take(&mut it.may_send)) {
+            return;
+        }
         while let Some(process) = &mut self.hosts[host].process
             && let Some(batch) = process.sharing.next_batch()
         {
@@ -109,6 +113,8 @@ impl World<'_> {
         let Some(process) = &mut it.process else {
             return;
         };
+        // The hub looks for requests after each call and each result, and at no other time.
+        process.may_send = true;
         for (ticket, result) in process.sharing.answers() {
             let mut elections = it.seats.iter_mut().filter_map(|it| it.election.as_mut());
             let waiting = elections

@@ -76,6 +76,8 @@ impl World<'_> {
     pub(super) fn poll(&mut self) {
         for host in 0..self.hosts.len() {
             self.ask_agent(host);
+            let it = &mut self.hosts[host];
+            it.knows_neighbours |= it.process.is_some() && self.network.has_clients(host);
         }
         self.look_at_promises();
         self.look_for_answers();

@@ -1,23 +1,10 @@
 //! Pure: judges as a client does. A host answers only if it has the address and a client reaches it.
 
-use std::time::Duration;
-
 use vip_core::election::lock::LockState;
 
 use super::World;
 use crate::group::Seat;
 use crate::invariants::{Excused, Violation, answer_bound};
-use crate::network::NODES;
-
-/// What a host could know of the others when it took the address.
-#[derive(Debug, Default)]
-pub(super) struct Taking {
-    /// Whether it has begun to lead, and has not added the address yet.
-    pub(super) is_due: bool,
-    at: Duration,
-    /// For each other host, why a question to the network could not show that it has the address.
-    hidden: [Option<&'static str>; NODES],
-}
 
 impl World<'_> {
     /// Returns whether clients reach a host on the interface of the address.
@@ -33,9 +20,11 @@ impl World<'_> {
     /// Checks that somebody answers in time if a host could, whatever faults last.
     pub(super) fn look_for_answers(&mut self) {
         for group in 0..self.groups.len() {
-            let is_answered = self.seats_of(group).any(|seat| self.answers(seat));
+            let is_owed = !self.seats_of(group).any(|seat| {
+                self.answers(seat) || self.has_address(seat) && !self.schedule.notices_cut_ports()
+            });
             for seat in self.seats_of(group) {
-                if is_answered || !self.could_answer(seat) {
+                if !is_owed || !self.could_answer(seat) {
                     self.hosts[seat].idle_since = None;
                     continue;
                 }
@@ -60,25 +49,6 @@ impl World<'_> {
             && !matches!(store.lock(key).state, LockState::NotALock { .. })
     }
 
-    /// Records that a host is about to add the address, or to prolong it.
-    pub(super) fn take_address(&mut self, seat: Seat) {
-        if !std::mem::take(&mut self.hosts[seat].taking.is_due) || self.has_address(seat) {
-            return;
-        }
-        self.hosts[seat].taking.at = self.now;
-        for other in self.seats_of(seat.group) {
-            self.hosts[seat].taking.hidden[other.host] = if self.hosts[seat.host].plan.old {
-                Some("an earlier version")
-            } else if !self.has_address(other) {
-                Some("a later cause")
-            } else if !self.network.sees(seat.host, other.host) || !self.is_reached(other) {
-                Some("a cut")
-            } else {
-                None
-            };
-        }
-    }
-
     /// Judges two hosts that have the address by a documented exception, and counts them once.
     pub(super) fn judge_overlap(
         &mut self,
@@ -98,7 +68,7 @@ impl World<'_> {
             *self
                 .tally
                 .excused
-                .entry((exception.name(), hidden))
+                .entry((exception.name(), hidden.name()))
                 .or_default() += 1;
         }
         Ok(())

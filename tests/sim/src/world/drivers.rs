@@ -10,6 +10,7 @@ use vip_core::election::status::{Outcome, Phase};
 use vip_core::election::target::{VipOrder, VipTarget};
 use vip_core::election::time::Timestamp;
 
+use super::peers::is_heartbeat;
 use super::{Event, World};
 use crate::election::Stop;
 use crate::group::{self, Seat};
@@ -109,6 +110,7 @@ impl World<'_> {
         let election = self.hosts[seat].election.as_mut()?;
         Some(
             if let Some((came, from, datagram)) = election.heard.pop_front() {
+                election.has_heard[from] |= is_heartbeat(&datagram);
                 Input::Heard {
                     at: came.unwrap_or(local),
                     from: group::address(from),
@@ -122,6 +124,8 @@ impl World<'_> {
                 }])
             } else if let Some(found) = election.answered.take() {
                 Input::Neighbours(found)
+            } else if let Some((asked_at, found)) = election.holder_answer.take() {
+                Input::HolderAnswer { asked_at, found }
             } else if let Some((op, kept)) = election.remembered.pop_front() {
                 Input::Remembered { op, kept }
             } else if election.stop == Stop::Asked {
@@ -173,6 +177,7 @@ impl World<'_> {
                 Action::AskNeighbours { leader, within } => {
                     self.ask_neighbours(seat, leader, within)
                 }
+                Action::AskForHolder { hosts, .. } => self.ask_for_holder(seat, hosts.as_deref()),
                 Action::Remember { op, note } => {
                     let kept = self.remember(seat, note);
                     if let Some(election) = &mut self.hosts[seat].election {
@@ -205,7 +210,7 @@ impl World<'_> {
             .say(self.now, Who::Seat(seat), || "LEADS".to_owned());
         let session = self.session(seat);
         self.hosts[seat].is_moved = self.hosts[seat.host].running_plan().is_moved;
-        self.hosts[seat].taking.is_due = true;
+        self.take_address(seat, session.as_ref());
         let adopts = self.hosts[seat]
             .election
             .as_mut()

@@ -61,6 +61,12 @@ pub(super) enum Event {
         id: LocalGroupId,
         found: Neighbours,
     },
+    /// A daemon learns which host has answered its question for the holder.
+    HolderAnswer {
+        seat: Seat,
+        asked: Duration,
+        found: Option<usize>,
+    },
     /// A daemon learns the health of its host.
     Probe { host: usize, process: u64 },
     /// A driver may have something to do.

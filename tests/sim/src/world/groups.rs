@@ -23,7 +23,7 @@ use crate::process::STOP_TIMEOUT;
 use crate::schedule::HostPlan;
 use crate::trace::Who;
 
-const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
+pub(super) const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 
 /// How soon a group that has ended is started again, if it is back in the configuration.
 const RESTART_PAUSE: Duration = Duration::from_millis(10);
@@ -111,6 +111,7 @@ impl World<'_> {
             }
         }
         let it = &mut self.hosts[seat];
+        it.question = None;
         it.told = plan.lock_delay;
         it.kernel.join_fence();
         it.election = Some(election);
@@ -129,6 +130,7 @@ impl World<'_> {
                 .map(|_| group::contact(seat.host, secret)),
             machine: plan.vouches().then_some(plan.identity.machine),
             witness: plan.witness,
+            asks_before_adding: !plan.old,
             candidates: plan.candidates,
             health: match plan.unknown || plan.has_check_id {
                 true => Health::Unknown,

@@ -135,12 +135,14 @@ impl World<'_> {
             Neighbours::LeaderHost
         } else if others.any(|other| answers(&other)) {
             Neighbours::Others(it.clock.read(self.now))
-        } else {
+        } else if it.knows_neighbours {
             Neighbours::Nobody
+        } else {
+            Neighbours::Alone
         };
         let id = election.id;
         self.tally.saw(match found {
-            Neighbours::Nobody => "hosts that found themselves cut off",
+            Neighbours::Nobody | Neighbours::Alone => "hosts that found themselves cut off",
             Neighbours::Others(_) | Neighbours::LeaderHost => "neighbours that answered",
         });
         let event = Event::Answered { seat, id, found };
@@ -210,7 +212,7 @@ impl World<'_> {
     }
 }
 
-const fn is_heartbeat(datagram: &Datagram) -> bool {
+pub(super) const fn is_heartbeat(datagram: &Datagram) -> bool {
     matches!(datagram.message, Message::Heartbeat { .. })
 }
 

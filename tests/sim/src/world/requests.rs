@@ -112,9 +112,12 @@ impl World<'_> {
             }
             return;
         }
-        match self.network.transit(&mut self.draw) {
-            Some(transit) => self.after(transit, Event::Arrive(Rc::clone(&request))),
-            None => self.schedule_timeout(&request),
+        let transit = self.network.transit(&mut self.draw);
+        if transit.is_none_or(|transit| self.now + transit > request.times_out) {
+            self.schedule_timeout(&request);
+        }
+        if let Some(transit) = transit {
+            self.after(transit, Event::Arrive(Rc::clone(&request)));
         }
         if self.network.doubled(&mut self.draw)
             && let Some(transit) = self.network.transit(&mut self.draw)

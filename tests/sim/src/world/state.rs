@@ -12,8 +12,8 @@ use vip_core::election::voters::ListNumber;
 
 use super::agent::Service;
 use super::check::Check;
-use super::clients::Taking;
 use super::lists::SentList;
+use super::questions::Sight;
 use crate::clock::Clock;
 use crate::election::Election;
 use crate::fault::Record;
@@ -50,6 +50,8 @@ pub(super) struct Host {
     pub(super) fed: Duration,
     /// The member of etcd that its daemon asks.
     pub(super) member: usize,
+    /// Whether it has ever been on the network of the address, and so knows machines there.
+    pub(super) knows_neighbours: bool,
     /// What the next daemon finds, if it is to be started as soon as this one has ended.
     pub(super) restart: Option<Record>,
 }
@@ -85,7 +87,9 @@ pub(super) struct SeatState {
     /// Since when it could have answered the clients, while nobody did.
     pub(super) idle_since: Option<Duration>,
     /// When it last took the address, and what it could know of the others then.
-    pub(super) taking: Taking,
+    pub(super) taking: Sight,
+    /// Its last question for the holder, unless it has led since.
+    pub(super) question: Option<Sight>,
     /// The note in the runtime directory, with the host's boot number and settings at the time of
     /// writing.
     pub(super) note: Option<(SessionRecord, u32, HostPlan)>,
@@ -112,6 +116,8 @@ pub(super) struct Group {
     pub(super) invariants: Invariants,
     /// The sessions that have sent a release or a handover.
     pub(super) spent: Vec<SessionId>,
+    /// The sessions that a leader has handed the lock to, and that have not led since.
+    pub(super) successors: Vec<SessionId>,
     /// The pairs of hosts that answer side by side, and have been counted.
     pub(super) overlaps: Vec<(usize, usize)>,
     /// When etcd has gone back in time, and the index that the lock had then.
@@ -147,6 +153,7 @@ impl Host {
             fed: Duration::ZERO,
             member: (schedule.seed as usize).wrapping_mul(host + 1) % SERVERS,
             restart: None,
+            knows_neighbours: false,
         }
     }
 
@@ -170,6 +177,7 @@ impl Group {
         Self {
             invariants: Invariants::new(schedule.hosts.len(), schedule.unlisted_wait()),
             spent: Vec::new(),
+            successors: Vec::new(),
             overlaps: Vec::new(),
             setbacks: Vec::new(),
             lost_voters: Vec::new(),

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use vip_core::election::status::Feature;
+
 use super::World;
 use crate::etcd::MIN_TTL;
 use crate::fault::Fault;
@@ -93,6 +95,26 @@ impl World<'_> {
                 bound: lock_delay.mul_f64(1.005) + TAKEOVER_MARGIN,
                 watched: true,
             });
+        }
+    }
+
+    /// Records that the kernel of the lost leader has answered a question. Without a kernel lease, it goes on answering the
+    /// clients, too. Without heartbeats, a new process cannot tell it from a host of another store, and waits anew. Otherwise,
+    /// questions must cost no time.
+    pub(super) fn lost_leader_answered(&mut self) {
+        let Some(lost) = &mut self.vacated else {
+            return;
+        };
+        let (plan, longest) = (
+            &self.hosts[lost.host].plan,
+            self.schedule.longest_lock_delay(),
+        );
+        if !plan.kernel_lease {
+            self.vacated = None;
+        } else if plan.peer_interval.is_none() || plan.denied == Some(Feature::Candidates) {
+            lost.bound = lost
+                .bound
+                .max(self.now - lost.at + takeover_bound(longest / 4, longest));
         }
     }
 

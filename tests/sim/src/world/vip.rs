@@ -131,9 +131,6 @@ impl World<'_> {
 
     /// Carries out a step of the VIP task in the kernel.
     fn act(&mut self, seat: Seat, step: Step) -> Result<(), String> {
-        if let Step::Add { .. } | Step::Refresh { .. } = step {
-            self.take_address(seat);
-        }
         let (now, clock) = (self.now, self.hosts[seat.host].clock);
         let (it, last) = (
             &mut self.hosts[seat],

@@ -1,0 +1,195 @@
+//! Pure: a host's question to the network who has the address, and what that could show when the host took it.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use vip_core::election::machine::HOLDER_ANSWER_TIME;
+use vip_core::election::rules::Rule;
+use vip_core::election::session::SessionId;
+use vip_core::election::status::Occupant;
+
+use super::groups::ADDRESS;
+use super::{Event, World};
+use crate::group::{self, Seat};
+use crate::invariants::Violation;
+use crate::network::NODES;
+use crate::trace::Who;
+
+/// Why a question could not show that another host has the address.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Hidden {
+    /// The two hosts did not reach each other.
+    Cut,
+    /// The question or its answer was lost, or late.
+    Lost,
+    /// The other host did not answer for the address yet.
+    LaterCause,
+    /// The taker asks no questions.
+    EarlierVersion,
+    /// The taker got the lock from a host that had the address. That overlap was judged before, and goes on.
+    HandedOver,
+    /// The taker knows its group, but has never met the other host, and so takes it for a stranger.
+    NeverMet,
+}
+
+impl Hidden {
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Cut => "a cut",
+            Self::Lost => "a lost question",
+            Self::LaterCause => "a later cause",
+            Self::EarlierVersion => "an earlier version",
+            Self::HandedOver => "a handover",
+            Self::NeverMet => "a host never met",
+        }
+    }
+}
+
+/// What a host could know of the others at an instant.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Sight {
+    pub(super) at: Duration,
+    /// `None` for each host whose kernel would have answered.
+    pub(super) hidden: [Option<Hidden>; NODES],
+}
+
+impl World<'_> {
+    /// Sends the question of a host. Kernels answer it, whatever their daemons do. With `hosts`, only those count.
+    pub(super) fn ask_for_holder(&mut self, seat: Seat, hosts: Option<&[IpAddr]>) {
+        let mut sight = self.sight(seat);
+        let mut found = None;
+        for other in self.seats_of(seat.group).filter(|other| *other != seat) {
+            if sight.hidden[other.host].is_some() {
+                continue;
+            }
+            if self
+                .network
+                .transit(&mut self.draw)
+                .is_none_or(|it| it > HOLDER_ANSWER_TIME)
+            {
+                sight.hidden[other.host] = Some(Hidden::Lost);
+            } else if hosts.is_none_or(|it| it.contains(&group::address(other.host).ip())) {
+                found = Some(other.host);
+                self.lost_leader_answered();
+            } else if self.hosts[seat]
+                .election
+                .as_ref()
+                .is_some_and(|it| !it.has_heard[other.host])
+                && self.hosts[seat.host].plan.peer_interval.is_some()
+            {
+                sight.hidden[other.host] = Some(Hidden::NeverMet);
+            }
+        }
+        self.trace.say(self.now, Who::Seat(seat), || {
+            format!("asks for the holder among {hosts:?}: {found:?}")
+        });
+        self.hosts[seat].question = Some(sight);
+        let (clock, asked) = (self.hosts[seat.host].clock, self.now);
+        let pause = clock.lasts(HOLDER_ANSWER_TIME * (1 + u32::from(found.is_some())));
+        self.after(pause, Event::HolderAnswer { seat, asked, found });
+    }
+
+    /// Gives a daemon the result of its question, unless it has asked another one since.
+    pub(super) fn holder_answered(&mut self, seat: Seat, asked: Duration, found: Option<usize>) {
+        let asked_at = self.hosts[seat.host].clock.read(asked);
+        let it = &mut self.hosts[seat];
+        let Some(election) = it
+            .election
+            .as_mut()
+            .filter(|_| it.question.is_some_and(|last| last.at == asked))
+        else {
+            return;
+        };
+        if found.is_some() {
+            self.tally.saw("old holders that answered");
+            election.found_holder = Some(asked);
+        }
+        let occupant = found.map(|host| Occupant {
+            address: ADDRESS,
+            mac: [2, 0, 0, 0, 0, host as u8],
+        });
+        election.holder_answer = Some((asked_at, occupant));
+        self.pump(seat.host);
+    }
+
+    /// Records a handover that was carried out.
+    pub(super) fn handed_over(&mut self, giver: Seat, successor: &SessionId) {
+        // A host that has asked since it last led has only had the lock.
+        if self.hosts[giver].question.is_none() {
+            self.groups[giver.group].successors.push(successor.clone());
+        }
+    }
+
+    /// Records what a host that begins to lead could know, and checks that it has heeded an answer.
+    pub(super) fn take_address(&mut self, seat: Seat, session: Option<&SessionId>) {
+        let successors = &mut self.groups[seat.group].successors;
+        let is_handed_over = successors
+            .extract_if(.., |it| Some(&*it) == session)
+            .count()
+            > 0;
+        let it = &mut self.hosts[seat];
+        let found = it.election.as_mut().and_then(|it| it.found_holder.take());
+        let longest = self.schedule.longest_lock_delay();
+        let question = it
+            .question
+            .take()
+            .filter(|asked| it.granted <= asked.at + longest);
+        if self.has_address(seat) {
+            return;
+        }
+        let mut sight = self.sight(seat);
+        for (other, hidden) in sight.hidden.iter_mut().enumerate() {
+            *hidden = match question {
+                _ if self.hosts[seat.host].plan.old => Some(Hidden::EarlierVersion),
+                _ if is_handed_over => hidden.or(Some(Hidden::HandedOver)),
+                Some(question) => question.hidden[other],
+                None => *hidden,
+            };
+        }
+        self.hosts[seat].taking = sight;
+        if let Some(at) = found.filter(|at| !is_handed_over && self.is_too_soon(seat, *at)) {
+            self.violate(seat.group, Violation::TooSoon(seat.host, self.now - at));
+        }
+    }
+
+    /// Returns whether an answer is less than a lock-delay old, and no leader of this host's lock accounts for it.
+    fn is_too_soon(&self, seat: Seat, found: Duration) -> bool {
+        let plans = self
+            .hosts
+            .iter()
+            .map(|it| it.running_plan())
+            .chain(&self.schedule.hosts);
+        let shortest = plans
+            .map(|it| it.terms().session_lock_delay())
+            .min()
+            .unwrap_or_default();
+        let has_led = |other: Seat| {
+            other != seat && self.key(other) == self.key(seat) && self.hosts[other].lease.1 >= found
+        };
+        self.now < found + shortest && !self.seats_of(seat.group).any(has_led)
+    }
+
+    fn sight(&self, seat: Seat) -> Sight {
+        // The question would hide that another rule is broken.
+        let is_tested = matches!(
+            self.game.broken,
+            None | Some(Rule::NetworkIsAsked | Rule::SilenceFollowsAnswer)
+        );
+        let is_dropped = self.schedule.drops_questions() || !is_tested;
+        let mut sight = Sight {
+            at: self.now,
+            ..Sight::default()
+        };
+        for other in self.seats_of(seat.group) {
+            let is_joined = self.network.sees(seat.host, other.host)
+                && self.is_reached(seat)
+                && self.is_reached(other);
+            sight.hidden[other.host] = match (self.has_address(other), is_joined) {
+                (false, _) => Some(Hidden::LaterCause),
+                (true, false) => Some(Hidden::Cut),
+                (true, true) => is_dropped.then_some(Hidden::Lost),
+            };
+        }
+        sight
+    }
+}
