@@ -3,7 +3,9 @@
 //!
 //! - Two hosts never have the address at the same time, whether or not clients reach them.
 //! - While a healthy leader or voter that is not drained reaches the clients and the store, somebody answers them within
-//!   [`answer_bound`], whatever faults last.
+//!   [`answer_bound`], whatever faults last. That time does not run while the lock is held by a daemon whose requests arrive
+//!   and whose answers do not, or during the wait for a leader that a restored store has forgotten. Hosts without heartbeats
+//!   cannot notice a cut port.
 //! - A host that was answered by a holder which its lock does not account for does not lead for a lock-delay.
 //! - No session leads a group after it has sent a release or a handover of its lock.
 //! - No host has the address for longer than its lock-delay after the true sending time of the

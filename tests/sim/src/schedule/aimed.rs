@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use fastrand::Rng;
-use vip_core::election::lease::LONGEST_DIRECT_LOCK_DELAY;
 
-use super::{CALM, HostPlan, Schedule, Timed, UNLISTED_WAIT, millis, plan};
+use super::{CALM, Schedule, Timed, UNLISTED_WAIT, millis, plan};
 use crate::fault::{Fault, NetworkConditions, Target, Ways};
 
 /// Returns whether the schedule of this seed is such a one.
@@ -18,65 +17,64 @@ pub(super) fn draw(seed: u64) -> Schedule {
     let mut hosts = plan::shipped_hosts(draw, 2);
     hosts.iter_mut().for_each(|host| host.has_check_id = false);
     let at = CALM + millis(draw, 1_000, 2_000);
-    let soon = at + millis(draw, 300, 1_500);
-    let timed = |at, lasts, fault| Timed {
-        at,
-        until: at + lasts,
+    // In milliseconds from `at`. The lock-delay of the direct lists is 850.
+    let ms = Duration::from_millis;
+    let timed = |from, until, fault| Timed {
+        at: at + ms(from),
+        until: at + ms(until),
         fault,
     };
-    let (whom, seconds) = (Target::LastLeader, Duration::from_secs);
-    let unheard = timed(
-        at,
-        seconds(5),
-        Fault::CutPeers {
-            whom: Target::Host(0),
-            with: 1,
-            ways: Ways::Both,
-        },
-    );
-    let frozen = timed(soon, millis(draw, 1_200, 2_600), Fault::Freeze { whom });
-    let late = Fault::Weather(NetworkConditions {
-        late: 1.0,
-        by: millis(draw, 300, 1_500),
-        ..NetworkConditions::default()
-    });
-    match draw.u8(..8) {
-        // The standby has nobody to ask about the leader.
-        0 => Schedule::new(seed, hosts, vec![unheard]),
-        // The voter vouches for longer than other hosts wait.
-        1 => Schedule::new(
-            seed,
-            hosts,
-            vec![timed(at, UNLISTED_WAIT + seconds(3), Fault::Silence)],
-        ),
+    let (whom, ways) = (Target::LastLeader, Ways::Both);
+    let unheard = Fault::CutPeers {
+        whom: Target::Host(0),
+        with: 1,
+        ways,
+    };
+    let late = |by| {
+        Fault::Weather(NetworkConditions {
+            late: 1.0,
+            by: ms(by),
+            ..NetworkConditions::default()
+        })
+    };
+    let case = draw.u8(..9);
+    let faults = match case {
         // The leader falls ill when it cannot give the lock away.
-        2 => {
-            let ill = timed(soon + seconds(3), seconds(7), Fault::Unfit { whom });
-            Schedule {
-                is_shipped: true,
-                ..Schedule::new(
-                    seed,
-                    hosts,
-                    vec![timed(at, seconds(12), Fault::Silence), ill],
-                )
-            }
+        0 => vec![
+            timed(0, 12_000, Fault::Silence),
+            timed(4_000, 11_000, Fault::Unfit { whom }),
+        ],
+        // The standby has nobody to ask about the leader.
+        1 => vec![timed(0, 5_000, unheard)],
+        // The voter vouches for longer than other hosts wait.
+        2 => vec![timed(
+            0,
+            UNLISTED_WAIT.as_secs() * 1_000 + 3_000,
+            Fault::Silence,
+        )],
+        // The leader goes back to a direct list just after the last vouch, and can write no other.
+        3 | 4 => {
+            let again = draw.u64(1_150..1_300);
+            vec![
+                timed(0, 400, unheard),
+                timed(again, 4_000, unheard),
+                timed(again + 150, 4_000, Fault::CutAgent { whom, ways }),
+            ]
         }
-        // The leader writes after the last vouch, and then stands still.
-        3 | 4 => Schedule::new(seed, always_direct(hosts), vec![unheard, frozen]),
-        // It wakes up to late answers of its voter, or to a takeover that is under way.
-        _ => Schedule::new(
-            seed,
-            always_direct(hosts),
-            vec![timed(at, seconds(5), late), frozen],
-        ),
+        // It wakes up just after its lease, to an answer that would have prolonged it.
+        5 | 6 => vec![
+            timed(0, 300, late(120)),
+            timed(300, draw.u64(950..1_080), Fault::Freeze { whom }),
+        ],
+        // It wakes up and writes while a takeover is under way.
+        _ => vec![
+            timed(0, draw.u64(860..950), Fault::Freeze { whom }),
+            timed(790, 860, late(1_000)),
+        ],
+    };
+    // Only then is it checked how soon an ill leader lets go.
+    Schedule {
+        is_shipped: case == 0,
+        ..Schedule::new(seed, hosts, faults)
     }
-}
-
-/// With such a lock-delay, a leader has no longer one to fall back on.
-fn always_direct(mut hosts: Vec<HostPlan>) -> Vec<HostPlan> {
-    for host in &mut hosts {
-        (host.lock_delay, host.direct) =
-            (LONGEST_DIRECT_LOCK_DELAY, Some(LONGEST_DIRECT_LOCK_DELAY));
-    }
-    hosts
 }

@@ -1,10 +1,22 @@
 //! Pure: judges as a client does. A host answers only if it has the address and a client reaches it.
 
+use std::time::Duration;
+
+use vip_core::election::lease::MAX_LOCK_DELAY;
 use vip_core::election::lock::LockState;
+use vip_core::election::status::LockDelay;
 
 use super::World;
 use crate::group::Seat;
 use crate::invariants::{Excused, Violation, answer_bound};
+
+/// A time in which a host could have answered the clients, while nobody did.
+#[derive(Debug)]
+pub(super) struct Outage {
+    since: Duration,
+    /// When a known limit last explained it, and which one.
+    excuse: Option<(Duration, &'static str)>,
+}
 
 impl World<'_> {
     /// Returns whether clients reach a host on the interface of the address.
@@ -24,20 +36,72 @@ impl World<'_> {
                 self.answers(seat) || self.has_address(seat) && !self.schedule.notices_cut_ports()
             });
             for seat in self.seats_of(group) {
-                if !is_owed || !self.could_answer(seat) {
-                    self.hosts[seat].idle_since = None;
-                    continue;
-                }
-                let idle = self.now - *self.hosts[seat].idle_since.get_or_insert(self.now);
-                if idle > answer_bound(self.schedule) {
-                    self.violate(group, Violation::NobodyAnswers(seat.host, idle));
+                match is_owed && self.could_answer(seat) {
+                    true => self.prolong_outage(seat),
+                    false => self.hosts[seat].outage = None,
                 }
             }
         }
     }
 
+    /// Checks how long an outage has lasted. If it has had an excuse, it is counted, and begins anew at the end of that.
+    fn prolong_outage(&mut self, seat: Seat) {
+        let (now, excuse) = (self.now, self.excuse_for_outage(seat));
+        let outage = self.hosts[seat].outage.get_or_insert(Outage {
+            since: now,
+            excuse: None,
+        });
+        outage.excuse = excuse.map(|excuse| (now, excuse)).or(outage.excuse);
+        let lasts = now - outage.since;
+        if lasts <= answer_bound(self.schedule) {
+            return;
+        }
+        match outage.excuse.take() {
+            Some((at, excuse)) => {
+                outage.since = at;
+                self.tally.saw(excuse);
+            }
+            None => self.violate(seat.group, Violation::NobodyAnswers(seat.host, lasts)),
+        }
+    }
+
+    fn excuse_for_outage(&self, seat: Seat) -> Option<&'static str> {
+        let holder = self.cluster.newest().holder(self.key(seat));
+        if holder
+            .and_then(|it| self.sessions.owner(&it))
+            .is_some_and(|host| self.is_deaf(host))
+        {
+            return Some("outages: a holder without answers");
+        }
+        let restored = self.groups[seat.group].invariants.restored.as_ref()?;
+        let is_recent = restored.came_after(self.now.saturating_sub(MAX_LOCK_DELAY));
+        (is_recent && self.waits_for_long(seat)).then_some("outages: a wait after a restore")
+    }
+
+    /// Returns whether the requests of a daemon reach the store, and it gets no answer that it takes. Its renewals then keep a
+    /// lock that it cannot use.
+    fn is_deaf(&self, host: usize) -> bool {
+        let is_one_way =
+            |leader| self.network.passes(host, leader) && !self.network.passes(leader, host);
+        self.runs(host)
+            && self.network.asks(host)
+            && (!self.network.hears(host)
+                || self.is_stranded(host)
+                || self.cluster.leader.is_some_and(is_one_way))
+    }
+
+    /// Returns whether the status of a host shows a wait that is longer than any lock-delay of its group.
+    fn waits_for_long(&self, seat: Seat) -> bool {
+        let usual = self.hosts[seat.host].clock.read(self.now) + self.schedule.longest_lock_delay();
+        let shown = self.hosts[seat]
+            .election
+            .as_ref()
+            .and_then(|it| it.machine.status().lock_delay);
+        matches!(shown, Some(LockDelay::Until(at) | LockDelay::Unlisted(at)) if at > usual)
+    }
+
     /// Returns whether a host is healthy, not drained, reaches the clients and the store, and is the leader or a voter. Without
-    /// a list of voters, every host counts as one.
+    /// a list of voters, every host counts as one. A key that is no lock is left to the operator.
     fn could_answer(&self, seat: Seat) -> bool {
         let (store, key) = (self.cluster.newest(), self.key(seat));
         self.is_reached(seat)

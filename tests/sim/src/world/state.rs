@@ -12,6 +12,7 @@ use vip_core::election::voters::ListNumber;
 
 use super::agent::Service;
 use super::check::Check;
+use super::clients::Outage;
 use super::lists::SentList;
 use super::questions::Sight;
 use crate::clock::Clock;
@@ -84,8 +85,7 @@ pub(super) struct SeatState {
     pub(super) removed: u32,
     /// Whether its last lease is from the second store.
     pub(super) is_moved: bool,
-    /// Since when it could have answered the clients, while nobody did.
-    pub(super) idle_since: Option<Duration>,
+    pub(super) outage: Option<Outage>,
     /// When it last took the address, and what it could know of the others then.
     pub(super) taking: Sight,
     /// Its last question for the holder, unless it has led since.
