@@ -48,7 +48,8 @@ impl Tenure {
     pub(super) fn follow(&mut self, terms: LeaseTerms) -> bool {
         let before = self.lease;
         if *before.terms() != terms {
-            self.lease = Lease::new(terms, before.confirmed_at());
+            // It may rest on the voters, whose word has a limit that longer terms must not pass.
+            self.lease = Lease::vouched(terms, before.confirmed_at(), self.proven_at);
         }
         self.lease.end() < before.end()
     }
@@ -140,5 +141,26 @@ impl MachineContext {
     pub(super) fn gives_way(&self) -> bool {
         (self.health == Health::Stale || self.is_drained() && !self.wants_turn)
             && self.params.terms.keeps(Rule::StaleLeaderGivesWay)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use core::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_lease_that_becomes_long_again_ends_before_a_host_that_is_no_voter_may_lead() {
+        let seconds = Duration::from_secs;
+        let long = LeaseTerms::managed(seconds(3), seconds(10))
+            .with_fence()
+            .with_direct_lock_delay(seconds(1))
+            .with_unlisted_wait(seconds(25));
+        let limit = Timestamp::ZERO + long.unlisted_wait();
+        let mut tenure = Tenure::new(Lease::new(long.direct(), Timestamp::ZERO), None);
+        tenure.lease = Lease::vouched(long.direct(), limit, tenure.proven_at);
+        tenure.follow(long);
+        assert!(tenure.lease.end() < limit, "{:?}", tenure.lease.end());
     }
 }
