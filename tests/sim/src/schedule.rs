@@ -160,7 +160,7 @@ impl Schedule {
     pub fn draw_several(store: StoreKind, seed: u64) -> Self {
         match store {
             StoreKind::Consul => several::draw(seed),
-            StoreKind::Etcd => etcd::translate(several::draw(seed)),
+            StoreKind::Etcd => etcd::convert(several::draw(seed)),
         }
     }
 

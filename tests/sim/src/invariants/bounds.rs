@@ -52,11 +52,14 @@ pub fn takeover_bound(silence: Duration, lock_delay: Duration) -> Duration {
 
 /// Returns for how long clients may get no answer while one and the same host could give it, whatever faults last.
 ///
-/// With the shipped settings, that is the time in which a host catches up with the store. With others, the last leader's
-/// session may have to end by itself first. Then the store refuses the lock for a lock-delay, and a standby waits for one.
+/// The last leader's session may have to end by itself. Then the store refuses the lock for a lock-delay, and a standby waits
+/// for one. Where the network loses nothing by itself, the host catches up with the store meanwhile: with the shipped
+/// settings, that makes 20 s, or 30 s if a session may outlive the note of its daemon.
 pub fn answer_bound(schedule: &Schedule) -> Duration {
+    let vacancy = schedule.silence() + 2 * schedule.longest_lock_delay();
     match schedule.is_shipped {
-        true => CATCHING_UP,
-        false => CATCHING_UP + schedule.silence() + 2 * schedule.longest_lock_delay(),
+        // A new raft leader begins each TTL anew, and its election takes 4 s.
+        true => CATCHING_UP.max(vacancy + Duration::from_secs(4)),
+        false => CATCHING_UP + vacancy,
     }
 }

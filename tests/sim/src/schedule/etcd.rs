@@ -9,8 +9,7 @@ use vip_store::access::StoreKind;
 use super::{CALM, Schedule, Timed, millis, moves, spread};
 use crate::fault::{Fault, Keys, LockKey, Target, Ways};
 
-/// Gives the hosts and the faults their form on etcd.
-pub(super) fn translate(mut schedule: Schedule) -> Schedule {
+pub(super) fn convert(mut schedule: Schedule) -> Schedule {
     let draw = &mut Rng::with_seed(schedule.seed.rotate_left(16) ^ 0x6574_6364);
     schedule.store = StoreKind::Etcd;
     for host in &mut schedule.hosts {
@@ -20,17 +19,10 @@ pub(super) fn translate(mut schedule: Schedule) -> Schedule {
     for timed in &mut schedule.faults {
         timed.fault = counterpart(draw, timed.fault);
     }
-    schedule
-}
-
-/// Does the same, and adds faults that only etcd has.
-pub(super) fn convert(schedule: Schedule) -> Schedule {
-    let mut schedule = translate(schedule);
-    let draw = &mut Rng::with_seed(schedule.seed.rotate_left(24) ^ 0x6574_6364);
-    let faults = &mut schedule.faults;
-    if faults.len() == 1 {
+    if schedule.faults.len() == 1 || schedule.groups() > 1 {
         return schedule;
     }
+    let faults = &mut schedule.faults;
     // Revisions are used again at once in an etcd that is ours alone, and not for long in a busy one.
     let snapshots = faults.iter().filter(|it| it.fault == Fault::Restore);
     let busy = snapshots.filter(|_| draw.bool());

@@ -54,7 +54,7 @@ impl World<'_> {
         let group = &mut self.groups[group];
         let earlier = group.invariants.restored.take();
         group.invariants.restored = Some(Restored::new(self.now, shows).after(earlier));
-        // A leader cannot know that the indexes of its earlier lists have come back. Those that it sends from now on count.
+        // A leader cannot know that the indexes of its earlier lists have come back. Those after its next proof count.
         group.lists.clear();
     }
 
