@@ -9,7 +9,7 @@ use vip_core::election::call::OpId;
 use vip_core::election::candidate::Secret;
 use vip_core::election::health::Health;
 use vip_core::election::lock::LockState;
-use vip_core::election::machine::{DeadlineReason, Machine};
+use vip_core::election::machine::Machine;
 use vip_core::election::peer::{Datagram, Neighbours};
 use vip_core::election::session::SessionId;
 use vip_core::election::status::Occupant;
@@ -31,7 +31,7 @@ pub struct Election {
     /// The state machine of the election.
     pub machine: Machine,
     /// Its deadline after its last step.
-    pub deadline: Option<(Timestamp, DeadlineReason)>,
+    pub deadline: Option<Timestamp>,
     /// The calls into it at the last instant that had any.
     pub calls_now: CallsAtOnce,
     /// Whether each note was kept, for those notes whose result the machine does not know yet. The
@@ -176,7 +176,7 @@ impl Election {
     ) -> Self {
         Self {
             id,
-            deadline: machine.deadline(),
+            deadline: machine.deadline().map(|(at, _)| at),
             calls_now: CallsAtOnce::default(),
             machine,
             remembered: VecDeque::new(),

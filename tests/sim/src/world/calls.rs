@@ -5,8 +5,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use vip_core::election::call::{Answer, Call, Change, FailureKind, OpId};
+use vip_core::election::lock::LockState;
 use vip_core::election::machine::Event as Input;
 use vip_core::election::status::Phase;
+use vip_core::election::target::VipTarget;
 use vip_core::election::time::Timestamp;
 use vip_core::sharing::BatchKind;
 
@@ -171,6 +173,10 @@ impl World<'_> {
             election.reading_group = asked();
         } else if let Call::Change(Change::Acquire { .. } | Change::TakeOver { .. }) = call {
             it.told = it.told.max(election.longest_entry);
+            let is_abandoned = matches!(election.shown, Some((LockState::Abandoned { .. }, _)));
+            if is_abandoned && election.task.order.target == VipTarget::Absent {
+                self.tally.saw("unclean endings waited out");
+            }
         }
     }
 }

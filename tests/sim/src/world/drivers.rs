@@ -4,7 +4,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use vip_core::election::machine::{Action, DeadlineReason, Event as Input};
+use vip_core::election::machine::{Action, Event as Input};
 use vip_core::election::peer::VoterAnswer;
 use vip_core::election::status::{Outcome, Phase};
 use vip_core::election::target::{VipOrder, VipTarget};
@@ -61,17 +61,12 @@ impl World<'_> {
                 .as_mut()
                 .filter(|it| !it.task.ending)?;
             let input = input.or_else(|| match election.deadline {
-                Some((at, reason)) if at <= local => {
-                    if reason == DeadlineReason::WaitedOut {
-                        self.tally.saw("unclean endings waited out");
-                    }
-                    Some(Input::DeadlineReached)
-                }
+                Some(at) if at <= local => Some(Input::DeadlineReached),
                 // The turn comes last, so that a machine which cannot wait for it is seen to spin.
                 Some(_) | None => election.machine.wants_turn().then_some(Input::Turn),
             });
             let Some(input) = input else {
-                let deadline = election.deadline.map(|(at, _)| at);
+                let deadline = election.deadline;
                 let next = election
                     .waits
                     .iter()
@@ -97,7 +92,7 @@ impl World<'_> {
             };
             let is_answer = matches!(input, Input::Completed { .. });
             let actions = election.machine.step(at, input);
-            election.deadline = election.machine.deadline();
+            election.deadline = election.machine.deadline().map(|(at, _)| at);
             if is_answer {
                 election.note_known_holder();
             }

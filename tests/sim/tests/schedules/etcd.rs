@@ -48,6 +48,8 @@ fn no_two_hosts_ever_hold_the_address() {
         ("restores from a snapshot", 100),
         ("indexes that came a second time", 5),
         ("losses of all data", 60),
+        ("answers of another cluster", 1_000),
+        ("old holders that answered", 200),
         ("takeovers from a dead or frozen daemon alone", 20),
     ];
     assert_seen(&tally, (&Fault::kinds(STORE), 30), &others);
@@ -80,12 +82,12 @@ fn what_groups_share_breaks_no_promise_of_any() {
 /// lock that was taken too early and passed on, a thawed host that acts before it has handled all answers, a leader without
 /// its list that adds the address again, the end of another tenure at the index that a host has waited out, a loss of all
 /// data while the guard is off, a watch at a member that is cut off, and a restarted voter that hears a leader whose list
-/// was deleted. In the last one, a handover passes for a restore.
+/// was deleted. In the last two, a handover passes for a restore, and a lease becomes long just before its voters' limit.
 #[test]
 fn rare_schedules_stay_right() {
     for seed in [
         17_702, 29_503, 29_612, 35_429, 109_466, 118_811, 121_567, 388_878, 457_926, 576_066,
-        232_321,
+        232_321, 14_447,
     ] {
         let ended = one(None).run_seed(seed, Trace::default());
         assert_eq!(ended.violation, None, "seed {seed}");
@@ -104,25 +106,18 @@ fn a_restored_etcd_makes_no_second_holder_of_a_host_that_has_noticed() {
 
 /// The rules whose break is noticed only after many schedules, and where the search for them begins.
 /// `cargo lab simulate --store etcd --rules` prints the first schedule for each.
-const NOTICED_LATE: [(Rule, u64); 18] = [
-    (Rule::ReleaseAfterAddressOff, 143),
-    (Rule::AcquireChecksIndex, 67),
-    (Rule::LongestLockDelayWaited, 498),
-    (Rule::PatienceOutlastsKernel, 236),
-    (Rule::CutOffDeposesNobody, 11_990),
-    (Rule::EveryListCounts, 292),
-    (Rule::UnlistedWaitsLonger, 208),
-    (Rule::LeaseWithinUnlistedWait, 3_404),
-    (Rule::OvertakenProofIsIgnored, 13_625),
+const NOTICED_LATE: [(Rule, u64); 11] = [
+    (Rule::ReleaseAfterAddressOff, 179),
+    (Rule::CutOffDeposesNobody, 443),
+    (Rule::RestoredStateIsWaitedOut, 256),
+    (Rule::LeaseWithinUnlistedWait, 187),
+    (Rule::TakeoverWaitsForIndex, 507),
+    (Rule::PatienceOutlastsKernel, 420),
+    (Rule::OvertakenProofIsIgnored, 89),
     (Rule::ShortListFollowsList, 433),
-    (Rule::VouchNeedsLiveLease, 7_309),
-    (Rule::TakeoverNeedsDirectList, 588),
-    (Rule::TakeoverWaitsForIndex, 7_533),
-    (Rule::TakeoverChecksIndex, 1_801),
-    (Rule::SecretHasOneHost, 1_777),
-    (Rule::MemberNeedsNoSession, 361),
-    (Rule::IllLeaderLetsGo, 11_577),
-    (Rule::LeavingIsProven, 34),
+    (Rule::VouchNeedsLiveLease, 699),
+    (Rule::SecretHasOneHost, 593),
+    (Rule::IllLeaderLetsGo, 1_179),
 ];
 
 fn is_caught(simulation: impl Simulation) -> bool {

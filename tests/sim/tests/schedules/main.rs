@@ -18,6 +18,15 @@ mod follow;
 mod sharing;
 mod simulation;
 
+/// The kinds of fault that only one schedule in 32 can have.
+const RARE_FAULTS: [&str; 5] = [
+    "host moved",
+    "keys copied",
+    "restart",
+    "restored as a new cluster",
+    "store silent",
+];
+
 /// Runs the schedules of these seeds, and returns their counts. For each one that fails, it shows the
 /// violation, the smallest schedule that still causes it, and the command that runs it again.
 fn assert_no_violation<S: Simulation>(seeds: Range<u64>, simulation: S) -> Tally {
@@ -51,7 +60,8 @@ fn assert_seen(tally: &Tally, faults: (&[&str], u64), others: &[(&str, u64)]) {
     let (kinds, at_least) = faults;
     for kind in kinds {
         let count = tally.faults.get(kind).copied().unwrap_or_default();
-        assert!(count >= at_least, "{kind}: {count}");
+        let share = if RARE_FAULTS.contains(kind) { 10 } else { 1 };
+        assert!(count >= at_least / share, "{kind}: {count}");
     }
     for (what, at_least) in others {
         let count = tally.count(what);

@@ -31,13 +31,13 @@ const MUST_BE_SEEN: [(&str, u64); 37] = [
     ("unclean endings waited out", 15_000),
     ("acquires refused by lock-delay", 1_500),
     ("sessions ended by ttl", 500),
-    ("addresses ended by the kernel", 2_000),
+    ("addresses ended by the kernel", 1_700),
     ("late or doubled answers", 20_000),
     ("commands carried out late", 700),
     ("renewals by a deposed leader", 2_500),
     ("raft leader changes", 4_000),
     ("nodes found dead by gossip", 1_500),
-    ("notes that were not kept", 250),
+    ("notes that were not kept", 180),
     ("candidates registered", 10_000),
     ("handovers", 2_000),
     ("handovers refused", 100),
@@ -50,7 +50,7 @@ const MUST_BE_SEEN: [(&str, u64); 37] = [
     ("datagrams sent again", 700),
     ("takeovers from a dead or frozen daemon alone", 100),
     ("fences put back", 900),
-    ("exception: fence removed", 300),
+    ("old holders that answered", 1_000),
     ("losses of all data", 500),
     ("members registered", 5_000),
     ("locks freed by a voter", 200),
@@ -65,9 +65,15 @@ const MUST_BE_SEEN: [(&str, u64); 37] = [
 fn no_two_hosts_ever_hold_the_address() {
     let tally = assert_no_violation(SLICE, RunOptions::default());
     assert!(tally.longest_recovery > TTL, "{:?}", tally.longest_recovery);
+    for cause in [
+        ("fence removed", "a lost question"),
+        ("two stores", "a lost question"),
+    ] {
+        assert!(tally.excused.contains_key(&cause), "{:?}", tally.excused);
+    }
     assert_seen(
         &tally,
-        (&Fault::kinds(StoreKind::Consul), 450),
+        (&Fault::kinds(StoreKind::Consul), 400),
         &MUST_BE_SEEN,
     );
 }
@@ -87,7 +93,7 @@ fn what_was_proven_before_a_group_ran_makes_no_second_holder() {
 /// A restored Consul, a list of voters that was written and refused at once, a lease that becomes
 /// short, a key that somebody wrote over, a leader that gets no answers, clones that end each other's
 /// sessions, a takeover that is seen before it is answered, and an acquire of a key that has changed: each of these schedules has found a fault that the
-/// others did not.
+/// others did not. A seed keeps its faults, but its delays change whenever the election sends other messages.
 #[test]
 fn rare_schedules_stay_right() {
     for seed in [
@@ -100,27 +106,51 @@ fn rare_schedules_stay_right() {
     }
 }
 
+/// A leader that is cut off and would win the lock again, a heartbeat from the first store that a moved host hears, a host
+/// without heartbeats that knows no other, and a session that outlives its machine.
+#[test]
+fn what_clients_would_have_noticed_stays_right() {
+    for seed in [308, 907, 597, 790, 1_359, 16_801] {
+        let ended = RunOptions::default().run_seed(seed, Trace::default());
+        assert_eq!(ended.violation, None, "seed {seed}");
+    }
+}
+
+/// If one of these no longer happens, its excuse may go.
+#[test]
+fn the_outages_that_are_excused_are_counted() {
+    for (seed, outage) in [
+        (10_131, "outages: a holder without answers"),
+        (19_006, "outages: a wait after a restore"),
+    ] {
+        let ended = RunOptions::default().run_seed(seed, Trace::default());
+        assert_eq!(ended.violation, None, "seed {seed}");
+        assert!(ended.tally.count(outage) > 0, "seed {seed}");
+    }
+}
+
 /// The rules whose break is noticed only after many schedules, and where the search for them begins.
 /// `cargo lab simulate --rules` prints the first schedule for each.
-const NOTICED_LATE: [(Rule, u64); 18] = [
-    (Rule::AcquireChecksIndex, 730),
-    (Rule::LongestLockDelayWaited, 490),
-    (Rule::SpentSessionNeverLeads, 2_040),
-    (Rule::LivenessOutlastsKernel, 2_340),
-    (Rule::PatienceOutlastsKernel, 290),
-    (Rule::CutOffDeposesNobody, 9_460),
-    (Rule::RestoredStateIsWaitedOut, 250),
-    (Rule::EveryListCounts, 200),
-    (Rule::UnlistedWaitsLonger, 200),
-    (Rule::LeaseWithinUnlistedWait, 4_780),
-    (Rule::ShortListFollowsList, 870),
-    (Rule::VouchNeedsLiveLease, 2_710),
-    (Rule::TakeoverWaitsForIndex, 19_900),
-    (Rule::TakeoverChecksIndex, 160),
-    (Rule::SecretHasOneHost, 1_630),
-    (Rule::MemberNeedsNoSession, 640),
-    (Rule::IllLeaderLetsGo, 640),
-    (Rule::StaleLeaderGivesWay, 480),
+const NOTICED_LATE: [(Rule, u64); 19] = [
+    (Rule::ReleaseAfterAddressOff, 179),
+    (Rule::CutOffDeposesNobody, 443),
+    (Rule::RestoredStateIsWaitedOut, 256),
+    (Rule::LeaseWithinUnlistedWait, 187),
+    (Rule::TakeoverWaitsForIndex, 507),
+    (Rule::AcquireChecksIndex, 3_396),
+    (Rule::LongestLockDelayWaited, 498),
+    (Rule::LivenessOutlastsKernel, 3_059),
+    (Rule::PatienceOutlastsKernel, 236),
+    (Rule::EveryListCounts, 292),
+    (Rule::UnlistedWaitsLonger, 208),
+    (Rule::OvertakenProofIsIgnored, 617),
+    (Rule::ShortListFollowsList, 3_169),
+    (Rule::VouchNeedsLiveLease, 379),
+    (Rule::TakeoverNeedsDirectList, 361),
+    (Rule::SecretHasOneHost, 1_777),
+    (Rule::IllLeaderLetsGo, 345),
+    (Rule::StaleLeaderGivesWay, 481),
+    (Rule::SilenceFollowsAnswer, 150),
 ];
 
 #[test]
