@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use super::promise::CATCHING_UP;
 use crate::network::LATEST;
+use crate::schedule::Schedule;
 
 /// For how long after the last fault an operator removes values that are not a lock from the
 /// trigger key.
@@ -46,4 +48,18 @@ pub fn recovery_bound(lock_delay: Duration, silence: Duration) -> Duration {
 /// refused, and half a dozen messages.
 pub fn takeover_bound(silence: Duration, lock_delay: Duration) -> Duration {
     (silence + lock_delay).mul_f64(1.005) + Duration::from_secs(1)
+}
+
+/// Returns for how long clients may get no answer while one and the same host could give it, whatever faults last.
+///
+/// The last leader's session may have to end by itself. Then the store refuses the lock for a lock-delay, and a standby waits
+/// for one. Where the network loses nothing by itself, the host catches up with the store meanwhile: with the shipped
+/// settings, that makes 20 s, or 30 s if a session may outlive the note of its daemon.
+pub fn answer_bound(schedule: &Schedule) -> Duration {
+    let vacancy = schedule.silence() + 2 * schedule.longest_lock_delay();
+    match schedule.is_shipped {
+        // A new raft leader begins each TTL anew, and its election takes 4 s.
+        true => CATCHING_UP.max(vacancy + Duration::from_secs(4)),
+        false => CATCHING_UP + vacancy,
+    }
 }

@@ -12,6 +12,7 @@ fn off() -> Seen {
         kernel_lease: true,
         has_fence: false,
         forsaken_since: None,
+        is_moved: false,
     }
 }
 
@@ -84,21 +85,8 @@ fn the_kernel_alone_is_not_excused_where_its_daemons_silence_ended_the_session()
     };
     let check = |cause: Option<Cause>| {
         let mut invariants = proven([lock_delay; 2]);
-        let session = SessionId::new("s");
-        invariants.owners.insert(
-            session.clone(),
-            Owner {
-                host: 0,
-                process: 1,
-                taken_up: true,
-                renewed: Duration::ZERO,
-                ttl: TTL,
-                orphan: false,
-                returned: false,
-            },
-        );
         if let Some(cause) = cause {
-            invariants.died(now - lock_delay, &session, cause);
+            invariants.died(now - lock_delay, 0, cause);
         }
         invariants
             .check(now, &[dead, up(now)], CountedViolations::Overlap)
@@ -255,4 +243,17 @@ fn a_removed_fence_excuses_what_its_lease_forbids_for_one_lifetime() {
         check(end + 3 * SECOND, Some(end)).is_err(),
         "its lifetime is over"
     );
+}
+
+#[test]
+fn a_second_store_excuses_only_hosts_on_different_ones() {
+    let check = |are_moved: [bool; 2]| {
+        let hosts = are_moved.map(|is_moved| Seen {
+            is_moved,
+            ..up(10 * SECOND)
+        });
+        proven([3 * SECOND; 2]).check(11 * SECOND, &hosts, CountedViolations::All)
+    };
+    assert_eq!(check([false, true]), Ok(Excused::TwoStores));
+    assert_eq!(check([true, true]), Err(Violation::TwoHolders(0, 1)));
 }
