@@ -336,6 +336,14 @@ impl Shared {
     }
 }
 
+/// Returns how long to wait before the next question may be sent.
+pub(super) fn take_turn(pace: &Mutex<RateLimit>) -> Duration {
+    let (mut pace, now) = (lock(pace), clock::now());
+    let at = pace.next(now);
+    pace.sent(at);
+    at.since(now)
+}
+
 fn node_kind(link: &Link, address: IpAddr) -> NodeKind {
     if address.is_ipv4() {
         // ARP does not carry this information.

@@ -22,7 +22,7 @@ use vip_core::vip::pace::RateLimit;
 use vip_netlink::{Error, Interest, Link, Mac, Tables};
 
 use crate::config::Vip;
-use crate::vip::announcement_queue::ARP_GAP;
+use crate::vip::announcement_queue::{ARP_GAP, take_turn};
 use crate::vip::answer_monitor::MOST_ADDRESSES;
 use crate::vip::answer_question::own_address;
 use crate::vip::answers::{Answers, ExpectedAnswers};
@@ -67,7 +67,7 @@ impl HolderSearch {
         hosts: Option<&[IpAddr]>,
         last: Option<Occupant>,
     ) -> (Timestamp, Option<Occupant>) {
-        let pause = super::probe::take_turn(&self.ping_rate);
+        let pause = take_turn(&self.ping_rate);
         if !pause.is_zero() {
             sleep(pause).await;
         }

@@ -9,7 +9,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::warn;
-use vip_base::clock;
 use vip_base::error_chain::Chain;
 use vip_base::lock::lock;
 use vip_core::election::status::Occupant;
@@ -18,6 +17,7 @@ use vip_netlink::{Error, Link, Mac, Tables};
 
 use crate::config::{Group, Vip};
 use crate::peers::own::lacks_address;
+use crate::vip::announcement_queue::take_turn;
 use crate::vip::conflict_questions::{own_addresses, source};
 use crate::vip::old_holder::HolderSearch;
 use crate::vip::shared_kernel::SharedKernel;
@@ -190,14 +190,6 @@ impl Network<'_> {
         }
         Ok(machines)
     }
-}
-
-/// Returns how long to wait before the next question may be sent.
-pub(super) fn take_turn(pace: &Mutex<RateLimit>) -> Duration {
-    let (mut pace, now) = (lock(pace), clock::now());
-    let at = pace.next(now);
-    pace.sent(at);
-    at.since(now)
 }
 
 fn manager(group: &Group) -> Option<(Option<IpAddr>, Duration)> {

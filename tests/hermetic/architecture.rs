@@ -239,6 +239,7 @@ fn every_library_has_one_home() {
             "src/vip/fence.rs",
             "src/vip/answer_question.rs",
             "src/vip/unmarked.rs",
+            "src/vip/old_holder.rs",
             "src/vip/probe.rs",
             "src/vip/reach.rs",
             "src/vip/route.rs",

@@ -11,7 +11,7 @@ use std::fmt;
 pub const OTHER_CLUSTER: &str = "an endpoint belongs to another cluster";
 
 /// What tells one cluster from another.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Cluster {
     /// etcd's id.
     Id(u64),
@@ -23,9 +23,9 @@ impl Cluster {
     fn is(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Id(one), Self::Id(other)) => one == other,
-            // Servers come and go. One in common is too few: a cluster still lists a server that was set up anew, alone.
+            // Servers come and go. One of three is too few: a cluster still lists a server that was set up anew, alone.
             (Self::Servers(one), Self::Servers(other)) => {
-                one.intersection(other).count() * 2 > one.len().max(other.len())
+                one.intersection(other).count() * 2 >= one.len().max(other.len())
             }
             (Self::Id(_), Self::Servers(_)) | (Self::Servers(_), Self::Id(_)) => false,
         }
@@ -57,6 +57,8 @@ struct Endpoint {
     vote: Option<Cluster>,
     /// The cluster that it has last named.
     named: Option<Cluster>,
+    /// Its last answer itself. The list of servers in `named` follows those of the other endpoints.
+    answer: Option<Cluster>,
 }
 
 impl Votes {
@@ -65,25 +67,37 @@ impl Votes {
             label,
             vote: None,
             named: None,
+            answer: None,
         };
         Self(labels.map(endpoint).collect())
     }
 
-    /// Goes on from the votes before a reload, so that the same cluster counts.
+    /// Goes on from the votes before a reload, so that a cluster which most endpoints have named still counts.
     pub(super) fn inherit(&mut self, last: &Self) {
         let labels = |votes: &Self| Vec::from_iter(votes.0.iter().map(|it| it.label.clone()));
         let is_unchanged = labels(self) == labels(last);
+        let settled = last
+            .chosen()
+            .filter(|it| last.votes_for(it) * 2 > last.0.len());
         for endpoint in &mut self.0 {
             if let Some(known) = last.0.iter().find(|it| it.label == endpoint.label) {
-                endpoint.clone_from(known);
+                *endpoint = Endpoint {
+                    answer: None,
+                    ..known.clone()
+                };
             }
-            if !is_unchanged && let Some(chosen) = last.chosen() {
+            if !is_unchanged && let Some(chosen) = settled {
                 endpoint.vote = Some(chosen.clone());
             }
         }
     }
 
     pub(super) fn record(&mut self, number: usize, cluster: &Cluster) {
+        let last = self.0[number].answer.replace(cluster.clone());
+        if matches!(cluster, Cluster::Servers(_)) && last.as_ref() == Some(cluster) {
+            // A server that is cut off repeats an old list, which must not replace a newer one.
+            return;
+        }
         if !self.counts(self.0[number].vote.as_ref()) {
             self.0[number].vote = Some(cluster.clone());
         }
@@ -213,6 +227,12 @@ mod tests {
                 "AB",
             ),
             ("servers are replaced at once", "Axyz Bxyz Auvw Buvw", "AB"),
+            ("one of two servers leaves", "Axy Bxy Ax", "AB"),
+            (
+                "a server that is cut off keeps its old list",
+                "Axyz Bxyz Buyz Axyz Buvz",
+                "AB",
+            ),
         ] {
             assert_eq!(ours(&mut votes("ABC"), answers), expected, "{case}");
         }
@@ -224,6 +244,7 @@ mod tests {
             ("A1 B1", "DEF", "D2 E2 F1", "F"),
             ("A1 B2", "B", "B2", "B"),
             ("A1", "ABC", "B2 C2", "BC"),
+            ("A1", "CBA", "B2 C2", "CB"),
         ] {
             let (mut last, mut next) = (votes("ABC"), votes(labels));
             ours(&mut last, before);

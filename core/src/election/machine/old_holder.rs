@@ -100,7 +100,7 @@ impl MachineContext {
     }
 
     /// Returns the machine because of which this host waits. Once it has stopped asking, something else is in the way.
-    pub(super) fn awaited_holder(&self, now: Timestamp) -> Option<Occupant> {
+    pub(super) fn holder_in_the_way(&self, now: Timestamp) -> Option<Occupant> {
         let own = &self.old_holder;
         own.found
             .filter(|_| self.may_lead() && now < own.asked_at + self.longest_wait())

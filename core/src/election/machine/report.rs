@@ -36,7 +36,7 @@ impl Machine {
             unanswered: self.core.unanswered().filter(|_| leads),
             came_unanswered: leads && self.core.came_unanswered(),
             occupant: self.core.occupant(),
-            old_holder: self.core.awaited_holder(self.now),
+            old_holder: self.core.holder_in_the_way(self.now),
             mismatch: self.core.mismatch(),
             holder,
             vouches_for: vouches_for.clone(),
