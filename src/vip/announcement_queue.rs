@@ -185,6 +185,11 @@ impl AnnouncementQueue {
         Ok(answers)
     }
 
+    /// As [`Answers::overheard`].
+    pub(super) fn overheard(&self, link: &Link) -> VecDeque<IpAddr> {
+        self.answers.overheard(link.index)
+    }
+
     /// As [`Announcer::ping`].
     pub(super) fn ping(&self, link: &Link, source: IpAddr, address: IpAddr) -> Result<(), Error> {
         self.shared.announcer.ping(link, source, address)

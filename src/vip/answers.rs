@@ -4,7 +4,7 @@
 //! filter, and a host that asks for the addresses of hundreds of leaders would do little else. A socket is
 //! opened with the first question, and stays open. The tasks that read them end with [`Answers`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -26,11 +26,19 @@ type Place = (u32, IpAddr);
 /// Who waits for an answer.
 type Waiting = Mutex<BTreeMap<Place, Vec<UnboundedSender<Mac>>>>;
 
+/// The addresses that were last claimed on each interface although nobody here had asked, the newest first.
+type Overheard = Mutex<BTreeMap<u32, VecDeque<IpAddr>>>;
+
+/// How many of them are kept for an interface, and for how many interfaces.
+const OVERHEARD: usize = 16;
+const INTERFACES: usize = 1024;
+
 /// The answers of other machines, for all who ask.
 pub(super) struct Answers {
     /// What counts as an answer, for IPv4 and for IPv6.
     interests: [Interest; 2],
     waiting: Arc<Waiting>,
+    overheard: Arc<Overheard>,
     /// The tasks that read the sockets, in the same order.
     readers: Mutex<[JoinSet<()>; 2]>,
 }
@@ -47,8 +55,17 @@ impl Answers {
         Self {
             interests,
             waiting: Arc::default(),
+            overheard: Arc::default(),
             readers: Mutex::default(),
         }
+    }
+
+    /// Returns the machines that have last spoken on an interface, as a client does that looks for an address by ARP.
+    pub(super) fn overheard(&self, interface: u32) -> VecDeque<IpAddr> {
+        lock(&self.overheard)
+            .get(&interface)
+            .cloned()
+            .unwrap_or_default()
     }
 
     /// Receives the answers from now on, so it must be called before the question is sent.
@@ -65,7 +82,11 @@ impl Answers {
         let reader = &mut lock(&self.readers)[family];
         if reader.is_empty() {
             let listener = Listener::open(self.interests[family])?;
-            reader.spawn(read(listener, Arc::downgrade(&self.waiting)));
+            reader.spawn(read(
+                listener,
+                Arc::downgrade(&self.waiting),
+                Arc::clone(&self.overheard),
+            ));
         }
         let place = (interface, address);
         let (sender, answers) = unbounded_channel();
@@ -106,7 +127,7 @@ impl Drop for ExpectedAnswers {
     }
 }
 
-async fn read(listener: Listener, waiting: Weak<Waiting>) {
+async fn read(listener: Listener, waiting: Weak<Waiting>, overheard: Arc<Overheard>) {
     loop {
         let heard = listener.next().await;
         let Some(waiting) = waiting.upgrade() else {
@@ -114,14 +135,21 @@ async fn read(listener: Listener, waiting: Weak<Waiting>) {
         };
         match heard {
             Ok((interface, claim)) => {
-                let waiting = lock(&waiting);
-                for sender in waiting
-                    .get(&(interface, claim.address))
-                    .into_iter()
-                    .flatten()
-                {
-                    let _ = sender.send(claim.mac);
+                if let Some(senders) = lock(&waiting).get(&(interface, claim.address)) {
+                    for sender in senders {
+                        let _ = sender.send(claim.mac);
+                    }
+                    continue;
                 }
+                let mut overheard = lock(&overheard);
+                // Interfaces of containers come and go, with ever higher numbers.
+                if overheard.len() > INTERFACES {
+                    overheard.clear();
+                }
+                let machines = overheard.entry(interface).or_default();
+                machines.retain(|it| *it != claim.address);
+                machines.truncate(OVERHEARD - 1);
+                machines.push_front(claim.address);
             }
             Err(error) => {
                 debug!(error = %Chain(&error), "reading the answers of other machines failed");

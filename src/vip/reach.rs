@@ -112,13 +112,21 @@ impl Reach {
                 others.push(neighbour);
             }
         }
-        others.retain(|one| !vips.contains(one) && Some(*one) != leader);
-        others.truncate(ASKED);
+        let is_third = |one: &IpAddr| !vips.contains(one) && Some(*one) != leader;
+        others.retain(is_third);
         // If only the leader's host was asked, its silence says nothing about this host.
         let nobody = match others.is_empty() {
             true => (link.arp && link.mac.is_some()).then_some(Neighbours::Alone),
             false => Some(Neighbours::Nobody),
         };
+        // An idle standby has spoken to nobody. A port in a wrong VLAN hears machines, too, but those of another network.
+        let mut overheard = self.announcements.overheard(&link);
+        overheard.retain(|one| one.is_ipv4() && is_third(one) && !others.contains(one));
+        let keep_near =
+            |tables: &Tables| overheard.retain(|one| is_covered(*one, tables.networks(link.index)));
+        self.netlink.look(keep_near).await.ok()?;
+        others.extend(overheard);
+        others.truncate(ASKED);
         let others = self.any_answers(&link, others, vips, within);
         let leader = async {
             let leader = leader?;

@@ -23,7 +23,7 @@ const WHILE: Duration = Duration::from_secs(5);
 const SILENT: &str = "the leader is silent";
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let tests: [(&str, &'static [&str], Test); 8] = [
+    let tests: [(&str, &'static [&str], Test); 9] = [
         ("a_standby_that_is_cut_off_takes_nothing", &[], cut_off),
         ("a_standby_that_is_cut_off_is_given_nothing", &[], asked_for),
         (
@@ -45,6 +45,11 @@ pub(crate) fn trials() -> Vec<Trial> {
             "a_leader_that_is_cut_off_gives_way_although_it_is_heard_on_another_network",
             &[],
             heard_elsewhere,
+        ),
+        (
+            "a_client_that_looks_for_the_address_is_the_third_machine_of_a_pair",
+            &[],
+            pair,
         ),
         ("of_two_hosts_one_replaces_the_other", &[], one_of_two),
         (
@@ -142,6 +147,21 @@ fn never_heard(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>
             .ip(&["neighbour", "flush", "dev", "eth0"])?;
         cluster.start_daemon(other)?;
     }
+    gives_way(cluster, leader, since)
+}
+
+fn pair(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
+    let others = Vec::from_iter(cluster.others(leader).map(|it| it.name().to_owned()));
+    for other in &others {
+        cluster.stop_daemon(other)?;
+    }
+    cluster.cut_off(leader, Network::Clients)?;
+    let since = Instant::now();
+    for namespace in [cluster.host(&others[0])?.namespace(), cluster.client()] {
+        namespace.sysctl("net/ipv6/conf/eth0/disable_ipv6", "1")?;
+        namespace.ip(&["neighbour", "flush", "dev", "eth0"])?;
+    }
+    cluster.start_daemon(&others[0])?;
     gives_way(cluster, leader, since)
 }
 
