@@ -126,6 +126,8 @@ impl Candidacy {
         }
         if is_listed {
             self.entry_backoff.reset();
+            // A request that has failed may have written it all the same, and then it has to be deleted.
+            self.registered |= !self.stands(core);
         } else if self.registered && !self.left_out {
             // Somebody has deleted the entry, or this read is older than the entry. Writing it
             // again does no harm. It may also be that the entry is never listed, so the pauses

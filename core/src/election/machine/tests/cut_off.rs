@@ -142,3 +142,13 @@ fn a_leader_that_is_deposed_before_it_has_looked_does_so_then() {
     bench.answer_read(abandoned(10));
     assert_eq!(bench.asked_neighbours, 1);
 }
+
+#[test]
+fn an_entry_that_was_written_in_spite_of_an_error_is_deleted_too() {
+    let mut bench = Bench::with(vouching(), Vec::new());
+    bench.answer("RegisterCandidate", Err(failure(FailureKind::Unavailable)));
+    bench.step(Event::Neighbours(Neighbours::Nobody));
+    bench.pass(ms(1_000));
+    bench.answer_group(9, all(), None);
+    assert!(bench.asks("UnregisterCandidate"));
+}
