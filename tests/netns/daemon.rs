@@ -380,7 +380,8 @@ fn silent_consul(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
         "the address went after {gone:?}"
     );
     let troubles = daemon.log.read(|lines| {
-        let says = |line: &&vip_lab::process::Line| line.text.contains("trying again");
+        let says =
+            |line: &&vip_lab::process::Line| line.text.contains("as it should, trying again");
         lines.iter().skip(mark).filter(says).count()
     });
     assert_eq!(

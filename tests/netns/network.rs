@@ -349,7 +349,15 @@ fn detected(cluster: &Cluster, host: &Host) -> Tried<()> {
             other => Err(format!("{other:?}")),
         }
     })?;
-    let daemon = cable.start(V6, "eth9", &["--ipv6-dad=on", "--log-level=debug"])?;
+    let daemon = cable.start(
+        V6,
+        "eth9",
+        &[
+            "--ipv6-dad=on",
+            "--probe-before-takeover=0s",
+            "--log-level=debug",
+        ],
+    )?;
     daemon
         .log
         .wait_for("another machine has the address", 0, LIMIT)?;

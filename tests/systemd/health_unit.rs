@@ -95,6 +95,7 @@ fn names(site: &Site) -> Outcome {
     for (unit, count) in all.into_iter().zip(1..) {
         site.wait_for_entry(UNIT, "LOCK ACQUIRED", count)?;
         site.systemctl(&["stop", unit])?;
+        site.wait_for_entry(UNIT, "LOCK LOST", count)?;
         site.wait_for_status(UNIT, "does not run")?;
         site.systemctl(&["start", unit])?;
     }
