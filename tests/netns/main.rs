@@ -29,10 +29,12 @@ mod many;
 mod members;
 mod mistakes;
 mod network;
+mod old_holder;
 mod operate;
 mod pauses;
 mod postgres;
 mod privileges;
+mod procedures;
 mod reload;
 mod remembered;
 mod roster;
@@ -62,6 +64,7 @@ fn main() -> ExitCode {
         .chain(many::trials())
         .chain(adoption::trials())
         .chain(etcd::trials())
+        .chain(procedures::trials())
         .chain(takeover::trials())
         .chain(pauses::trials())
         .chain(cut_off::trials())
@@ -79,6 +82,7 @@ fn main() -> ExitCode {
         .chain(operate::trials())
         .chain(failover::trials())
         .chain(mistakes::trials())
+        .chain(old_holder::trials())
         .chain(stopping::trials())
         .chain(endings::trials())
         .chain(daemon::trials())
@@ -99,6 +103,7 @@ fn main() -> ExitCode {
     let parts = [
         Part::Consul,
         Part::Etcd,
+        Part::Etcdctl,
         Part::VipManager,
         Part::VipManager2,
         Part::Promtool,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use vip_store::access::StoreKind;
 
-use super::{CALM, Schedule, Timed, millis, spread};
+use super::{CALM, Schedule, Timed, millis, moves, spread};
 use crate::fault::{Fault, Keys, LockKey, Target, Ways};
 
 pub(super) fn convert(mut schedule: Schedule) -> Schedule {
@@ -19,15 +19,21 @@ pub(super) fn convert(mut schedule: Schedule) -> Schedule {
     for timed in &mut schedule.faults {
         timed.fault = counterpart(draw, timed.fault);
     }
-    let faults = &mut schedule.faults;
-    if faults.len() == 1 {
+    if schedule.faults.len() == 1 || schedule.groups() > 1 {
         return schedule;
     }
+    let faults = &mut schedule.faults;
     // Revisions are used again at once in an etcd that is ours alone, and not for long in a busy one.
     let snapshots = faults.iter().filter(|it| it.fault == Fault::Restore);
     let busy = snapshots.filter(|_| draw.bool());
     let busy: Vec<_> = busy.map(|it| moment(it.at, Fault::OthersWrite)).collect();
     faults.extend(busy);
+    // Only these schedules restart the daemons, which refuse a new cluster.
+    if moves::has(schedule.seed) && draw.u8(..4) > 0 {
+        for timed in faults.iter_mut().filter(|it| it.fault == Fault::Restore) {
+            timed.fault = Fault::RestoreAsNewCluster;
+        }
+    }
     match draw.u8(..32) {
         0..4 => faults.push(no_space(draw, faults)),
         4 if !schedule.is_shipped => {
