@@ -6,9 +6,9 @@ COPY . .
 RUN cargo build --release --locked --package vip-elector
 
 FROM debian:bookworm-slim
-# For a Consul with HTTPS whose certificate is from a public authority.
+# ca-certificates is for a Consul with HTTPS whose certificate is from a public authority.
 RUN apt-get update \
-  && apt-get install --yes --no-install-recommends ca-certificates \
+  && apt-get install --yes --no-install-recommends ca-certificates libssl3 \
   && rm -rf /var/lib/apt/lists/*
 COPY --from=build /source/target/release/vip-elector /usr/bin/vip-elector
 ENTRYPOINT ["vip-elector"]

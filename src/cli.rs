@@ -285,6 +285,22 @@ pub struct Flags {
     #[arg(long, value_name = "URL", help_heading = "Health")]
     pub health_url: Option<String>,
 
+    /// CA that has signed the certificate of --health-url, PEM [default: the system's]
+    #[arg(long, value_name = "FILE", help_heading = "Health")]
+    pub health_ca_file: Option<String>,
+
+    /// Whether to verify the certificate of --health-url [default: true]
+    #[arg(
+        long,
+        value_name = "BOOL",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        hide_possible_values = true,
+        help_heading = "Health"
+    )]
+    pub health_ssl_verify: Option<String>,
+
     /// Only lead while this command (for /bin/sh -c) exits with 0
     #[arg(long, value_name = "COMMAND", help_heading = "Health")]
     pub health_command: Option<String>,

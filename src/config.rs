@@ -48,8 +48,11 @@ use tracing::Level;
 use vip_core::follow::Source;
 use vip_netlink::Route;
 use vip_store::access::{Access, StoreKind};
+use vip_store::renewal::Renewal;
 
+pub(crate) use self::access::health::HealthTls;
 pub(crate) use self::access::patroni::LOCAL_API;
+pub(crate) use self::access::renewal::Disk;
 pub use self::address_options::AddressOptions;
 use self::describe::Lines;
 use self::file::variables::Variables;
@@ -116,6 +119,9 @@ pub struct Config {
     pub log: Log,
     /// Settings that can be used, but are probably not what the operator meant.
     pub warnings: Vec<Warning>,
+    /// How the files of [`Config::access`] are read again.
+    pub(crate) renewal: Renewal,
+    pub(crate) health_tls: HealthTls,
     borrows_token: bool,
     /// Whether the password is systemd's copy, which only a restart renews.
     has_copied_password: bool,
@@ -332,6 +338,12 @@ fn load_up_to(
         &mut lines,
     );
     let probe = probe::resolve(&layers, &mut findings, &mut lines);
+    let health_tls = access::health::resolve(
+        &layers,
+        probe.as_ref().map(|it| &it.value),
+        &mut findings,
+        &mut lines,
+    );
     ignored_checks::warn(&layers, &mut findings);
     let hooks = hooks::resolve(&layers, &mut findings, &mut lines);
     let keeps_privileges = hooks::keeps_privileges(&layers, &mut findings, &mut lines);
@@ -403,6 +415,8 @@ fn load_up_to(
             directory: files::directory(&cli.flags).map(Path::to_path_buf),
             store: layers.store,
             access,
+            renewal: Renewal::default(),
+            health_tls,
             follow,
             check_mode,
             manage_vip: manage_vip && !is_routed,

@@ -264,10 +264,11 @@ async fn supervise(
         (_, _) => ("all".to_owned(), FailurePolicy::IsTriedAgain),
     };
     let (health, sources) = watch::channel(health::Sources::of(&config));
+    let (health_tls, tls) = watch::channel(config.health_tls.clone());
     let asked = store.clone();
-    beside.spawn(
-        async move { health::run_for_groups(&name, sources, &checks, asked, health_tx).await },
-    );
+    beside.spawn(async move {
+        health::run_for_groups(&name, sources, tls, &checks, asked, health_tx).await
+    });
     let mut groups = Groups::new(Arc::new(common), failing, snapshots_tx);
     groups.take(&config.groups).await?;
     if network.is_some() {
@@ -287,6 +288,7 @@ async fn supervise(
     beside.spawn(serve::serve_tcp(listened, board));
     let (wanted, mut newest) = watch::channel(config.groups.clone());
     let reloading = Reloading {
+        health_tls,
         reread,
         in_force: config,
         prepare: store::access,

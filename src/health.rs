@@ -41,7 +41,8 @@ pub use self::probe::ProbeResult;
 use self::probe::report_change;
 use self::store_checks::{Report, StoreChecks};
 pub(crate) use self::unit::UNIT_ADVICE;
-use crate::config::{CheckMode, Config, Probe};
+use self::url::TlsSettings;
+use crate::config::{CheckMode, Config, HealthTls, Probe};
 use crate::logging::TRANSITION;
 
 /// The configured sources of this host's health.
@@ -85,6 +86,7 @@ impl Sources {
 pub(crate) async fn run_for_groups(
     group: &str,
     sources: watch::Receiver<Sources>,
+    tls: TlsSettings,
     groups: &GroupChecks,
     store: impl Connection + StoreChecks,
     sender: watch::Sender<Health>,
@@ -98,7 +100,7 @@ pub(crate) async fn run_for_groups(
     tokio::select! {
         // Each part runs before those that read it, so that no sum is published of half a change.
         biased;
-        () = follow_probes(sources.clone(), &probed) => {}
+        () = follow_probes(sources.clone(), tls, &probed) => {}
         () = follow_checks(group, sources.clone(), &store, &catalog) => {}
         () = follow_drains(group, sources.clone(), &store, &drained) => {}
         () = poll::follow(wanted, groups, catalog.check.subscribe(), store.agent(), &polled) => {}
@@ -111,6 +113,7 @@ pub(crate) async fn run_for_groups(
 pub(crate) async fn run_probe(
     group: &str,
     sources: watch::Receiver<Sources>,
+    tls: TlsSettings,
     sender: watch::Sender<Health>,
 ) {
     let (probed, mut probe) = watch::channel(Health::Unknown);
@@ -120,27 +123,35 @@ pub(crate) async fn run_probe(
             publish(group, None, health, &sender);
         }
     };
-    tokio::join!(follow_probes(sources, &probed), publishing);
+    tokio::join!(follow_probes(sources, tls, &probed), publishing);
 }
 
 /// Runs the probe of [`run`] once. A command runs as `user`, a user ID and a group ID, if that is
 /// given, and otherwise as the user of this process.
 pub async fn try_once(probe: &Probe, user: Option<(u32, u32)>) -> ProbeResult {
-    try_parts(probe, user).await.1
+    try_parts(probe, HealthTls::default(), user).await.1
 }
 
 /// Does the same, and also returns the probe that the result is about: the part that has failed, if one has.
-pub(crate) async fn try_parts(probe: &Probe, user: Option<(u32, u32)>) -> (Probe, ProbeResult) {
-    let (what, result) = parts::try_once(probe, user).await;
+pub(crate) async fn try_parts(
+    probe: &Probe,
+    tls: HealthTls,
+    user: Option<(u32, u32)>,
+) -> (Probe, ProbeResult) {
+    let (what, result) = parts::try_once(probe, url::fixed(tls), user).await;
     let what = what.clone();
     (Probe { what, ..*probe }, result)
 }
 
-async fn follow_probes(mut sources: watch::Receiver<Sources>, report: &watch::Sender<Health>) {
+async fn follow_probes(
+    mut sources: watch::Receiver<Sources>,
+    tls: TlsSettings,
+    report: &watch::Sender<Health>,
+) {
     loop {
         let probe = sources.borrow_and_update().probe.clone();
         tokio::select! {
-            () = follow_probe(probe.as_ref(), report) => {}
+            () = follow_probe(probe.as_ref(), &tls, report) => {}
             () = until(&mut sources, |sources| sources.probe != probe) => {}
         }
     }
@@ -183,12 +194,12 @@ async fn until(sources: &mut watch::Receiver<Sources>, differ: impl FnMut(&Sourc
     }
 }
 
-async fn follow_probe(probe: Option<&Probe>, report: &watch::Sender<Health>) {
+async fn follow_probe(probe: Option<&Probe>, tls: &TlsSettings, report: &watch::Sender<Health>) {
     let Some(probe) = probe else {
         report.send_replace(Health::Good);
         return future::pending().await;
     };
-    probe::follow(probe, Parts::of(probe), report).await;
+    probe::follow(probe, Parts::of(probe, tls), report).await;
 }
 
 async fn publish_sums(

@@ -24,6 +24,10 @@ fn packages(headers: &str, symbols: &str) -> anyhow::Result<String> {
                 format!("libc6 (>= {major}.{minor})")
             }
             "libgcc_s.so.1" => "libgcc-s1 (>= 4.2)".to_owned(),
+            // Later releases call it libssl3t64, which provides this name.
+            "libcrypto.so.3" | "libssl.so.3" => "libssl3".to_owned(),
+            "libcrypto.so.1.1" | "libssl.so.1.1" => "libssl1.1".to_owned(),
+            "libcrypto.so.4" | "libssl.so.4" => "libssl4".to_owned(),
             // Part of libc6, and since glibc 2.34 mostly empty.
             "libdl.so.2" | "libm.so.6" | "libpthread.so.0" | "librt.so.1" | "libutil.so.1" => {
                 continue;
@@ -38,6 +42,7 @@ fn packages(headers: &str, symbols: &str) -> anyhow::Result<String> {
         "the daemon needs no library: that is not what is shipped"
     );
     packages.sort();
+    packages.dedup();
     Ok(packages.join(", "))
 }
 
@@ -95,7 +100,7 @@ mod tests {
 ";
         let symbols = "0 DF *UND*	0 (GLIBC_2.17) clock_gettime\n0 DF *UND*	0 (GLIBC_2.2.5) a\n";
         assert_eq!(packages(headers, symbols).unwrap(), "libc6 (>= 2.17)");
-        assert!(packages("  NEEDED libssl.so.3\n", symbols).is_err());
+        assert!(packages("  NEEDED libz.so.1\n", symbols).is_err());
     }
 
     #[test]

@@ -31,6 +31,8 @@ pub fn portable() -> anyhow::Result<PathBuf> {
         Command::new("cargo-zigbuild")
             .arg("zigbuild")
             .args(arguments())
+            // Distributions do not agree on a version of OpenSSL.
+            .arg("--features=vendored-openssl")
             .arg(format!("--target={target}.{OLDEST_GLIBC}"))
             .arg("--target-dir")
             .arg(&directory)

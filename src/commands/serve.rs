@@ -7,7 +7,7 @@ use anyhow::Context;
 
 use super::typed::{self, load};
 use crate::cli::{Cli, EXIT_USAGE};
-use crate::config::Config;
+use crate::config::{Config, Disk, list_directory};
 use crate::process::{privileges, reader};
 use crate::systemd::Systemd;
 use crate::{daemon, logging};
@@ -19,16 +19,14 @@ pub fn tell_systemd(why: &str) {
 
 /// Runs the daemon until it ends. Only what fails before the log is set up is returned as an error.
 pub(super) fn run(cli: &Cli, host_name: String) -> anyhow::Result<ExitCode> {
-    let config = load(cli, &host_name)?.without_description();
+    let config = for_daemon(load(cli, &host_name)?);
     let (again, store) = (cli.clone(), config.store.name());
-    let reread = move || Ok(reload(&again, &host_name, store)?.without_description());
-    let reread: daemon::Reread = match cli.follows() {
+    let reread = move || Ok(for_daemon(reload(&again, &host_name, store)?));
+    let reread: daemon::Reread = Arc::new(move || reader::run(reread.clone())?);
+    if cli.follows() {
         // vip-manager's file names keys that belong to Patroni's user.
-        true => Arc::new(
-            reader::start(reread).context("starting the thread that reads the configuration")?,
-        ),
-        false => Arc::new(reread),
-    };
+        reader::start().context("starting the thread that reads the configuration")?;
+    }
     match config.keeps_privileges {
         true => privileges::keep(config.manage_vip)?,
         false => privileges::restrict(config.manage_vip)?,
@@ -64,6 +62,14 @@ pub(super) fn run(cli: &Cli, host_name: String) -> anyhow::Result<ExitCode> {
     };
     logging.settle();
     Ok(code)
+}
+
+fn for_daemon(config: Config) -> Config {
+    let disk = Disk {
+        read: |path| reader::at(path, |path| std::fs::read(path)),
+        list: |path| reader::at(path, list_directory),
+    };
+    config.renewed_from(disk).without_description()
 }
 
 /// Loads the configuration again with the host name from the start of the process, because

@@ -6,7 +6,9 @@
 
 mod endpoint;
 mod etcd;
+pub(super) mod health;
 pub(super) mod patroni;
+pub(super) mod renewal;
 mod tls;
 
 use std::path::{Path, PathBuf};
@@ -51,7 +53,7 @@ fn consul(layers: &ConfigLayers<'_>, findings: &mut Findings, lines: &mut Lines)
     }
     let (token, token_file) = token(layers, findings);
     lines.add(TOKEN.name, token.as_ref(), |_| MASK.to_owned());
-    let http_auth = http_auth(layers, findings);
+    let http_auth = http_auth(layers, findings, lines);
     lines.add("http-auth", http_auth.as_ref(), |_| MASK.to_owned());
     let tls = tls::resolve(layers, findings, lines);
     let namespace = layers.with_variable(&NAMESPACE, "CONSUL_NAMESPACE", findings);
@@ -63,7 +65,7 @@ fn consul(layers: &ConfigLayers<'_>, findings: &mut Findings, lines: &mut Lines)
         .into_iter()
         .map(|endpoint| endpoint.value)
         .collect();
-    if endpoints.iter().any(speaks_tls) {
+    if endpoints.iter().any(Endpoint::speaks_tls) {
         if let Some(unverified) = &tls.unverified {
             findings.warning(SSL_VERIFY.name, unverified, WarningKind::Unverified);
         }
@@ -100,13 +102,6 @@ fn warn_without_tls(
         if let Some(origin) = lines.origin(setting) {
             findings.warning_at(setting, origin, WarningKind::Idle { without });
         }
-    }
-}
-
-fn speaks_tls(endpoint: &Endpoint) -> bool {
-    match endpoint {
-        Endpoint::Http(url) => url.scheme() == "https",
-        Endpoint::Unix(_) => false,
     }
 }
 
@@ -197,7 +192,11 @@ fn token_file_differs(layers: &ConfigLayers<'_>, token: &str) -> bool {
 
 /// Returns the credentials for HTTP basic authentication. No flag takes the password itself,
 /// because every user of the host could read it in the process list.
-fn http_auth(layers: &ConfigLayers<'_>, findings: &mut Findings) -> Option<Sourced<SecretString>> {
+fn http_auth(
+    layers: &ConfigLayers<'_>,
+    findings: &mut Findings,
+    lines: &mut Lines,
+) -> Option<Sourced<SecretString>> {
     let file = layers.filled_flag(&HTTP_AUTH_FILE);
     if file.is_none()
         && let Some(auth) = layers.environment("CONSUL_HTTP_AUTH")
@@ -206,6 +205,7 @@ fn http_auth(layers: &ConfigLayers<'_>, findings: &mut Findings) -> Option<Sourc
         return secret(&auth, "http-auth", fits, findings);
     }
     let file = file.or_else(|| layers.in_files(&HTTP_AUTH_FILE, findings))?;
+    lines.add_file(HTTP_AUTH_FILE.name, &file);
     let parse = secret::parse_http_auth;
     secret_file(layers, &file, HTTP_AUTH_FILE.name, parse, findings)
 }

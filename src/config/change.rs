@@ -31,6 +31,8 @@ impl Config {
             directory: _,
             store,
             access,
+            renewal: _,
+            health_tls: _,
             borrows_token: _,
             has_copied_password,
             follow,

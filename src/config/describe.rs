@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::options::OwnOption;
-use super::origin::{Origin, Sourced};
+use super::origin::{Origin, Sourced, Written};
 use super::text::plain;
 
 /// Printed in place of a secret.
@@ -25,6 +25,8 @@ struct Line {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Lines {
     lines: Vec<Line>,
+    /// The files from which certificates and passwords were read, each with its option.
+    files: Vec<(&'static str, String, Origin)>,
 }
 
 impl Lines {
@@ -72,6 +74,18 @@ impl Lines {
                 origin,
             });
         }
+    }
+
+    pub(super) fn add_file(&mut self, name: &'static str, file: &Written) {
+        self.files
+            .push((name, file.value.clone(), file.origin.clone()));
+    }
+
+    /// Returns the file of the first of these options that has one.
+    pub(super) fn file(&self, options: &[OwnOption]) -> Option<(&'static str, Written)> {
+        let of = |option: &OwnOption| self.files.iter().find(|(name, ..)| *name == option.name);
+        let (name, path, origin) = options.iter().find_map(of)?.clone();
+        Some((name, Written::new(path, origin)))
     }
 
     pub(super) fn remove(&mut self, name: &str) {

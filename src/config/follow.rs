@@ -8,6 +8,7 @@ use secrecy::SecretString;
 use url::Url;
 use vip_core::follow::{LEAST_LOCK_DELAY, Source, Terms};
 use vip_store::access::{Access, Endpoint, Tls};
+use vip_store::renewal::Reread;
 
 use super::access::patroni;
 use super::describe::Lines;
@@ -63,6 +64,7 @@ pub(crate) struct Follow {
     /// Whether that is only an endpoint, which may have been copied from another host.
     pub(crate) is_endpoint: bool,
     pub(crate) patroni_tls: Tls,
+    pub(crate) reread_tls: Option<Reread<Tls>>,
     /// What the datagrams between followers are signed with.
     pub(crate) secret: Option<SecretString>,
     lock_delay_origin: Origin,
@@ -159,6 +161,7 @@ impl Draft {
                 (_, _) => url,
             },
             patroni_tls,
+            reread_tls: None,
             secret,
             lock_delay_origin: lock_delay.origin.clone(),
         })

@@ -48,12 +48,14 @@ option_table! {
     // Its flag may hold a password, and is kept as a secret.
     ETCD_USER = "etcd-user", Applies;
     GIVE_UP_WHEN_UNREACHABLE = "give-up-when-unreachable" in give_up_when_unreachable, NeedsRestart(ELECTION);
+    HEALTH_CA_FILE = "health-ca-file" in health_ca_file, Applies;
     HEALTH_COMMAND = "health-command" in health_command, Applies;
     HEALTH_FALL = "health-fall" in health_fall, Applies;
     HEALTH_INTERFACE = "health-interface" in health_interface, Applies;
     HEALTH_INTERVAL = "health-interval" in health_interval, Applies;
     HEALTH_PORT = "health-port" in health_port, Applies;
     HEALTH_RISE = "health-rise" in health_rise, Applies;
+    HEALTH_SSL_VERIFY = "health-ssl-verify" in health_ssl_verify, Applies;
     HEALTH_TIMEOUT = "health-timeout" in health_timeout, Applies;
     HEALTH_UNIT = "health-unit" in health_unit, Applies;
     HEALTH_URL = "health-url" in health_url, Applies;

@@ -130,7 +130,8 @@ pub(super) async fn supervise(
     ));
     let (health_tx, health) = watch::channel(Health::Unknown);
     let (probe, probes) = watch::channel(health::Sources::of(&config));
-    beside.spawn(async move { health::run_probe(&name, probes, health_tx).await });
+    let (health_tls, tls) = watch::channel(config.health_tls.clone());
+    beside.spawn(async move { health::run_probe(&name, probes, tls, health_tx).await });
     let (texts, texts_in_force) = watch::channel(std::mem::take(&mut config.texts));
     let (reloads, reload_requests) = mpsc::channel(1);
     let disk = Disk::start().map_err(Error::Threads)?;
@@ -143,6 +144,7 @@ pub(super) async fn supervise(
     beside.spawn(systemd.clone().show(board.clone()));
     beside.spawn(systemd.clone().feed(board));
     let reloading = Reloading {
+        health_tls,
         reread,
         in_force: config,
         prepare: store::source,

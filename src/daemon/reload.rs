@@ -17,7 +17,7 @@ use vip_base::error_chain::Chain;
 
 use super::descriptors::OpenFiles;
 use super::store::AccessError;
-use crate::config::{Config, Group, Hooks, MetricsDetail, Texts};
+use crate::config::{Config, Group, HealthTls, Hooks, MetricsDetail, Texts};
 use crate::health;
 use crate::logging::{Logging, TRANSITION};
 use crate::status::RefusedReload;
@@ -38,6 +38,7 @@ pub(super) struct Reloading<A> {
     pub(super) replace: Box<dyn Fn(A) + Send + Sync>,
     pub(super) groups: watch::Sender<Vec<Arc<Group>>>,
     pub(super) health: watch::Sender<health::Sources>,
+    pub(super) health_tls: watch::Sender<HealthTls>,
     pub(super) hooks: watch::Sender<Hooks>,
     pub(super) spread: watch::Sender<bool>,
     pub(super) listen: watch::Sender<Option<SocketAddr>>,
@@ -96,6 +97,7 @@ impl<A: Send + 'static> Reloading<A> {
         self.logging.change(&config.log);
         (self.replace)(access);
         self.groups.send_replace(config.groups.clone());
+        self.health_tls.send_replace(config.health_tls.clone());
         self.health.send_replace(health::Sources::of(&config));
         self.hooks.send_replace(config.hooks.clone());
         self.spread.send_replace(config.spread);

@@ -62,8 +62,12 @@ pub(super) fn access(config: &Config) -> Result<StoreAccess, AccessError> {
         StoreKind::Consul => {
             let keys = config.groups.iter().map(|group| group.trigger_key.clone());
             let keys = config.borrows_token().then(|| keys.collect());
-            Any::Consul(consul::Transport::of(&config.access, keys)?)
+            Any::Consul(consul::Transport::renewing(
+                &config.access,
+                keys,
+                &config.renewal,
+            )?)
         }
-        StoreKind::Etcd => Any::Etcd(etcd::Transport::prepare(&config.access)?),
+        StoreKind::Etcd => Any::Etcd(etcd::Transport::renewing(&config.access, &config.renewal)?),
     })
 }

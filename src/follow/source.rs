@@ -45,7 +45,7 @@ impl Source {
         let (follow, group) = (config.follow.clone()?, config.groups.first()?);
         Some(Self {
             store: (follow.terms.source == follow::Source::Key).then_some(store),
-            api: Api::new(&follow.patroni_tls),
+            api: Api::renewing(&follow.patroni_tls, follow.reread_tls.clone()),
             follow,
             key: group.trigger_key.clone(),
             value: group.trigger_value.clone(),

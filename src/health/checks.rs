@@ -19,8 +19,8 @@ use super::judge::{self, Listed, Shown, Wanted};
 use super::poll::GroupChecks;
 use super::probe::report_change;
 use super::store_checks::{Agent, Answer, Report, StoreChecks};
-use super::{Sources, run_for_groups};
-use crate::config::CheckMode;
+use super::{Sources, run_for_groups, url};
+use crate::config::{CheckMode, HealthTls};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const WATCH_WAIT: Duration = Duration::from_secs(20);
@@ -53,7 +53,8 @@ pub async fn run(
     sender: watch::Sender<Health>,
 ) {
     let store = ConsulConnection::new(client);
-    run_for_groups(group, sources, &GroupChecks::default(), store, sender).await;
+    let tls = url::fixed(HealthTls::default());
+    run_for_groups(group, sources, tls, &GroupChecks::default(), store, sender).await;
 }
 
 /// Asks Consul once whether this host's node, or the service of this check, is in maintenance. The

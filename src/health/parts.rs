@@ -9,7 +9,7 @@ use super::command::{self, CommandProbe};
 use super::host;
 use super::probe::{Ask, ProbeResult};
 use super::unit::{self, UnitProbe};
-use super::url::UrlProbe;
+use super::url::{TlsSettings, UrlProbe};
 use crate::config::{Probe, ProbeTarget};
 
 /// The parts of a probe, with what they keep from one try to the next. Its answers name the part that has failed.
@@ -27,9 +27,9 @@ enum Part<'a> {
 }
 
 impl<'a> Parts<'a> {
-    pub(super) fn of(probe: &'a Probe) -> Self {
+    pub(super) fn of(probe: &'a Probe, tls: &TlsSettings) -> Self {
         let parts = probe.what.parts().iter();
-        let parts = parts.filter_map(|target| Part::of(target, probe.timeout));
+        let parts = parts.filter_map(|target| Part::of(target, probe.timeout, tls));
         Self {
             probe,
             parts: parts.collect(),
@@ -46,9 +46,9 @@ impl Ask for Parts<'_> {
 }
 
 impl<'a> Part<'a> {
-    fn of(target: &'a ProbeTarget, timeout: Duration) -> Option<Self> {
+    fn of(target: &'a ProbeTarget, timeout: Duration, tls: &TlsSettings) -> Option<Self> {
         Some(match target {
-            ProbeTarget::Url(url) => Self::Url(UrlProbe::new(url.clone(), timeout)),
+            ProbeTarget::Url(url) => Self::Url(UrlProbe::new(url.clone(), timeout, tls.clone())),
             ProbeTarget::Command(command) => {
                 Self::Command(CommandProbe::new(command.clone(), timeout))
             }
@@ -73,15 +73,16 @@ impl<'a> Part<'a> {
 /// Tries each part once, without another thread. Returns the worst result, and what it is about.
 pub(super) async fn try_once(
     probe: &Probe,
+    tls: TlsSettings,
     user: Option<(u32, u32)>,
 ) -> (&ProbeTarget, ProbeResult) {
     let mut results = Vec::new();
     for target in probe.what.parts() {
-        results.push(match (target, Part::of(target, probe.timeout)) {
+        results.push(match (target, Part::of(target, probe.timeout, &tls)) {
             (ProbeTarget::Command(command), _) => {
                 command::try_once(command, probe.timeout, user).await
             }
-            (ProbeTarget::Url(url), _) => match UrlProbe::ready(url.clone(), probe.timeout) {
+            (_, Some(Part::Url(url))) => match url.ready() {
                 Ok(mut asking) => asking.ask().await,
                 Err(why) => ProbeResult::Answered(Err(why)),
             },

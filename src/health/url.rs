@@ -1,74 +1,75 @@
 //! Applier: requests a URL as the probe.
 
-use std::error::Error;
-use std::io;
 use std::time::Duration;
 
-use reqwest::redirect;
+use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use url::{Host, Url};
+use url::Url;
 use vip_store::names::NamedHost;
+use vip_store::pool::{self, Pool};
+use vip_store::text::innermost;
+use vip_store::tls::{Certificates, Server};
 
 use super::probe::{Ask, ProbeResult, too_late};
+use crate::config::HealthTls;
 
 /// How much of an answer's body is read, in bytes. A connection is reused for the next try if its
 /// answer was read to the end.
 const MAX_BODY: usize = 64 * 1024;
 
+/// The settings of TLS, which a reload replaces.
+pub(crate) type TlsSettings = watch::Receiver<HealthTls>;
+
+/// Returns settings that never change.
+pub(super) fn fixed(tls: HealthTls) -> TlsSettings {
+    watch::channel(tls).1
+}
+
 /// A URL that answers 2xx if this host is healthy.
 pub(super) struct UrlProbe {
     url: Url,
     timeout: Duration,
+    tls: TlsSettings,
     /// Created when it is first used, so that a failure to create it is a reason like any other.
-    client: Option<reqwest::Client>,
+    client: Option<Client>,
+}
+
+struct Client {
+    pool: Pool,
+    certificates: Option<Certificates>,
 }
 
 impl UrlProbe {
-    pub(super) fn new(url: Url, timeout: Duration) -> Self {
+    pub(super) fn new(url: Url, timeout: Duration, tls: TlsSettings) -> Self {
         Self {
             url,
             timeout,
+            tls,
             client: None,
         }
     }
 
     /// Creates the client at once, on this thread.
-    pub(super) fn ready(url: Url, timeout: Duration) -> Result<Self, String> {
-        let client = Some(client(&url).map_err(no_answer)?);
-        Ok(Self {
-            url,
-            timeout,
-            client,
-        })
+    pub(super) fn ready(self) -> Result<Self, String> {
+        let client = Some(Client::new(&self.url, self.tls.borrow().clone())?);
+        Ok(Self { client, ..self })
     }
 
     async fn get(&mut self) -> Result<(), String> {
+        let has_changed = self.tls.has_changed().unwrap_or(false);
+        self.client
+            .take_if(|it| has_changed && it.certificates.is_some());
         let client = match &self.client {
             Some(client) => client,
             None => {
-                let url = self.url.clone();
+                let (url, tls) = (self.url.clone(), self.tls.borrow_and_update().clone());
                 // On another thread, because it reads the system's trust store, and a lease cannot
                 // wait for a disk.
-                let making = spawn_blocking(move || client(&url)).await;
-                let made = making.map_err(|error| format!("cannot be asked: {error}"))?;
-                self.client.insert(made.map_err(no_answer)?)
+                let made = spawn_blocking(move || Client::new(&url, tls)).await;
+                self.client.insert(made.map_err(cannot_ask)??)
             }
         };
-        let sent = client.get(self.url.clone()).send().await;
-        let mut response = sent.map_err(no_answer)?;
-        let mut read = 0;
-        while let Ok(Some(chunk)) = response.chunk().await {
-            read += chunk.len();
-            if read > MAX_BODY {
-                break;
-            }
-        }
-        let status = response.status();
-        if status.is_success() {
-            Ok(())
-        } else {
-            Err(format!("answered {}", status.as_u16()))
-        }
+        client.get(&self.url).await
     }
 }
 
@@ -80,45 +81,60 @@ impl Ask for UrlProbe {
     }
 }
 
-fn client(url: &Url) -> Result<reqwest::Client, reqwest::Error> {
-    // An error means that a provider is already installed.
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    let mut builder = reqwest::Client::builder()
-        .user_agent(concat!("vip-elector/", env!("CARGO_PKG_VERSION")))
-        // The target of a redirect is not what was to be probed.
-        .redirect(redirect::Policy::none())
-        .no_proxy()
-        .http1_only()
-        .pool_idle_timeout(None)
-        .pool_max_idle_per_host(1)
-        .tcp_nodelay(true);
-    if let Some(Host::Domain(name)) = url.host() {
+impl Client {
+    fn new(url: &Url, HealthTls { tls, reread }: HealthTls) -> Result<Self, String> {
+        let certificates =
+            (url.scheme() == "https").then(|| Certificates::new(Server::HealthUrl, &tls, reread));
+        let certificates = certificates.transpose().map_err(cannot_ask)?;
         // Keeps earlier addresses: a slow name server says nothing about this host's health.
-        builder = builder.dns_resolver(NamedHost::of(name));
+        let (host, trusted) = (url.domain().map(NamedHost::of), certificates.clone());
+        let pool = Pool::new(move || {
+            let builder = pool::builder(trusted.as_ref())
+                .http1_only()
+                .pool_max_idle_per_host(1);
+            match &host {
+                Some(host) => builder.dns_resolver(host.clone()),
+                None => builder,
+            }
+        });
+        let pool = pool.map_err(|error| cannot_ask(innermost(&error)))?;
+        Ok(Self { pool, certificates })
     }
-    match url.scheme() {
-        "https" => builder,
-        // There will be no TLS, so the system's trust store is not loaded.
-        _ => builder.tls_certs_only([]),
+
+    async fn get(&self, url: &Url) -> Result<(), String> {
+        let connections = self.pool.connections();
+        let _waiting = connections.waiting();
+        let send = || connections.client.get(url.clone()).send();
+        let sent = match (send().await, &self.certificates) {
+            // A CA that was renewed in time costs no failed try.
+            (Err(error), Some(certificates)) if certificates.renewed_after(&error).await => {
+                send().await
+            }
+            (sent, _) => sent,
+        };
+        let mut response = sent.map_err(|error| {
+            let of_tls = self.certificates.as_ref().and_then(|it| it.failed(&error));
+            format!(
+                "gave no answer: {}",
+                of_tls.unwrap_or_else(|| innermost(&error))
+            )
+        })?;
+        let mut read = 0;
+        while let Ok(Some(chunk)) = response.chunk().await {
+            read += chunk.len();
+            if read > MAX_BODY {
+                break;
+            }
+        }
+        let status = response.status();
+        if !status.is_success() {
+            return Err(format!("answered {}", status.as_u16()));
+        }
+        connections.served();
+        Ok(())
     }
-    .build()
 }
 
-/// Describes a failed request by its innermost cause, which says the most.
-fn no_answer(error: reqwest::Error) -> String {
-    let mut innermost: &(dyn Error + 'static) = &error;
-    loop {
-        // An `io::Error` does not return the error that it wraps from `source`.
-        let wrapped = innermost
-            .downcast_ref::<io::Error>()
-            .and_then(io::Error::get_ref);
-        let next = match wrapped {
-            Some(wrapped) => Some(wrapped as &(dyn Error + 'static)),
-            None => innermost.source(),
-        };
-        match next {
-            Some(cause) => innermost = cause,
-            None => return format!("gave no answer: {innermost}"),
-        }
-    }
+fn cannot_ask(why: impl std::fmt::Display) -> String {
+    format!("cannot be asked: {why}")
 }

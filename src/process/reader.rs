@@ -1,30 +1,42 @@
 //! Applier: the one thread that may still read the files of other users after the process has given that up.
 
 use std::io;
+use std::path::Path;
+use std::sync::OnceLock;
 use std::sync::mpsc::{Sender, channel};
 use std::thread;
 
 use super::privileges;
 
-/// Starts the thread, and returns a function that has it call `read`. Call this before [`privileges::restrict`].
-pub(crate) fn start<T: Send + 'static, E: From<io::Error> + Send + 'static>(
-    read: impl Fn() -> Result<T, E> + Send + 'static,
-) -> io::Result<impl Fn() -> Result<T, E> + Send + Sync> {
-    let (requests, requested) = channel::<Sender<Result<T, E>>>();
-    let (restricted, is_restricted) = channel();
+type Job = Box<dyn FnOnce() + Send>;
+
+static JOBS: OnceLock<Sender<Job>> = OnceLock::new();
+
+/// Starts the thread. Call this before [`privileges::restrict`].
+pub(crate) fn start() -> io::Result<()> {
+    let (jobs, queue) = channel::<Job>();
     thread::Builder::new()
         .name("reader".to_owned())
-        .spawn(move || {
-            privileges::keep_reading();
-            let _ = restricted.send(());
-            for answer in requested {
-                let _ = answer.send(read());
-            }
-        })?;
-    is_restricted.recv().map_err(io::Error::other)?;
-    Ok(move || {
-        let (answer, answered) = channel();
-        let _ = requests.send(answer);
-        answered.recv().map_err(io::Error::other)?
-    })
+        .spawn(move || queue.into_iter().for_each(|job| job()))?;
+    JOBS.get_or_init(|| jobs);
+    run(privileges::keep_reading)
+}
+
+/// Has that thread call `read`, and waits for it. A process without the thread calls it here.
+pub(crate) fn run<T: Send + 'static>(read: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
+    let Some(jobs) = JOBS.get() else {
+        return Ok(read());
+    };
+    let (answer, answered) = channel();
+    let _ = jobs.send(Box::new(move || drop(answer.send(read()))));
+    answered.recv().map_err(io::Error::other)
+}
+
+/// Does the same for one file or folder.
+pub(crate) fn at<T: Send + 'static>(
+    path: &Path,
+    read: fn(&Path) -> io::Result<T>,
+) -> io::Result<T> {
+    let path = path.to_owned();
+    run(move || read(&path))?
 }

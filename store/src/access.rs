@@ -36,6 +36,11 @@ pub enum Endpoint {
 }
 
 impl Endpoint {
+    #[doc(hidden)]
+    pub fn speaks_tls(&self) -> bool {
+        matches!(self, Self::Http(url) if url.scheme() == "https")
+    }
+
     /// Returns the IP address of the endpoint, if it is written as one.
     pub fn ip(&self) -> Option<IpAddr> {
         match self {

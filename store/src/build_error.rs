@@ -1,7 +1,6 @@
 //! Pure: why the endpoints or credentials of a configuration cannot be used.
 
 use crate::etcd;
-use crate::tls::Unusable;
 
 /// Why a configuration cannot be turned into a client.
 #[derive(Debug, thiserror::Error)]
@@ -41,18 +40,10 @@ pub enum BuildError {
         #[source]
         source: reqwest::Error,
     },
+    /// The CAs, the client certificate or its key cannot be used.
+    #[error("{0} (CONSUL_CACERT, CONSUL_CAPATH, CONSUL_CLIENT_CERT, CONSUL_CLIENT_KEY)")]
+    Certificates(String),
     /// The store is etcd. All other variants are Consul's.
     #[error(transparent)]
     Etcd(#[from] etcd::BuildError),
-}
-
-impl From<Unusable> for BuildError {
-    fn from(unusable: Unusable) -> Self {
-        match unusable {
-            Unusable::Roots(error) => Self::Roots(error),
-            Unusable::ServerName(name) => Self::ServerName(name),
-            Unusable::NoRoots => Self::NoRoots,
-            Unusable::Identity(error) => Self::Identity(error),
-        }
-    }
 }

@@ -18,6 +18,7 @@ mod keys;
 mod leases;
 mod liveness;
 pub mod lock;
+mod login;
 mod member;
 mod owner;
 pub mod probe;

@@ -33,11 +33,16 @@ pub mod names;
 mod owner;
 #[doc(hidden)]
 pub mod patroni;
+#[doc(hidden)]
+pub mod pool;
 pub mod reason;
+#[doc(hidden)]
+pub mod renewal;
 pub mod secret;
 pub mod session_name;
 pub mod text;
-mod tls;
+#[doc(hidden)]
+pub mod tls;
 mod writer;
 
 use std::future::Future;

@@ -9,7 +9,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use reqwest::dns::{Name, Resolve, Resolving};
-use reqwest::redirect;
 use url::Url;
 use vip_base::lock::lock;
 use vip_core::election::call::{Failure, FailureKind};
@@ -17,8 +16,10 @@ use vip_core::election::call::{Failure, FailureKind};
 use self::documents::{Cluster, Status};
 use crate::access::Tls;
 use crate::names::NamedHost;
+use crate::pool;
+use crate::renewal::Reread;
 use crate::text::innermost;
-use crate::tls::with_tls_and_system;
+use crate::tls::{Certificates, Server};
 
 /// The longest answer that is read, in bytes.
 const MAX_ANSWER: usize = 1 << 20;
@@ -46,34 +47,27 @@ impl Resolve for Names {
 #[derive(Clone)]
 pub struct Api {
     names: Names,
-    plain: Result<reqwest::Client, String>,
-    /// A host without any CA still has the other one.
-    secure: Result<reqwest::Client, String>,
+    client: Result<(reqwest::Client, Certificates), String>,
 }
 
 impl Api {
     /// Prepares the client without connecting. Reads the system's trust store.
     pub fn new(tls: &Tls) -> Self {
-        // An error only means that a provider is installed already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        Self::renewing(tls, None)
+    }
+
+    /// Does the same for a daemon, which outlives its certificates.
+    pub fn renewing(tls: &Tls, reread: Option<Reread<Tls>>) -> Self {
         let names = Names::default();
-        let builder = || {
-            reqwest::Client::builder()
-                .user_agent(concat!("vip-elector/", env!("CARGO_PKG_VERSION")))
-                .redirect(redirect::Policy::none())
-                .no_proxy()
+        let client = Certificates::new(Server::Patroni, tls, reread).and_then(|certificates| {
+            let builder = pool::builder(Some(&certificates))
                 .http1_only()
-                .dns_resolver(names.clone())
-                .tcp_nodelay(true)
-        };
-        let build = |builder: reqwest::ClientBuilder| builder.build().map_err(|it| innermost(&it));
-        let secure = with_tls_and_system(builder(), tls);
-        let secure = secure.map_err(|_| "its certificates cannot be read as PEM".to_owned());
-        Self {
-            plain: build(builder().tls_certs_only([])),
-            secure: secure.and_then(build),
-            names,
-        }
+                // Patroni closes each connection. One that a proxy keeps open could only go bad.
+                .pool_max_idle_per_host(0)
+                .dns_resolver(names.clone());
+            Ok((builder.build().map_err(|it| innermost(&it))?, certificates))
+        });
+        Self { names, client }
     }
 
     /// Returns the addresses of a host, which may be written as one; none if they are not found in time.
@@ -125,18 +119,16 @@ impl Api {
         });
         answer.map_err(|why| Failure {
             kind: FailureKind::Unavailable,
-            message: format!("cannot ask Patroni at {url}: {why}{}", advice(&why)),
+            message: format!("cannot ask Patroni at {url}: {why}"),
         })
     }
 
     async fn fetch(&self, base: &Url, url: &str) -> Result<(u16, Vec<u8>), String> {
-        let client = if base.scheme() == "https" {
-            &self.secure
-        } else {
-            &self.plain
-        };
-        let sent = client.as_ref()?.get(url).send().await;
-        let mut response = sent.map_err(|error| innermost(&error))?;
+        let (client, certificates) = self.client.as_ref()?;
+        let mut response = client.get(url).send().await.map_err(|error| {
+            let of_tls = (base.scheme() == "https").then(|| certificates.failed(&error));
+            of_tls.flatten().unwrap_or_else(|| innermost(&error))
+        })?;
         let mut body = Vec::new();
         // Patroni ends an answer by closing the connection, and does not tell TLS so. JSON shows whether it is whole.
         while let Ok(Some(chunk)) = response.chunk().await {
@@ -146,18 +138,5 @@ impl Api {
             }
         }
         Ok((response.status().as_u16(), body))
-    }
-}
-
-fn advice(why: &str) -> &'static str {
-    let has = |words: &[&str]| words.iter().any(|it| why.contains(it));
-    if has(&["UnknownIssuer", "BadSignature"]) {
-        "; name the CA of its certificate with patroni-ca-file"
-    } else if has(&["CertificateRequired", "UnknownCA"]) {
-        "; give a client certificate that it trusts with patroni-cert-file and patroni-key-file"
-    } else if has(&["InvalidContentType", "handshake eof"]) {
-        "; if it does not speak TLS, write http://"
-    } else {
-        ""
     }
 }

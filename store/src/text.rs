@@ -81,7 +81,8 @@ pub fn cut(line: &str, most: usize) -> String {
 }
 
 /// Returns the innermost cause of an error, which says the most.
-pub(crate) fn innermost(mut error: &(dyn std::error::Error + 'static)) -> String {
+#[doc(hidden)]
+pub fn innermost(mut error: &(dyn std::error::Error + 'static)) -> String {
     loop {
         // `source` skips the error that an `io::Error` wraps.
         let wrapped = error.downcast_ref().and_then(std::io::Error::get_ref);

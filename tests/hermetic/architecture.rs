@@ -264,6 +264,7 @@ fn every_library_has_one_home() {
             "store/src/etcd",
             "store/src/names.rs",
             "store/src/patroni.rs",
+            "store/src/pool.rs",
             "store/src/tls.rs",
             "src/health/url.rs",
         ],

@@ -15,7 +15,7 @@ use super::super::options::{
 };
 use super::super::origin::{Origin, Sourced, Written};
 use super::super::report::{Fault, Findings, WarningKind};
-use super::{Source, endpoint, secret_file, speaks_tls, tls, warn_without_tls};
+use super::{Source, endpoint, secret_file, tls, warn_without_tls};
 
 /// Returns `None` only if a problem was reported.
 pub(super) fn resolve(
@@ -34,7 +34,7 @@ pub(super) fn resolve(
     }
 
     let endpoints: Vec<_> = endpoints.into_iter().map(|it| it.value).collect();
-    if !endpoints.iter().any(speaks_tls) {
+    if !endpoints.iter().any(|it| it.speaks_tls()) {
         let settings = [ETCD_CA_FILE.name, ETCD_CERT_FILE.name, TLS_SERVER_NAME.name];
         let without = "https:// in front of etcd's address";
         warn_without_tls(&settings, without, findings, lines);
@@ -84,6 +84,7 @@ fn login(
             super::secret(&written, ETCD_PASSWORD.name, fits, findings)?
         }
         Some(Source::File(file)) => {
+            lines.add_file(ETCD_PASSWORD_FILE.name, &file);
             secret_file(layers, &file, ETCD_PASSWORD_FILE.name, parse, findings)?
         }
         None => {
@@ -128,7 +129,7 @@ fn written_password(
 
 /// Reads a password from a file's content. Unlike a token, it may look like anything, so only the end of the line
 /// is taken off.
-fn parse(bytes: &[u8]) -> Result<SecretString, TokenFileError> {
+pub(super) fn parse(bytes: &[u8]) -> Result<SecretString, TokenFileError> {
     let text = decode(bytes).ok_or(TokenFileError::NotText)?;
     let text = Zeroizing::new(text.into_owned());
     let password = text.trim_end_matches(['\r', '\n']);

@@ -137,6 +137,7 @@ fn roots(layers: &ConfigLayers<'_>, findings: &mut Findings, lines: &mut Lines) 
         Some(Trusted::File(file)) => file_roots(layers, name, &file, findings, lines),
         Some(Trusted::Directory(directory)) => {
             lines.add(CA_PATH.name, Some(&directory), Clone::clone);
+            lines.add_file(CA_PATH.name, &directory);
             directory_roots(layers, &directory, findings)
         }
         None => Vec::new(),
@@ -151,6 +152,7 @@ pub(super) fn file_roots(
     lines: &mut Lines,
 ) -> Vec<Vec<u8>> {
     lines.add(name, Some(file), Clone::clone);
+    lines.add_file(name, file);
     let pem = read(layers, file).and_then(pem::certificates);
     Vec::from_iter(findings.accept(name, file, pem).map(|pem| pem.value))
 }
@@ -187,7 +189,7 @@ fn etcd_ca(layers: &ConfigLayers<'_>, findings: &mut Findings) -> Option<Written
 ///
 /// Files that hold no certificate, such as a README, and links whose target is missing are skipped.
 /// A problem is reported if no certificate is left, or if a file could only be read in part.
-fn directory_roots(
+pub(super) fn directory_roots(
     layers: &ConfigLayers<'_>,
     directory: &Written,
     findings: &mut Findings,
@@ -298,6 +300,8 @@ pub(super) fn pair(
         key: secret.value,
     };
     let (certificate, key) = certificate.zip(key)?;
+    lines.add_file(certificate_option, &certificate);
+    lines.add_file(key_option, &key);
     let pair = pem::belong_together(&identity, &key.value);
     findings.accept(certificate_option, &certificate, pair)?;
     Some(identity)

@@ -54,7 +54,7 @@ pub(in crate::doctor) fn look(
     }
     let facts = runtime.block_on(async {
         let probe = match &config.probe {
-            Some(probe) => Some(try_parts(probe, daemons).await),
+            Some(probe) => Some(try_parts(probe, config.health_tls.clone(), daemons).await),
             None => None,
         };
         Facts {

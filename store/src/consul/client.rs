@@ -227,6 +227,7 @@ impl Client {
             self.choose_token(None, deadline.left() / 2).await;
         }
         let way = self.transport();
+        let login = way.authorization();
         let answer = self.send_on(&way, request, deadline).await;
         let denied = match &answer {
             Ok(reply) => reply.denies(),
@@ -234,6 +235,9 @@ impl Client {
         };
         if !denied {
             return answer;
+        }
+        if way.authorization() != login {
+            return self.send_on(&way, request, deadline).await;
         }
         if way.awaits_choice() || way.borrowed().is_some() && request.is_vital() {
             self.choose_token(request.subject(), deadline.left() / 2)

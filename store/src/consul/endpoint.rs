@@ -3,17 +3,17 @@
 use std::fmt;
 use std::time::Duration;
 
-use reqwest::redirect;
 use tower::util::MapFutureLayer;
 use url::Url;
 
 use crate::access::{Endpoint as Address, Tls};
 pub use crate::build_error::BuildError;
 use crate::consul::connect;
-use crate::consul::error::PresentedIdentity;
+use crate::consul::error;
 use crate::consul::request::Request;
 use crate::names::NamedHost;
-use crate::tls::{over_tcp, with_tls};
+use crate::pool::{self, Connections, Pool};
+use crate::tls::{Certificates, connecting_to, with_server_name};
 
 /// How long a pooled connection is idle before the kernel checks whether the other side is alive.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
@@ -23,11 +23,12 @@ const KEEPALIVE_RETRIES: u32 = 3;
 /// The address of one Consul agent, and the connections to it.
 pub(super) struct Endpoint {
     label: String,
-    pub(super) shown: PresentedIdentity,
+    /// `None` if it does not speak TLS.
+    pub(super) certificates: Option<Certificates>,
     pub(super) base: Url,
-    usual: reqwest::Client,
+    usual: Pool,
     /// A connection keeps a buffer of up to 400 KiB after a long answer. In one pool, all would have one in the end.
-    for_folders: reqwest::Client,
+    for_folders: Pool,
     /// The name of the host and its addresses; `None` if the endpoint is an IP address or a path.
     pub(super) host: Option<NamedHost>,
 }
@@ -40,86 +41,74 @@ impl fmt::Display for Endpoint {
 
 impl Endpoint {
     /// Prepares connections without opening one.
-    pub(super) fn new(address: &Address, tls: &Tls) -> Result<Self, BuildError> {
-        // An error only means that a provider is installed already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-
-        let (label, host) = match address {
-            Address::Unix(path) => (format!("unix://{}", path.display()), None),
+    pub(super) fn new(
+        address: &Address,
+        tls: &Tls,
+        certificates: Option<&Certificates>,
+    ) -> Result<Self, BuildError> {
+        let (label, base, host) = match address {
+            Address::Unix(path) => {
+                // The host is only used for the `Host` header.
+                let base = Url::parse("http://localhost").map_err(|_| BuildError::NoEndpoint)?;
+                (format!("unix://{}", path.display()), base, None)
+            }
             Address::Http(url) => {
                 let label = without_credentials(url);
                 let Some(name) = url.host_str() else {
                     return Err(BuildError::NoHost(label));
                 };
-                (label, address.ip().is_none().then(|| NamedHost::of(name)))
+                let base = with_server_name(url, tls).map_err(BuildError::ServerName)?;
+                (
+                    label,
+                    base,
+                    address.ip().is_none().then(|| NamedHost::of(name)),
+                )
             }
         };
-        let (base, usual) = pool(address, &label, host.as_ref(), tls)?;
-        let (_, for_folders) = pool(address, &label, host.as_ref(), tls)?;
-        let shown = match tls.identity {
-            Some(_) => PresentedIdentity::Certificate,
-            None => PresentedIdentity::Nothing,
+        let certificates = certificates.filter(|_| address.speaks_tls()).cloned();
+        let pool = || {
+            let (address, base) = (address.clone(), base.clone());
+            let (host, certificates) = (host.clone(), certificates.clone());
+            let pool = Pool::new(move || {
+                let builder = common(host.as_ref(), certificates.as_ref());
+                match &address {
+                    Address::Unix(path) => builder.unix_socket(path.as_path()),
+                    Address::Http(_) => connecting_to(address.ip(), &base, builder),
+                }
+            });
+            let endpoint = label.clone();
+            pool.map_err(|source| BuildError::Http { endpoint, source })
         };
         Ok(Self {
+            usual: pool()?,
+            for_folders: pool()?,
             label,
-            shown,
+            certificates,
             base,
-            usual,
-            for_folders,
             host,
         })
     }
 
-    /// Returns the pool of connections for a request.
-    pub(super) fn http(&self, request: &Request) -> &reqwest::Client {
+    /// Returns the connections for a request.
+    pub(super) fn connections(&self, request: &Request) -> Connections {
         match request.lists_folder() {
-            true => &self.for_folders,
-            false => &self.usual,
+            true => self.for_folders.connections(),
+            false => self.usual.connections(),
         }
+    }
+
+    /// Says why a connection has failed.
+    pub(super) fn failed(&self, error: &reqwest::Error) -> String {
+        let of_tls = self.certificates.as_ref().and_then(|it| it.failed(error));
+        of_tls.unwrap_or_else(|| error::explain(error))
     }
 }
 
-/// Returns the URL that requests begin with, and a client with connections of its own.
-fn pool(
-    address: &Address,
-    label: &str,
-    host: Option<&NamedHost>,
-    tls: &Tls,
-) -> Result<(Url, reqwest::Client), BuildError> {
-    let (base, builder) = match address {
-        Address::Unix(path) => {
-            // The host is only used for the `Host` header.
-            let base = Url::parse("http://localhost").map_err(|_| BuildError::NoEndpoint)?;
-            (base, common(None).unix_socket(path.as_path()))
-        }
-        Address::Http(url) => over_tcp(url, address.ip(), common(host), tls)?,
-    };
-    let builder = if base.scheme() == "https" {
-        with_tls(builder, tls)?
-    } else {
-        // There is no TLS on this endpoint, so the system's trust store need not be loaded.
-        builder.tls_certs_only([])
-    };
-    let http = builder.build().map_err(|source| BuildError::Http {
-        endpoint: label.to_owned(),
-        source,
-    })?;
-    Ok((base, http))
-}
-
-fn common(host: Option<&NamedHost>) -> reqwest::ClientBuilder {
+fn common(host: Option<&NamedHost>, certificates: Option<&Certificates>) -> reqwest::ClientBuilder {
     let of = host.cloned();
     let bounded = move |connecting| connect::bounded(connecting, of.clone());
-    let builder = reqwest::Client::builder()
-        .user_agent(concat!("vip-elector/", env!("CARGO_PKG_VERSION")))
-        // A token must not follow a redirect, and Consul's API does not redirect.
-        .redirect(redirect::Policy::none())
-        .no_proxy()
+    let builder = pool::builder(certificates)
         .http1_only()
-        // Connections stay open until one side closes them, so that the hot path does not have to
-        // open one.
-        .pool_idle_timeout(None)
-        .tcp_nodelay(true)
         .tcp_keepalive(KEEPALIVE_IDLE)
         .tcp_keepalive_interval(KEEPALIVE_INTERVAL)
         .tcp_keepalive_retries(KEEPALIVE_RETRIES)

@@ -4,8 +4,6 @@
 //! have been the same since version 1.7. A client agent puts `rpc error making call: ` in front of
 //! them, and newer versions add more text after `Permission denied` and `ACL not found`.
 
-mod tls;
-
 use std::error::Error;
 use std::fmt::Display;
 use std::io;
@@ -13,7 +11,6 @@ use std::io;
 use reqwest::StatusCode;
 use vip_core::election::call::{Failure, FailureKind};
 
-pub(super) use self::tls::PresentedIdentity;
 use crate::consul::request::{Operation, Request};
 use crate::text::{cut, printable, shorten};
 
@@ -232,13 +229,10 @@ fn failure(kind: FailureKind, message: &str) -> Failure {
 }
 
 /// Explains why a connection failed, as far as the chain of causes shows it, and what to do about
-/// it. When a server refuses this host, the advice depends on what this host has shown to it.
-pub(super) fn explain(error: &(dyn Error + 'static), shown: PresentedIdentity) -> String {
+/// it.
+pub(super) fn explain(error: &(dyn Error + 'static)) -> String {
     let mut innermost = error;
     loop {
-        if let Some(error) = innermost.downcast_ref::<rustls::Error>() {
-            return tls::explain(error, shown);
-        }
         // `source` skips the error that an `io::Error` wraps.
         let wrapped = innermost
             .downcast_ref::<std::io::Error>()

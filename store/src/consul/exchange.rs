@@ -162,7 +162,9 @@ async fn exchange(
     request: &Request,
 ) -> Result<Reply, AttemptError> {
     let url = request.url(&endpoint.base, way.tenancy());
-    let http = endpoint.http(request);
+    let connections = endpoint.connections(request);
+    let http = &connections.client;
+    let waiting = request.needs_majority().then(|| connections.waiting());
     let builder = match &request.method {
         Method::Get => http.get(url),
         // Consul 1.20 and later require the content type even if the body is empty.
@@ -176,7 +178,7 @@ async fn exchange(
         .send()
         .await
         .map_err(|error| {
-            let why = error::explain(&error, endpoint.shown);
+            let why = endpoint.failed(&error);
             match connect::given_up(&error) {
                 Some(NotOpened::TooSlow(_)) => AttemptError::ConnectTimeout(why),
                 Some(NotOpened::Moved) => AttemptError::NotConnected(why),
@@ -190,7 +192,7 @@ async fn exchange(
         let chunk = response.chunk().await.map_err(|error| {
             let why = format!(
                 "{endpoint} broke off its answer: {}",
-                error::explain(&error, endpoint.shown)
+                endpoint.failed(&error)
             );
             AttemptError::of_connection(&error, request, &why)
         })?;
@@ -207,7 +209,21 @@ async fn exchange(
     }
 
     let status = response.status();
-    error::classify(request, status, &body, endpoint).map_err(|failure| match status {
+    let accepted = error::classify(request, status, &body, endpoint);
+    match (waiting, &accepted) {
+        (Some(_), Ok(())) => connections.served(),
+        (Some(waiting), Err(failure)) if failure.kind != FailureKind::Unavailable => {
+            waiting.refused()
+        }
+        (_, _) => {}
+    }
+    // A proxy says so of a password, and of a client certificate.
+    if status == StatusCode::UNAUTHORIZED {
+        way.renew_login().await;
+    } else if let (StatusCode::BAD_REQUEST, Some(certificates)) = (status, &endpoint.certificates) {
+        certificates.refused();
+    }
+    accepted.map_err(|failure| match status {
         // A proxy says so when its own connection to the agent was refused or broke.
         StatusCode::BAD_GATEWAY => AttemptError::Broken(failure),
         _ => AttemptError::Failed(failure),

@@ -173,6 +173,15 @@ impl Request {
         self.query.iter().any(|(name, _)| *name == "consistent")
     }
 
+    /// Returns whether this request is answered at once by an agent that reaches a raft leader, and by no other.
+    pub(super) fn needs_majority(&self) -> bool {
+        let is_local = self
+            .segments
+            .first()
+            .is_some_and(|it| it == "agent" || it == "status");
+        !self.waits && !is_local && self.query.iter().all(|(name, _)| *name != "stale")
+    }
+
     /// Returns whether the answer has the keys of several groups, and all below them.
     pub(super) fn lists_folder(&self) -> bool {
         self.extra_bytes > 0 && self.query.iter().any(|(name, _)| *name == "recurse")

@@ -9,8 +9,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use secrecy::SecretString;
 use secrecy::zeroize::Zeroizing;
+use secrecy::{ExposeSecret, SecretString};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 use tracing::{info, warn};
 use vip_base::error_chain::Chain;
@@ -73,6 +73,13 @@ impl TokenFileState {
         let Ok(read) = reading.await else { return };
         match read {
             Ok(None) => {}
+            Ok(Some((_, token)))
+                if client
+                    .token()
+                    .is_some_and(|old| is_cut_off(&token, old.len())) =>
+            {
+                self.complain("holds only the beginning of a token");
+            }
             Ok(Some((stamp, token))) => {
                 (self.stamp, self.trouble) = (Some(stamp), None);
                 match client.replace_token(&self.file, &token) {
@@ -101,6 +108,15 @@ impl TokenFileState {
             warn!(%file, "going on with the consul token that was read before: the file {error}");
         }
     }
+}
+
+/// Returns whether a token is the beginning of a UUID, and would replace a whole one. Other tokens do not show where they end.
+fn is_cut_off(token: &SecretString, old_length: usize) -> bool {
+    const UUID: &str = "00000000-0000-0000-0000-000000000000";
+    let shape = token
+        .expose_secret()
+        .replace(|it: char| it.is_ascii_hexdigit(), "0");
+    old_length == UUID.len() && shape != UUID && UUID.starts_with(&shape)
 }
 
 /// The metadata that changes when a file is replaced or written to.

@@ -16,6 +16,8 @@ use crate::access::Access;
 use crate::clusters::Clusters;
 use crate::consul::endpoint::{BuildError, Endpoint};
 use crate::consul::tenancy::Tenancy;
+use crate::renewal::{Renewable, Renewal};
+use crate::tls::{Certificates, Server};
 
 /// An [`Access`] that is ready for use. Clones share connections and the choice of endpoint.
 #[derive(Clone)]
@@ -25,7 +27,8 @@ pub struct Transport {
     token: Option<HeaderValue>,
     token_file: Option<PathBuf>,
     borrowed: Option<BorrowedToken>,
-    authorization: Option<HeaderValue>,
+    /// `user:password` for a proxy.
+    login: Option<Arc<Renewable<SecretString>>>,
     tenancy: Arc<Tenancy>,
 }
 
@@ -50,13 +53,24 @@ impl Transport {
     /// # Errors
     /// When the certificates, a secret or an endpoint cannot be used.
     pub fn prepare(access: &Access) -> Result<Self, BuildError> {
+        Self::with_files(access, &Renewal::default())
+    }
+
+    fn with_files(access: &Access, renewal: &Renewal) -> Result<Self, BuildError> {
         if access.endpoints.is_empty() {
             return Err(BuildError::NoEndpoint);
         }
+        let certificates = Certificates::if_needed(
+            Server::Consul,
+            &access.endpoints,
+            &access.tls,
+            renewal.tls.clone(),
+        )
+        .map_err(BuildError::Certificates)?;
         let endpoints = access
             .endpoints
             .iter()
-            .map(|address| Endpoint::new(address, &access.tls))
+            .map(|address| Endpoint::new(address, &access.tls, certificates.as_ref()))
             .collect::<Result<_, _>>()?;
         let named = |name: &Option<String>| name.clone().filter(|name| !name.is_empty());
         let tenancy = Tenancy {
@@ -72,7 +86,10 @@ impl Transport {
             token_file: access.token_file.clone(),
             borrowed: None,
             clusters: None,
-            authorization: access.http_auth.as_ref().map(basic).transpose()?,
+            login: access
+                .http_auth
+                .as_ref()
+                .map(|it| Renewable::login(it, renewal)),
             tenancy: Arc::new(tenancy),
         })
     }
@@ -80,7 +97,17 @@ impl Transport {
     /// Does the same for the program, which uses the endpoints of one cluster only. If the token is vip-manager's,
     /// `borrowed_for` has the trigger keys of all groups.
     pub fn of(access: &Access, borrowed_for: Option<Arc<[String]>>) -> Result<Self, BuildError> {
-        let mut way = Self::prepare(access)?;
+        Self::renewing(access, borrowed_for, &Renewal::default())
+    }
+
+    /// Does the same for a daemon, which outlives its certificates and passwords.
+    #[doc(hidden)]
+    pub fn renewing(
+        access: &Access,
+        borrowed_for: Option<Arc<[String]>>,
+        renewal: &Renewal,
+    ) -> Result<Self, BuildError> {
+        let mut way = Self::with_files(access, renewal)?;
         let labels = way.endpoints().iter().map(ToString::to_string);
         way.clusters = (labels.len() > 1).then(|| Clusters::new(labels));
         let token = way.token.clone().zip(borrowed_for);
@@ -157,7 +184,19 @@ impl Transport {
 
     /// Returns whether both transports have the same secrets.
     pub(super) fn has_secrets_of(&self, other: &Self) -> bool {
-        self.token == other.token && self.authorization == other.authorization
+        self.token == other.token && self.authorization() == other.authorization()
+    }
+
+    pub(super) fn authorization(&self) -> Option<HeaderValue> {
+        // Any header can carry base64.
+        basic(&self.login.as_ref()?.current()).ok()
+    }
+
+    /// Reads the password's file again.
+    pub(super) async fn renew_login(&self) {
+        if let Some(login) = &self.login {
+            login.renewed().await;
+        }
     }
 
     /// Returns the headers of every request.
@@ -166,8 +205,8 @@ impl Transport {
         if let Some(token) = &self.token {
             headers.insert(HeaderName::from_static("x-consul-token"), token.clone());
         }
-        if let Some(authorization) = &self.authorization {
-            headers.insert(AUTHORIZATION, authorization.clone());
+        if let Some(authorization) = self.authorization() {
+            headers.insert(AUTHORIZATION, authorization);
         }
         headers
     }

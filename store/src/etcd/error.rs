@@ -3,6 +3,7 @@
 use vip_core::election::call::{Failure, FailureKind};
 
 use crate::text::{cut, innermost, printable, shorten};
+use crate::tls::Certificates;
 
 /// The maximum length of a message, in characters.
 const MAX_MESSAGE: usize = 1000;
@@ -81,47 +82,27 @@ impl Error {
     }
 
     /// Explains why a connection has failed.
-    pub(super) fn of_connection(error: &reqwest::Error, speaks: Speaks) -> Self {
+    pub(super) fn of_connection(
+        error: &reqwest::Error,
+        certificates: Option<&Certificates>,
+    ) -> Self {
         let said = innermost(error);
-        // HTTP/2 passes on only the text of an error that comes after the handshake.
-        let has = |words: &[&str]| words.iter().any(|it| said.contains(it));
-        let advice = match speaks {
-            _ if has(&["UnknownIssuer", "BadSignature"]) => {
-                "the CA that signed etcd's certificate is not trusted: name it with --etcd-ca-file (ETCDCTL_CACERT)"
-            }
-            _ if has(&["not valid for name", "NotValidForName"]) => {
-                "etcd's certificate is for another name: write that one in dcs-endpoints, or give it with --tls-server-name"
-            }
-            _ if has(&["certificate expired", "certificate not valid yet"]) => {
-                "renew etcd's certificate, or set this host's clock right"
-            }
-            Speaks::Tls { .. } if has(&["InvalidContentType", "handshake eof"]) => {
-                "if this port does not speak TLS, write http:// in front of it"
-            }
-            _ if has(&["timed out", "unreachable", "No route"]) => "",
-            // With TLS 1.3, a server refuses a client only after the handshake. Often the client just sees the connection end.
-            Speaks::Tls { has_certificate } if !error.is_connect() || has(&["fatal alert"]) => {
-                match has_certificate {
-                    true => {
-                        "if this lasts, etcd does not take this host's client certificate: it must be of a CA that etcd \
-                         trusts, and must not have expired (--etcd-cert-file, ETCDCTL_CERT)"
-                    }
-                    false => {
-                        "if etcd wants a client certificate, give one with --etcd-cert-file (ETCDCTL_CERT) and \
-                         --etcd-key-file (ETCDCTL_KEY)"
-                    }
-                }
-            }
-            Speaks::Plain if !error.is_connect() => {
-                "if this port speaks TLS, write https:// in front of it"
-            }
-            Speaks::Tls { .. } | Speaks::Plain => "",
+        let is_away = ["timed out", "unreachable", "No route"]
+            .iter()
+            .any(|it| said.contains(it));
+        let why = match certificates {
+            Some(certificates) => certificates.failed(error).unwrap_or(said),
+            None if is_away || error.is_connect() => said,
+            None => advised(
+                said,
+                "if this port speaks TLS, write https:// in front of it",
+            ),
         };
         let cause = match error.is_connect() {
             true => Cause::Unreached,
             false => Cause::Unanswered,
         };
-        Self::new(cause, advised(said, advice))
+        Self::new(cause, why)
     }
 
     /// Returns whether the request may succeed with a new token.
@@ -145,13 +126,6 @@ impl Error {
         };
         failure(kind, doing, &self.why)
     }
-}
-
-/// What this host speaks to a member.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Speaks {
-    Plain,
-    Tls { has_certificate: bool },
 }
 
 pub(super) fn failure(kind: FailureKind, doing: &str, why: &str) -> Failure {

@@ -34,7 +34,7 @@ impl Reader for Client {
         Ok(found.keys.into_iter().map(named).collect())
     }
 
-    /// A password is read at the start, and at each reload.
+    /// A password is read again when etcd refuses it.
     async fn follow_token_file(&self) {
         std::future::pending().await
     }

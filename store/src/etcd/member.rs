@@ -6,27 +6,29 @@ use std::time::Duration;
 
 use http::HeaderMap;
 use http_body_util::BodyExt;
+use http_body_util::channel::{Channel, Sender};
 use prost::Message;
+use prost::bytes::Bytes;
+use reqwest::Body;
 use reqwest::header::{CONTENT_TYPE, HeaderValue, TE};
-use reqwest::{Body, redirect};
 use tokio::time::Instant;
 use url::Url;
 use vip_base::lock::lock;
 
-use super::error::{Cause, Error, Speaks};
+use super::error::{Cause, Error};
 use super::wire;
 use crate::access::{Endpoint, Tls};
 use crate::clusters::{Cluster, Clusters};
 use crate::names::NamedHost;
-use crate::tls::{Unusable, over_tcp, with_tls};
-
-/// For how long a member may leave a connection attempt, or what was sent to it, unacknowledged. No call of an election
-/// waits for longer. Without this, all later calls would queue on the connection to a member that has vanished.
-const UNACKNOWLEDGED: Duration = Duration::from_secs(2);
+use crate::pool::{self, Connections, Pool, USELESS_AFTER};
+use crate::tls::{Certificates, connecting_to, with_server_name};
 
 /// How long a connection is idle before the kernel checks whether the other side is alive.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// An empty message. A member answers it as a transaction by itself, without its disk or the others.
+pub(super) const NOTHING: &[u8] = &[0; 5];
 
 /// The longest message that is read, in bytes.
 const MAX_ANSWER: usize = 16 << 20;
@@ -42,6 +44,8 @@ pub enum BuildError {
     Roots(#[source] Option<reqwest::Error>),
     #[error("cannot read the client certificate and its key (ETCDCTL_CERT, ETCDCTL_KEY) as PEM")]
     Identity(#[source] reqwest::Error),
+    #[error("{0} (--etcd-ca-file, --etcd-cert-file, --etcd-key-file)")]
+    Certificates(String),
     #[error("'{0}' is no host name that TLS can verify (--tls-server-name)")]
     ServerName(String),
     #[error("cannot prepare connections to {endpoint}")]
@@ -61,8 +65,9 @@ pub(super) struct Member {
     /// Why the last call has got no connection.
     unreached: Mutex<Option<Error>>,
     base: Url,
-    http: reqwest::Client,
-    speaks: Speaks,
+    pub(super) pool: Pool,
+    /// `None` if it does not speak TLS.
+    certificates: Option<Certificates>,
 }
 
 /// What a member has answered.
@@ -73,58 +78,56 @@ pub(super) struct Reply {
     arrived: Vec<u8>,
     clusters: Arc<Clusters>,
     number: usize,
-    speaks: Speaks,
+    certificates: Option<Certificates>,
+    /// Keeps our half of a stream open.
+    sending: Option<Sender<Bytes>>,
     pub(super) from: Option<SocketAddr>,
 }
 
 impl Member {
     /// Prepares the connection without opening it.
-    pub(super) fn new(endpoint: &Endpoint, tls: &Tls, number: usize) -> Result<Self, BuildError> {
-        // An error only means that a provider is installed already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let Endpoint::Http(base) = endpoint else {
+    pub(super) fn new(
+        endpoint: &Endpoint,
+        tls: &Tls,
+        certificates: Option<&Certificates>,
+        number: usize,
+    ) -> Result<Self, BuildError> {
+        let Endpoint::Http(url) = endpoint else {
             return Err(BuildError::NoHost);
         };
-        let label = base.origin().ascii_serialization();
-        let mut builder = reqwest::Client::builder()
-            .user_agent(concat!("vip-elector/", env!("CARGO_PKG_VERSION")))
-            .redirect(redirect::Policy::none())
-            .no_proxy()
-            .http2_prior_knowledge()
-            .pool_idle_timeout(None)
-            .tcp_nodelay(true)
-            .connect_timeout(UNACKNOWLEDGED)
-            .tcp_user_timeout(UNACKNOWLEDGED)
-            .tcp_keepalive(KEEPALIVE_IDLE)
-            .tcp_keepalive_interval(KEEPALIVE_INTERVAL);
-        if let Some(name) = base.domain() {
-            builder = builder.dns_resolver(NamedHost::of(name));
-        }
-        let (base, builder) = over_tcp(base, endpoint.ip(), builder, tls)?;
-        let has_certificate = tls.identity.is_some();
-        let (builder, speaks) = match base.scheme() {
-            "https" => (with_tls(builder, tls)?, Speaks::Tls { has_certificate }),
-            // The system's trust store need not be loaded.
-            _ => (builder.tls_certs_only([]), Speaks::Plain),
-        };
-        let http = builder.build().map_err(|source| BuildError::Http {
-            endpoint: label.clone(),
-            source,
-        })?;
+        let label = url.origin().ascii_serialization();
+        let base = with_server_name(url, tls).map_err(BuildError::ServerName)?;
+        let certificates = certificates.filter(|_| endpoint.speaks_tls()).cloned();
+        let (ip, host) = (endpoint.ip(), url.domain().map(NamedHost::of));
+        let (named, shown) = (base.clone(), certificates.clone());
+        let pool = Pool::new(move || {
+            let builder = pool::builder(shown.as_ref())
+                .http2_prior_knowledge()
+                .connect_timeout(USELESS_AFTER)
+                .tcp_user_timeout(USELESS_AFTER)
+                .tcp_keepalive(KEEPALIVE_IDLE)
+                .tcp_keepalive_interval(KEEPALIVE_INTERVAL);
+            match &host {
+                Some(host) => builder.dns_resolver(host.clone()),
+                None => connecting_to(ip, &named, builder),
+            }
+        });
+        let endpoint = label.clone();
         Ok(Self {
+            pool: pool.map_err(|source| BuildError::Http { endpoint, source })?,
             label,
             answered_at: Mutex::default(),
             unreached: Mutex::default(),
             base,
-            http,
             number,
-            speaks,
+            certificates,
         })
     }
 
     /// Sends the messages of a call, all at once. A watch goes on although nothing more is sent.
     pub(super) async fn call(
         &self,
+        connections: &Connections,
         method: &str,
         body: Vec<u8>,
         token: Option<HeaderValue>,
@@ -132,7 +135,22 @@ impl Member {
     ) -> Result<Reply, Error> {
         let mut url = self.base.clone();
         url.set_path(method);
-        let mut request = self.http.post(url).body(body);
+        let mut request = connections.client.post(url);
+        if method == wire::TXN && body == NOTHING {
+            // A member that knows no leader refuses this.
+            request = request.header("hasleader", "true");
+        }
+        let mut sending = None;
+        request = match method {
+            // `etcd grpc-proxy` ends a stream as soon as the client has closed its half.
+            wire::WATCH | wire::KEEP_ALIVE => {
+                let (sender, stream) = Channel::<Bytes>::new(1);
+                // There is room, and the receiver is here.
+                let _ = sending.insert(sender).send_data(body.into()).await;
+                request.body(Body::wrap(stream))
+            }
+            _ => request.body(body),
+        };
         request = request.header(CONTENT_TYPE, "application/grpc");
         request = request.header(TE, "trailers");
         if let Some(token) = token {
@@ -156,7 +174,8 @@ impl Member {
             arrived: Vec::new(),
             clusters: Arc::clone(clusters),
             number: self.number,
-            speaks: self.speaks,
+            certificates: self.certificates.clone(),
+            sending,
         };
         reply.first = reply.next().await?;
         if method == wire::WATCH {
@@ -168,6 +187,7 @@ impl Member {
                 Ok(reply)
             };
         }
+        reply.sending = None;
         // A call that is dropped before its end would be reset, which costs both sides another frame.
         while let Some(Ok(_)) = reply.body.frame().await {}
         Ok(reply)
@@ -176,7 +196,7 @@ impl Member {
     /// Says why a call has got no answer. Of the calls that wait for one connection, the HTTP client tells only the first why it
     /// has failed.
     fn explain(&self, error: &reqwest::Error) -> Error {
-        let error = Error::of_connection(error, self.speaks);
+        let error = Error::of_connection(error, self.certificates.as_ref());
         if error.cause != Cause::Unreached {
             return error;
         }
@@ -210,7 +230,8 @@ impl Reply {
                 .frame()
                 .await
                 .ok_or_else(|| unusable("it ends too early"))?;
-            let frame = frame.map_err(|error| Error::of_connection(&error, self.speaks))?;
+            let frame =
+                frame.map_err(|error| Error::of_connection(&error, self.certificates.as_ref()))?;
             frame.trailers_ref().map_or(Ok(()), status)?;
             self.arrived
                 .extend_from_slice(frame.data_ref().map_or(&[], |data| &data[..]));
@@ -238,16 +259,5 @@ fn status(fields: &HeaderMap) -> Result<(), Error> {
             code,
             field("grpc-message").unwrap_or(code),
         )),
-    }
-}
-
-impl From<Unusable> for BuildError {
-    fn from(unusable: Unusable) -> Self {
-        match unusable {
-            Unusable::Roots(error) => Self::Roots(Some(error)),
-            Unusable::ServerName(name) => Self::ServerName(name),
-            Unusable::NoRoots => Self::Roots(None),
-            Unusable::Identity(error) => Self::Identity(error),
-        }
     }
 }

@@ -3,34 +3,35 @@
 //! A transport is prepared and replaced as a whole. A request keeps the one with which it began.
 
 use std::future::Future;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, Shared};
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use reqwest::header::HeaderValue;
-use secrecy::{ExposeSecret, SecretString};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use vip_base::lock::lock;
 
 use super::error::{Cause, ENDING, Error};
-use super::member::{BuildError, Member, Reply, decode};
+use super::login::{Authenticate, Login};
+use super::member::{BuildError, Member, NOTHING, Reply};
 use super::wire;
 use crate::access::Access;
 use crate::clusters::Clusters;
 use crate::deadline::Deadline;
+use crate::pool::Connections;
+use crate::renewal::{Renewable, Renewal};
+use crate::tls::{Certificates, Server};
 
 /// How long a member may be silent before the next one is asked, too. The member of a dead leader's host must not hold up the
 /// takeover. One that answers other requests is only busy: asking all members would add to their load just then.
 const HEAD_START: Duration = Duration::from_millis(50);
 
-/// How long it may take to get a token. etcd needs up to 0.4 s to check a password, on an idle machine.
-const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// A request for a token, and later its result. It is `None` if etcd wants none.
-type Login = Shared<BoxFuture<'static, Result<Option<HeaderValue>, Error>>>;
+/// How long a login may take, and how long a read goes on after its caller has stopped waiting.
+const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Which members get a call.
 #[derive(Clone, Copy)]
@@ -50,9 +51,8 @@ struct Inner {
     clusters: Arc<Clusters>,
     /// The member that has last been the first to answer.
     preferred: AtomicUsize,
-    /// `user:password`.
-    user: Option<SecretString>,
-    login: Mutex<Option<Login>>,
+    /// `None` if there is no user.
+    login: Option<Login>,
 }
 
 impl Transport {
@@ -61,18 +61,37 @@ impl Transport {
     /// # Errors
     /// When the certificates or an endpoint cannot be used.
     pub fn prepare(access: &Access) -> Result<Self, BuildError> {
+        Self::renewing(access, &Renewal::default())
+    }
+
+    /// Does the same for a daemon, which outlives its certificates and passwords.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn renewing(access: &Access, renewal: &Renewal) -> Result<Self, BuildError> {
         if access.endpoints.is_empty() {
             return Err(BuildError::NoEndpoint);
         }
+        let certificates = Certificates::if_needed(
+            Server::Etcd,
+            &access.endpoints,
+            &access.tls,
+            renewal.tls.clone(),
+        )
+        .map_err(BuildError::Certificates)?;
         let members = access.endpoints.iter().enumerate();
-        let members = members.map(|(number, endpoint)| Member::new(endpoint, &access.tls, number));
+        let members = members.map(|(number, endpoint)| {
+            Member::new(endpoint, &access.tls, certificates.as_ref(), number)
+        });
         let members: Vec<_> = members.collect::<Result<_, _>>()?;
         Ok(Self(Arc::new(Inner {
             clusters: Clusters::new(members.iter().map(|it| it.label.clone())),
             members,
             preferred: AtomicUsize::new(0),
-            user: access.http_auth.clone(),
-            login: Mutex::default(),
+            login: access
+                .http_auth
+                .as_ref()
+                .map(|user| Login::new(Renewable::login(user, renewal))),
         })))
     }
 
@@ -109,7 +128,7 @@ impl Transport {
         deadline: Deadline,
     ) -> Result<Reply, Error> {
         let call = |member| async move {
-            let reply = self.call(member, method, body).await?;
+            let reply = self.call_on(route, member, method, body).await?;
             if method == wire::TXN {
                 *lock(&member.answered_at) = Some(Instant::now());
             }
@@ -125,7 +144,7 @@ impl Transport {
     }
 
     /// Finds a member for a change, which cannot go on to a second one. Changes are most urgent just after a host has died, and
-    /// its member with it. A member answers an empty transaction by itself, without its disk or the others.
+    /// its member with it.
     async fn prefer_one_that_answers(&self, deadline: Deadline) {
         let members = self.members();
         if members.len() == 1 || is_busy(&members[self.preferred()]) {
@@ -133,10 +152,9 @@ impl Transport {
         }
         let turns = u32::try_from(members.len() + 1).unwrap_or(u32::MAX);
         let deadline = Deadline::within((HEAD_START * turns).min(deadline.left() / 2));
-        let nothing = wire::frames([&wire::Txn::default()]);
         // If all are slow, the preferred one is as good as any.
         let _ = self
-            .ask(deadline, |it| self.call(it, wire::TXN, &nothing))
+            .ask(deadline, |it| self.call(it, wire::TXN, NOTHING))
             .await;
     }
 
@@ -225,34 +243,108 @@ impl Transport {
         method: &str,
         body: &[u8],
     ) -> Result<Reply, Error> {
+        self.call_on(Route::Once, member, method, body).await
+    }
+
+    async fn call_on(
+        &self,
+        route: Route,
+        member: &Member,
+        method: &str,
+        body: &[u8],
+    ) -> Result<Reply, Error> {
         let clusters = &self.0.clusters;
         clusters.ask(|number| self.clone().ask_for_cluster(number).boxed());
         clusters.first_answers(member.number).await;
         if let Some(why) = clusters.refusal(member.number) {
             return Err(Error::new(Cause::Unreached, why));
         }
-        let call = |token| member.call(method, body.to_vec(), token, clusters);
-        let needs_token = method != wire::AUTHENTICATE;
-        let Some(login) = needs_token.then(|| self.login(None)).flatten() else {
-            return call(None).await;
+        let call = |token: &Option<_>| self.exchange(route, member, method, body, token.clone());
+        let Some(login) = self
+            .0
+            .login
+            .as_ref()
+            .filter(|_| method != wire::AUTHENTICATE)
+        else {
+            return call(&None).await;
         };
-        let token = match login.clone().await {
-            Ok(token) => token,
-            Err(error) => {
-                lock(&self.0.login).take_if(|last| last.ptr_eq(&login));
-                return Err(error);
-            }
-        };
+        let token = login.token(None, self).await?;
         // Without a token, etcd takes the common name of the client certificate for the user.
         let is_old =
             |error: &Error| error.lacks_token() || error.cause == Cause::Denied && token.is_none();
-        match call(token.clone()).await {
-            Err(error) if is_old(&error) => match self.login(Some(&login)) {
-                Some(login) => call(login.await?).await,
-                None => Err(error),
-            },
+        match call(&token).await {
+            Err(error) if is_old(&error) => {
+                let token = login.token(Some(&token), self).await?;
+                call(&token).await
+            }
             result => result,
         }
+    }
+
+    /// Makes one request, and tells the member's pool whether its connection is of use.
+    async fn exchange(
+        &self,
+        route: Route,
+        member: &Member,
+        method: &str,
+        body: &[u8],
+        token: Option<HeaderValue>,
+    ) -> Result<Reply, Error> {
+        let connections = member.pool.connections();
+        // No other member answers either, or that one would be preferred. So the cause may be the token: a restored etcd waits
+        // until it has reached the index in it again.
+        if connections.are_replaced
+            && member.number == self.preferred()
+            && let Some(login) = &self.0.login
+        {
+            login.replace_token(self);
+        }
+        // A member answers watches and questions about itself also without a majority.
+        let waiting = (method != wire::WATCH && body != NOTHING).then(|| connections.waiting());
+        let body = body.to_vec();
+        let result = match (route, method) {
+            (Route::Any, wire::TXN) => {
+                self.clone()
+                    .read(member.number, connections.clone(), body, token)
+                    .await
+            }
+            (_, _) => {
+                member
+                    .call(&connections, method, body, token, &self.0.clusters)
+                    .await
+            }
+        };
+        match (waiting, &result) {
+            (Some(_), Ok(_)) => connections.served(),
+            (Some(waiting), Err(error)) if !error.is_of_member() => waiting.refused(),
+            (_, _) => {}
+        }
+        result
+    }
+
+    /// Makes a read that goes on if this future is dropped, as when another member was quicker. etcd 3.5.0 to 3.5.4 panics if a
+    /// read is cancelled while it is carried out (<https://github.com/etcd-io/etcd/issues/14110>).
+    async fn read(
+        self,
+        number: usize,
+        connections: Connections,
+        body: Vec<u8>,
+        token: Option<HeaderValue>,
+    ) -> Result<Reply, Error> {
+        let (mut answer, answered) = oneshot::channel();
+        tokio::spawn(async move {
+            let read =
+                self.members()[number].call(&connections, wire::TXN, body, token, &self.0.clusters);
+            let result = tokio::select! {
+                result = read => result,
+                () = answer.closed().then(|()| sleep(BACKGROUND_TIMEOUT)) => return,
+            };
+            if let Err(Ok(_late)) = answer.send(result) {
+                connections.served();
+            }
+        });
+        let ended = |_| Err(Error::new(Cause::Unanswered, ENDING));
+        answered.await.unwrap_or_else(ended)
     }
 
     /// Has a member name its cluster, unless it is in use: every answer does that. A watch needs no majority, and even its
@@ -262,49 +354,28 @@ impl Transport {
         if !clusters.is_ours(number) {
             let create = Some(wire::Range::key("vip-elector"));
             let body = wire::frames([&wire::Watch { create }]);
-            let _ = member.call(wire::WATCH, body, None, clusters).await;
+            let _ = self
+                .exchange(Route::Once, member, wire::WATCH, &body, None)
+                .await;
         }
     }
+}
 
-    /// Returns the newest login, or begins one if there is none but `old`. Returns `None` if there is no user.
-    fn login(&self, old: Option<&Login>) -> Option<Login> {
-        let user = self.0.user.as_ref()?.expose_secret();
-        let mut last = lock(&self.0.login);
-        last.take_if(|last| old.is_some_and(|old| old.ptr_eq(last)));
-        let login = last.get_or_insert_with(|| {
-            let (name, password) = user.split_once(':').unwrap_or((user, ""));
-            let (name, password) = (name.to_owned(), password.to_owned());
-            let body = wire::frames([&wire::Authenticate { name, password }]);
-            // In a task of its own, because it may take longer than the call that needs it waits.
-            let task = tokio::spawn(self.clone().authenticate(body));
-            let ended = |_| Err(Error::new(Cause::NoLogin, ENDING));
-            task.map(move |done| done.unwrap_or_else(ended))
-                .boxed()
-                .shared()
-        });
-        Some(login.clone())
-    }
-
-    fn authenticate(self, body: Vec<u8>) -> BoxFuture<'static, Result<Option<HeaderValue>, Error>> {
-        async move { self.ask_for_token(&body).await }.boxed()
-    }
-
-    async fn ask_for_token(&self, body: &[u8]) -> Result<Option<HeaderValue>, Error> {
-        let deadline = Deadline::within(LOGIN_TIMEOUT);
-        let reply = self
-            .route(Route::Any, wire::AUTHENTICATE, body, deadline)
-            .await;
-        let unusable = |_| Error::new(Cause::Denied, "etcd's token is no text");
-        match reply.and_then(|reply| decode(&reply.first)) {
-            Ok(wire::Token { token }) => {
-                let mut token = HeaderValue::try_from(token).map_err(unusable)?;
-                token.set_sensitive(true);
-                Ok(Some(token))
+impl Authenticate for Transport {
+    fn authenticate(
+        &self,
+        body: Vec<u8>,
+        is_repeated: bool,
+    ) -> BoxFuture<'static, Result<Reply, Error>> {
+        let (this, deadline) = (self.clone(), Deadline::within(BACKGROUND_TIMEOUT));
+        Box::pin(async move {
+            let call = |member| this.call(member, wire::AUTHENTICATE, &body);
+            // The check takes longer than the head start, so all members that may be asked make it.
+            match is_repeated {
+                true => this.send(deadline, call).await,
+                false => this.ask(deadline, call).await,
             }
-            Err(error) if error.cause == Cause::NoUsers => Ok(None),
-            Err(error) if error.is_of_member() => Err(Error::new(Cause::NoLogin, error.why)),
-            Err(error) => Err(error),
-        }
+        })
     }
 }
 

@@ -4,14 +4,13 @@
 //! problems of the configuration.
 
 use rustls::RootCertStore;
-use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::sign::CertifiedKey;
+use secrecy::SecretString;
 use secrecy::zeroize::Zeroizing;
-use secrecy::{ExposeSecret, SecretString};
 use vip_base::encoding::decode;
 use vip_store::access::Identity;
+use vip_store::tls::identity::{self, Unusable};
 
 use crate::config::Fault;
 
@@ -96,24 +95,19 @@ pub(super) fn private_key(pem: Vec<u8>) -> Result<SecretString, Fault> {
             None => Fault::BrokenKey,
         }
     })?;
-    any_supported_type(&key).map_err(|_| Fault::KeyKind)?;
+    identity::signing_key(key).ok_or(Fault::KeyKind)?;
     Ok(SecretString::from(text.as_str()))
 }
 
 /// Checks that a certificate and a key, each valid by itself, belong together. `file` is the name
 /// of the key's file.
 pub(super) fn belong_together(identity: &Identity, file: &str) -> Result<(), Fault> {
-    let chain = chain(&identity.certificate)?;
-    let key = PrivateKeyDer::from_pem_slice(identity.key.expose_secret().as_bytes())
-        .map_err(|_| Fault::BrokenKey)?;
-    let key = any_supported_type(&key).map_err(|_| Fault::KeyKind)?;
-    CertifiedKey::new(chain, key).keys_match().map_err(|error| {
-        if matches!(error, rustls::Error::InconsistentKeys(_)) {
-            let key = file.to_owned();
-            Fault::NotAPair { key }
-        } else {
-            Fault::BrokenCertificate
-        }
+    identity::load(identity).map(drop).map_err(|why| match why {
+        Unusable::Certificate => Fault::BrokenCertificate,
+        Unusable::Key => Fault::BrokenKey,
+        Unusable::NotAPair => Fault::NotAPair {
+            key: file.to_owned(),
+        },
     })
 }
 

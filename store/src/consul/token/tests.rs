@@ -1,8 +1,6 @@
 use std::path::Path;
 use std::time::Duration;
 
-use secrecy::ExposeSecret;
-
 use super::*;
 use crate::consul::kv::Consistency;
 use crate::consul::tests::scripted::{Behavior, Server, access, answer};
@@ -57,6 +55,19 @@ async fn a_file_that_cannot_be_used_leaves_the_token_as_it_is() {
         assert_eq!(server.requests(), before + 1, "{content:?}");
         let head = server.last_head();
         assert!(head.contains("x-consul-token: first\r\n"), "{head}");
+    }
+}
+
+#[tokio::test]
+async fn half_a_token_does_not_replace_a_whole_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("token");
+    let (server, client) = denied(&file);
+    let whole = "0a1b2c3d-0000-4000-8000-00000000000a";
+    for content in [whole, "9f8e7d6c-00"] {
+        std::fs::write(&file, content).unwrap();
+        ask(&client).await;
+        assert!(server.last_head().contains(whole), "{content}");
     }
 }
 

@@ -1,0 +1,204 @@
+//! Pure: explains why TLS has failed, and what to do about it. It goes by the error's text: HTTP/2 passes on nothing else.
+
+/// How rustls begins what it says about a server's certificate.
+pub(super) const INVALID: &str = "invalid peer certificate: ";
+
+/// Whom a client talks to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Server {
+    Consul,
+    Etcd,
+    Patroni,
+    HealthUrl,
+}
+
+/// What a message calls a server, and the settings that help with it.
+struct Words {
+    name: &'static str,
+    ca: &'static str,
+    other_name: &'static str,
+    certificate: &'static str,
+}
+
+impl Server {
+    const fn words(self) -> Words {
+        match self {
+            Self::Consul => Words {
+                name: "consul",
+                ca: "--ca-file (CONSUL_CACERT)",
+                other_name: "give that one with --tls-server-name (CONSUL_TLS_SERVER_NAME)",
+                certificate: "--client-cert (CONSUL_CLIENT_CERT) and --client-key (CONSUL_CLIENT_KEY)",
+            },
+            Self::Etcd => Words {
+                name: "etcd",
+                ca: "--etcd-ca-file (ETCDCTL_CACERT)",
+                other_name: "write that one in dcs-endpoints, or give it with --tls-server-name",
+                certificate: "--etcd-cert-file (ETCDCTL_CERT) and --etcd-key-file (ETCDCTL_KEY)",
+            },
+            Self::Patroni => Words {
+                name: "Patroni",
+                ca: "patroni-ca-file",
+                other_name: "write that one in patroni-url or dcs-endpoints, and in Patroni's restapi.connect_address",
+                certificate: "patroni-cert-file and patroni-key-file",
+            },
+            Self::HealthUrl => Words {
+                name: "the service",
+                ca: "--health-ca-file, or set --health-ssl-verify=false",
+                other_name: "write that one in --health-url, or set --health-ssl-verify=false",
+                certificate: "curl in --health-command",
+            },
+        }
+    }
+
+    /// Returns the error with its remedy, or `None` if TLS is not its cause. `has_ended` says that the connection has ended
+    /// between the handshake and the answer.
+    pub(super) fn explain(
+        self,
+        said: &str,
+        has_ended: bool,
+        has_certificate: bool,
+    ) -> Option<String> {
+        let Words {
+            name,
+            ca,
+            other_name,
+            certificate,
+        } = self.words();
+        let said = said.trim_start_matches("unexpected error: ");
+        let said = said.split(": Other(").next().unwrap_or(said);
+        let has = |words: &[&str]| words.iter().any(|it| said.contains(it));
+        let is_alert = has(&["fatal alert"]);
+        let refuses_us = match has_certificate {
+            true => format!(
+                "{name} does not take this host's client certificate: it must be of a CA that {name} trusts, and must not have \
+                 expired; see {certificate}"
+            ),
+            false => format!("{name} wants a client certificate: give one with {certificate}"),
+        };
+        let remedy = if is_alert && has(&["CertificateExpired"]) {
+            format!(
+                "this host's client certificate has expired: renew it, or set the clock of {name}'s host right"
+            )
+        } else if is_alert
+            && has(&[
+                "Certificate",
+                "UnknownCA",
+                "HandshakeFailure",
+                "DecryptError",
+            ])
+        {
+            refuses_us
+        } else if has(&["not valid for any names"]) {
+            format!(
+                "{name}'s certificate has no subjectAltName: issue it anew with the name or address there"
+            )
+        } else if has(&["not valid for name", "NotValidForName"]) {
+            format!("{name}'s certificate is for another name: {other_name}")
+        } else if has(&["UnknownIssuer", "BadSignature"]) {
+            // The latter happens if a CA was created again under its old name.
+            format!("the CA that signed {name}'s certificate is not trusted: name it with {ca}")
+        } else if has(&["Expired"]) {
+            format!("{name}'s certificate has expired: renew it, or set this host's clock right")
+        } else if has(&["NotValidYet"]) {
+            format!("{name}'s certificate is not valid yet: set this host's clock right")
+        } else if has(&["peer certificate"]) {
+            format!(
+                "{name}'s certificate cannot be used: issue it anew with a subjectAltName, extendedKeyUsage=serverAuth and SHA-256"
+            )
+        } else if has(&["InvalidContentType"]) {
+            let variable = if self == Self::Consul {
+                ", and leave CONSUL_HTTP_SSL out"
+            } else {
+                ""
+            };
+            format!("this port does not speak TLS: write http:// in front of it{variable}")
+        } else if has(&["handshake eof"]) {
+            "if this port does not speak TLS, write http:// in front of it".to_owned()
+        } else if is_alert
+            || has(&[
+                "peer is",
+                "peer mis",
+                "peer sent",
+                "peer doesn't",
+                "crypt",
+                " message of type",
+                "message:",
+                "OpenSSL",
+            ])
+        {
+            format!(
+                "see {name}'s log, and that it offers TLS 1.3, or TLS 1.2 with ECDHE and AES-GCM or ChaCha20"
+            )
+        } else if (has_ended || has(&["reset", "Broken pipe"]))
+            && !has(&["timed out", "unreachable", "No route"])
+        {
+            // With TLS 1.3, a server refuses a client only after the handshake. Often the client just sees the connection end.
+            let said = said.split(": https://").next().unwrap_or(said);
+            return Some(format!("{said}; if this lasts, {refuses_us}"));
+        } else {
+            return None;
+        };
+        Some(format!("TLS: {said}; {remedy}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use rustls::Error::{AlertReceived, DecryptError, NoCertificatesPresented};
+    use rustls::{
+        AlertDescription as Alert, CertificateError as Bad, InvalidMessage, OtherError,
+        PeerIncompatible, PeerMisbehaved,
+    };
+
+    use super::*;
+
+    #[test]
+    fn every_error_of_tls_comes_with_its_remedy() {
+        let other = Bad::Other(OtherError(Arc::new(std::fmt::Error)));
+        for (error, remedy) in [
+            (Bad::UnknownIssuer.into(), "name it with --ca-file"),
+            (Bad::BadSignature.into(), "name it with --ca-file"),
+            (Bad::Expired.into(), "consul's certificate has expired"),
+            (Bad::NotValidYet.into(), "set this host's clock"),
+            (Bad::NotValidForName.into(), "--tls-server-name"),
+            (Bad::Revoked.into(), "issue it anew"),
+            (other.into(), "issue it anew"),
+            (InvalidMessage::InvalidContentType.into(), "write http://"),
+            (InvalidMessage::MessageTooLarge.into(), "see consul's log"),
+            (PeerIncompatible::Tls12NotOffered.into(), "offers TLS 1.3"),
+            (PeerMisbehaved::MissingKeyShare.into(), "see consul's log"),
+            (DecryptError, "see consul's log"),
+            (NoCertificatesPresented, "see consul's log"),
+            (
+                AlertReceived(Alert::BadCertificate),
+                "does not take this host's",
+            ),
+            (
+                AlertReceived(Alert::CertificateExpired),
+                "client certificate has expired",
+            ),
+            (AlertReceived(Alert::InternalError), "see consul's log"),
+        ] {
+            let said = Server::Consul
+                .explain(&error.to_string(), false, true)
+                .unwrap();
+            assert!(said.starts_with("TLS: ") && said.contains(remedy), "{said}");
+            assert!(!said.contains("Other"), "{said}");
+        }
+    }
+
+    #[test]
+    fn a_server_that_is_away_is_no_matter_of_certificates() {
+        assert_eq!(
+            Server::Etcd.explain("Connection refused", false, true),
+            None
+        );
+        assert_eq!(Server::Etcd.explain("timed out", true, true), None);
+        let ended = Server::Etcd
+            .explain("connection closed", true, false)
+            .unwrap();
+        assert!(ended.contains("if this lasts, etcd wants a client certificate"));
+    }
+}
