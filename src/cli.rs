@@ -5,6 +5,7 @@
 mod command;
 mod follow;
 mod help;
+pub(crate) mod keepalived;
 pub mod output;
 pub(crate) mod similar;
 pub mod style;
@@ -510,7 +511,9 @@ pub struct Flags {
 /// with [`exit_code`].
 pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
     let arguments = as_in_go(arguments);
-    parse_all(&arguments).or_else(|error| up_to_a_stray_word(&arguments, &error).ok_or(error))
+    parse_all(&arguments)
+        .or_else(|error| up_to_a_stray_word(&arguments, &error).ok_or(error))
+        .map_err(keepalived::with_advice)
 }
 
 fn parse_all(arguments: &[OsString]) -> Result<Cli, clap::Error> {

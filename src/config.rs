@@ -430,6 +430,8 @@ fn with_unknown_keys(mut problems: Vec<Problem>, warnings: Vec<Warning>) -> Vec<
     let unknown = warnings.into_iter().filter_map(|warning| {
         let kind = if let WarningKind::MisspeltKey { meant } = warning.kind {
             Fault::Misspelt { meant }
+        } else if let WarningKind::Keepalived { instead } = warning.kind {
+            Fault::Keepalived { instead }
         } else if warning.kind == WarningKind::UnknownKey {
             Fault::UnknownKey
         } else {

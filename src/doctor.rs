@@ -238,6 +238,7 @@ fn see_that_names_can_be_looked_up(config: &Config) -> Result<(), Error> {
             ProbeTarget::Command(_)
             | ProbeTarget::Unit(_)
             | ProbeTarget::Port(_)
+            | ProbeTarget::LocalPort(_)
             | ProbeTarget::Interface(_)
             | ProbeTarget::All(_) => None,
         });

@@ -60,7 +60,7 @@ pub use listen::{Interest, Listener};
 pub use netlink::{Netlink, Removed};
 pub use prefix::{covers, is_covered};
 pub use resets::Resets;
-pub use route::Route;
+pub use route::{Route, RouteOptions};
 pub use sysctl::{ipv6_disabled, ipv6_forwarding};
 pub use tables::Tables;
 pub use wire::NodeKind;

@@ -16,8 +16,8 @@ use std::net::IpAddr;
 
 use netlink_packet_route::AddressFamily;
 use netlink_packet_route::route::{
-    RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteProtocol, RouteScope,
-    RouteType,
+    RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteMetric,
+    RouteProtocol, RouteScope, RouteType,
 };
 
 use crate::address::{PROTOCOL_MARK, Vip};
@@ -30,6 +30,13 @@ const LAST: u32 = u32::MAX;
 /// How many seconds an IPv6 route stays unless it is added again. It harms nobody if the address is
 /// already gone.
 const LASTS: u32 = 60;
+
+/// The bit of `RTAX_LOCK` that keeps path MTU discovery from changing `RTAX_MTU`.
+const LOCK_MTU: u32 = 1 << 2;
+
+/// The bit of `RTAX_LOCK` for `RTAX_UNSPEC`, which locks nothing. It marks a route as ours if its protocol does not: IPv4
+/// compares it before a removal (Linux `fib_metrics_match`). IPv6 does not, and has the metric to tell routes apart.
+const LOCK_MARK: u32 = 1;
 
 /// Returns the route to the network of `vip`, whose prefix length is that of the network.
 ///
@@ -87,6 +94,39 @@ pub struct Route {
     pub table: Option<u32>,
     /// Whether the gateway is a neighbour, even if it is in no network of the interface.
     pub is_onlink: bool,
+    /// What few routes need.
+    pub options: RouteOptions,
+}
+
+/// The rarer attributes of a [`Route`], with the numbers of rtnetlink(7).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RouteOptions {
+    /// `None` for global with a gateway, and link without. IPv6 ignores it.
+    pub scope: Option<u8>,
+    /// `None` for [`PROTOCOL_MARK`].
+    pub protocol: Option<u8>,
+    /// The largest packet, in bytes.
+    pub mtu: Option<u32>,
+    /// Whether path MTU discovery leaves `mtu` alone.
+    pub locks_mtu: bool,
+    /// The largest segment that TCP asks for, in bytes.
+    pub advmss: Option<u32>,
+}
+
+impl RouteOptions {
+    fn metrics(self) -> Option<RouteAttribute> {
+        let is_unmarked = self.protocol.is_some_and(|it| it != PROTOCOL_MARK);
+        let mark = if is_unmarked { LOCK_MARK } else { 0 };
+        let locks = mark | if self.locks_mtu { LOCK_MTU } else { 0 };
+        let metrics = [
+            (locks != 0).then_some(RouteMetric::Lock(locks)),
+            self.mtu.map(RouteMetric::Mtu),
+            self.advmss.map(RouteMetric::Advmss),
+        ];
+        let metrics = Vec::from_iter(metrics.into_iter().flatten());
+        (!metrics.is_empty()).then_some(RouteAttribute::Metrics(metrics))
+    }
 }
 
 impl Route {
@@ -101,8 +141,10 @@ impl Route {
             AddressFamily::Inet
         };
         message.header.destination_prefix_length = self.to.prefix();
-        message.header.protocol = RouteProtocol::Other(PROTOCOL_MARK);
-        message.header.scope = if is_ipv6 || self.via.is_some() {
+        message.header.protocol = self.options.protocol.unwrap_or(PROTOCOL_MARK).into();
+        message.header.scope = if let Some(scope) = self.options.scope {
+            scope.into()
+        } else if is_ipv6 || self.via.is_some() {
             RouteScope::Universe
         } else {
             RouteScope::Link
@@ -124,6 +166,7 @@ impl Route {
                 .or(is_ipv6.then_some(1))
                 .map(RouteAttribute::Priority),
             is_ipv6.then_some(RouteAttribute::Expires(LASTS)),
+            self.options.metrics(),
         ];
         message.attributes.extend(attributes.into_iter().flatten());
         message
@@ -137,12 +180,18 @@ impl fmt::Display for Route {
             0 => f.write_str("default")?,
             prefix => write!(f, "{}/{prefix}", network_of(self.to))?,
         }
+        let options = self.options;
+        let mtu = if options.locks_mtu { "mtu lock" } else { "mtu" };
         let parts = [
             ("via", self.via.map(|it| it.to_string())),
             ("dev", self.interface.clone()),
             ("src", self.source.map(|it| it.to_string())),
             ("metric", self.metric.map(|it| it.to_string())),
             ("table", self.table.map(|it| it.to_string())),
+            ("scope", options.scope.map(|it| it.to_string())),
+            ("proto", options.protocol.map(|it| it.to_string())),
+            (mtu, options.mtu.map(|it| it.to_string())),
+            ("advmss", options.advmss.map(|it| it.to_string())),
         ];
         for (word, value) in parts {
             value.map_or(Ok(()), |value| write!(f, " {word} {value}"))?;

@@ -7,6 +7,7 @@ use super::layers::ConfigLayers;
 use super::options::LABEL;
 use super::origin::{Origin, Sourced, Written};
 use super::report::{Fault, Findings, WarningKind};
+use super::text::separates_words;
 use super::{Vip, announce};
 
 /// The longest label: `IFNAMSIZ`, which also limits labels (if_arp.h, rtnetlink(7)), without the
@@ -57,6 +58,12 @@ impl Reader<'_> {
         if interface.is_none() && self.manage_vip {
             self.missing("interface", place, "interface: eth0");
         }
+        let ip = ip.filter(|written| {
+            let fault = more_than_an_address(&written.value);
+            fault
+                .map(|fault| self.findings.problem("ip", written, fault))
+                .is_none()
+        });
         let (ip, netmask) = self.split(ip, netmask);
         let address = ip.and_then(|written| {
             let meaning = host_address(&written.value);
@@ -220,6 +227,34 @@ impl Draft {
             text
         });
     }
+}
+
+/// Returns the fault of an address that is followed by words, such as `dev eth1`.
+fn more_than_an_address(text: &str) -> Option<Fault> {
+    let is_address = |word: &str| {
+        word.split('/')
+            .next()
+            .is_some_and(|it| it.parse::<IpAddr>().is_ok())
+    };
+    let words = Vec::from_iter(text.split(separates_words).filter(|it| !it.is_empty()));
+    let address = words.first().filter(|it| is_address(it))?;
+    let next = words.get(1)?;
+    // A dotted mask is no second address.
+    if is_address(next) && !next.starts_with("255.") {
+        return Some(Fault::SeveralAddresses);
+    }
+    let keys = words.windows(2).filter_map(|pair| match pair {
+        ["dev", name] => Some(format!(", and `interface: {name}`")),
+        ["label", name] => Some(format!(", and `label: {name}`")),
+        [_, mask] if mask.starts_with("255.") => {
+            Some(", and the prefix length as `netmask`".to_owned())
+        }
+        _ => None,
+    });
+    Some(Fault::AfterAddress {
+        address: (*address).to_owned(),
+        keys: keys.collect(),
+    })
 }
 
 fn host_address(text: &str) -> Result<IpAddr, Fault> {

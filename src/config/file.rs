@@ -3,6 +3,7 @@
 
 mod addresses;
 mod conversion;
+mod hints;
 mod tags;
 mod toml;
 pub(super) mod variables;
@@ -18,8 +19,9 @@ use self::yaml::{Content, Node};
 use super::options::{self, ADDRESSES, CONFIG, OWN_OPTIONS, VIP_MANAGER_CONFIG};
 use super::origin::{Origin, Written};
 use super::report::{Fault, Findings, WarningKind};
+use crate::cli::keepalived::instead_of;
 use crate::cli::similar::similar;
-use crate::config::text::{has_gap, is_about_health, is_template};
+use crate::config::text::{has_gap, is_about_health, is_command, is_template};
 
 /// The settings of vip-manager that vip-elector uses, each with its older names: those that
 /// vip-manager reads up to version 4.2, and `hosting-type` from the sample file that it ships.
@@ -222,6 +224,8 @@ impl File {
             findings.problem_at(&node.key, &written, Fault::NotOwn);
         } else if OWN_OPTIONS.contains(&&*lower) {
             findings.problem_at(&lower, &written, Fault::OutsideOwn);
+        } else if let Some(instead) = instead_of(&lower) {
+            findings.warning_at(&node.key, &written, WarningKind::Keepalived { instead });
         } else {
             let caution = match meant(&node.key) {
                 Some(meant) => WarningKind::MisspeltKey { meant },
@@ -305,6 +309,10 @@ impl File {
                     return None;
                 }
                 items
+            }
+            Content::List(_) if is_command(name) => {
+                findings.problem_at(name, &origin, Fault::CommandAsList);
+                return None;
             }
             Content::List(_) | Content::Mapping(_) => {
                 let found = node.content.kind();

@@ -6,7 +6,7 @@ use super::options::{
     HEALTH_RISE, HEALTH_TIMEOUT, HEALTH_UNIT, HEALTH_URL, OwnOption,
 };
 use super::report::{Findings, WarningKind};
-use super::text::has_gap;
+use super::text::{has_gap, separates_words};
 
 /// Looks at flags and variables. What is wrong within a file is reported when it is read.
 pub(super) fn warn(layers: &ConfigLayers<'_>, findings: &mut Findings) {
@@ -54,7 +54,7 @@ fn of_flag(option: &OwnOption, is_list: bool, layers: &ConfigLayers<'_>, finding
     if flag.value.is_empty() {
         return;
     }
-    let is_separator = |letter| is_list && matches!(letter, ',' | ' ');
+    let is_separator = |letter| is_list && separates_words(letter);
     let is_kept =
         |word: &str| word.is_empty() || flag.value.split(is_separator).any(|it| it == word);
     for entry in layers.files.iter().filter_map(|file| file.own(option.name)) {

@@ -7,7 +7,7 @@ use super::describe::Lines;
 use super::layers::ConfigLayers;
 use super::options::{PEER_INTERVAL, PEER_LISTEN, PEER_WATCH};
 use super::report::{Fault, Findings};
-use super::resolver::{Resolver, Time, time_within};
+use super::resolver::{Resolver, Time, socket_address, time_within};
 
 /// How the hosts watch one another, so that a dead leader is noticed sooner than by Consul.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +32,9 @@ pub(super) fn resolve(
 ) -> Option<Peers> {
     let mut resolver = Resolver { layers, findings };
     let watch = resolver.choice(&PEER_WATCH, true);
-    let listen = resolver.option(&PEER_LISTEN, default, listen_address);
+    let listen = resolver.option(&PEER_LISTEN, default, |text| {
+        listen_address(text, default.ip())
+    });
     let interval = resolver.option(
         &PEER_INTERVAL,
         Time::default(INTERVAL),
@@ -53,9 +55,8 @@ pub(super) fn resolve(
     })
 }
 
-fn listen_address(text: &str) -> Result<SocketAddr, Fault> {
-    match text.parse::<SocketAddr>() {
-        Ok(address) if address.port() != 0 && !address.ip().is_multicast() => Ok(address),
-        Ok(_) | Err(_) => Err(Fault::PeerListen),
-    }
+fn listen_address(text: &str, usual: IpAddr) -> Result<SocketAddr, Fault> {
+    socket_address(text, usual)
+        .filter(|it| !it.ip().is_multicast())
+        .ok_or(Fault::PeerListen)
 }

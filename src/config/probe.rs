@@ -13,8 +13,8 @@ use super::options::{
     HEALTH_TIMEOUT, HEALTH_UNIT, HEALTH_URL,
 };
 use super::origin::{Sourced, Written};
-use super::report::{Fault, Findings};
-use super::resolver::{Resolver, Time, number_within, time_within};
+use super::report::{Fault, Findings, WarningKind};
+use super::resolver::{Resolver, Time, localhost_port, number_within, socket_address, time_within};
 
 /// What the probe checks, how often, and how many equal results in a row change this host's health.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,6 +46,8 @@ pub enum ProbeTarget {
     Interface(String),
     /// Several of the others. A try fails if one of them does.
     All(Vec<ProbeTarget>),
+    /// A TCP port that has to accept a connection on 127.0.0.1 or on ::1.
+    LocalPort(u16),
 }
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -122,7 +124,7 @@ impl ProbeTarget {
             Self::Url(_) => HEALTH_URL.name,
             Self::Command(_) => HEALTH_COMMAND.name,
             Self::Unit(_) => HEALTH_UNIT.name,
-            Self::Port(_) => HEALTH_PORT.name,
+            Self::Port(_) | Self::LocalPort(_) => HEALTH_PORT.name,
             Self::Interface(_) => HEALTH_INTERFACE.name,
             Self::All(_) => "health-*",
         }
@@ -135,6 +137,7 @@ impl ProbeTarget {
             Self::Command(command) => command.split_whitespace().collect::<Vec<_>>().join(" "),
             Self::Unit(name) | Self::Interface(name) => name.clone(),
             Self::Port(address) => address.to_string(),
+            Self::LocalPort(port) => format!("localhost:{port}"),
             Self::All(parts) => Vec::from_iter(parts.iter().map(Self::to_string)).join(", "),
         }
     }
@@ -146,7 +149,11 @@ impl fmt::Display for ProbeTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (option, text) = (self.option(), self.text());
         match self {
-            Self::Url(_) | Self::Unit(_) | Self::Port(_) | Self::Interface(_) => {
+            Self::Url(_)
+            | Self::Unit(_)
+            | Self::Port(_)
+            | Self::LocalPort(_)
+            | Self::Interface(_) => {
                 write!(f, "{option} {text}")
             }
             Self::Command(_) => write!(f, "{option} '{text}'"),
@@ -167,11 +174,12 @@ fn targets(resolver: &mut Resolver<'_>) -> Vec<Option<Sourced<ProbeTarget>>> {
         (&HEALTH_PORT, port),
     ];
     for (option, parse) in lists {
-        for word in resolver.words(option) {
+        let words = resolver.words(option);
+        for word in without_weights(option.name, &words, resolver.findings) {
             targets.push(
                 resolver
                     .findings
-                    .accept(option.name, &word, parse(&word.value)),
+                    .accept(option.name, word, parse(&word.value)),
             );
         }
     }
@@ -183,6 +191,37 @@ fn targets(resolver: &mut Resolver<'_>) -> Vec<Option<Sourced<ProbeTarget>>> {
         ));
     }
     targets
+}
+
+/// Leaves out keepalived's `weight N` after a name, with a warning. Taken for names, these words would fail for ever.
+fn without_weights<'a>(
+    option: &str,
+    mut words: &'a [Written],
+    findings: &mut Findings,
+) -> Vec<&'a Written> {
+    let mut names = Vec::new();
+    while let [name, rest @ ..] = words {
+        names.push(name);
+        words = rest;
+        if let [weight, number, rest @ ..] = words
+            && weight.value == "weight"
+            && number.value.parse::<i32>().is_ok()
+        {
+            let mut written = weight.with_value(format!("weight {}", number.value));
+            words = match rest {
+                // Without these words, the check would pass when it was meant to fail.
+                [next, ..] if next.value == "reverse" => {
+                    written.value.push_str(" reverse");
+                    findings.warning(option, &written, WarningKind::ReverseWeight);
+                    continue;
+                }
+                [next, rest @ ..] if next.value == "noreverse" => rest,
+                _ => rest,
+            };
+            findings.warning(option, &written, WarningKind::Weight);
+        }
+    }
+    names
 }
 
 fn url_target(url: &Written, findings: &mut Findings) -> Option<Sourced<ProbeTarget>> {
@@ -224,11 +263,10 @@ fn unit(text: &str) -> Result<ProbeTarget, Fault> {
 }
 
 fn port(text: &str) -> Result<ProbeTarget, Fault> {
-    let local = text
-        .parse()
-        .map(|port: u16| (Ipv4Addr::LOCALHOST, port).into());
-    let address: Option<SocketAddr> = local.ok().or_else(|| text.parse().ok());
-    let address = address.filter(|address| address.port() != 0);
+    if let Some(port) = localhost_port(text) {
+        return Ok(ProbeTarget::LocalPort(port));
+    }
+    let address = socket_address(text, Ipv4Addr::LOCALHOST.into());
     address.map(ProbeTarget::Port).ok_or(Fault::HealthPort)
 }
 

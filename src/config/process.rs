@@ -1,7 +1,7 @@
 //! Pure: the options that apply to the whole process: whether it manages addresses, how it follows
 //! checks, where it answers status requests, and its log.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 
 use tracing::Level;
 use vip_store::access::StoreKind;
@@ -13,7 +13,7 @@ use super::options::{
 };
 use super::origin::Sourced;
 use super::report::{Fault, Findings, WarningKind};
-use super::resolver::{Resolver, boolean};
+use super::resolver::{Resolver, boolean, localhost_port, socket_address};
 use super::{CheckMode, KernelLease, Log, LogFormat, MetricsDetail};
 
 /// The options as they were read. A field is `None` only if a problem was reported.
@@ -118,8 +118,12 @@ fn listen_address(text: &str) -> Result<Option<SocketAddr>, Fault> {
     if text == "off" {
         return Ok(None);
     }
-    match text.parse::<SocketAddr>() {
-        Ok(address) if address.port() != 0 && !address.ip().is_multicast() => Ok(Some(address)),
-        Ok(_) | Err(_) => Err(Fault::Listen),
-    }
+    // A port alone must not open the status to the network.
+    let local = Ipv4Addr::LOCALHOST.into();
+    let named = localhost_port(text).map(|port| SocketAddr::new(local, port));
+    let address = named.or_else(|| socket_address(text, local));
+    address
+        .filter(|it| !it.ip().is_multicast())
+        .map(Some)
+        .ok_or(Fault::Listen)
 }

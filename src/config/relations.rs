@@ -257,6 +257,7 @@ fn check_probe(probe: &Sourced<Probe>, groups: &Earlier<'_>, findings: &mut Find
             ProbeTarget::Port(address) => (address.ip(), address.to_string()),
             ProbeTarget::Command(_)
             | ProbeTarget::Unit(_)
+            | ProbeTarget::LocalPort(_)
             | ProbeTarget::Interface(_)
             | ProbeTarget::All(_) => continue,
         };

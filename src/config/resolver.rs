@@ -1,6 +1,7 @@
 //! Pure: looks up one of our own options and parses it, or returns its default.
 
 use std::fmt::Display;
+use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::time::Duration;
@@ -10,6 +11,7 @@ use super::layers::ConfigLayers;
 use super::options::OwnOption;
 use super::origin::{Origin, Sourced, Written};
 use super::report::{Fault, Findings, WarningKind};
+use super::text::separates_words;
 
 /// Looks up options and reports what is wrong with them.
 pub(super) struct Resolver<'a> {
@@ -56,7 +58,7 @@ impl Resolver<'_> {
         typed.or_else(|| self.layers.in_files(option, self.findings))
     }
 
-    /// Returns the words of an option that takes several: with commas or spaces between them, or as a list.
+    /// Returns the words of an option that takes several: with commas, spaces or line breaks between them, or as a list.
     pub(super) fn words(&mut self, option: &OwnOption) -> Vec<Written> {
         let layers = self.layers;
         let texts = match layers.filled_flag(option) {
@@ -68,7 +70,10 @@ impl Resolver<'_> {
             }
         };
         let words = texts.iter().flat_map(|text| {
-            let words = text.value.split([',', ' ']).filter(|word| !word.is_empty());
+            let words = text
+                .value
+                .split(separates_words)
+                .filter(|word| !word.is_empty());
             words.map(|word| text.with_value(word.to_owned()))
         });
         words.collect()
@@ -121,6 +126,20 @@ pub(super) fn boolean(text: &str) -> Result<bool, Fault> {
             known: "true or false",
         }),
     }
+}
+
+/// Parses `ADDR:PORT`, or a port alone, which is then on `usual`. The port is never 0.
+pub(super) fn socket_address(text: &str, usual: IpAddr) -> Option<SocketAddr> {
+    let alone = text.parse().map(|port| SocketAddr::new(usual, port));
+    let address = alone.or_else(|_| text.parse()).ok();
+    address.filter(|it| it.port() != 0)
+}
+
+/// Parses `localhost:PORT`. The name is not looked up, so nothing depends on DNS. The port is never 0.
+pub(super) fn localhost_port(text: &str) -> Option<u16> {
+    let (host, port) = text.split_once(':')?;
+    let port = port.parse().ok().filter(|port| *port != 0);
+    port.filter(|_| host.eq_ignore_ascii_case("localhost"))
 }
 
 /// Returns a parser for durations within a range.

@@ -3,15 +3,40 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
-use vip_netlink::{Route, Vip, covers};
+use vip_netlink::{PROTOCOL_MARK, Route, RouteOptions, Vip, covers};
 
 use super::address::Draft;
 use super::options::ROUTES;
 use super::origin::{Sourced, Written};
-use super::report::{Fault, Findings};
+use super::report::{Fault, Findings, WarningKind};
+use super::text::block_lines;
 
 /// A route, and the address with which it comes and goes.
 pub(super) type Owned = (IpAddr, Route);
+
+// The names that ip(8) knows on every host.
+const TABLES: [(&str, u32); 3] = [("main", 254), ("default", 253), ("local", 255)];
+const SCOPES: [(&str, u8); 5] = [
+    ("global", 0),
+    ("universe", 0),
+    ("site", 200),
+    ("link", LINK),
+    ("host", HOST),
+];
+const PROTOCOLS: [(&str, u8); 10] = [
+    ("kernel", 2),
+    ("boot", 3),
+    ("static", 4),
+    ("ra", 9),
+    ("zebra", 11),
+    ("bird", 12),
+    ("dhcp", 16),
+    ("keepalived", 18),
+    ("bgp", 186),
+    ("ospf", 188),
+];
+const LINK: u8 = 253;
+const HOST: u8 = 254;
 
 /// Parses the routes of a group with these addresses. Those that cannot be used are reported and left out.
 pub(super) fn resolve(
@@ -27,36 +52,89 @@ pub(super) fn resolve(
     let Some(known) = known.collect::<Option<Vec<_>>>() else {
         return Vec::new();
     };
-    let routes = texts
-        .iter()
-        .filter(|it| !it.value.is_empty())
-        .filter_map(|text| {
-            let route = parse(&text.value, &known).map_err(|why| Fault::Route { why });
-            findings.accept(ROUTES.name, text, route)
-        });
-    routes.collect()
+    let mut routes = Vec::new();
+    for text in texts {
+        // A single route may go on over several lines.
+        let lines = match parse(&text.value, &known) {
+            Ok(_) => vec![text.value.as_str()],
+            Err(_) => block_lines(&text.value).collect(),
+        };
+        for line in lines {
+            let written = text.with_value(line.to_owned());
+            let route = parse(line, &known).map_err(|why| Fault::Route { why });
+            if let Ok((_, Route { to, .. })) = &route
+                && !line.contains('/')
+                && looks_like_a_network(*to)
+            {
+                let (address, prefix) = (to.address(), to.prefix());
+                findings.warning(
+                    ROUTES.name,
+                    &written,
+                    WarningKind::HostRoute { address, prefix },
+                );
+            }
+            if route.as_ref().is_ok_and(|(_, route)| is_unmarked(route)) {
+                findings.warning(ROUTES.name, &written, WarningKind::UnmarkedRoute);
+            }
+            routes.extend(findings.accept(ROUTES.name, &written, route));
+        }
+    }
+    routes
+}
+
+/// Only our protocol or our metric tells an IPv6 route from one that the host has by itself.
+fn is_unmarked(route: &Route) -> bool {
+    route.to.address().is_ipv6()
+        && route.metric.is_some()
+        && route.options.protocol.is_some_and(|it| it != PROTOCOL_MARK)
+}
+
+/// route(8) and netstat(8) print a network without its prefix length, and the default route as `0.0.0.0`.
+fn looks_like_a_network(to: Vip) -> bool {
+    to.prefix() != 0
+        && match to.address() {
+            IpAddr::V4(v4) => v4.octets().ends_with(&[0]),
+            IpAddr::V6(v6) => v6.segments().ends_with(&[0]),
+        }
 }
 
 fn parse(text: &str, addresses: &[(Vip, &str)]) -> Result<Owned, String> {
     let (mut to, mut via, mut source, mut interface) =
         (None, None::<IpAddr>, None::<IpAddr>, None::<String>);
     let (mut metric, mut table, mut is_onlink) = (None, None, false);
-    let mut words = text.split_whitespace();
+    let mut options = RouteOptions::default();
+    let mut words = text.split_whitespace().peekable();
     while let Some(word) = words.next() {
         match word {
             "via" | "gw" => set(&mut via, word, words.next())?,
             "dev" => set(&mut interface, word, words.next())?,
             "src" => set(&mut source, word, words.next())?,
             "metric" => set(&mut metric, word, words.next())?,
-            "table" => set(&mut table, word, words.next())?,
+            "table" => set_named(&mut table, word, words.next(), &TABLES)?,
+            "scope" => set_named(&mut options.scope, word, words.next(), &SCOPES)?,
+            "proto" | "protocol" => {
+                set_named(&mut options.protocol, word, words.next(), &PROTOCOLS)?
+            }
+            "mtu" => {
+                options.locks_mtu = words.next_if_eq(&"lock").is_some();
+                set(&mut options.mtu, word, words.next())?;
+            }
+            "advmss" => set(&mut options.advmss, word, words.next())?,
+            // `ip -6 route` prints this default with every route.
+            "pref" if words.next_if_eq(&"medium").is_some() => {}
             "onlink" => is_onlink = true,
-            "to" => {}
+            "to" | "unicast" => {}
             "blackhole" | "unreachable" | "prohibit" | "throw" | "local" => {
                 return Err(format!(
                     "is of the type `{word}`, which needs no address: leave it to the network's configuration"
                 ));
             }
             _ if to.is_none() => to = Some(word),
+            _ if destination(word, None).is_ok() => {
+                return Err(format!(
+                    "has a second destination, `{word}`: a gateway needs `via`, and several routes need a list, or a line each below `routes: |`"
+                ));
+            }
             _ => return Err(format!("has the word `{word}`, which is not known")),
         }
     }
@@ -94,8 +172,50 @@ fn parse(text: &str, addresses: &[(Vip, &str)]) -> Result<Owned, String> {
         metric,
         table,
         is_onlink,
+        options,
     };
+    check_options(&route)?;
     Ok((owner.address(), route))
+}
+
+/// Refuses what the kernel would refuse at the takeover, or would change, so that a removal no longer finds the route.
+fn check_options(route: &Route) -> Result<(), String> {
+    let (options, is_ipv6) = (route.options, route.to.address().is_ipv6());
+    for (word, value, least, most) in [
+        ("mtu", options.mtu, if is_ipv6 { 1280 } else { 68 }, 65520),
+        ("advmss", options.advmss, 1, 65495),
+        ("proto", options.protocol.map(u32::from), 1, 255),
+        ("scope", options.scope.map(u32::from), 0, HOST.into()),
+    ] {
+        if let Some(value) = value.filter(|it| !(least..=most).contains(it)) {
+            return Err(format!(
+                "has `{word} {value}`, which is not from {least} to {most}"
+            ));
+        }
+    }
+    if !is_ipv6 && route.via.is_some() && options.scope >= Some(LINK) {
+        return Err("has a gateway, and a `scope` that is for routes without one".to_owned());
+    }
+    Ok(())
+}
+
+/// Takes a number, or one of `names`.
+fn set_named<T: FromStr + ToString>(
+    place: &mut Option<T>,
+    word: &str,
+    value: Option<&str>,
+    names: &[(&str, T)],
+) -> Result<(), String> {
+    if let Some((_, number)) = names.iter().find(|(name, _)| Some(*name) == value) {
+        return set(place, word, Some(&number.to_string()));
+    }
+    if let Some(name) = value.filter(|it| it.starts_with(char::is_alphabetic)) {
+        let names = Vec::from_iter(names.iter().map(|(name, _)| *name)).join(", ");
+        return Err(format!(
+            "has `{name}` after `{word}`, which takes {names} or a number (names in /etc/iproute2 are not read)"
+        ));
+    }
+    set(place, word, value)
 }
 
 fn set<T: FromStr>(place: &mut Option<T>, word: &str, value: Option<&str>) -> Result<(), String> {
@@ -185,7 +305,7 @@ mod tests {
                 "has `router` after `via`, which does not fit there",
             ),
             ("default dev wan dev lan", "has `dev` twice"),
-            ("default mtu 1400", "has the word `mtu`, which is not known"),
+            ("default tos 16", "has the word `tos`, which is not known"),
             ("10.0.0.0/33", "leads to `10.0.0.0/33`, which is no network"),
             (
                 "blackhole 10.0.0.0/8",

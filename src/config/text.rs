@@ -24,6 +24,24 @@ pub(super) fn is_about_health(option: &str) -> bool {
     option.starts_with("health-") || option.starts_with("check-")
 }
 
+/// Returns whether the value of an option is a command for the shell.
+pub(super) fn is_command(option: &str) -> bool {
+    option == "health-command" || option.starts_with("on-")
+}
+
+/// Returns whether a character stands between the words of an option that takes several.
+pub(super) const fn separates_words(letter: char) -> bool {
+    letter == ',' || letter.is_ascii_whitespace()
+}
+
+/// Returns the lines of a block, without empty ones and comments. YAML leaves those in, and keepalived's may begin with `!`.
+pub(super) fn block_lines(text: &str) -> impl Iterator<Item = &str> {
+    let lines = text
+        .lines()
+        .filter_map(|line| line.split(['#', '!']).next());
+    lines.map(str::trim).filter(|line| !line.is_empty())
+}
+
 /// Returns whether a value is blank, or one in a list with commas is, as a variable that is not set leaves it.
 pub(super) fn has_gap(text: &str, is_list: bool) -> bool {
     text.split(|letter| is_list && letter == ',')

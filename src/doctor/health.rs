@@ -111,7 +111,10 @@ pub(super) fn judge_lack(findings: &mut Findings) {
 fn remedy(what: &ProbeTarget) -> String {
     let option = what.option();
     match what {
-        ProbeTarget::Url(_) | ProbeTarget::Port(_) | ProbeTarget::All(_) => {
+        ProbeTarget::Url(_)
+        | ProbeTarget::Port(_)
+        | ProbeTarget::LocalPort(_)
+        | ProbeTarget::All(_) => {
             format!("start what should answer there, or correct --{option}")
         }
         ProbeTarget::Unit(unit) => format!(

@@ -1,8 +1,10 @@
 //! Applier: the probes that need no other program: a port accepts, an interface is up.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::future::{Either, select};
 use nix::ifaddrs::getifaddrs;
 use nix::net::if_::InterfaceFlags;
 use tokio::net::TcpStream;
@@ -17,6 +19,24 @@ pub(super) async fn port(address: SocketAddr, timeout: Duration) -> ProbeResult 
             Err(_) => Err(too_late(timeout)),
         },
     )
+}
+
+/// Tries both families at once, because a firewall may drop one. A failure is that of IPv4: a host may have no IPv6.
+pub(super) async fn local_port(number: u16, timeout: Duration) -> ProbeResult {
+    const GOOD: ProbeResult = ProbeResult::Answered(Ok(()));
+    let v4 = pin!(port((Ipv4Addr::LOCALHOST, number).into(), timeout));
+    let v6 = pin!(port((Ipv6Addr::LOCALHOST, number).into(), timeout));
+    match select(v4, v6).await {
+        Either::Left((first, _)) | Either::Right((first, _)) if first == GOOD => GOOD,
+        Either::Left((failure, v6)) => {
+            if v6.await == GOOD {
+                GOOD
+            } else {
+                failure
+            }
+        }
+        Either::Right((_, v4)) => v4.await,
+    }
 }
 
 pub(super) fn interface(name: &str) -> ProbeResult {

@@ -23,6 +23,7 @@ enum Part<'a> {
     Command(CommandProbe),
     Unit(UnitProbe<'a>),
     Port(SocketAddr, Duration),
+    LocalPort(u16, Duration),
     Interface(&'a str),
 }
 
@@ -54,6 +55,7 @@ impl<'a> Part<'a> {
             }
             ProbeTarget::Unit(name) => Self::Unit(UnitProbe::new(name, timeout)),
             ProbeTarget::Port(address) => Self::Port(*address, timeout),
+            ProbeTarget::LocalPort(port) => Self::LocalPort(*port, timeout),
             ProbeTarget::Interface(name) => Self::Interface(name),
             ProbeTarget::All(_) => return None,
         })
@@ -65,6 +67,7 @@ impl<'a> Part<'a> {
             Self::Command(command) => command.ask().await,
             Self::Unit(unit) => unit.ask().await,
             Self::Port(address, timeout) => host::port(*address, *timeout).await,
+            Self::LocalPort(port, timeout) => host::local_port(*port, *timeout).await,
             Self::Interface(name) => host::interface(name),
         }
     }

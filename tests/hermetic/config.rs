@@ -2,6 +2,7 @@
 //! shown.
 
 mod acl;
+mod as_typed;
 mod bad_input;
 mod change;
 mod choices;

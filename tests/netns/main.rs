@@ -32,6 +32,7 @@ mod network;
 mod old_holder;
 mod operate;
 mod pauses;
+mod ports;
 mod postgres;
 mod privileges;
 mod procedures;
@@ -92,6 +93,7 @@ fn main() -> ExitCode {
         .chain(privileges::trials())
         .chain(roster::trials())
         .chain(routes::trials())
+        .chain(ports::trials())
         .chain(hooks::trials())
         .chain(doctor::trials())
         .chain(tokens::trials())

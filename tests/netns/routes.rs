@@ -27,8 +27,20 @@ vip-elector:
     - fd99::/64 via fd88::1
 ";
 
+const BLOCK: &str = "routes: |
+    198.51.100.0/24 via 10.77.0.1 proto static table main
+    198.51.101.0/24 via 10.88.0.1 scope site proto 42 mtu 1400 advmss 1300
+    198.51.102.0/24 dev eth0 scope host mtu lock 1300 table default
+    198.51.103.0/24 via 10.77.0.1 proto static
+    fd99::/64 via fe80::1 proto static scope global mtu 1400 pref medium
+";
+
 pub(crate) fn trials() -> Vec<Trial> {
-    let tests: [(&str, Test); 2] = [
+    let tests: [(&str, Test); 3] = [
+        (
+            "the_attributes_of_routes_reach_the_kernel_and_routes_of_others_stay",
+            attributes,
+        ),
         ("routes_come_and_go_with_their_address", routes),
         ("a_hook_runs_each_time_that_the_address_is_added", hook),
     ];
@@ -37,16 +49,72 @@ pub(crate) fn trials() -> Vec<Trial> {
         .into()
 }
 
+fn start_with(host: &Host, text: &str, more: &[&str]) -> Result<Daemon, Box<dyn Error>> {
+    let file = host.directory().join("routes.yml");
+    fs::write(&file, text)?;
+    let (mut command, log) = (host.command(DAEMON), Log::default());
+    command.arg("--config").arg(&file).args(more);
+    let process = Process::start(command, &log, &host.directory().join("daemon.log"))?;
+    Ok(Daemon { process, log })
+}
+
+fn attributes(_: &Cluster, host: &Host) -> Tried {
+    let ip = |command: &str| host.namespace().ip(&Vec::from_iter(command.split(' ')));
+    let until_shown = |count: usize, parts: &[&str]| {
+        until(&format!("{count} routes with {parts:?}"), LIMIT, || {
+            let all = ip("route show table all").unwrap_or_default();
+            let found = all.matches("198.51.").count() + all.matches("fd99::").count();
+            (found == count && parts.iter().all(|it| all.contains(it)))
+                .then_some(())
+                .ok_or(all)
+        })
+    };
+    // The host's own routes differ from ours in the metric, or in nothing that ip(8) shows.
+    let others = [
+        "198.51.100.0/24 via 10.77.0.1 dev eth0 proto static metric 100",
+        "198.51.103.0/24 via 10.77.0.1 dev eth0 proto static",
+        "fd99::/64 via fe80::1 dev eth0 proto static metric 1024",
+    ];
+    for route in others {
+        ip(&format!("route add {route}"))?;
+    }
+    let ours = [
+        "198.51.100.0/24 via 10.77.0.1 dev eth0 proto static \n",
+        "scope site src 10.88.0.5 mtu 1400 advmss 1300",
+        "198.51.102.0/24 dev eth0 table default proto 118 scope host mtu lock 1300",
+        "fd99::/64 via fe80::1 dev eth0 proto static metric 1 ",
+        "mtu 1400 pref medium",
+    ];
+    let text = format!(
+        "{}{BLOCK}",
+        FILE.split_once("routes:").ok_or("no routes")?.0
+    );
+    release_lock(host)?;
+    let mut daemon = start_with(host, &text, &[])?;
+    until_shown(8, &ours)?;
+    assert!(ip("route show proto 42")?.starts_with("198.51.101.0/24"));
+
+    fs::write(
+        host.directory().join("routes.yml"),
+        text.replace("lock 1300", "1290"),
+    )?;
+    daemon.process.signal(Signal::SIGHUP)?;
+    until_shown(8, &["scope host mtu 1290"])?;
+    daemon.process.signal(Signal::SIGTERM)?;
+    ends_with(&mut daemon, 0)?;
+    until_shown(3, &others)?;
+
+    let mut daemon = start_with(host, &text, &[])?;
+    until_shown(8, &ours)?;
+    daemon.process.signal(Signal::SIGKILL)?;
+    daemon.process.wait(LIMIT)?;
+    let _unfit = start_with(host, &text, &["--health-interface=missing0"])?;
+    Ok(until_shown(3, &others)?)
+}
+
 fn routes(_: &Cluster, host: &Host) -> Tried {
     let ip = |command: &str| host.namespace().ip(&Vec::from_iter(command.split(' ')));
-    let file = host.directory().join("routes.yml");
-    fs::write(&file, FILE)?;
-    let start = |more: &[&str]| -> Result<Daemon, Box<dyn Error>> {
-        let (mut command, log) = (host.command(DAEMON), Log::default());
-        command.arg("--config").arg(&file).args(more);
-        let process = Process::start(command, &log, &host.directory().join("daemon.log"))?;
-        Ok(Daemon { process, log })
-    };
+    let start = |more: &[&str]| start_with(host, FILE, more);
     let until_there = |count: usize| {
         until(&format!("{count} routes"), LIMIT, || {
             let shown = ["-4", "-6"]

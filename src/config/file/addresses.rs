@@ -5,6 +5,7 @@ use super::super::options::{
 };
 use super::super::origin::{Origin, Written};
 use super::super::report::{Fault, Findings};
+use super::super::text::block_lines;
 use super::yaml::{Content, Node};
 
 /// The settings that an address can have.
@@ -44,6 +45,9 @@ pub(super) fn read(content: Content, list: &Origin, findings: &mut Findings) -> 
         Content::List(items) => items
             .into_iter()
             .filter_map(|(line, content)| item(content, list.at_line(line), findings))
+            .collect(),
+        Content::One(block) if block.contains('\n') => block_lines(&block)
+            .filter_map(|line| item(Content::One(line.to_owned()), list.clone(), findings))
             .collect(),
         one @ Content::One(_) => item(one, list.clone(), findings).into_iter().collect(),
         Content::Mapping(_) => {

@@ -9,6 +9,7 @@ use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_yaml::{Error, Location, Spanned, Tagged, UserMessageFormatter};
 
 use super::super::report::Fault;
+use super::hints;
 
 /// One key of a mapping and its value.
 pub(super) struct Node {
@@ -59,7 +60,12 @@ pub(super) fn parse(text: &str) -> Result<Content, Fault> {
                 return Fault::TooManyValues { most: MAX_EVENTS };
             }
             let mut reason = error.render_with_formatter(&UserMessageFormatter);
-            if reason.contains("did not find expected") {
+            if let Some(hint) = error
+                .location()
+                .and_then(|at| hints::for_error_at(text, at.line()))
+            {
+                reason = format!("{reason}; {hint}");
+            } else if reason.contains("did not find expected") {
                 reason += "; see how that line and those above it are indented";
             }
             Fault::NotYaml { reason }

@@ -1,5 +1,7 @@
 //! Pure: the warnings for settings that the operator may not have meant as written.
 
+use std::net::IpAddr;
+
 use thiserror::Error;
 
 use super::super::duration::Go;
@@ -173,4 +175,25 @@ pub enum WarningKind {
         "is not read from the environment; write --{name}=VALUE, or `{name}: VALUE` below `vip-elector:`"
     )]
     NoVariable { name: &'static str },
+    #[error("is a directive of keepalived's, and ignored; {instead}")]
+    Keepalived { instead: &'static str },
+    #[error(
+        "is keepalived's, and ignored: a host whose check fails does not lead, whatever its priority; leave it out"
+    )]
+    Weight,
+    #[error(
+        "is keepalived's, and is taken for names to check, so that this host never leads; to turn a check round, write \
+         `health-command: '! COMMAND'`"
+    )]
+    ReverseWeight,
+    #[error(
+        "is for IPv6 and has both `proto` and `metric`, so an equal route of the host's own would be removed in its \
+         place; leave one of them out"
+    )]
+    UnmarkedRoute,
+    #[error(
+        "has no prefix length, so it leads to the one address {address}/{prefix}; write {}",
+        if .address.is_unspecified() { "`default` for the default route" } else { "the prefix length" }
+    )]
+    HostRoute { address: IpAddr, prefix: u8 },
 }

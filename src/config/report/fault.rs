@@ -7,6 +7,7 @@ use vip_store::secret::TokenFileError;
 
 use super::super::duration::{self, Go};
 use super::super::origin::Origin;
+use crate::cli::keepalived::instead_of;
 use crate::cli::similar::similar;
 
 /// What is wrong with a value, and how to correct it.
@@ -212,12 +213,15 @@ pub enum Fault {
     // Health, liveness, peers.
     #[error("is no name of a service; write one like haproxy, or postgresql@16-main")]
     HealthUnit,
-    #[error("is no port; write one like 443, or an address with its port, like 192.0.2.11:443")]
+    #[error(
+        "is no port; write one like 443 or localhost:443, or an IP address with its port, like 192.0.2.11:443"
+    )]
     HealthPort,
     #[error("is no name of an interface; write one that `ip link` lists")]
     InterfaceName,
     #[error(
-        "{why}; write a route like `default via 192.0.2.1`, with `dev`, `src`, `metric`, `table` or `onlink` if needed"
+        "{why}; write a route like `default via 192.0.2.1`, with `dev`, `src`, `metric`, `table`, `scope`, `proto`, \
+         `mtu`, `advmss` or `onlink` if needed"
     )]
     Route { why: String },
     #[doc(hidden)]
@@ -369,11 +373,30 @@ pub enum Fault {
         "is shorter than {least} bytes; fill it with `head -c 32 /dev/urandom | base64`, the same on all hosts"
     )]
     ShortSecret { least: usize },
+
+    // Written as for another program.
+    #[error("is a directive of keepalived's; {instead}")]
+    Keepalived { instead: &'static str },
+    #[error(
+        "is a list to YAML, as is all that begins with `[`; write the whole command in quotes, like '[ -f FILE ]'"
+    )]
+    CommandAsList,
+    #[error(
+        "goes on after the address, as for ip(8) or keepalived; write `ip: {address}` alone{keys}"
+    )]
+    AfterAddress { address: String, keys: String },
+    #[error(
+        "holds several addresses; write one as `ip`, and the others like `addresses: [192.0.2.11, 192.0.2.12]`"
+    )]
+    SeveralAddresses,
 }
 
 impl Fault {
     /// Returns the fault of a key that is not among the known ones.
     pub(in crate::config) fn unknown_option(key: &str, known: &[&'static str]) -> Self {
+        if let Some(instead) = instead_of(key) {
+            return Self::Keepalived { instead };
+        }
         match similar(key, known.iter().copied()) {
             Some(meant) => Self::Misspelt {
                 meant: meant.to_owned(),

@@ -324,7 +324,7 @@ fn health() -> Vec<(&'static str, Host)> {
         (
             "route_with_unknown_word",
             Host::minimal(&format!(
-                "{MANAGED}vip-elector: {{manage-vip: true, routes: [default mtu 1400]}}\n"
+                "{MANAGED}vip-elector: {{manage-vip: true, routes: [default tos 16]}}\n"
             )),
         ),
         ("health_interval_short", probed("--health-interval=49ms")),

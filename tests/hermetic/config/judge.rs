@@ -224,6 +224,7 @@ fn usable(config: &Config) -> Result<(), String> {
         ProbeTarget::Url(_)
         | ProbeTarget::Unit(_)
         | ProbeTarget::Port(_)
+        | ProbeTarget::LocalPort(_)
         | ProbeTarget::Interface(_)
         | ProbeTarget::All(_) => None,
     });

@@ -1,0 +1,27 @@
+//! Pure: explains a line that is right for a shell, a flag or keepalived, but is not YAML.
+
+use super::super::report::Fault;
+use super::super::text::is_command;
+use crate::cli::keepalived::instead_of;
+
+/// Returns the cause of the parser's error at `line` of `text`, if it is a common one. Quotes no value, which could be a secret.
+pub(super) fn for_error_at(text: &str, line: u64) -> Option<String> {
+    // The parser may only notice in the next line that a word was no key.
+    let lines = text.lines().zip(1..);
+    let mut near = lines.filter(|(_, number)| (line.saturating_sub(1)..=line).contains(number));
+    near.find_map(|(text, number)| Some(format!("in line {number}, {}", hint(text.trim())?)))
+}
+
+fn hint(line: &str) -> Option<String> {
+    let (first, value) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
+    if let Some(instead) = instead_of(first) {
+        return Some(format!("{first} {}", Fault::Keepalived { instead }));
+    }
+    let value = value.trim_start().strip_prefix('[')?;
+    match first.strip_suffix(':').filter(|key| is_command(key)) {
+        Some(key) => Some(format!("{key} {}", Fault::CommandAsList)),
+        None => value.contains("]:").then(|| {
+            "YAML takes the `[` of an IPv6 address for a list; put the address in quotes, like '[::1]:443'".to_owned()
+        }),
+    }
+}

@@ -1,0 +1,244 @@
+//! Tests of values that are written as for a shell, ip(8) or keepalived. They run `check-config`.
+
+use std::process::Command;
+
+const HEAD: &str = "ip: 192.0.2.10/24\ninterface: lo\ntrigger-key: a\ndcs-type: consul\nvip-elector:\n  manage-vip: true\n";
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Verdict {
+    Taken,
+    Warned,
+    Refused,
+}
+
+fn check(file: &str, flags: &[&str]) -> (Verdict, String) {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("vip.yml");
+    std::fs::write(&path, file).unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_vip-elector"));
+    command
+        .env_clear()
+        .args(["check-config", "--config"])
+        .arg(path)
+        .args(flags);
+    let output = command.output().unwrap();
+    let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    match (output.status.success(), said.contains("warning: ")) {
+        (true, false) => (Verdict::Taken, said),
+        (true, true) => (Verdict::Warned, said),
+        (false, _) => (Verdict::Refused, said),
+    }
+}
+
+/// Each case is an option, and a part of what is said about it.
+fn all_are(expected: Verdict, cases: &[(&str, &str)]) {
+    let wrong = cases.iter().filter_map(|(option, part)| {
+        let (verdict, said) = check(&format!("{HEAD}  {option}\n"), &[]);
+        let is_right = verdict == expected && said.contains(part) && !said.contains("did you mean");
+        (!is_right).then(|| format!("{option:?} is not {expected:?} with {part:?}:\n{said}"))
+    });
+    let wrong = String::from_iter(wrong);
+    assert!(wrong.is_empty(), "{wrong}");
+}
+
+#[test]
+fn a_port_needs_no_address() {
+    all_are(
+        Verdict::Taken,
+        &[
+            ("peer-listen: 8549", "peer-listen: 0.0.0.0:8549"),
+            ("listen: 8548", "listen: 127.0.0.1:8548"),
+            ("listen: localhost:8548", "listen: 127.0.0.1:8548"),
+            (
+                "health-port: [80, LocalHost:5432]",
+                "health-port: localhost:5432",
+            ),
+        ],
+    );
+    all_are(
+        Verdict::Refused,
+        &[
+            ("peer-listen: 0", "is no address"),
+            ("peer-listen: localhost:8549", "is no address"),
+            ("listen: 65536", "is no address"),
+            ("health-port: localhost:0", "is no port"),
+            ("health-port: db1:5432", "an IP address"),
+        ],
+    );
+}
+
+#[test]
+fn a_list_may_be_a_block_of_lines() {
+    all_are(
+        Verdict::Taken,
+        &[
+            (
+                "routes: |\n    # out\n    default via 192.0.2.1\n\n    10.0.0.0/8 table main ! in",
+                "route: 10.0.0.0/8 dev lo table 254",
+            ),
+            (
+                "routes: |\n    default\n    via 192.0.2.1",
+                "route: default via 192.0.2.1",
+            ),
+            (
+                "addresses: |\n    192.0.2.11\n    192.0.2.12/24",
+                "address: 192.0.2.12/24",
+            ),
+            (
+                "health-interface: |\n    eth1\n    eth2",
+                "health-interface: eth2 ",
+            ),
+            (
+                "health-port: |\n    80\n    443",
+                "health-port: 127.0.0.1:443",
+            ),
+        ],
+    );
+}
+
+#[test]
+fn a_route_that_cannot_work_is_refused_with_the_cause() {
+    all_are(
+        Verdict::Refused,
+        &[
+            (
+                "routes:\n    default via 192.0.2.1\n    10.0.0.0/8",
+                "`routes: |`",
+            ),
+            ("routes: default via 192.0.2.1 scope link", "has a gateway"),
+            (
+                "routes: default table isp",
+                "main, default, local or a number",
+            ),
+            ("routes: default mtu 65521", "from 68 to 65520"),
+            ("routes: fd00::/8 mtu 1279", "from 1280"),
+            ("routes: default mtu lock", "nothing after `mtu`"),
+            ("routes: default proto 0", "from 1 to 255"),
+        ],
+    );
+}
+
+#[test]
+fn a_network_without_a_prefix_length_warns_and_stays_one_address() {
+    all_are(
+        Verdict::Warned,
+        &[
+            ("routes: 0.0.0.0 via 192.0.2.1", "write `default`"),
+            ("routes: 0.0.0.0 via 192.0.2.1", "route: 0.0.0.0/32 via"),
+            ("routes: ':: via fe80::1'", "write `default`"),
+            ("routes: 10.2.0.0 via 192.0.2.1", "write the prefix length"),
+        ],
+    );
+    all_are(
+        Verdict::Taken,
+        &[(
+            "routes: [10.2.0.0/32, 10.2.0.1, 0.0.0.0/0]",
+            "route: default",
+        )],
+    );
+}
+
+#[test]
+fn a_route_that_cannot_be_told_from_the_hosts_own_warns() {
+    all_are(
+        Verdict::Warned,
+        &[(
+            "routes: fd00::/8 proto static metric 1024",
+            "would be removed",
+        )],
+    );
+    all_are(
+        Verdict::Taken,
+        &[(
+            "routes: [fd00::/8 proto static, default proto static metric 5]",
+            "proto 4",
+        )],
+    );
+}
+
+#[test]
+fn a_weight_warns_and_is_no_name() {
+    all_are(
+        Verdict::Warned,
+        &[
+            (
+                "health-interface: eth1 weight -20",
+                "keepalived's, and ignored",
+            ),
+            ("health-unit: haproxy weight 2", "keepalived's, and ignored"),
+            ("health-interface: eth1 weight 0 reverse", "never leads"),
+        ],
+    );
+    let (_, said) = check(
+        HEAD,
+        &["--health-interface=a weight -20,b weight 1 noreverse,weight"],
+    );
+    let names = said
+        .lines()
+        .filter_map(|it| it.strip_prefix("health-interface: ")?.split(' ').next());
+    assert_eq!(Vec::from_iter(names), ["a", "b", "weight"]);
+}
+
+#[test]
+fn brackets_are_said_to_need_quotes() {
+    let advice = "the whole command in quotes";
+    all_are(
+        Verdict::Refused,
+        &[
+            ("health-command: [ -f x ]", advice),
+            ("health-command: [[ -f x ]]", advice),
+            ("health-command: [ ! -f x ]", advice),
+            ("health-command: [ \"$(a)\" = b ]", advice),
+            ("on-leader: [ -f x ] && y", advice),
+            ("peer-listen: [::]:8547", "the address in quotes"),
+        ],
+    );
+}
+
+#[test]
+fn words_after_an_address_are_given_their_keys() {
+    all_are(
+        Verdict::Refused,
+        &[
+            (
+                "addresses: [10.0.0.1/24 dev eth1]",
+                "`ip: 10.0.0.1/24` alone, and `interface: eth1`",
+            ),
+            (
+                "addresses: 10.0.0.1 dev eth1 label eth1:1",
+                "`label: eth1:1`",
+            ),
+            ("addresses: 10.0.0.1 255.0.0.0", "`netmask`"),
+            ("addresses: 10.0.0.1, 10.0.0.2", "several addresses"),
+        ],
+    );
+    let (_, said) = check(&HEAD.replace("/24", "/24 dev eth1"), &[]);
+    assert!(
+        said.contains("`interface: eth1`") && said.lines().count() == 1,
+        "{said}"
+    );
+}
+
+#[test]
+fn a_directive_of_keepalived_is_named_wherever_it_stands() {
+    let stays = "the address stays where it is";
+    all_are(
+        Verdict::Refused,
+        &[
+            ("nopreempt: true", stays),
+            ("no-preempt:", stays),
+            ("nopreempt", stays),
+            ("nopreempt\n  priority: 1", stays),
+            ("track_interface: eth1", "use `health-interface`"),
+            ("notify_master /bin/true", "use `on-leader`"),
+            ("addresses: [{ip: 10.0.0.1, dev: lo}]", "use `interface`"),
+            ("ttl: wrong\nnopreempt: true", stays),
+        ],
+    );
+    all_are(Verdict::Warned, &[("\nnopreempt: true", stays)]);
+    let (_, said) = check(HEAD, &["--nopreempt"]);
+    assert!(
+        said.contains(stays) && !said.contains("--preempt"),
+        "{said}"
+    );
+}
