@@ -5,6 +5,7 @@
 //! against a known sum first. Fetching must happen outside the sandbox, which has no network.
 
 mod debian;
+mod github;
 mod hashicorp;
 mod pypi;
 
@@ -25,14 +26,16 @@ const ETCD_CHOICE: &str = "VIP_LAB_ETCD";
 pub enum Part {
     /// Consul: HashiCorp's release, or Debian's package.
     Consul,
-    /// The etcd that tests run: the version in `VIP_LAB_ETCD` (`3.4` or `3.5`), or else the
+    /// The etcd that tests run: the version in `VIP_LAB_ETCD` (`3.4`, `3.5` or `3.5.30`), or else the
     /// machine's own, or else [`Self::Etcd35`].
     Etcd,
     /// etcd 3.4.23: Debian 12's package.
     Etcd34,
     /// etcd 3.5.16: Debian 13's package.
     Etcd35,
-    /// etcdctl, which works with both: Debian 13's package.
+    /// etcd 3.5.30, which gives a member's status to root only: Debian unstable's package, or etcd's release.
+    Etcd3530,
+    /// etcdctl, which works with all: Debian 13's package.
     Etcdctl,
     /// vip-manager 3.0.0, which speaks etcd's v3 API: Debian 13's package `vip-manager2`.
     VipManager2,
@@ -66,7 +69,7 @@ pub enum Error {
         path: String,
     },
     /// The environment variable names no version of etcd that the lab fetches.
-    #[error("{ETCD_CHOICE} is {0:?}, and must be 3.4 or 3.5; correct or unset it")]
+    #[error("{ETCD_CHOICE} is {0:?}, and must be 3.4, 3.5 or 3.5.30; correct or unset it")]
     NoSuchEtcd(String),
     /// The cache cannot be used.
     #[error("cannot use the cache for fetched programs, {path}")]
@@ -162,7 +165,7 @@ impl Part {
     pub(crate) const fn is_of_few(self) -> bool {
         matches!(
             self,
-            Self::Promtool | Self::Postgres | Self::Patroni | Self::VipManager2
+            Self::Promtool | Self::Postgres | Self::Patroni | Self::VipManager2 | Self::Etcd3530
         )
     }
 
@@ -186,6 +189,7 @@ impl Part {
             return match version.as_str() {
                 "3.4" => Self::Etcd34.path(),
                 "3.5" => Self::Etcd35.path(),
+                "3.5.30" => Self::Etcd3530.path(),
                 _ => Err(Error::NoSuchEtcd(version)),
             };
         }
@@ -235,7 +239,7 @@ impl Part {
     fn program(self) -> &'static str {
         match self {
             Self::Consul => "consul",
-            Self::Etcd | Self::Etcd34 | Self::Etcd35 => "etcd",
+            Self::Etcd | Self::Etcd34 | Self::Etcd35 | Self::Etcd3530 => "etcd",
             Self::Etcdctl => "etcdctl",
             Self::VipManager | Self::VipManager2 => "vip-manager",
             Self::Keepalived => "keepalived",
@@ -255,6 +259,7 @@ impl Part {
             | Self::Etcd
             | Self::Etcd34
             | Self::Etcd35
+            | Self::Etcd3530
             | Self::Etcdctl
             | Self::VipManager
             | Self::VipManager2
@@ -274,6 +279,7 @@ impl Part {
             Self::Etcd => "ETCD_BIN",
             Self::Etcd34 => "ETCD34_BIN",
             Self::Etcd35 => "ETCD35_BIN",
+            Self::Etcd3530 => "ETCD3530_BIN",
             Self::Etcdctl => "ETCDCTL_BIN",
             Self::VipManager => "VIP_MANAGER_BIN",
             Self::VipManager2 => "VIP_MANAGER2_BIN",
@@ -308,6 +314,7 @@ impl Part {
                 .find(|path| is_executable(path)),
             Self::Etcd34
             | Self::Etcd35
+            | Self::Etcd3530
             | Self::VipManager
             | Self::VipManager2
             | Self::Postgres
@@ -326,6 +333,10 @@ impl Part {
             Self::VipManager => vec![Source::Debian(debian::VIP_MANAGER)],
             Self::Etcd34 => vec![Source::Debian(debian::ETCD_3_4)],
             Self::Etcd | Self::Etcd35 => vec![Source::Debian(debian::ETCD_3_5)],
+            Self::Etcd3530 => {
+                let [unstable, testing] = debian::ETCD_3_5_30.map(Source::Debian);
+                vec![unstable, testing, Source::EtcdRelease("3.5.30")]
+            }
             Self::Etcdctl => vec![Source::Debian(debian::ETCDCTL)],
             Self::VipManager2 => vec![Source::Debian(debian::VIP_MANAGER_2)],
             Self::Promtool => vec![Source::Debian(debian::PROMTOOL)],
@@ -340,6 +351,7 @@ impl Part {
 enum Source {
     HashiCorp(hashicorp::Release),
     Debian(debian::Program),
+    EtcdRelease(&'static str),
     PyPi,
 }
 
@@ -348,6 +360,7 @@ impl Source {
         match self {
             Self::HashiCorp(_) => "HashiCorp's release",
             Self::Debian(_) => "Debian's package",
+            Self::EtcdRelease(_) => "etcd's release",
             Self::PyPi => "PyPI's packages",
         }
     }
@@ -356,6 +369,7 @@ impl Source {
         match self {
             Self::HashiCorp(release) => format!("{}-{}", release.program, release.version),
             Self::Debian(program) => program.file_name(),
+            Self::EtcdRelease(version) => format!("etcd-{version}"),
             Self::PyPi => pypi::file_name(),
         }
     }
@@ -364,7 +378,7 @@ impl Source {
     fn path(&self, cache: &Path) -> PathBuf {
         let kept = cache.join(self.file_name());
         match self {
-            Self::HashiCorp(_) => kept,
+            Self::HashiCorp(_) | Self::EtcdRelease(_) => kept,
             Self::Debian(program) => program.path_in(kept),
             Self::PyPi => kept.join(pypi::PROGRAM),
         }
@@ -378,6 +392,7 @@ impl Source {
         let fetched = match self {
             Self::HashiCorp(release) => release.fetch(work.path())?,
             Self::Debian(program) => program.fetch(work.path())?,
+            Self::EtcdRelease(version) => github::fetch_etcd(version, work.path())?,
             Self::PyPi => pypi::fetch(work.path())?,
         };
         fs::set_permissions(&fetched, fs::Permissions::from_mode(0o755))

@@ -52,6 +52,21 @@ pub(super) const ETCD_3_5: Program = Program {
     }],
 };
 
+/// No release of Debian has this version. A package leaves unstable when the next one comes, and testing some time later.
+pub(super) const ETCD_3_5_30: [Program; 2] = [etcd_3_5_30("sid"), etcd_3_5_30("testing")];
+
+const fn etcd_3_5_30(suite: &'static str) -> Program {
+    Program {
+        suite,
+        path: "usr/bin/etcd",
+        packages: &[Package {
+            name: "etcd-server",
+            version: "3.5.30-2",
+            sha256: "11a4f7e350c5020b83edff5160a6063d4e56ac9cd014d21ce8916378bf96de79",
+        }],
+    }
+}
+
 pub(super) const ETCDCTL: Program = Program {
     suite: TRIXIE,
     path: "usr/bin/etcdctl",

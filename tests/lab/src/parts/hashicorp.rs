@@ -26,25 +26,37 @@ impl Release {
         let Self { program, version } = self;
         let archive = format!("{program}_{version}_linux_{}.zip", platform()?);
         let place = format!("{PLACE}/{program}/{version}");
-        let sums = work.join("sums");
-        download(&format!("{place}/{program}_{version}_SHA256SUMS"), &sums)?;
-        let sums = std::fs::read_to_string(sums).map_err(|error| error.to_string())?;
-        let expected = sums
-            .lines()
-            .filter_map(|line| line.split_once(char::is_whitespace))
-            .find(|(_, name)| name.trim() == archive)
-            .map(|(sum, _)| sum)
-            .ok_or_else(|| format!("the release has no {archive}"))?;
-        let zip = work.join("archive.zip");
-        download(&format!("{place}/{archive}"), &zip)?;
-        verify(&zip, expected)?;
+        let sums = format!("{program}_{version}_SHA256SUMS");
+        let zip = download_checked(&place, &archive, &sums, work)?;
         unzip(&zip, program, work)?;
         Ok(work.join(program))
     }
 }
 
+/// Downloads an archive into `work`, and checks it against the `list` of sums at the same place.
+pub(super) fn download_checked(
+    place: &str,
+    archive: &str,
+    list: &str,
+    work: &Path,
+) -> Result<PathBuf, String> {
+    let sums = work.join("sums");
+    download(&format!("{place}/{list}"), &sums)?;
+    let sums = std::fs::read_to_string(sums).map_err(|error| error.to_string())?;
+    let expected = sums
+        .lines()
+        .filter_map(|line| line.split_once(char::is_whitespace))
+        .find(|(_, name)| name.trim() == archive)
+        .map(|(sum, _)| sum)
+        .ok_or_else(|| format!("the release has no {archive}"))?;
+    let file = work.join(archive);
+    download(&format!("{place}/{archive}"), &file)?;
+    verify(&file, expected)?;
+    Ok(file)
+}
+
 /// Returns Go's name for this platform.
-fn platform() -> Result<&'static str, String> {
+pub(super) fn platform() -> Result<&'static str, String> {
     match std::env::consts::ARCH {
         "x86_64" => Ok("amd64"),
         "aarch64" => Ok("arm64"),
