@@ -18,7 +18,9 @@ mod gather;
 pub mod health;
 pub mod host;
 mod owner;
+mod repeats;
 pub mod report;
+mod speed;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -26,6 +28,7 @@ use std::thread;
 use std::time::Duration;
 
 use thiserror::Error;
+use vip_core::election::lease::LeaseTerms;
 use vip_store::access::Endpoint;
 use vip_store::admin::Ownership;
 use vip_store::any::Any;
@@ -119,10 +122,12 @@ pub(crate) fn run_with(
     let health = gather::health::look(config, &facts.host, user).map_err(Error::Runtime)?;
     let groups = config.groups.iter();
     let ttls: BTreeSet<_> = groups.clone().map(|group| group.session.ttl).collect();
-    let longest_answer = groups.map(|group| terms(config, group).longest_answer());
+    let strictest = groups
+        .map(|group| terms(config, group))
+        .min_by_key(LeaseTerms::longest_answer);
     let wanted = Wanted {
         ttls: ttls.into_iter().collect(),
-        longest_answer: longest_answer.min().unwrap_or(Duration::MAX),
+        longest_answer: strictest.map_or(Duration::MAX, |it| it.longest_answer()),
     };
     let mut shared = Findings::of(None);
     judge_configuration(config, mistakes, &mut shared);
@@ -132,6 +137,9 @@ pub(crate) fn run_with(
     match &facts.store {
         Any::Consul(consul) => judge_consul(config, consul, &wanted, &mut shared),
         Any::Etcd(etcd) => etcd::judge(etcd, wanted.longest_answer, &mut shared),
+    }
+    if let Some((took, terms)) = facts.proof_took.zip(strictest) {
+        speed::judge(config.store.name(), took, terms, &mut shared);
     }
     judge_endpoints(config, &mut shared);
     health::judge(&health, &mut shared);

@@ -9,6 +9,7 @@ use vip_store::clusters::OTHER_CLUSTER;
 use vip_store::consul::GOES_WITHOUT_TOKEN;
 use vip_store::consul::probe::{AgentSettings, CheckSettings, Token, Verdict};
 
+use super::finding::is_about_tls;
 use super::report::Findings;
 use crate::config::duration::{self, Go};
 
@@ -134,6 +135,7 @@ fn judge_endpoint(one: &Endpoint, reached: bool, wanted: &Wanted, findings: &mut
             why,
             format!("{label} is no help when the others fail: start it, or leave it out"),
         ),
+        Err(why) if is_about_tls(why) => findings.problem("consul", why, "the agent runs there: correct the settings for TLS"),
         Err(why) => findings.problem(
             "consul",
             why,

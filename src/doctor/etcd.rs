@@ -8,6 +8,7 @@ use vip_store::etcd::probe::{Asked, OTHER_CLUSTER, Status, WRONG_PASSWORD};
 use vip_store::text::shell_word;
 
 use super::acl::etcd::Need;
+use super::finding::is_about_tls;
 use super::report::Findings;
 
 const GIVE_USER: &str =
@@ -19,6 +20,8 @@ pub(super) struct Facts {
     pub(super) endpoints: Vec<Asked>,
     /// How many members have a vote.
     pub(super) members: Option<usize>,
+    /// The list of alarms, for which etcd needs a leader.
+    pub(super) alarms: Option<Result<Vec<String>, Failure>>,
     /// The name with which the rights were tried.
     pub(super) user: Option<String>,
     pub(super) rights: Vec<(Need, Result<(), Failure>)>,
@@ -79,7 +82,7 @@ fn judge_endpoint(
         Err(failure) if failure.kind == FailureKind::Denied || failure.message.contains(WRONG_PASSWORD) => {
             findings.problem("user", &failure.message, GIVE_USER);
         }
-        Err(failure) if failure.message.contains("certificate") => {
+        Err(failure) if is_about_tls(&failure.message) => {
             findings.problem("etcd", &failure.message, "etcd runs there: correct the settings for TLS");
         }
         Err(failure) => findings.problem(
@@ -103,6 +106,14 @@ fn judge_endpoint(
             format!("{label} answers after {took} ms, and a leader loses its address after {} ms", longest_answer.as_millis()),
             "find out why etcd is slow, or raise --lock-delay",
         ),
+        Ok(Status { version, .. }) if version.is_empty() => findings.warning(
+            "etcd",
+            format!(
+                "{label} gives its status to root only, and serves no /metrics: if it is etcd's leader, the loss of its host \
+                 can take the address from another host for some seconds"
+            ),
+            "let that port serve HTTP, too (no --listen-client-http-urls), or upgrade to 3.5.32, 3.6.12 or later",
+        ),
         Ok(Status { version, .. }) => {
             findings.ok("etcd", format!("{label} answers within {} ms, version {version}", took + 1));
         }
@@ -110,11 +121,20 @@ fn judge_endpoint(
 }
 
 fn judge_members(facts: &Facts, statuses: &[&Status], findings: &mut Findings) {
-    let errors = BTreeSet::from_iter(statuses.iter().flat_map(|it| &it.errors));
+    if let Some(Err(failure)) = &facts.alarms {
+        let what = match failure.kind == FailureKind::Denied {
+            true => "etcd does not show its alarms to this user",
+            false => &failure.message,
+        };
+        findings.unknown("members", what, "run etcdctl alarm list as etcd's root");
+    }
+    let errors = statuses.iter().flat_map(|it| &it.errors);
+    let errors = errors.chain(facts.alarms.iter().flatten().flatten());
+    let errors = BTreeSet::from_iter(errors.map(|it| it.trim()));
     for alarm in errors.into_iter().filter(|it| it.contains("alarm")) {
         findings.problem(
             "members",
-            format!("etcd takes no writes ({}): no other host can take over", alarm.trim()),
+            format!("etcd takes no writes ({alarm}): no other host can take over"),
             "do not stop or restart any vip-elector; after NOSPACE, compact and defragment etcd, then run etcdctl alarm disarm",
         );
     }

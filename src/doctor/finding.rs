@@ -75,6 +75,11 @@ impl Finding {
     }
 }
 
+/// Returns whether the message of a failed request is about TLS, which shows that something listens there.
+pub(super) fn is_about_tls(message: &str) -> bool {
+    message.contains("certificate") || message.contains("TLS")
+}
+
 /// Replaces control characters, because text from other programs must not be able to control the
 /// terminal.
 fn plain(text: &str) -> String {

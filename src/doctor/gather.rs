@@ -9,6 +9,7 @@ mod etcd;
 pub(super) mod follow;
 pub(super) mod health;
 mod host;
+mod speed;
 
 use std::time::Duration;
 
@@ -41,6 +42,8 @@ type Address = Result<doctor::address::Facts, String>;
 /// All facts that the doctor collects.
 pub(super) struct Facts {
     pub(super) store: Any<OfConsul, doctor::etcd::Facts>,
+    /// How long the store needs to prove a lock, if it has a leader and lets this host read.
+    pub(super) proof_took: Option<Duration>,
     pub(super) host: doctor::host::Facts,
     /// The facts about each group, with those about its virtual IPs if this host manages them.
     pub(super) groups: Vec<(doctor::election::Facts, Vec<Address>)>,
@@ -83,6 +86,14 @@ pub(super) async fn look(config: &Config, store: &AdminClient, host_name: &str) 
             let patience = etcd::patience(&facts.endpoints);
             (Any::Etcd(facts), patience)
         }
+    };
+    let has_leader = match &of_store {
+        Any::Consul(facts) => consul::has_leader(&facts.consul.endpoints),
+        Any::Etcd(facts) => etcd::has_leader(&facts.endpoints),
+    };
+    let proof_took = match config.groups.first() {
+        Some(group) if has_leader => speed::look(store, &group.trigger_key, patience).await,
+        Some(_) | None => None,
     };
     let vouching = match (config.vouches(), own::machine()) {
         (true, Some(_)) => Vouching::On,
@@ -145,6 +156,7 @@ pub(super) async fn look(config: &Config, store: &AdminClient, host_name: &str) 
     Facts {
         owners,
         store: of_store,
+        proof_took,
         host,
         groups,
     }

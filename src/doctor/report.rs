@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::arrange::{Section, one_by_one, summarized};
 pub use super::finding::{Finding, Findings, Level};
+use super::repeats::Explained;
 use crate::cli::style::Style;
 #[doc(hidden)]
 pub use crate::compat::renamed::doctor_report::*;
@@ -82,6 +83,7 @@ fn write_sections(text: &mut String, sections: &[Section<'_>], style: Style) {
     let findings = sections.iter().flat_map(|section| &section.findings);
     let width = findings.map(|finding| finding.about.len()).max();
     let width = width.unwrap_or(0);
+    let mut explained = Explained::default();
     for section in sections {
         let is_first = text.is_empty();
         if !(is_first && section.is_general()) {
@@ -89,7 +91,7 @@ fn write_sections(text: &mut String, sections: &[Section<'_>], style: Style) {
             let _ = writeln!(text, "{gap}{}", section.heading());
         }
         for finding in &section.findings {
-            finding.write(text, width, style);
+            explained.shorten(finding).write(text, width, style);
         }
     }
 }

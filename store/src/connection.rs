@@ -78,6 +78,7 @@ pub trait Connection: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<(), Failure>> + Send;
 
     /// Returns the address of the store's own leader; `None` if it has none, or does not name it by an address.
+    /// It is the unspecified address if all that is known is that no endpoint says that it leads.
     fn store_leader(
         &self,
         timeout: Duration,

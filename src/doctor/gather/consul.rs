@@ -28,8 +28,15 @@ const ANY_NODE: &str = "vip-elector-doctor-no-such-node";
 
 /// Returns how long to wait for each further answer.
 pub(super) fn patience(endpoints: &[Endpoint]) -> Duration {
-    let answers = endpoints.iter().any(|it| matches!(it.answer, Ok(Some(_))));
-    if answers { TIMEOUT } else { SILENT_TIMEOUT }
+    if has_leader(endpoints) {
+        TIMEOUT
+    } else {
+        SILENT_TIMEOUT
+    }
+}
+
+pub(super) fn has_leader(endpoints: &[Endpoint]) -> bool {
+    endpoints.iter().any(|it| matches!(it.answer, Ok(Some(_))))
 }
 
 /// Asks Consul for everything that all groups share.

@@ -22,11 +22,16 @@ const AT_ONCE: usize = 16;
 
 /// Returns how long to wait for each further answer.
 pub(super) fn patience(endpoints: &[Asked]) -> Duration {
-    let has_leader = |it: &Asked| it.status.as_ref().is_ok_and(|status| status.has_leader);
-    match endpoints.iter().any(has_leader) {
+    match has_leader(endpoints) {
         true => TIMEOUT,
         false => SILENT_TIMEOUT,
     }
+}
+
+pub(super) fn has_leader(endpoints: &[Asked]) -> bool {
+    endpoints
+        .iter()
+        .any(|it| it.status.as_ref().is_ok_and(|status| status.has_leader))
 }
 
 pub(super) async fn look(config: &Config, client: &Client) -> Facts {
@@ -34,9 +39,10 @@ pub(super) async fn look(config: &Config, client: &Client) -> Facts {
     let mut endpoints = client.statuses(TIMEOUT).await;
     let patience = patience(&endpoints);
     let mut facts = Facts::default();
-    if patience == TIMEOUT {
+    if has_leader(&endpoints) {
         endpoints = client.statuses(TIMEOUT).await;
         facts.members = client.voting_members(patience).await.ok();
+        facts.alarms = Some(client.alarms(patience).await);
         let tries = acl::etcd::needs(config).into_iter().map(|need| async move {
             let key = format!("{}{}", need.key, if need.is_prefix { "doctor" } else { "" });
             let tried = client.try_to_write(&key, patience).await;

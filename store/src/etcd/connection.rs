@@ -11,6 +11,7 @@ use vip_core::sharing::OPERATIONS;
 
 use super::client::Client;
 use super::group::EtcdGroup;
+use super::raft_leader::RaftLeader;
 use super::seen::Keys;
 use super::transport::Transport;
 use crate::admin::Admin;
@@ -25,6 +26,7 @@ use crate::reason::ListedHosts;
 pub struct EtcdConnection {
     client: Arc<Client>,
     hub: Hub<Client>,
+    raft_leader: Arc<RaftLeader>,
 }
 
 impl EtcdConnection {
@@ -32,7 +34,11 @@ impl EtcdConnection {
     pub fn new(client: Client) -> Self {
         let hub = Hub::new(client.clone());
         let client = Arc::new(client);
-        Self { client, hub }
+        Self {
+            client,
+            hub,
+            raft_leader: Arc::default(),
+        }
     }
 }
 
@@ -102,7 +108,7 @@ impl Connection for EtcdConnection {
     }
 
     async fn store_leader(&self, timeout: Duration) -> Result<Option<IpAddr>, Failure> {
-        self.client.raft_leader(timeout).await
+        self.raft_leader.find(&self.client, timeout).await
     }
 
     fn answered_from(&self) -> Option<SocketAddr> {
@@ -111,6 +117,7 @@ impl Connection for EtcdConnection {
 
     fn replace_access(&self, access: Transport) {
         self.client.replace_transport(access);
+        self.raft_leader.forget();
     }
 
     /// A password is read at the start, and at each reload.

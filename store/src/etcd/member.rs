@@ -60,8 +60,8 @@ pub(super) struct Member {
     pub(super) answered_at: Mutex<Option<Instant>>,
     /// Why the last call has got no connection.
     unreached: Mutex<Option<Error>>,
-    base: Url,
-    http: reqwest::Client,
+    pub(super) base: Url,
+    pub(super) http: reqwest::Client,
     speaks: Speaks,
 }
 

@@ -1,21 +1,21 @@
 //! Driver: asks etcd about itself and about this client's rights, and changes nothing there.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};
-use url::Url;
 use vip_core::election::call::Failure;
 
 use super::client::Client;
 pub use super::error::WRONG_PASSWORD;
 use super::error::{Cause, Error};
-use super::member::decode;
+use super::keys::Read;
+use super::member::{Member, decode};
+use super::metrics::Metrics;
 use super::seen::Keys;
+use super::transport::Transport;
 use super::txn::{Compare, NO_LEASE, Op, Txn};
 use super::wire;
-use crate::access::Endpoint;
 pub use crate::clusters::OTHER_CLUSTER;
 pub use crate::owner::patroni_siblings;
 use crate::text::shorten;
@@ -31,9 +31,10 @@ pub struct Asked {
 /// What a member says about itself.
 #[derive(Clone, Debug)]
 pub struct Status {
+    /// Empty if the member shows this client neither its status nor its metrics.
     pub version: String,
     pub has_leader: bool,
-    /// Its alarms, and other errors.
+    /// Its alarms, and other errors, if it shows this client its status.
     pub errors: Vec<String>,
 }
 
@@ -51,19 +52,16 @@ impl Client {
                 ))
             };
             let status = timeout(within, call).await.unwrap_or_else(silent);
-            let status = status.and_then(|reply| decode::<wire::Status>(&reply.first));
-            let status = status.map(|status| Status {
-                version: shorten(status.version.as_bytes()),
-                has_leader: status.leader != 0,
-                errors: status
-                    .errors
-                    .iter()
-                    .map(|it| shorten(it.as_bytes()))
-                    .collect(),
-            });
+            let took = asked_at.elapsed();
+            let status = match status {
+                Err(error) if error.cause == Cause::Denied => {
+                    Ok(Status::for_user(transport, member, within).await)
+                }
+                status => status.and_then(|reply| Status::decode(&reply.first)),
+            };
             Asked {
                 label: member.label.clone(),
-                took: asked_at.elapsed(),
+                took,
                 status: status.map_err(|error| {
                     error.failure(&format!("ask {} for its status", member.label))
                 }),
@@ -81,7 +79,7 @@ impl Client {
         Ok(members.iter().filter(|member| !member.is_learner).count())
     }
 
-    async fn members(&self, timeout: Duration) -> Result<Vec<wire::Member>, Failure> {
+    pub(super) async fn members(&self, timeout: Duration) -> Result<Vec<wire::Member>, Failure> {
         let listed = self.ask(
             "list etcd's members",
             wire::MEMBERS,
@@ -91,18 +89,33 @@ impl Client {
         listed.await.map(|wire::Members { members }| members)
     }
 
-    /// Returns the address of etcd's leader, if it has one and names it by an address.
-    pub(super) async fn raft_leader(&self, timeout: Duration) -> Result<Option<IpAddr>, Failure> {
-        let status = self.ask::<wire::Status>(
-            "ask for etcd's leader",
-            wire::STATUS,
-            &wire::Empty {},
-            timeout,
-        );
-        let (status, members) = tokio::try_join!(status, self.members(timeout))?;
-        let leader = members.iter().filter(|member| member.id == status.leader);
-        let mut urls = leader.flat_map(|member| &member.peer_urls);
-        Ok(urls.find_map(|url| Endpoint::Http(Url::parse(url).ok()?).ip()))
+    /// Returns the alarms, in the words of a status.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    pub async fn alarms(&self, timeout: Duration) -> Result<Vec<String>, Failure> {
+        let listed = self.ask("list etcd's alarms", wire::ALARMS, &wire::Empty {}, timeout);
+        let wire::Alarms { alarms } = listed.await?;
+        let words = alarms.iter().map(|alarm| {
+            let kind = match alarm.kind {
+                1 => "NOSPACE",
+                2 => "CORRUPT",
+                _ => "UNKNOWN",
+            };
+            format!("memberID:{} alarm:{kind}", alarm.member)
+        });
+        Ok(words.collect())
+    }
+
+    /// Reads a lock as its leader does to prove it, which waits for the disks of a majority.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    pub async fn try_to_prove(&self, key: &str, timeout: Duration) -> Result<(), Failure> {
+        let lock = [Keys::Lock(key.to_owned())];
+        self.read_together(&lock, Read::Proof, timeout)
+            .await
+            .map(drop)
     }
 
     /// Finds out whether this client may read and write a key. etcd checks the rights of a transaction before its conditions,
@@ -134,5 +147,34 @@ impl Client {
         let found = self.read(&Keys::Lock(key.to_owned()), timeout).await?;
         let held = found.keys.iter().filter(|it| it.lease != NO_LEASE);
         Ok(held.map(|it| &it.key).eq([key]))
+    }
+}
+
+impl Status {
+    fn decode(message: &[u8]) -> Result<Self, Error> {
+        let status: wire::Status = decode(message)?;
+        Ok(Self {
+            version: shorten(status.version.as_bytes()),
+            has_leader: status.leader != 0,
+            errors: Vec::from_iter(status.errors.iter().map(|it| shorten(it.as_bytes()))),
+        })
+    }
+
+    /// Finds out what a user may know of a member that gives its status to root only.
+    async fn for_user(transport: &Transport, member: &Member, within: Duration) -> Self {
+        let (version, has_leader) = match timeout(within, Metrics::of(member)).await {
+            Ok(Some(metrics)) => (metrics.version, metrics.has_leader),
+            Ok(None) | Err(_) => {
+                // A member passes every question about a lease on to its leader.
+                let body = wire::frames([&wire::Lease::default()]);
+                let answer = timeout(within, transport.call(member, wire::TIME_TO_LIVE, &body));
+                (String::new(), matches!(answer.await, Ok(Ok(_))))
+            }
+        };
+        Self {
+            version,
+            has_leader,
+            errors: Vec::new(),
+        }
     }
 }

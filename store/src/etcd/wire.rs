@@ -14,6 +14,7 @@ pub(super) const KEEP_ALIVE: &str = "etcdserverpb.Lease/LeaseKeepAlive";
 pub(super) const TIME_TO_LIVE: &str = "etcdserverpb.Lease/LeaseTimeToLive";
 pub(super) const AUTHENTICATE: &str = "etcdserverpb.Auth/Authenticate";
 pub(super) const STATUS: &str = "etcdserverpb.Maintenance/Status";
+pub(super) const ALARMS: &str = "etcdserverpb.Maintenance/Alarm";
 pub(super) const MEMBERS: &str = "etcdserverpb.Cluster/MemberList";
 
 /// Declares messages: each field with its number and its type on the wire.
@@ -36,6 +37,7 @@ messages! {
     Header {
         1 cluster: u64 = (uint64),
         3 revision: u64 = (uint64),
+        4 term: u64 = (uint64),
     }
     KeyValue {
         1 key: Vec<u8> = (bytes = "vec"),
@@ -117,6 +119,13 @@ messages! {
         2 version: String = (string),
         4 leader: u64 = (uint64),
         8 errors: Vec<String> = (string, repeated),
+    }
+    Alarms {
+        2 alarms: Vec<Alarm> = (message, repeated),
+    }
+    Alarm {
+        1 member: u64 = (uint64),
+        2 kind: i32 = (int32),
     }
     Members {
         2 members: Vec<Member> = (message, repeated),

@@ -1,0 +1,111 @@
+//! Pure: judges whether the store proves a lock soon enough for the lock-delay, and finds the value that fits.
+
+use std::time::Duration;
+
+use vip_core::election::lease::{LeaseTerms, MAX_LOCK_DELAY};
+
+use super::report::Findings;
+use crate::config::duration::Go;
+
+/// How long a daemon waits for most answers, whatever its lock-delay is.
+const LONGEST_CALL: Duration = Duration::from_secs(2);
+
+/// Adds the finding about a store whose proof `took` so long. As for an endpoint, half of the allowed time is worth a warning.
+pub(super) fn judge(
+    store: &'static str,
+    took: Duration,
+    terms: LeaseTerms,
+    findings: &mut Findings,
+) {
+    let (allowed, ms) = (terms.longest_answer(), took.as_millis());
+    if took >= LONGEST_CALL {
+        return findings.problem(
+            store,
+            format!("{store} is too slow for any lock-delay: it has not proven a lock within {}", Go(LONGEST_CALL)),
+            format!("find out why {store} is slow: look at the disks of its servers, and at the network between them"),
+        );
+    }
+    if took <= allowed / 2 {
+        return findings.ok(store, format!("{store} proves a lock within {} ms", ms + 1));
+    }
+    let (option, value) = match terms.is_managed() {
+        true => ("lock-delay", terms.lock_delay()),
+        false => ("ttl", terms.ttl()),
+    };
+    let what = format!(
+        "{store} is too slow for a {option} of {}: a proof of the lock takes {ms} ms, more under load, and a leader can lose \
+         its address from {} ms on",
+        Go(value),
+        allowed.as_millis()
+    );
+    let remedy = format!(
+        "find out why {store} is slow, often its disk; or set {} on all hosts, with which a failover takes longer",
+        fitting_flags(took, terms)
+    );
+    match took > allowed {
+        true => findings.problem(store, what, remedy),
+        false => findings.warning(store, what, remedy),
+    }
+}
+
+/// Returns the flags with which there is no warning, even if the daemons' own requests double the time.
+fn fitting_flags(took: Duration, terms: LeaseTerms) -> String {
+    let needed = (took * 2).min(LONGEST_CALL) * 2;
+    let with = |span: Duration| match terms.is_managed() {
+        true => LeaseTerms::managed(span, terms.ttl().max(span)),
+        false => LeaseTerms::companion(terms.lock_delay(), span),
+    };
+    let mut spans = (terms.span().as_secs() + 1..MAX_LOCK_DELAY.as_secs()).map(Duration::from_secs);
+    let span = spans.find(|span| with(*span).longest_answer() >= needed);
+    let fitting = with(span.unwrap_or(MAX_LOCK_DELAY));
+    let options = [
+        ("lock-delay", terms.lock_delay(), fitting.lock_delay()),
+        ("ttl", terms.ttl(), fitting.ttl()),
+    ];
+    let raised = options.into_iter().filter(|(_, now, then)| then > now);
+    Vec::from_iter(raised.map(|(name, _, value)| format!("--{name}={}", Go(value)))).join(" and ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::doctor::finding::Level;
+
+    #[test]
+    fn the_remedy_names_what_has_to_be_raised() {
+        let seconds = Duration::from_secs;
+        let managed = |delay, ttl| LeaseTerms::managed(seconds(delay), seconds(ttl));
+        let companion = |ttl| LeaseTerms::companion(seconds(2), seconds(ttl));
+        for (ms, terms, level, remedy) in [
+            (300, managed(3, 10), Level::Ok, ""),
+            (
+                600,
+                managed(3, 10),
+                Level::Warning,
+                "set --lock-delay=5s on",
+            ),
+            (1200, managed(5, 10), Level::Ok, ""),
+            (
+                1900,
+                managed(3, 10),
+                Level::Problem,
+                "set --lock-delay=7s on",
+            ),
+            (
+                600,
+                managed(3, 3),
+                Level::Warning,
+                "set --lock-delay=5s and --ttl=5s on",
+            ),
+            (600, companion(10), Level::Ok, ""),
+            (600, companion(1), Level::Warning, "set --ttl=4s on"),
+            (2500, managed(20, 20), Level::Problem, "look at the disks"),
+        ] {
+            let mut findings = Findings::default();
+            judge("etcd", Duration::from_millis(ms), terms, &mut findings);
+            let found = &findings.done()[0];
+            let said = found.remedy.as_deref().unwrap_or_default();
+            assert!(found.level == level && said.contains(remedy), "{found:?}");
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Driver: what a member says about itself at `/metrics`, which it serves to every client that may connect.
+
+use std::net::IpAddr;
+
+use reqwest::{Response, redirect};
+
+use super::member::Member;
+use crate::names::NamedHost;
+use crate::text::shorten;
+
+/// How much of the page is read, in bytes. It is sorted by name, and etcd's own lines take a tenth of this.
+const MAX_PAGE: usize = 1 << 20;
+
+pub(super) struct Metrics {
+    pub(super) id: u64,
+    pub(super) version: String,
+    pub(super) has_leader: bool,
+    pub(super) is_leader: bool,
+    /// The address that has answered.
+    pub(super) from: Option<IpAddr>,
+}
+
+impl Metrics {
+    /// Returns `None` if the endpoint serves no such page. The caller limits the time.
+    pub(super) async fn of(member: &Member) -> Option<Self> {
+        let (mut answer, mut text) = (page(member).await?, Vec::new());
+        while text.len() < MAX_PAGE
+            && let Some(chunk) = answer.chunk().await.ok()?
+        {
+            text.extend_from_slice(&chunk);
+        }
+        let from = answer.remote_addr().map(|it| it.ip());
+        Self::parse(&String::from_utf8_lossy(&text), from)
+    }
+
+    fn parse(page: &str, from: Option<IpAddr>) -> Option<Self> {
+        let after = |start: &str| page.lines().find_map(|line| line.strip_prefix(start));
+        let label = |start| Some(after(start)?.split_once('"')?.0);
+        Some(Self {
+            id: u64::from_str_radix(label("etcd_server_id{server_id=\"")?, 16).ok()?,
+            version: shorten(label("etcd_server_version{server_version=\"")?.as_bytes()),
+            has_leader: after("etcd_server_has_leader ")? == "1",
+            is_leader: after("etcd_server_is_leader ")? == "1",
+            from,
+        })
+    }
+}
+
+async fn page(member: &Member) -> Option<Response> {
+    let url = member.base.join("/metrics").ok()?;
+    if url.scheme() == "https" {
+        return member.http.get(url).send().await.ok();
+    }
+    // Without TLS, etcd takes all of HTTP/2 for gRPC.
+    let mut plain = reqwest::Client::builder()
+        .redirect(redirect::Policy::none())
+        .no_proxy()
+        .tls_certs_only([]);
+    if let Some(name) = url.domain() {
+        plain = plain.dns_resolver(NamedHost::of(name));
+    }
+    plain.build().ok()?.get(url).send().await.ok()
+}
