@@ -8,7 +8,7 @@ use crate::acl::token_of;
 use crate::agent::Agent;
 use crate::daemon::Site;
 use crate::security::acl_agent;
-use crate::trial;
+use crate::{findings, trial};
 
 const KEY: &str = "service/pg/leader";
 
@@ -16,6 +16,17 @@ pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial("the_doctor_names_each_right_that_is_missing", rights),
         trial("the_doctor_finds_what_is_wrong_in_consul", consul),
+        trial(
+            "a_slow_store_is_named_with_the_lock_delay_that_fits",
+            || async {
+                let agent = Agent::server();
+                findings::a_slow_store_is_named_with_the_lock_delay_that_fits(&agent.url());
+            },
+        ),
+        trial("an_error_of_tls_is_explained_once", || async {
+            let agent = Agent::server();
+            findings::an_error_of_tls_is_explained_once(&agent.url());
+        }),
     ]
 }
 

@@ -20,12 +20,17 @@ mod doctor;
 mod election;
 mod endpoints;
 mod failover;
+#[path = "../store/findings.rs"]
+mod findings;
 mod foreign;
 mod go_tool;
 mod liveness;
 mod names;
 mod odd_keys;
 mod operate;
+#[expect(dead_code, reason = "etcd's tests use the rest")]
+#[path = "../store/relay.rs"]
+mod relay;
 mod secrets;
 mod security;
 mod server;

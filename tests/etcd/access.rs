@@ -1,7 +1,5 @@
 //! Tests of an etcd that wants TLS, a client certificate and a user.
 
-use std::process::Command;
-
 use futures_util::future::join_all;
 use libtest_mimic::Trial;
 use vip_lab::parts::Part;
@@ -10,7 +8,7 @@ use vip_store::admin::Admin;
 use crate::daemon::Site;
 use crate::election::{LEADS, pair};
 use crate::member::{Member, PKI};
-use crate::{GENEROUS, KEY, block_on, on_both, run, trial};
+use crate::{GENEROUS, KEY, block_on, on_all, run, trial};
 
 const PASSWORD: &str = "open:sesame";
 
@@ -19,15 +17,15 @@ const NAME: &str = "client.dc1.consul";
 
 pub(crate) fn trials() -> Vec<Trial> {
     let trials = [
-        on_both(
+        on_all(
             "the_printed_role_is_enough_also_when_tokens_expire",
             the_printed_role_is_enough_also_when_tokens_expire,
         ),
-        on_both(
+        on_all(
             "each_thing_that_is_missing_is_named",
             each_thing_that_is_missing_is_named,
         ),
-        on_both(
+        on_all(
             "a_follower_needs_only_to_read",
             a_follower_needs_only_to_read,
         ),
@@ -56,25 +54,8 @@ fn secured(part: Part) -> Member {
 
 fn secured_for(part: Part, site: &Site) -> Member {
     let mut member = Member::with_tls(part, &[]);
-    let (_, role) = run(site, &["acl-policy"]);
-    let script = format!("etcdctl() {{ \"$ETCDCTL\" \"$@\"; }}\n{role}");
-    let mut shell = Command::new("sh");
-    shell
-        .args(["-ec", &script])
-        .env("ETCDCTL", Part::Etcdctl.path().unwrap());
-    let made = shell
-        .envs(member.environment.iter().cloned())
-        .output()
-        .unwrap();
-    assert!(made.status.success(), "{made:?}");
-    for user in ["root", "vip-elector", "nobody"] {
-        member.ctl(&["user", "add", user, "--new-user-password", PASSWORD]);
-    }
-    member.ctl(&["user", "grant-role", "vip-elector", "vip-elector"]);
-    member.ctl(&["auth", "enable"]);
-    member
-        .environment
-        .push(("ETCDCTL_USER", format!("root:{PASSWORD}")));
+    member.add_user_for(site, PASSWORD);
+    member.ctl(&["user", "add", "nobody", "--new-user-password", PASSWORD]);
     member
 }
 

@@ -12,11 +12,18 @@ mod clusters;
 mod daemon;
 mod election;
 mod endpoints;
+#[path = "../store/findings.rs"]
+mod findings;
+mod healing;
+mod hidden_status;
 mod member;
 mod model;
 mod others;
+#[path = "../store/relay.rs"]
+mod relay;
 #[path = "../store/suite.rs"]
 mod store;
+mod trio;
 mod watches;
 
 use std::process::ExitCode;
@@ -40,21 +47,36 @@ fn main() -> ExitCode {
     let trials = [
         store::trials::<Version<4>>(),
         store::trials::<Version<5>>(),
-        on_both("the_model_answers_as_etcd_does", |part| {
+        on_all("the_model_answers_as_etcd_does", |part| {
             let member = Member::start(part, &[]);
             block_on(model::the_model_answers_as_etcd_does(&member.client()));
         }),
-        on_both(
+        on_all(
             "a_proof_is_an_entry_of_the_log",
             a_proof_is_an_entry_of_the_log,
         ),
         access::trials(),
         election::trials(),
         endpoints::trials(),
+        healing::trials(),
+        hidden_status::trials(),
+        vec![
+            trial(
+                "a_slow_store_is_named_with_the_lock_delay_that_fits",
+                || {
+                    let member = Member::start(Part::Etcd35, &[]);
+                    findings::a_slow_store_is_named_with_the_lock_delay_that_fits(&member.url);
+                },
+            ),
+            trial("an_error_of_tls_is_explained_once", || {
+                let member = Member::start(Part::Etcd35, &[]);
+                findings::an_error_of_tls_is_explained_once(&member.url);
+            }),
+        ],
         others::trials(),
         watches::trials(),
     ];
-    let parts = [Part::Etcd34, Part::Etcd35, Part::Etcdctl];
+    let parts = [Part::Etcd34, Part::Etcd35, Part::Etcd3530, Part::Etcdctl];
     vip_lab::runner::main(&parts, trials.into_iter().flatten().collect())
 }
 
@@ -83,7 +105,16 @@ fn block_on(test: impl Future<Output = ()>) {
     runtime.enable_all().build().unwrap().block_on(test);
 }
 
-/// Returns a trial for each version of etcd.
+/// Returns a trial for each version of etcd. 3.5.30 differs from 3.5.16 mostly in the rights that it asks for.
+fn on_all(name: &str, test: fn(Part)) -> Vec<Trial> {
+    let mut trials = on_both(name, test);
+    trials.push(trial(&format!("v3_5_30::{name}"), move || {
+        test(Part::Etcd3530)
+    }));
+    trials
+}
+
+/// Returns a trial for etcd 3.4.23, and one for 3.5.16.
 fn on_both(name: &str, test: fn(Part)) -> Vec<Trial> {
     let versions = [("v3_4", Part::Etcd34), ("v3_5", Part::Etcd35)];
     Vec::from(

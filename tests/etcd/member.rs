@@ -1,7 +1,9 @@
 //! A real etcd for the tests, and ways to ask it without our client.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
@@ -16,18 +18,23 @@ use vip_store::etcd::{Client, EtcdConnection, Transport};
 
 use crate::daemon::Site;
 use crate::store::Server;
-use crate::{GENEROUS, KEY};
+use crate::{GENEROUS, KEY, run};
 
 /// The certificates of `tests/pki/make.sh`.
 pub(crate) const PKI: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/pki");
 
-/// A cluster of one member; killed when dropped.
+/// A member, usually the only one of its cluster; killed when dropped.
 pub(crate) struct Member {
     process: Process,
     pub(crate) url: String,
     /// What etcdctl needs to reach it.
     pub(crate) environment: Vec<(&'static str, String)>,
-    _directory: TempDir,
+    log: Log,
+    part: Part,
+    flags: Vec<String>,
+    /// The flags that name it and its cluster.
+    identity: Vec<String>,
+    directory: TempDir,
 }
 
 impl Member {
@@ -57,49 +64,137 @@ impl Member {
         part: Part,
         scheme: &str,
         flags: &[&str],
-        mut environment: Vec<(&'static str, String)>,
+        environment: Vec<(&'static str, String)>,
     ) -> Self {
-        static NEXT: AtomicU16 = AtomicU16::new(23_000);
-        let port = NEXT.fetch_add(2, Ordering::Relaxed);
-        let url = format!("{scheme}://127.0.0.1:{port}");
-        let peer = format!("http://127.0.0.1:{}", port + 1);
-        let directory = tempfile::tempdir().unwrap();
-        let mut command = Command::new(part.path().unwrap());
-        command
-            .env_clear()
-            .args(flags)
-            .arg("--data-dir")
-            .arg(directory.path().join("data"));
+        let peer = free_url("http", 1);
+        let identity = vec![
+            format!("--initial-advertise-peer-urls={peer}"),
+            format!("--initial-cluster=default={peer}"),
+        ];
         // A member that is alone need not wait a second for its own election.
-        command.args([
-            "--heartbeat-interval=20",
-            "--election-timeout=200",
-            "--bcrypt-cost=4",
-        ]);
-        command.args([
-            "--listen-client-urls",
-            &url,
-            "--advertise-client-urls",
-            &url,
-        ]);
-        command.args([
-            "--listen-peer-urls",
-            &peer,
-            "--initial-advertise-peer-urls",
-            &peer,
-        ]);
-        command.arg(format!("--initial-cluster=default={peer}"));
-        let log = Log::default();
-        let process = Process::start(command, &log, Path::new("/dev/null")).unwrap();
-        let ready = log.wait_for("ready to serve client requests", 0, GENEROUS);
-        assert!(ready.is_ok(), "{}", log.tail(20));
-        environment.push(("ETCDCTL_ENDPOINTS", url.clone()));
+        let flags = [
+            flags,
+            &["--heartbeat-interval=20", "--election-timeout=200"],
+        ]
+        .concat();
+        let mut member = Self::launch(part, free_url(scheme, 1), &peer, identity, &flags);
+        member.environment.extend(environment);
+        member.wait_until_ready();
+        member
+    }
+
+    /// Starts one without waiting for it.
+    pub(crate) fn launch(
+        part: Part,
+        url: String,
+        peer: &str,
+        identity: Vec<String>,
+        more: &[&str],
+    ) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let mut flags = vec![
+            "--bcrypt-cost=4".to_owned(),
+            format!("--data-dir={}/data", directory.path().display()),
+            format!("--listen-client-urls={url}"),
+            format!("--advertise-client-urls={url}"),
+            format!("--listen-peer-urls={peer}"),
+        ];
+        flags.extend_from_slice(&identity);
+        flags.extend(more.iter().copied().map(str::to_owned));
+        let (process, log) = spawn(part, &flags);
         Self {
             process,
+            environment: vec![("ETCDCTL_ENDPOINTS", url.clone())],
             url,
-            environment,
-            _directory: directory,
+            log,
+            part,
+            flags,
+            identity,
+            directory,
         }
+    }
+
+    pub(crate) fn wait_until_ready(&self) {
+        let ready = self
+            .log
+            .wait_for("ready to serve client requests", 0, GENEROUS);
+        assert!(ready.is_ok(), "{}", self.log.tail(20));
+    }
+
+    pub(crate) fn restart(&mut self) {
+        self.signal(Signal::SIGKILL);
+        self.process.wait(GENEROUS).unwrap();
+        (self.process, self.log) = spawn(self.part, &self.flags);
+        self.wait_until_ready();
+    }
+
+    /// Takes a snapshot, and starts anew from it.
+    pub(crate) fn restore(&mut self) {
+        let directory = self.directory.path().display();
+        let (snapshot, data) = (
+            format!("{directory}/snapshot"),
+            format!("--data-dir={directory}/restored"),
+        );
+        self.ctl(&["snapshot", "save", &snapshot]);
+        let mut restore = vec!["snapshot", "restore", &snapshot, &data];
+        restore.extend(self.identity.iter().map(String::as_str));
+        self.ctl(&restore);
+        self.flags.push(data);
+        self.restart();
+    }
+
+    pub(crate) fn add_user(&mut self, password: &str) {
+        self.add_user_for(&Site::new(KEY, "web1"), password);
+    }
+
+    /// Switches authentication on, with root and the user `vip-elector`, who has the role that `acl-policy` prints on `site`.
+    pub(crate) fn add_user_for(&mut self, site: &Site, password: &str) {
+        let (_, role) = run(site, &["acl-policy"]);
+        let script = format!("etcdctl() {{ \"$ETCDCTL\" \"$@\"; }}\n{role}");
+        let mut shell = Command::new("sh");
+        shell
+            .args(["-ec", &script])
+            .env("ETCDCTL", Part::Etcdctl.path().unwrap());
+        let made = shell
+            .envs(self.environment.iter().cloned())
+            .output()
+            .unwrap();
+        assert!(made.status.success(), "{made:?}");
+        for user in ["root", "vip-elector"] {
+            self.ctl(&["user", "add", user, "--new-user-password", password]);
+        }
+        self.ctl(&["user", "grant-role", "vip-elector", "vip-elector"]);
+        self.ctl(&["auth", "enable"]);
+        self.environment
+            .push(("ETCDCTL_USER", format!("root:{password}")));
+    }
+
+    /// Sets the password of `vip-elector`, which ends that user's tokens.
+    pub(crate) fn set_password(&self, password: &str) {
+        let mut command = self.etcdctl(&["user", "passwd", "vip-elector", "--interactive=false"]);
+        let mut child = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .spawn()
+            .unwrap();
+        writeln!(child.stdin.take().unwrap(), "{password}").unwrap();
+        assert!(child.wait().unwrap().success());
+    }
+
+    /// Returns the value of the first metric whose line begins so.
+    pub(crate) fn metric(&self, start: &str) -> u64 {
+        let mut stream = TcpStream::connect(self.url.trim_start_matches("http://")).unwrap();
+        stream.set_read_timeout(Some(GENEROUS)).unwrap();
+        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+        let mut page = String::new();
+        stream.read_to_string(&mut page).unwrap();
+        let line = page.lines().find(|line| line.starts_with(start));
+        line.expect(start)
+            .rsplit(' ')
+            .next()
+            .unwrap()
+            .parse()
+            .unwrap()
     }
 
     pub(crate) fn client(&self) -> Client {
@@ -118,13 +213,14 @@ impl Member {
     }
 
     pub(crate) fn try_ctl(&self, arguments: &[&str]) -> Output {
+        self.etcdctl(arguments).output().unwrap()
+    }
+
+    fn etcdctl(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(Part::Etcdctl.path().unwrap());
         command.env_clear().envs(self.environment.iter().cloned());
+        command.arg("--command-timeout=30s").args(arguments);
         command
-            .arg("--command-timeout=30s")
-            .args(arguments)
-            .output()
-            .unwrap()
     }
 
     /// Runs etcdctl, and returns what it has printed.
@@ -159,6 +255,22 @@ impl Member {
     pub(crate) fn signal(&self, signal: Signal) {
         self.process.signal(signal).unwrap();
     }
+}
+
+/// Returns a URL with an unused port, on the loopback address that ends with `host`.
+pub(crate) fn free_url(scheme: &str, host: usize) -> String {
+    static NEXT: AtomicU16 = AtomicU16::new(23_000);
+    let port = NEXT.fetch_add(1, Ordering::Relaxed);
+    format!("{scheme}://127.0.0.{host}:{port}")
+}
+
+fn spawn(part: Part, flags: &[String]) -> (Process, Log) {
+    let (mut command, log) = (Command::new(part.path().unwrap()), Log::default());
+    command.env_clear().args(flags);
+    (
+        Process::start(command, &log, Path::new("/dev/null")).unwrap(),
+        log,
+    )
 }
 
 /// etcd 3.4 or 3.5, as the tests of every store need it.

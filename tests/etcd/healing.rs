@@ -1,0 +1,236 @@
+//! Tests that a daemon replaces a connection, a token or a password that is of no use, and does etcd no harm.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::process::Command;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use futures_util::future::try_join_all;
+use libtest_mimic::Trial;
+use nix::sys::signal::Signal;
+use vip_lab::parts::Part;
+use vip_lab::process::{Log, Process};
+use vip_lab::time::until;
+
+use crate::daemon::{Daemon, Site};
+use crate::election::{LEADS, pair};
+use crate::member::{Member, free_url};
+use crate::relay::Relay;
+use crate::trio::Trio;
+use crate::{GENEROUS, KEY, block_on, on_all, run, trial};
+
+pub(crate) fn trials() -> Vec<Trial> {
+    macro_rules! named {
+        ($($test:ident),+ $(,)?) => { vec![$(trial(concat!("healing::", stringify!($test)), $test)),+] };
+    }
+    let mut trials = named![
+        a_member_that_is_cut_off_behind_a_balancer_is_left,
+        a_member_that_is_frozen_behind_a_balancer_is_left,
+        a_token_from_before_a_restore_is_replaced,
+        a_refused_login_is_repeated_ever_more_rarely,
+        a_renewed_password_is_used_without_a_reload,
+        a_half_written_password_does_not_replace_one_that_works,
+        a_read_that_has_lost_the_race_is_not_cancelled,
+    ];
+    trials.extend(on_all(
+        "healing::hosts_elect_through_a_grpc_proxy",
+        hosts_elect_through_a_grpc_proxy,
+    ));
+    trials
+}
+
+fn a_member_that_is_cut_off_behind_a_balancer_is_left() {
+    is_left_behind_a_balancer(|trio| trio.cut_off(0));
+}
+
+fn a_member_that_is_frozen_behind_a_balancer_is_left() {
+    is_left_behind_a_balancer(|trio| trio.members[0].signal(Signal::SIGSTOP));
+}
+
+fn is_left_behind_a_balancer(harm_first: fn(&Trio)) {
+    let trio = Trio::start(Part::Etcd35);
+    let [bad, good, _] = &trio.members;
+    let balancer = Relay::start(&bad.url, Duration::ZERO);
+    let site = through(good.site("web1"), &[&balancer.url]);
+    let daemon = leader(&site);
+    balancer.turn_to(&good.url);
+    harm_first(&trio);
+    assert_reaches(&daemon, good);
+}
+
+/// A simple token ends with an index of raft's log, and etcd waits for that index before it looks at the token. A restored log
+/// begins anew.
+fn a_token_from_before_a_restore_is_replaced() {
+    let mut member = Member::start(Part::Etcd35, &[]);
+    let client = member.client();
+    block_on(async {
+        for _ in 0..10 {
+            try_join_all((0..100).map(|_| client.try_to_write(KEY, GENEROUS)))
+                .await
+                .unwrap();
+        }
+    });
+    let site = with_user(&mut member);
+    let daemon = leader(&site);
+    member.restore();
+    assert_reaches(&daemon, &member);
+}
+
+fn a_refused_login_is_repeated_ever_more_rarely() {
+    let mut member = Member::start(Part::Etcd35, &[]);
+    let site = with_user(&mut member);
+    let daemon = leader(&site);
+    member.set_password("another");
+    daemon.says("authentication failed", 1);
+    let logins = || member.metric(r#"grpc_server_started_total{grpc_method="Authenticate""#);
+    // The first attempts may follow each other closely.
+    sleep(Duration::from_secs(2));
+    let (since, before) = (Instant::now(), logins());
+    sleep(Duration::from_secs(5));
+    let (count, seconds) = (logins() - before, since.elapsed().as_secs());
+    assert!(count <= seconds, "{count} logins in {seconds} s");
+    member.set_password("secret");
+    assert_reaches(&daemon, &member);
+}
+
+fn a_renewed_password_is_used_without_a_reload() {
+    let mut member = Member::start(Part::Etcd35, &[]);
+    let site = with_user(&mut member);
+    let daemon = leader(&site);
+    site.file("password", "ano");
+    member.set_password("another");
+    daemon.says("authentication failed", 1);
+    site.file("password", "another\n");
+    assert_reaches(&daemon, &member);
+}
+
+fn a_half_written_password_does_not_replace_one_that_works() {
+    let mut member = Member::start(Part::Etcd35, &[]);
+    let site = with_user(&mut member);
+    let daemon = leader(&site);
+    for half in ["", "sec"] {
+        site.file("password", half);
+        // The connection fails, and the token is gone.
+        member.restart();
+        member.set_password("secret");
+        assert_reaches(&daemon, &member);
+    }
+}
+
+/// etcd 3.5.0 to 3.5.4 panic if a transaction is cancelled while they read for it.
+fn a_read_that_has_lost_the_race_is_not_cancelled() {
+    let member = Member::start(Part::Etcd35, &[]);
+    // Each is so slow that the other one is asked, too.
+    let relays = [(); 2].map(|()| Relay::start(&member.url, Duration::from_millis(120)));
+    let site = through(member.site("web1"), &[&relays[0].url, &relays[1].url]);
+    let daemon = leader(&site);
+    let counts = until("reads at both endpoints", GENEROUS, || {
+        assert_reaches(&daemon, &member);
+        let counts = relays.each_ref().map(reads_and_resets);
+        let are_enough = counts.iter().all(|(reads, _)| *reads >= 5);
+        are_enough.then_some(counts).ok_or(format!("{counts:?}"))
+    });
+    assert_eq!(counts.unwrap().map(|(_, resets)| resets), [0, 0]);
+}
+
+/// Counts the transactions that only read, and those of them that the client has reset (RFC 9113, sections 3.4, 4.1 and 6.4).
+fn reads_and_resets(relay: &Relay) -> (usize, usize) {
+    const PREFACE: usize = 24;
+    const DATA: u8 = 0;
+    const RST_STREAM: u8 = 3;
+    let (mut reads, mut resets) = (BTreeSet::new(), BTreeSet::new());
+    for (connection, sent) in relay.sent().iter().enumerate() {
+        let mut rest = sent.get(PREFACE..).unwrap_or_default();
+        while let Some((&[_, high, low, kind, _, ref stream @ ..], after)) =
+            rest.split_first_chunk::<9>()
+            && let Some((payload, next)) =
+                after.split_at_checked(u16::from_be_bytes([high, low]).into())
+        {
+            match (kind, payload.get(5..)) {
+                // After the prefix of gRPC: no conditions, and a range as the first operation.
+                (DATA, Some([0x12, _, 0x0a, ..])) => reads.insert((connection, *stream)),
+                (RST_STREAM, _) => resets.insert((connection, *stream)),
+                _ => false,
+            };
+            rest = next;
+        }
+    }
+    (reads.len(), reads.intersection(&resets).count())
+}
+
+fn hosts_elect_through_a_grpc_proxy(part: Part) {
+    let member = Member::start(part, &[]);
+    let (url, directory) = (free_url("http", 1), tempfile::tempdir().unwrap());
+    let mut command = Command::new(part.path().unwrap());
+    command.env_clear().current_dir(&directory);
+    command.args(["grpc-proxy", "start", "--endpoints", &member.url]);
+    for flag in ["--listen-addr", "--advertise-client-url"] {
+        command.args([flag, url.trim_start_matches("http://")]);
+    }
+    let log = Log::default();
+    let _proxy = Process::start(command, &log, Path::new("/dev/null")).unwrap();
+    log.wait_for("listening for gRPC proxy", 0, GENEROUS)
+        .unwrap();
+    let sites = ["web1", "web2"].map(|value| through(member.site(value), &[&url]));
+    let [first, second] = pair(&member, &sites);
+    for (metric, least) in [
+        ("etcd_debugging_lease_renewed_total", 8),
+        ("etcd_debugging_mvcc_watcher_total", 2),
+    ] {
+        let is_reached = || {
+            (member.metric(metric) >= least)
+                .then_some(())
+                .ok_or_else(|| first.said())
+        };
+        until(metric, GENEROUS, is_reached).unwrap();
+    }
+    for command in ["doctor", "switchover"] {
+        let (code, said) = run(&sites[0], &[command]);
+        assert_eq!(code, 0, "{command}: {said}");
+    }
+    second.says(LEADS, 1);
+    let said = second.stop();
+    first.says(LEADS, 2);
+    let said = said + &first.stop();
+    assert!(!said.contains("cannot renew"), "{said}");
+}
+
+fn through(site: Site, endpoints: &[&str]) -> Site {
+    site.flag(&format!("--etcd-endpoints={}", endpoints.join(",")))
+}
+
+fn with_user(member: &mut Member) -> Site {
+    member.add_user("secret");
+    let site = member.site("web1").flag("--etcd-user=vip-elector");
+    let file = site.file("password", "secret\n");
+    site.flag(&format!("--etcd-password-file={file}"))
+}
+
+fn leader(site: &Site) -> Daemon {
+    let daemon = site.start();
+    daemon.says(LEADS, 1);
+    daemon
+}
+
+/// Deletes the trigger key, and waits until the daemon has written it again, with its old session or a new one.
+fn assert_reaches(daemon: &Daemon, member: &Member) {
+    let is_done = |command: &str, answer: &str| {
+        // A request that etcd gets while it elects may be lost.
+        let output = member.try_ctl(&["--command-timeout=2s", command, KEY]);
+        let is_done =
+            output.status.success() && String::from_utf8_lossy(&output.stdout).contains(answer);
+        is_done.then_some(()).ok_or(format!("{output:?}"))
+    };
+    until("etcd", GENEROUS, || is_done("del", "")).unwrap();
+    let written = until("the key", GENEROUS, || {
+        // Each look starts a process, and may add a login to raft's log.
+        sleep(Duration::from_millis(250));
+        is_done("get", "web1")
+    });
+    assert!(
+        written.is_ok(),
+        "the daemon has not written its key again:\n{}",
+        daemon.said()
+    );
+}

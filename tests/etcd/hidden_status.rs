@@ -1,0 +1,108 @@
+//! Tests of an etcd that gives a member's status to root only.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use libtest_mimic::Trial;
+use tokio::runtime::Builder;
+use vip_lab::parts::Part;
+use vip_lab::time::until;
+use vip_store::access::{Access, Endpoint};
+use vip_store::connection::Connection;
+use vip_store::etcd::{Client, EtcdConnection, Transport};
+
+use crate::member::{Member, free_url};
+use crate::trio::Trio;
+use crate::{GENEROUS, run, trial};
+
+const USER: &str = "vip-elector:secret";
+
+pub(crate) fn trials() -> Vec<Trial> {
+    macro_rules! named {
+        ($($test:ident),+ $(,)?) => { vec![$(trial(concat!("v3_5_30::", stringify!($test)), $test)),+] };
+    }
+    named![
+        a_user_learns_where_the_leader_of_etcd_is,
+        doctor_sees_the_version_and_the_alarms_as_a_user,
+        doctor_says_what_it_costs_if_there_are_no_metrics_either,
+    ]
+}
+
+fn a_user_learns_where_the_leader_of_etcd_is() {
+    let mut trio = Trio::start(Part::Etcd3530);
+    trio.members[0].add_user("secret");
+    let members = &trio.members;
+    let connect = |members: &[Member]| {
+        let endpoints = members
+            .iter()
+            .map(|it| Endpoint::Http(it.url.parse().unwrap()));
+        let mut access = Access::plain(endpoints.collect());
+        access.http_auth = Some(USER.into());
+        EtcdConnection::new(Client::new(Transport::prepare(&access).unwrap(), None))
+    };
+    let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+    let _inside = runtime.enter();
+    let finds = |connection: &EtcdConnection, address: IpAddr| {
+        let is_found = || match runtime.block_on(connection.store_leader(GENEROUS / 10)) {
+            Ok(Some(found)) if found == address => Ok(()),
+            other => Err(format!("{other:?}")),
+        };
+        until(&format!("the leader at {address}"), GENEROUS, is_found).unwrap();
+    };
+    let leader_but = |not: Option<usize>| {
+        let leads =
+            |it: &usize| Some(*it) != not && members[*it].metric("etcd_server_is_leader") == 1;
+        until("a leader", GENEROUS, || {
+            (0..3).find(leads).ok_or_else(String::new)
+        })
+        .unwrap()
+    };
+    let address = |number: usize| format!("127.0.0.{}", number + 1).parse().unwrap();
+
+    let (all, first) = (connect(members), leader_but(None));
+    finds(&all, address(first));
+    let pages = || members[first].metric(r#"promhttp_metric_handler_requests_total{code="200""#);
+    let before = pages();
+    assert!(before >= 2, "this etcd gives its status to users");
+    (0..10).for_each(|_| finds(&all, address(first)));
+    assert!(
+        pages() < before + 5,
+        "the metrics are read again in one term"
+    );
+
+    let follower = (first + 1) % 3;
+    finds(
+        &connect(&members[follower..=follower]),
+        Ipv4Addr::UNSPECIFIED.into(),
+    );
+    trio.cut_off(first);
+    finds(&all, address(leader_but(Some(first))));
+}
+
+fn doctor_sees_the_version_and_the_alarms_as_a_user() {
+    let mut member = Member::start(Part::Etcd3530, &["--quota-backend-bytes=500000"]);
+    member.add_user("secret");
+    let (code, said) = doctor(&member);
+    assert!(
+        code == 0 && said.contains("version 3.5.30") && !said.contains("denied"),
+        "{said}"
+    );
+    let large = "x".repeat(100_000);
+    assert!((0..100).any(|_| !member.try_ctl(&["put", "large", &large]).status.success()));
+    let (code, said) = doctor(&member);
+    assert!(code != 0 && said.contains("alarm:NOSPACE"), "{said}");
+}
+
+fn doctor_says_what_it_costs_if_there_are_no_metrics_either() {
+    let apart = format!("--listen-client-http-urls={}", free_url("http", 1));
+    let mut member = Member::start(Part::Etcd3530, &[&apart]);
+    member.add_user("secret");
+    let (code, said) = doctor(&member);
+    assert!(code == 0 && said.contains("serves no /metrics"), "{said}");
+}
+
+fn doctor(member: &Member) -> (i32, String) {
+    run(
+        &member.site("web1").variable("ETCDCTL_USER", USER),
+        &["doctor", "--verbose"],
+    )
+}

@@ -1,0 +1,43 @@
+//! What `doctor` has to say of every store.
+
+use std::time::Duration;
+
+use crate::daemon::Site;
+use crate::relay::Relay;
+
+pub(crate) fn a_slow_store_is_named_with_the_lock_delay_that_fits(url: &str) {
+    let slow = Relay::start(url, Duration::from_millis(350));
+    let site = site(&slow.url)
+        .more("ip: 192.0.2.10\nnetmask: 32\ninterface: lo\n")
+        .flag("--manage-vip");
+    let said = doctor(&site);
+    assert!(said.contains("too slow for a lock-delay of 3s"), "{said}");
+    let fitting = said.split(' ').find(|it| it.starts_with("--lock-delay="));
+    let said = doctor(&site.flag(fitting.expect(&said)));
+    assert!(
+        said.contains("proves a lock within") && !said.contains("slow"),
+        "{said}"
+    );
+}
+
+/// The store at `url` speaks no TLS.
+pub(crate) fn an_error_of_tls_is_explained_once(url: &str) {
+    let (_, port) = url.rsplit_once(':').unwrap();
+    let said = doctor(&site(&format!(
+        "https://127.0.0.1:{port}, https://localhost:{port}"
+    )));
+    assert_eq!(said.matches("http:// ").count(), 1, "{said}");
+    assert!(
+        said.contains("https://localhost") && !said.contains("name the right address"),
+        "{said}"
+    );
+}
+
+fn site(endpoints: &str) -> Site {
+    Site::new("service/web/vip", "web1").more(&format!("dcs-endpoints: [{endpoints}]\n"))
+}
+
+fn doctor(site: &Site) -> String {
+    let output = site.output(&["doctor", "--verbose"]);
+    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+}
