@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
+use vip_core::election::lease::{LeaseTerms, MAX_LOCK_DELAY};
 use vip_core::follow::{Seen, Source};
 
 use super::report::Findings;
-use super::{AS_ROOT, address, host};
+use super::{AS_ROOT, address, host, speed};
 use crate::config::{Follow, Vip};
 use crate::follow::{Cluster, NOT_IN_V3};
 use crate::status::GroupReport;
+use crate::wording;
 
 pub(super) struct Facts {
     pub(super) follow: Follow,
@@ -105,6 +107,11 @@ fn judge_leader(facts: &Facts, findings: &mut Findings) {
         is_for_replicas,
         ..
     } = &facts.follow;
+    if terms.source == Source::Key {
+        // A follower has no session, whose TTL could be too short.
+        let terms = LeaseTerms::managed(terms.lock_delay, MAX_LOCK_DELAY);
+        speed::judge(wording::store().name, facts.took, terms, findings);
+    }
     if terms.source == Source::Patroni && terms.is_managed && !is_for_replicas {
         findings.warning(
             "leader",

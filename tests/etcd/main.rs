@@ -68,6 +68,10 @@ fn main() -> ExitCode {
                     findings::a_slow_store_is_named_with_the_lock_delay_that_fits(&member.url);
                 },
             ),
+            trial(
+                "a_follower_is_told_of_a_slow_store",
+                a_follower_is_told_of_a_slow_store,
+            ),
             trial("an_error_of_tls_is_explained_once", || {
                 let member = Member::start(Part::Etcd35, &[]);
                 findings::an_error_of_tls_is_explained_once(&member.url);
@@ -98,6 +102,15 @@ fn a_proof_is_an_entry_of_the_log(part: Part) {
     let [entries_now, revision_now] = status();
     assert!(entries_now >= entries + 20, "{entries}, then {entries_now}");
     assert_eq!(revision_now, revision);
+}
+
+fn a_follower_is_told_of_a_slow_store() {
+    let (member, key) = (Member::start(Part::Etcd35, &[]), "/service/pg/leader");
+    member.ctl(&["put", key, "db2"]);
+    let slow = relay::Relay::start(&member.url, Duration::from_millis(850));
+    let site = daemon::Site::follower(key, "db1").more(&format!("dcs-endpoints: {}\n", slow.url));
+    let (_, said) = run(&site, &["doctor"]);
+    assert!(said.contains("too slow for a lock-delay of 4s"), "{said}");
 }
 
 fn block_on(test: impl Future<Output = ()>) {
