@@ -37,6 +37,7 @@ cp -a @tree@/. %{buildroot}/
 @after-remove@
 %files
 /usr/bin/vip-elector
+/usr/bin/vip-elector-renew
 /usr/lib/systemd/system/vip-elector*
 %dir /etc/vip-elector
 %dir /etc/vip-elector/follow

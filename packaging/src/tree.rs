@@ -27,10 +27,6 @@ pub fn lay_out(release: &Release, daemon: &Path, tree: &Path) -> anyhow::Result<
     let root = root();
     let program = fs::read(daemon).with_context(|| format!("cannot read {}", daemon.display()))?;
     put(tree, "usr/bin/vip-elector", &program)?;
-    fs::set_permissions(
-        tree.join("usr/bin/vip-elector"),
-        fs::Permissions::from_mode(0o755),
-    )?;
     put(tree, CONFIGURATION, include_bytes!("../vip.yml"))?;
     let followers = tree.join("etc/vip-elector/follow");
     fs::create_dir(&followers).with_context(|| format!("cannot create {}", followers.display()))?;
@@ -43,9 +39,13 @@ pub fn lay_out(release: &Release, daemon: &Path, tree: &Path) -> anyhow::Result<
             Some(kind) if kind == "service" || kind == "socket" => {
                 format!("usr/lib/systemd/system/{}", file.display())
             }
-            _ => format!("{DOC}/examples/{}", file.display()),
+            None => format!("usr/bin/{}", file.display()),
+            Some(_) => format!("{DOC}/examples/{}", file.display()),
         };
         put(tree, &place, text.as_bytes())?;
+    }
+    for program in ["usr/bin/vip-elector", "usr/bin/vip-elector-renew"] {
+        fs::set_permissions(tree.join(program), fs::Permissions::from_mode(0o755))?;
     }
     for (place, bytes) in documents::all(&root)? {
         put(tree, &format!("{DOC}/{}", place.display()), &bytes)?;

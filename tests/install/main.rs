@@ -8,8 +8,10 @@
 
 mod build;
 mod deb;
+mod renewal;
 mod root;
 mod rpm;
+mod site;
 mod tools;
 mod upgrade;
 
@@ -24,7 +26,7 @@ use crate::root::Root;
 /// A test that gets a root of its own.
 type Test = fn(&Root, &Builder) -> Result<(), String>;
 
-const TESTS: [(&str, Test); 4] = [
+const TESTS: [(&str, Test); 5] = [
     (
         "a_deb_is_the_same_twice_and_has_no_fault",
         deb::has_no_fault,
@@ -34,6 +36,10 @@ const TESTS: [(&str, Test); 4] = [
     (
         "an_upgrade_replaces_no_process_that_could_not_start_again",
         upgrade::checks_first,
+    ),
+    (
+        "renewed_credentials_arrive_and_no_address_moves",
+        renewal::keeps_the_addresses,
     ),
 ];
 
@@ -55,5 +61,8 @@ fn main() -> ExitCode {
             Ok(test(&root, &Builder { daemon })?)
         })
     });
-    vip_lab::runner::main(&[Part::Nspawn, Part::Consul], trials.collect())
+    vip_lab::runner::main(
+        &[Part::Nspawn, Part::Consul, Part::Etcd, Part::Etcdctl],
+        trials.collect(),
+    )
 }

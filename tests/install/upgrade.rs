@@ -1,15 +1,10 @@
 //! Tests an upgrade on a host with a real systemd and running daemons.
 
 use std::fs;
-use std::path::Path;
-use std::time::Duration;
-
-use vip_lab::machine::Machine;
-use vip_lab::parts;
-use vip_lab::time::until;
 
 use crate::build::Builder;
 use crate::root::Root;
+use crate::site::{EXAMPLES, Outcome, Site, text};
 
 /// The unit that holds the address. Its configuration file is the one that the package installs.
 const HOLDER: &str = "vip-elector@vip.service";
@@ -19,12 +14,6 @@ const OTHER: &str = "vip-elector.service";
 
 const VIP: &str = "10.77.0.200";
 const FILE: &str = "/etc/vip-elector/vip.yml";
-const EXAMPLES: &str = "/usr/share/doc/vip-elector/examples/vip-elector.service.d";
-
-/// Timeout for any step on a busy machine.
-const LIMIT: Duration = Duration::from_secs(60);
-
-type Outcome<T> = Result<T, String>;
 
 pub(crate) fn checks_first(root: &Root, builder: &Builder) -> Outcome<()> {
     let deb = fs::read(root.path(&builder.build(root, "deb", "/srv")?)).map_err(text)?;
@@ -78,13 +67,13 @@ fn upgrade(site: &Site, rpm_script: &str) -> Outcome<()> {
         assert_eq!(site.process(HOLDER)?, holder);
         site.wait_for_another(OTHER, &other)?;
         site.wait_for_leader(OTHER)?;
-        assert!(site.has_the_address()?);
+        assert!(site.has(VIP)?);
 
         site.run(&format!("cp /root/good.yml {FILE}"))?;
         let said = site.run(upgrade)?;
         assert!(!said.contains("goes on with"), "{said}");
         site.wait_for_another(HOLDER, &holder)?;
-        assert!(site.has_the_address()?);
+        assert!(site.has(VIP)?);
         site.wait_for_leader(HOLDER)?;
         let left = site
             .run("find /run -name 'vip-elector-check*'; systemctl list-units --failed --no-legend 'vip-*'")?;
@@ -112,76 +101,4 @@ fn group(key: &str, vip: &str) -> String {
         "ip: {vip}\nnetmask: 24\ninterface: vip0\ntrigger-key: {key}\ndcs-type: consul\n\
          dcs-endpoints: [http://127.0.0.1:8500]\n"
     )
-}
-
-struct Site(Machine);
-
-impl Site {
-    /// Boots a machine with the package, a running Consul, and a dpkg that has not installed
-    /// anything yet.
-    fn boot(deb: &[u8]) -> Outcome<Self> {
-        let consul = parts::consul().map_err(text)?;
-        let programs: [(&Path, &str); 1] = [(&consul, "consul")];
-        let machine = Machine::boot("host1", &programs).map_err(text)?;
-        fs::write(machine.path("/srv/vip-elector.deb"), deb).map_err(text)?;
-        let site = Self(machine);
-        site.run(
-            "ip link add vip0 type veth peer name vip1; ip link set vip0 up; ip link set vip1 up
-             ip address add 10.77.0.1/24 dev vip0
-             mkdir -p /var/lib/dpkg/info /var/lib/dpkg/updates /var/lib/dpkg/triggers
-             touch /var/lib/dpkg/status
-             systemd-run --unit=consul consul agent -dev -log-level=warn -node=host1 2>&1",
-        )?;
-        until("consul to lead", LIMIT, || {
-            site.run("consul operator raft list-peers | grep -q leader")
-        })
-        .map_err(text)?;
-        Ok(site)
-    }
-
-    fn run(&self, line: &str) -> Outcome<String> {
-        self.0.run(&["sh", "-euc", line]).map_err(text)
-    }
-
-    fn write(&self, path: &str, text: &str) -> Outcome<()> {
-        self.0.write(path, text).map_err(self::text)
-    }
-
-    fn process(&self, unit: &str) -> Outcome<String> {
-        self.run(&format!("systemctl show --value --property=MainPID {unit}"))
-    }
-
-    fn wait_for_another(&self, unit: &str, old: &str) -> Outcome<()> {
-        let replaced = until(&format!("another process of {unit}"), LIMIT, || {
-            let now = self.process(unit)?;
-            let another = now != old && now.trim() != "0";
-            another.then_some(()).ok_or_else(|| format!("it is {now}"))
-        });
-        replaced.map_err(text)
-    }
-
-    fn wait_for_leader(&self, unit: &str) -> Outcome<()> {
-        let leads = until(&format!("{unit} to lead"), LIMIT, || {
-            let said = self.run(&format!(
-                "systemctl show --value --property=StatusText {unit}"
-            ))?;
-            let leads = said.starts_with("leader of ");
-            leads.then_some(()).ok_or(said)
-        });
-        leads.map_err(text)
-    }
-
-    fn has_the_address(&self) -> Outcome<bool> {
-        let addresses = self.run("ip -o address show dev vip0")?;
-        Ok(addresses.contains(&format!("inet {VIP}/")))
-    }
-
-    fn journal(&self) -> String {
-        self.run("journalctl --no-pager --lines=80")
-            .unwrap_or_else(|error| error)
-    }
-}
-
-fn text(error: impl std::error::Error) -> String {
-    vip_lab::chain(&error)
 }

@@ -10,6 +10,7 @@ mod journal;
 mod keepalived;
 mod patroni;
 mod recipes;
+mod renewal;
 mod service;
 mod site;
 mod template;
@@ -34,6 +35,7 @@ fn main() -> ExitCode {
         .chain(template::trials())
         .chain(companion::trials())
         .chain(recipes::trials())
+        .chain(renewal::trials())
         .chain(keepalived::trials())
         .chain(patroni::trials())
         .collect();
