@@ -10,6 +10,7 @@ mod alone;
 mod answers;
 mod balancer;
 mod bypass;
+mod certificates;
 mod checks;
 mod claims;
 mod clients;
@@ -95,6 +96,7 @@ fn main() -> ExitCode {
         .chain(hooks::trials())
         .chain(doctor::trials())
         .chain(tokens::trials())
+        .chain(certificates::trials())
         .chain(reload::trials())
         .chain(groups::trials())
         .chain(companion::trials())
@@ -103,6 +105,7 @@ fn main() -> ExitCode {
     let parts = [
         Part::Consul,
         Part::Etcd,
+        Part::Etcd34,
         Part::Etcdctl,
         Part::VipManager,
         Part::VipManager2,

@@ -1,0 +1,197 @@
+//! Tests of which certificates the daemon accepts, and of their renewal, with each kind of server that it speaks TLS to.
+
+mod site;
+
+use libtest_mimic::Trial;
+use vip_lab::parts::Part;
+
+use self::site::{Outcome, Server, Site};
+
+const SERVERS: [(&str, Server); 5] = [
+    // It speaks only TLS 1.2.
+    ("etcd_3_4", Server::Etcd(Part::Etcd34)),
+    ("etcd", Server::Etcd(Part::Etcd)),
+    ("consul", Server::Consul),
+    ("patroni", Server::Patroni),
+    ("health_url", Server::Health),
+];
+
+/// What Go's clients accept of a server, with the commands of `make.sh` that make it.
+const OF_SERVERS: [(&str, &str); 11] = [
+    ("a_usual_certificate", ""),
+    ("a_self_signed_certificate", "key=rsa:2048; self_signed"),
+    (
+        "a_ca_with_p521",
+        "key=P-521 digest=sha512; authority ca; key=P-256; signed server ca",
+    ),
+    ("p256_with_sha512", "digest=sha512; new_server; new_client"),
+    ("a_server_with_p521", "key=P-521; signed server ca"),
+    (
+        "a_server_that_says_it_is_a_ca",
+        "extensions=basicConstraints=critical,CA:TRUE; signed server ca",
+    ),
+    ("a_server_behind_an_intermediate", "behind_intermediate"),
+    (
+        "an_intermediate_named_as_the_ca",
+        "behind_intermediate; cp intermediate.pem ca.pem",
+    ),
+    ("a_leaf_named_as_the_ca", "cp server.pem ca.pem"),
+    (
+        "a_leaf_with_the_subject_of_its_ca",
+        "subject=ca; signed server ca",
+    ),
+    // As OpenSSL 1.1 makes it. Only its signature shows that it is not self-signed.
+    (
+        "a_leaf_with_the_subject_of_its_ca_and_no_key_ids",
+        "subject=ca extensions='authorityKeyIdentifier=none subjectKeyIdentifier=none'; signed server ca",
+    ),
+];
+
+/// What Go's clients can show to a server.
+const OF_CLIENTS: [(&str, &str); 3] = [
+    ("a_client_of_version_1", "client_of_version_1"),
+    ("a_client_with_p521", "key=P-521; signed client clients-ca"),
+    (
+        "one_certificate_for_everything",
+        "self_signed; cp server.pem client.pem; cp server.key client.key; cp server.pem clients-ca.pem",
+    ),
+];
+
+const OTHER_NAME: &str = "is for another name";
+const EXPIRED: &str = "has expired";
+const NOT_TRUSTED: &str = "is not trusted";
+
+/// What is refused, and in which words. A stranger has the same subject as what is trusted, and another key.
+const REFUSED: [(&str, &str, &str); 8] = [
+    (
+        "a_wrong_name",
+        "names=DNS:other.example; signed server ca",
+        OTHER_NAME,
+    ),
+    (
+        "a_self_signed_wrong_name",
+        "names=IP:127.0.0.2; self_signed",
+        OTHER_NAME,
+    ),
+    ("an_expired_certificate", "expire ca", EXPIRED),
+    (
+        "a_self_signed_expired_certificate",
+        "self_signed; expire server; cp server.pem ca.pem",
+        EXPIRED,
+    ),
+    (
+        "another_issuer",
+        "authority other; signed server other",
+        NOT_TRUSTED,
+    ),
+    ("a_stranger_as_issuer", "authority ca", NOT_TRUSTED),
+    (
+        "a_self_signed_stranger",
+        "self_signed; mv ca.pem first.pem; self_signed; mv first.pem ca.pem",
+        NOT_TRUSTED,
+    ),
+    (
+        "a_sibling_of_the_named_leaf",
+        "mv server.pem first.pem; signed server ca; mv first.pem ca.pem",
+        NOT_TRUSTED,
+    ),
+];
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let mut trials = Vec::new();
+    for server in SERVERS {
+        let mut kinds = OF_SERVERS.to_vec();
+        let mut renewals = vec![("ca", "ca.pem", "new_server")];
+        if server.1 == Server::Health {
+            trials.push(trial(
+                server,
+                "verification_can_be_switched_off",
+                unverified,
+            ));
+        } else {
+            kinds.extend(OF_CLIENTS);
+            renewals.push(("client_certificate", "client.pem", "new_client"));
+        }
+        for (kind, commands) in kinds {
+            trials.push(trial(server, &format!("{kind}_is_accepted"), |site| {
+                accepted(site, commands)
+            }));
+        }
+        for (kind, commands, words) in REFUSED {
+            trials.push(trial(server, &format!("{kind}_is_refused"), |site| {
+                refused(site, commands, words)
+            }));
+        }
+        for (what, file, commands) in renewals {
+            let name = format!("a_renewed_{what}_is_used_and_half_of_one_is_not");
+            trials.push(trial(server, &name, |site| renewed(site, file, commands)));
+        }
+    }
+    trials
+}
+
+fn trial(
+    (label, server): (&str, Server),
+    name: &str,
+    test: impl FnOnce(&Site) -> Outcome + Send + 'static,
+) -> Trial {
+    Trial::test(format!("certificates::{label}::{name}"), move || {
+        let site = Site::new(server)?;
+        Ok(test(&site).map_err(|error| format!("{error}\n\n{}", site.logs()))?)
+    })
+}
+
+fn accepted(site: &Site, commands: &str) -> Outcome {
+    site.make(commands)?;
+    let _server = site.serve()?;
+    site.see_that_etcdctl_connects()?;
+    let _daemon = site.daemon("")?;
+    site.wait_until_leads(true)
+}
+
+fn refused(site: &Site, commands: &str, words: &str) -> Outcome {
+    site.make(commands)?;
+    let _running = (site.serve()?, site.daemon("")?);
+    let line = site.wait_for_line("TLS: ")?;
+    let error = line
+        .split_once("TLS: ")
+        .and_then(|(_, it)| it.split_once("; "));
+    let (what, remedy) = error.ok_or("the error has no remedy")?;
+    assert!(what.contains(words), "{line}");
+    if words == NOT_TRUSTED {
+        assert!(remedy.contains(site.server.ca_option()), "{line}");
+    }
+    assert!(!site.leads()?);
+    Ok(())
+}
+
+fn unverified(site: &Site) -> Outcome {
+    site.make("names=DNS:other.example; authority other; signed server other")?;
+    let _running = (site.serve()?, site.daemon("health-ssl-verify: false")?);
+    site.wait_until_leads(true)
+}
+
+/// The daemon's connections fail while the server is stopped, so it reads its files in each state.
+fn renewed(site: &Site, file: &str, renewal: &str) -> Outcome {
+    let mut server = site.serve()?;
+    let _daemon = site.daemon("")?;
+    site.wait_until_leads(true)?;
+    let half = format!("truncate --size=300 {file}");
+    let mut changes = vec![half.as_str(), renewal];
+    if file == "client.pem" {
+        // A new certificate whose key is not there yet.
+        changes.insert(1, "signed next clients-ca; mv next.pem client.pem");
+    }
+    for change in changes {
+        site.make(change)?;
+        drop(server);
+        site.wait_until_leads(false)?;
+        if change == half {
+            site.wait_for_warning(file)?;
+        }
+        server = site.serve()?;
+        site.wait_until_leads(true)
+            .map_err(|error| format!("after {change:?}: {error}"))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,64 @@
+# Makes certificates with OpenSSL 3, each as NAME.pem and NAME.key. The server shows `server` and trusts `clients-ca`;
+# the daemon shows `client` and trusts `ca`. These variables say what the next certificate is like:
+key=P-256 digest=sha256 days=2 names=IP:127.0.0.1 subject= extensions=
+
+request() {
+  case $key in
+    P-*) kind="ec -pkeyopt ec_paramgen_curve:$key" ;;
+    *) kind=$key ;;
+  esac
+  name=$1
+  shift
+  openssl req -newkey $kind -nodes -keyout "$name.key" -subj "/CN=${subject:-$name}" "$@"
+}
+
+authority() {
+  request "$1" -x509 "-$digest" -out "$1.pem"
+}
+
+# signed NAME ISSUER
+signed() {
+  printf '%s\n' "subjectAltName=$names" $extensions >extensions
+  request "$1" | openssl x509 -req -CA "$2.pem" -CAkey "$2.key" "-$digest" -days $days -extfile extensions -out "$1.pem"
+}
+
+# The server's certificate is its own CA, and says CA:TRUE.
+self_signed() {
+  request server -x509 -addext "subjectAltName=$names" -out server.pem
+  cp server.pem ca.pem
+}
+
+# expire ISSUER: signs the server's certificate again, for a day long ago. Only `openssl ca` takes dates in all versions.
+expire() {
+  printf '%s\n' '[it]' database=index new_certs_dir=. rand_serial=yes copy_extensions=copy policy=any '[any]' \
+    commonName=supplied >ca.conf
+  : >index
+  openssl x509 -x509toreq -in server.pem -key server.key -copy_extensions copy -ext subjectAltName,basicConstraints -out request
+  openssl ca -batch -notext -config ca.conf -name it -md $digest -cert "$1.pem" -keyfile "$1.key" -in request \
+    -startdate 200101000000Z -enddate 200102000000Z -out expired.pem
+  mv expired.pem server.pem
+}
+
+# From OpenSSL 3.2 on, `x509 -req` makes version 3, and `req` has a flag for version 1.
+client_of_version_1() {
+  is_version_1() { openssl x509 -in client.pem -text | grep 'Version: 1'; }
+  request client | openssl x509 -req -CA clients-ca.pem -CAkey clients-ca.key -out client.pem
+  is_version_1 || request client -config /dev/null -x509v1 -CA clients-ca.pem -CAkey clients-ca.key -out client.pem
+  is_version_1
+}
+
+behind_intermediate() {
+  (extensions=basicConstraints=CA:TRUE && signed intermediate ca)
+  signed server intermediate
+  cat intermediate.pem >>server.pem
+}
+
+new_server() {
+  authority ca
+  signed server ca
+}
+
+new_client() {
+  authority clients-ca
+  signed client clients-ca
+}
