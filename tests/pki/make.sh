@@ -11,7 +11,7 @@ key() { openssl ecparam -name "$1" -genkey -noout; }
 key prime256v1 >key-sec1.pem
 openssl pkcs8 -topk8 -nocrypt -in key-sec1.pem -out key.pem
 openssl pkcs8 -topk8 -in key.pem -passout pass:secret -out key-encrypted.pem
-key secp521r1 >key-p521.pem
+key secp256k1 >key-secp256k1.pem
 openssl genrsa -traditional -out key-rsa.pem 2048
 
 key prime256v1 >"$work/ca.key"

@@ -318,7 +318,7 @@ pub enum Fault {
     EncryptedKey,
     #[error(
         "holds a private key that is broken, or of a kind that is not spoken here; make one of RSA \
-         from 2048 bits on, ECDSA P-256 or P-384, or Ed25519"
+         from 2048 bits on, ECDSA P-256, P-384 or P-521, or Ed25519"
     )]
     KeyKind,
     #[error("belongs to another key than that of {key}; name the two that belong together")]

@@ -64,7 +64,7 @@ pub(super) struct Member {
     pub(super) answered_at: Mutex<Option<Instant>>,
     /// Why the last call has got no connection.
     unreached: Mutex<Option<Error>>,
-    base: Url,
+    pub(super) base: Url,
     pub(super) pool: Pool,
     /// `None` if it does not speak TLS.
     certificates: Option<Certificates>,

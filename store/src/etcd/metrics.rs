@@ -2,10 +2,11 @@
 
 use std::net::IpAddr;
 
-use reqwest::{Response, redirect};
+use reqwest::Response;
 
 use super::member::Member;
 use crate::names::NamedHost;
+use crate::pool;
 use crate::text::shorten;
 
 /// How much of the page is read, in bytes. It is sorted by name, and etcd's own lines take a tenth of this.
@@ -49,13 +50,10 @@ impl Metrics {
 async fn page(member: &Member) -> Option<Response> {
     let url = member.base.join("/metrics").ok()?;
     if url.scheme() == "https" {
-        return member.http.get(url).send().await.ok();
+        return member.pool.connections().client.get(url).send().await.ok();
     }
     // Without TLS, etcd takes all of HTTP/2 for gRPC.
-    let mut plain = reqwest::Client::builder()
-        .redirect(redirect::Policy::none())
-        .no_proxy()
-        .tls_certs_only([]);
+    let mut plain = pool::builder(None);
     if let Some(name) = url.domain() {
         plain = plain.dns_resolver(NamedHost::of(name));
     }

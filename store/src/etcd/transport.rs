@@ -299,8 +299,12 @@ impl Transport {
         {
             login.replace_token(self);
         }
-        // A member answers watches and questions about itself also without a majority.
-        let waiting = (method != wire::WATCH && body != NOTHING).then(|| connections.waiting());
+        // All else may be answered without a majority, or without a look at the token.
+        let shows_use = matches!(
+            method,
+            wire::TXN | wire::GRANT | wire::REVOKE | wire::AUTHENTICATE
+        ) && body != NOTHING;
+        let waiting = shows_use.then(|| connections.waiting());
         let body = body.to_vec();
         let result = match (route, method) {
             (Route::Any, wire::TXN) => {

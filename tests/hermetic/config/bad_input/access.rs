@@ -104,8 +104,8 @@ fn keys() -> Vec<(&'static str, Host)> {
         ("client_key_encrypted", key(encrypted)),
         ("client_key_encrypted_before", key(encrypted_before)),
         (
-            "client_key_p521",
-            key(include_str!("../../../pki/key-p521.pem")),
+            "client_key_secp256k1",
+            key(include_str!("../../../pki/key-secp256k1.pem")),
         ),
     ]
 }
