@@ -94,7 +94,13 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
             } else {
                 format!("{what} {why}: this host does not lead")
             },
-            remedy(what),
+            match why
+                .split_once("TLS: ")
+                .and_then(|(_, error)| error.split_once("; "))
+            {
+                Some((_, advice)) => advice.to_owned(),
+                None => remedy(what),
+            },
         ),
     }
 }

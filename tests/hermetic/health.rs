@@ -152,8 +152,10 @@ async fn a_url_that_does_not_answer() {
 
     let plain = Server::of_one_page();
     let what = ProbeTarget::Url(format!("https://{}/", plain.address).parse().unwrap());
-    let reason =
-        format!("{what} gave no answer: received corrupt message of type InvalidContentType");
+    let reason = format!(
+        "{what} gave no answer: TLS: received corrupt message of type InvalidContentType; this port does not speak TLS: \
+         write http:// in front of it"
+    );
     let mut host = Host::start(Some(probe(what)), None, &consul);
     host.is_bad(&reason).await;
 }

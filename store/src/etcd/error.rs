@@ -63,7 +63,7 @@ impl Error {
             _ if has("authentication is not enabled") => (Cause::NoUsers, ""),
             _ if has(WRONG_PASSWORD) => (
                 Cause::NoLogin,
-                "check --etcd-user and its password (ETCDCTL_USER, ETCDCTL_PASSWORD)",
+                "check --etcd-user and its password, or --etcd-password-file (ETCDCTL_USER, ETCDCTL_PASSWORD)",
             ),
             _ if has("permission denied") => (
                 Cause::Denied,

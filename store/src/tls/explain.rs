@@ -70,7 +70,7 @@ impl Server {
         let is_alert = has(&["fatal alert"]);
         let refuses_us = match has_certificate {
             true => format!(
-                "{name} does not take this host's client certificate: it must be of a CA that {name} trusts, and must not have \
+                "{name} does not take this host's client certificate: it must be of a CA that {name} trusts, allow clientAuth, and not have \
                  expired; see {certificate}"
             ),
             false => format!("{name} wants a client certificate: give one with {certificate}"),

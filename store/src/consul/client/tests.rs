@@ -339,9 +339,9 @@ fn what_cannot_be_used_is_refused_at_once() {
         @r#"
         no consul endpoint is configured
         the consul token contains characters that no HTTP header can carry
-        the CA certificates (CONSUL_CACERT, CONSUL_CAPATH) contain no PEM block "CERTIFICATE"
+        the CA certificates contain no PEM block "CERTIFICATE" (CONSUL_CACERT, CONSUL_CAPATH, CONSUL_CLIENT_CERT, CONSUL_CLIENT_KEY)
         '10.0.0.1' is no host name that TLS can verify (CONSUL_TLS_SERVER_NAME)
-        cannot read the client certificate and its key (CONSUL_CLIENT_CERT, CONSUL_CLIENT_KEY) as PEM
+        cannot read the client certificate as PEM (CONSUL_CACERT, CONSUL_CAPATH, CONSUL_CLIENT_CERT, CONSUL_CLIENT_KEY)
         "#
     );
 }
