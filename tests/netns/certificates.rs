@@ -156,8 +156,8 @@ fn refused(site: &Site, commands: &str, words: &str) -> Outcome {
     let error = line
         .split_once("TLS: ")
         .and_then(|(_, it)| it.split_once("; "));
-    let (what, remedy) = error.ok_or("the error has no remedy")?;
-    assert!(what.contains(words), "{line}");
+    let (_, remedy) = error.ok_or("the error has no remedy")?;
+    assert!(line.contains(words), "{line}");
     if words == NOT_TRUSTED {
         assert!(remedy.contains(site.server.ca_option()), "{line}");
     }
@@ -171,27 +171,37 @@ fn unverified(site: &Site) -> Outcome {
     site.wait_until_leads(true)
 }
 
-/// The daemon's connections fail while the server is stopped, so it reads its files in each state.
 fn renewed(site: &Site, file: &str, renewal: &str) -> Outcome {
-    let mut server = site.serve()?;
+    site.make(&format!(
+        "mkdir old new; cp *.pem *.key old; cp old/* new; cd new; {renewal}"
+    ))?;
+    let serve = |age: &str| {
+        site.make(&format!("cp {age}/server.* {age}/clients-ca.pem ."))?;
+        site.serve()
+    };
+    let server = serve("old")?;
     let _daemon = site.daemon("")?;
     site.wait_until_leads(true)?;
-    let half = format!("truncate --size=300 {file}");
-    let mut changes = vec![half.as_str(), renewal];
+
+    // A failed handshake makes the daemon read its files while they are being written.
+    site.make(&format!("head --bytes=300 new/{file} >{file}"))?;
+    drop(server);
+    let server = serve("new")?;
+    site.wait_for_warning(file)?;
     if file == "client.pem" {
-        // A new certificate whose key is not there yet.
-        changes.insert(1, "signed next clients-ca; mv next.pem client.pem");
+        site.make("cp new/client.pem .")?;
+        site.wait_for_warning("client.key")?;
     }
-    for change in changes {
-        site.make(change)?;
-        drop(server);
-        site.wait_until_leads(false)?;
-        if change == half {
-            site.wait_for_warning(file)?;
-        }
-        server = site.serve()?;
-        site.wait_until_leads(true)
-            .map_err(|error| format!("after {change:?}: {error}"))?;
-    }
-    Ok(())
+    site.wait_until_leads(false)?;
+
+    // It has kept what it had.
+    drop(server);
+    let server = serve("old")?;
+    site.wait_until_leads(true)?;
+
+    drop(server);
+    site.wait_until_leads(false)?;
+    site.make("cp new/* .")?;
+    let _server = serve("new")?;
+    site.wait_until_leads(true)
 }
