@@ -5,6 +5,7 @@
 mod command;
 mod follow;
 mod help;
+pub(crate) mod keepalived;
 pub mod output;
 pub(crate) mod similar;
 pub mod style;
@@ -285,6 +286,22 @@ pub struct Flags {
     #[arg(long, value_name = "URL", help_heading = "Health")]
     pub health_url: Option<String>,
 
+    /// CA that has signed the certificate of --health-url, PEM [default: the system's]
+    #[arg(long, value_name = "FILE", help_heading = "Health")]
+    pub health_ca_file: Option<String>,
+
+    /// Whether to verify the certificate of --health-url [default: true]
+    #[arg(
+        long,
+        value_name = "BOOL",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        hide_possible_values = true,
+        help_heading = "Health"
+    )]
+    pub health_ssl_verify: Option<String>,
+
     /// Only lead while this command (for /bin/sh -c) exits with 0
     #[arg(long, value_name = "COMMAND", help_heading = "Health")]
     pub health_command: Option<String>,
@@ -510,7 +527,9 @@ pub struct Flags {
 /// with [`exit_code`].
 pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
     let arguments = as_in_go(arguments);
-    parse_all(&arguments).or_else(|error| up_to_a_stray_word(&arguments, &error).ok_or(error))
+    parse_all(&arguments)
+        .or_else(|error| up_to_a_stray_word(&arguments, &error).ok_or(error))
+        .map_err(keepalived::with_advice)
 }
 
 fn parse_all(arguments: &[OsString]) -> Result<Cli, clap::Error> {

@@ -94,7 +94,13 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
             } else {
                 format!("{what} {why}: this host does not lead")
             },
-            remedy(what),
+            match why
+                .split_once("TLS: ")
+                .and_then(|(_, error)| error.split_once("; "))
+            {
+                Some((_, advice)) => advice.to_owned(),
+                None => remedy(what),
+            },
         ),
     }
 }
@@ -111,7 +117,10 @@ pub(super) fn judge_lack(findings: &mut Findings) {
 fn remedy(what: &ProbeTarget) -> String {
     let option = what.option();
     match what {
-        ProbeTarget::Url(_) | ProbeTarget::Port(_) | ProbeTarget::All(_) => {
+        ProbeTarget::Url(_)
+        | ProbeTarget::Port(_)
+        | ProbeTarget::LocalPort(_)
+        | ProbeTarget::All(_) => {
             format!("start what should answer there, or correct --{option}")
         }
         ProbeTarget::Unit(unit) => format!(

@@ -9,7 +9,7 @@ use super::command::{self, CommandProbe};
 use super::host;
 use super::probe::{Ask, ProbeResult};
 use super::unit::{self, UnitProbe};
-use super::url::UrlProbe;
+use super::url::{TlsSettings, UrlProbe};
 use crate::config::{Probe, ProbeTarget};
 
 /// The parts of a probe, with what they keep from one try to the next. Its answers name the part that has failed.
@@ -23,13 +23,14 @@ enum Part<'a> {
     Command(CommandProbe),
     Unit(UnitProbe<'a>),
     Port(SocketAddr, Duration),
+    LocalPort(u16, Duration),
     Interface(&'a str),
 }
 
 impl<'a> Parts<'a> {
-    pub(super) fn of(probe: &'a Probe) -> Self {
+    pub(super) fn of(probe: &'a Probe, tls: &TlsSettings) -> Self {
         let parts = probe.what.parts().iter();
-        let parts = parts.filter_map(|target| Part::of(target, probe.timeout));
+        let parts = parts.filter_map(|target| Part::of(target, probe.timeout, tls));
         Self {
             probe,
             parts: parts.collect(),
@@ -46,14 +47,15 @@ impl Ask for Parts<'_> {
 }
 
 impl<'a> Part<'a> {
-    fn of(target: &'a ProbeTarget, timeout: Duration) -> Option<Self> {
+    fn of(target: &'a ProbeTarget, timeout: Duration, tls: &TlsSettings) -> Option<Self> {
         Some(match target {
-            ProbeTarget::Url(url) => Self::Url(UrlProbe::new(url.clone(), timeout)),
+            ProbeTarget::Url(url) => Self::Url(UrlProbe::new(url.clone(), timeout, tls.clone())),
             ProbeTarget::Command(command) => {
                 Self::Command(CommandProbe::new(command.clone(), timeout))
             }
             ProbeTarget::Unit(name) => Self::Unit(UnitProbe::new(name, timeout)),
             ProbeTarget::Port(address) => Self::Port(*address, timeout),
+            ProbeTarget::LocalPort(port) => Self::LocalPort(*port, timeout),
             ProbeTarget::Interface(name) => Self::Interface(name),
             ProbeTarget::All(_) => return None,
         })
@@ -65,6 +67,7 @@ impl<'a> Part<'a> {
             Self::Command(command) => command.ask().await,
             Self::Unit(unit) => unit.ask().await,
             Self::Port(address, timeout) => host::port(*address, *timeout).await,
+            Self::LocalPort(port, timeout) => host::local_port(*port, *timeout).await,
             Self::Interface(name) => host::interface(name),
         }
     }
@@ -73,15 +76,16 @@ impl<'a> Part<'a> {
 /// Tries each part once, without another thread. Returns the worst result, and what it is about.
 pub(super) async fn try_once(
     probe: &Probe,
+    tls: TlsSettings,
     user: Option<(u32, u32)>,
 ) -> (&ProbeTarget, ProbeResult) {
     let mut results = Vec::new();
     for target in probe.what.parts() {
-        results.push(match (target, Part::of(target, probe.timeout)) {
+        results.push(match (target, Part::of(target, probe.timeout, &tls)) {
             (ProbeTarget::Command(command), _) => {
                 command::try_once(command, probe.timeout, user).await
             }
-            (ProbeTarget::Url(url), _) => match UrlProbe::ready(url.clone(), probe.timeout) {
+            (_, Some(Part::Url(url))) => match url.ready() {
                 Ok(mut asking) => asking.ask().await,
                 Err(why) => ProbeResult::Answered(Err(why)),
             },

@@ -10,6 +10,7 @@ mod alone;
 mod answers;
 mod balancer;
 mod bypass;
+mod certificates;
 mod checks;
 mod claims;
 mod clients;
@@ -32,6 +33,7 @@ mod network;
 mod old_holder;
 mod operate;
 mod pauses;
+mod ports;
 mod postgres;
 mod privileges;
 mod procedures;
@@ -92,9 +94,11 @@ fn main() -> ExitCode {
         .chain(privileges::trials())
         .chain(roster::trials())
         .chain(routes::trials())
+        .chain(ports::trials())
         .chain(hooks::trials())
         .chain(doctor::trials())
         .chain(tokens::trials())
+        .chain(certificates::trials())
         .chain(reload::trials())
         .chain(groups::trials())
         .chain(companion::trials())
@@ -103,6 +107,7 @@ fn main() -> ExitCode {
     let parts = [
         Part::Consul,
         Part::Etcd,
+        Part::Etcd34,
         Part::Etcdctl,
         Part::VipManager,
         Part::VipManager2,
