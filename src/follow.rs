@@ -6,6 +6,8 @@
 mod cluster;
 pub(crate) mod driver;
 pub(crate) mod hetzner;
+pub(crate) mod memory;
+pub(crate) mod network;
 pub(crate) mod peers;
 mod report;
 mod source;

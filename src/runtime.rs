@@ -7,6 +7,7 @@
 pub mod address;
 pub(crate) mod control;
 pub mod disk;
+pub(crate) mod follower;
 pub mod lock;
 pub mod secret;
 pub mod session;

@@ -3,20 +3,23 @@
 //! # The argument
 //!
 //! Let D be the lock-delay. A *proof* is a read that shows this host as the leader. The right to have the address is a
-//! [`Lease`](crate::election::lease::Lease), which ends less than D after the last proof was sent, and by then the kernel has
-//! removed the address. At most one host has a lease:
+//! [`Lease`](crate::election::lease::Lease), which ends less than D after the request that it counts from, and by then the
+//! kernel has removed or muted the address. At most one host has a lease:
 //!
-//! - A lease is **made** only by a wait: the key has named this host for all of D, because a proof that was sent D after the
-//!   answer to another one shows the same index. No other host's read has prolonged a lease during that time, so every older
-//!   lease has ended.
 //! - A lease is **prolonged** only while it lasts: by a proof, by a read that shows no leader, or by the word of every other
-//!   member's Patroni that it does not lead. None of these happens during another host's wait.
+//!   member's Patroni that it does not lead. None of these happens during another host's wait. While its own Patroni leads, it is
+//!   also prolonged within what every other member's follower has *promised* to wait.
+//! - A lease is **made** only by a wait, in which there was an instant without any other lease. `machine/peer.rs` says how that
+//!   is known of each host. Usually the key has named this host for all of D by then, and its promises are over.
 //! - A lease is **handed over** only while it lasts, after the address is off, and to one question. It then counts from a proof
 //!   that the asker had before it asked, so that no third host's wait fits in between.
-//! - A lease is **inherited** from this host's last process if the kernel still has its address after a proof.
+//! - A lease is **inherited** from this host's last process if the kernel still answers for its address after something that would
+//!   have prolonged it.
 //!
 //! docs/safety.md says where this ends.
 
+#[doc(hidden)]
+pub mod heartbeat;
 mod machine;
 pub mod patroni;
 mod rules;
@@ -27,4 +30,6 @@ mod tests;
 pub use self::machine::{Action, Asker, Event, Machine, Position};
 pub use self::patroni::Seen;
 pub use self::rules::Rule;
+#[doc(hidden)]
+pub use self::terms::{Abilities, SHORT_LOCK_DELAY};
 pub use self::terms::{LEAST_LOCK_DELAY, LOCK_DELAY, Source, Terms};

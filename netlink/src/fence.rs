@@ -142,6 +142,18 @@ impl Fence {
         Ok(found.is_some())
     }
 
+    /// Returns whether the fence has this address, and its lease is over.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Refused`].
+    #[doc(hidden)]
+    pub fn mutes(&self, address: IpAddr) -> Result<bool, Error> {
+        let live = self.commits.get(&elements::ask_live(address));
+        let live = live.map_err(|source| Error::refused(Operation::CheckFence, source))?;
+        Ok(live.is_none() && self.has(address)?)
+    }
+
     /// Lets an address stay usable until at most `left` has passed. Returns false if it is mute: only
     /// [`Fence::hold`] makes it usable again.
     ///

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 use vip_base::clock::{self, BootClock};
 use vip_core::election::health::Health;
-use vip_core::follow::Machine;
+use vip_core::follow::{Abilities, Machine};
 
 use self::takeover::Takeover;
 use super::addresses::GroupAddresses;
@@ -23,6 +23,8 @@ use super::reload::{Reloading, Reread};
 use super::reservations::AddressReservations;
 use super::{CLIENTS_TIMEOUT, Error, Signals, presence, setup, store, unblock_hangup};
 use crate::config::{Config, Follow, Group, KernelLease};
+use crate::follow::memory::Memory;
+use crate::follow::network::Network;
 use crate::follow::peers::Peers;
 use crate::follow::{self, driver, hetzner, wire};
 use crate::health;
@@ -31,6 +33,7 @@ use crate::logging::{Logging, code};
 use crate::peers::own;
 use crate::runtime::RuntimeDirectory;
 use crate::runtime::disk::Disk;
+use crate::runtime::follower::FollowerFile;
 use crate::status::board::{Board, GroupSnapshots};
 use crate::status::snapshot::{About, Snapshot};
 use crate::status::socket::StatusSocket;
@@ -74,7 +77,12 @@ pub(super) async fn supervise(
         reservation.hold(&presence, &group, &config.access).await?;
     }
     let source = Arc::new(store::source(&config)?);
-    let (cluster_tx, cluster) = watch::channel(Arc::new(source.first_cluster()));
+    let disk = Disk::start().map_err(Error::Threads)?;
+    let memory = Memory::new(FollowerFile::of(&directory, &name), disk.clone());
+    let mut cluster = source.first_cluster();
+    let was_holder = memory.recall(&mut cluster);
+    cluster.own_api = source.own_api(&cluster);
+    let (cluster_tx, cluster) = watch::channel(Arc::new(cluster));
     let (source_tx, sources) = watch::channel(Arc::clone(&source));
     let (hint, refresh) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
     beside.spawn(follow::keep_looking(
@@ -85,8 +93,13 @@ pub(super) async fn supervise(
     ));
     info!(name: code::GROUP_STARTED, group = name, value = group.trigger_value, ?lock_delay, "following Patroni");
 
-    // The kernel removes the address in time by itself, so no fence is opened.
-    let open = || SharedKernel::open(config.address_options, KernelLease::Off, clock.clone());
+    // A process that needs no fence opens it all the same: the last one may have left its address there.
+    let kernel_lease = if follow.is_for_replicas {
+        KernelLease::Off
+    } else {
+        KernelLease::Auto
+    };
+    let open = || SharedKernel::open(config.address_options, kernel_lease, clock.clone());
     let kernel = config
         .manage_vip
         .then(open)
@@ -134,7 +147,6 @@ pub(super) async fn supervise(
     beside.spawn(async move { health::run_probe(&name, probes, tls, health_tx).await });
     let (texts, texts_in_force) = watch::channel(std::mem::take(&mut config.texts));
     let (reloads, reload_requests) = mpsc::channel(1);
-    let disk = Disk::start().map_err(Error::Threads)?;
     if let Some(control) = ControlSocket::open(&directory, &disk).await {
         beside.spawn(control.serve(reloads, texts_in_force));
     }
@@ -167,7 +179,16 @@ pub(super) async fn supervise(
         ready.tell(&Notification::Ready);
     });
 
-    let machine = Machine::new(follow.terms, random()?);
+    let has_fence = kernel.as_ref().is_some_and(|it| it.fence.is_some());
+    let machine = Machine::new(follow.terms, random()?).with(Abilities {
+        may_be_short: has_fence
+            && peers.is_some()
+            && source.has_members()
+            && !group.session.chose_lock_delay,
+        asks_network: kernel.as_ref().is_some_and(|it| it.options.asks_hosts),
+        was_holder,
+    });
+    let network = kernel.as_ref().map(|it| Network::new(it, &group.vips));
     let addresses = GroupAddresses {
         group,
         id,
@@ -188,6 +209,8 @@ pub(super) async fn supervise(
         refresh,
         peers,
         link,
+        network,
+        memory,
         health,
         clock,
         stop,

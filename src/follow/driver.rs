@@ -1,5 +1,6 @@
 //! Driver: runs the machine of a follower. When it is dropped, the VIP task removes the address.
 
+use std::collections::BTreeSet;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,12 +10,16 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::{Notify, oneshot, watch};
 use vip_base::clock::{BootClock, Clock};
+use vip_base::lock::lock;
 use vip_core::election::call::Failure;
 use vip_core::election::health::Health;
+use vip_core::election::target::VipTarget;
 use vip_core::election::time::Timestamp;
-use vip_core::follow::{Action, Event, Machine, Position};
+use vip_core::follow::{Action, Event, Machine, Position, Seen};
 
 use super::cluster::Cluster;
+use super::memory::Memory;
+use super::network::Network;
 use super::peers::{HELLO_INTERVAL, News, Peers};
 use super::report::Reporter;
 use super::source::Source;
@@ -35,6 +40,8 @@ pub(crate) struct Environment {
     pub(crate) peers: Option<Peers>,
     /// `None` where a provider routes the address.
     pub(crate) link: Option<Link>,
+    pub(crate) network: Option<Arc<Network>>,
+    pub(crate) memory: Memory,
     pub(crate) health: watch::Receiver<Health>,
     pub(crate) clock: BootClock,
     pub(crate) stop: oneshot::Receiver<()>,
@@ -49,6 +56,9 @@ struct Driver {
     requests: FuturesUnordered<BoxFuture<'static, (Event, Option<Failure>)>>,
     greet_at: Timestamp,
     is_stopping: bool,
+    /// What the machine was last told.
+    told_cluster: Option<Arc<Cluster>>,
+    told_fence: bool,
 }
 
 /// Runs a follower until it has stopped.
@@ -61,6 +71,8 @@ pub(crate) async fn run(machine: Machine, world: Environment) {
         requests: FuturesUnordered::new(),
         greet_at: Timestamp::ZERO,
         is_stopping: false,
+        told_cluster: None,
+        told_fence: false,
     };
     let mut event = Event::DeadlineReached;
     while driver.turn(event) != Position::Stopped {
@@ -119,7 +131,7 @@ impl Driver {
                 reporter.health = health;
                 return Some(Event::Fit(is_fit));
             }
-            Ok(()) = world.cluster.changed() => return Some(Event::Paused(world.cluster.borrow().settings.pause)),
+            Ok(()) = world.cluster.changed() => return Some(Event::DeadlineReached),
             () = world.clock.sleep_until(wake_at) => return Some(Event::DeadlineReached),
             received = receiving => received,
         };
@@ -144,8 +156,10 @@ impl Driver {
             Arc::clone(&self.world.cluster.borrow()),
         );
         let seen = self.machine.seen().cloned();
-        for action in self.machine.step(now, event) {
-            self.carry_out(now, action, Arc::clone(&source), Arc::clone(&cluster));
+        for event in self.news(&source, &cluster).into_iter().chain([event]) {
+            for action in self.machine.step(now, event) {
+                self.carry_out(now, action, Arc::clone(&source), Arc::clone(&cluster));
+            }
         }
         if let Some(link) = &self.world.link {
             let order = self.machine.vip_order();
@@ -161,6 +175,15 @@ impl Driver {
                 peers.use_secret_of(&source);
                 peers.greet(now, &cluster);
             }
+            self.world
+                .memory
+                .keep(now, &cluster, self.machine.was_holder());
+            self.look_for_earlier_replica(now, &source, &cluster);
+        }
+        if let Some(network) = &self.world.network {
+            let mut occupant = lock(&network.occupant);
+            occupant.take_if(|_| !matches!(self.machine.position(now), Position::Waiting(_)));
+            self.reporter.occupant = *occupant;
         }
         let state = self
             .reporter
@@ -172,6 +195,75 @@ impl Driver {
         self.machine.position(now)
     }
 
+    /// Returns what the machine has to know before the next event.
+    fn news(&mut self, source: &Source, cluster: &Arc<Cluster>) -> Vec<Event> {
+        let (mut news, network) = (Vec::new(), self.world.network.as_ref());
+        if self.machine.vip_order().target == VipTarget::Kept
+            && network.is_some_and(|it| it.is_muted())
+        {
+            news.push(Event::GiveUp);
+        }
+        let is_alone = self
+            .reporter
+            .address
+            .as_ref()
+            .is_some_and(|it| !it.is_bypassed);
+        let has_fence = is_alone && network.is_some_and(|it| it.has_fence());
+        if std::mem::replace(&mut self.told_fence, has_fence) != has_fence {
+            news.push(Event::Fence(has_fence));
+        }
+        let told = self.told_cluster.replace(Arc::clone(cluster));
+        if told.is_none_or(|told| !Arc::ptr_eq(&told, cluster)) {
+            news.push(Event::Paused(cluster.settings.pause));
+            news.extend(cluster.roster().map(|mut roster| {
+                if source.settings().is_for_replicas || self.world.peers.is_none() {
+                    roster.times.promise = Duration::ZERO;
+                }
+                Event::Roster(roster)
+            }));
+        }
+        news
+    }
+
+    /// Returns the members whose followers would not take an address for replicas. Silence counts only if the network can be asked.
+    fn unable(&self, now: Timestamp, cluster: &Cluster) -> Vec<String> {
+        let (Some(peers), Some(network)) = (&self.world.peers, &self.world.network) else {
+            return Vec::new();
+        };
+        let is_unable = |name: &&String| {
+            peers.declines(now, name) || network.may_ask() && !peers.hears(now, name)
+        };
+        cluster
+            .others()
+            .map(|(name, _)| name)
+            .filter(is_unable)
+            .cloned()
+            .collect()
+    }
+
+    /// Two replicas that do not hear each other may have taken the address at the same instant. The later one by name gives way.
+    fn look_for_earlier_replica(&self, now: Timestamp, source: &Source, cluster: &Cluster) {
+        if let (Some(peers), Some(network)) = (&self.world.peers, &self.world.network)
+            && source.settings().is_for_replicas
+            && network.may_ask()
+            && matches!(self.machine.position(now), Position::Holding { .. })
+            && cluster
+                .others()
+                .any(|(name, _)| Some(name) < cluster.name.as_ref() && !peers.hears(now, name))
+        {
+            let event = |is_taken| {
+                if is_taken {
+                    Event::GiveUp
+                } else {
+                    Event::DeadlineReached
+                }
+            };
+            let asking = Arc::clone(network).is_taken(None);
+            self.requests
+                .push(asking.map(move |it| (event(it), None)).boxed());
+        }
+    }
+
     fn carry_out(
         &mut self,
         sent: Timestamp,
@@ -180,29 +272,46 @@ impl Driver {
         cluster: Arc<Cluster>,
     ) {
         let request = match (action, &self.world.peers) {
-            (Action::Read, _) => async move {
-                match source.read(&cluster).await {
-                    Ok(seen) => (
-                        Event::Read {
-                            sent,
-                            seen: Some(seen),
-                        },
-                        None,
-                    ),
-                    Err(failure) => (Event::Read { sent, seen: None }, Some(failure)),
+            (Action::Read, _) => {
+                let unable = self.unable(sent, &cluster);
+                // Unlike the primary, another replica will do as well.
+                let declines = source.settings().is_for_replicas && !self.reporter.is_fit();
+                async move {
+                    let read = match declines {
+                        true => Ok(Seen::Other(None)),
+                        false => source.read_without(&cluster, &unable).await,
+                    };
+                    let seen = read.as_ref().ok().cloned();
+                    (Event::Read { sent, seen }, read.err())
                 }
+                .boxed()
             }
-            .boxed(),
             (Action::AskPatroni, _) => async move {
                 let answer = source.ask_own(&cluster).await;
                 (Event::Patroni { sent, answer }, None)
             }
             .boxed(),
-            (Action::AskMembers, _) => async move {
-                let (own, others) = source.ask_members(&cluster).await;
-                (Event::Members { sent, own, others }, None)
+            (Action::AskMember(id), _) => async move {
+                let answer = source.ask_other(&cluster, id).await;
+                (Event::Member { id, sent, answer }, None)
             }
             .boxed(),
+            (Action::AskNetwork { members_only }, _) => {
+                let Some(network) = self.world.network.clone() else {
+                    return;
+                };
+                let hosts = cluster
+                    .known()
+                    .flat_map(|(_, it)| it.addresses.iter().chain(&it.database));
+                // Between replicas, this is the only safeguard.
+                let members_only = members_only && !source.settings().is_for_replicas;
+                let hosts =
+                    members_only.then(|| BTreeSet::from_iter(hosts.copied()).into_iter().collect());
+                network
+                    .is_taken(hosts)
+                    .map(move |is_taken| (Event::Network { sent, is_taken }, None))
+                    .boxed()
+            }
             (Action::Ask(question), Some(peers)) => {
                 return peers.send_to_all(&cluster, Kind::Question, question);
             }
@@ -211,7 +320,11 @@ impl Driver {
                 return peers.send(asker.address, Kind::Yours, asker.question);
             }
             (Action::Notify, Some(peers)) => return peers.send_to_all(&cluster, Kind::Notice, 0),
-            (Action::Ask(_) | Action::Give(_) | Action::Notify, None) => return,
+            (Action::Send(id, beat), Some(peers)) => {
+                return peers.send_heartbeat(&cluster, id, &beat);
+            }
+            (Action::Ask(_) | Action::Give(_) | Action::Notify | Action::Send(..), None)
+            | (Action::AskMembers, _) => return,
         };
         self.requests.push(request);
     }

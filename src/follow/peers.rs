@@ -1,4 +1,4 @@
-//! Driver: the datagrams between the followers of one address. Without them, a switchover only takes longer.
+//! Driver: the datagrams between the followers of one address.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -11,9 +11,10 @@ use vip_core::election::candidate::Contact;
 use vip_core::election::peer::GroupId;
 use vip_core::election::session::SessionId;
 use vip_core::election::time::Timestamp;
+use vip_core::follow::heartbeat::{Heartbeat, PeerId};
 use vip_core::follow::{Asker, Event};
 
-use super::cluster::{Cluster, Member};
+use super::cluster::{Cluster, Member, peer_id};
 use super::source::Source;
 use super::wire::{Codec, Datagram, Kind};
 use crate::clients::Clients;
@@ -30,6 +31,7 @@ pub(crate) struct Peers {
     port: u16,
     addresses: GroupId,
     codec: Codec,
+    has_secret: bool,
     lock_delay: Duration,
     /// The number of this process's hellos.
     hello: u128,
@@ -42,6 +44,8 @@ pub(crate) struct Peers {
 struct Heard {
     at: Timestamp,
     contact: Contact,
+    /// Whether its last heartbeat has said that the address is not for it. Earlier versions do not say.
+    declines: bool,
     lock_delay: Duration,
 }
 
@@ -69,6 +73,7 @@ impl Peers {
             port: listen.port(),
             addresses,
             codec: codec(addresses, source),
+            has_secret: source.secret().is_some(),
             lock_delay: source.settings().terms.lock_delay,
             hello: random,
             heard: BTreeMap::new(),
@@ -89,6 +94,7 @@ impl Peers {
 
     pub(super) fn use_secret_of(&mut self, source: &Source) {
         self.codec = codec(self.addresses, source);
+        self.has_secret = source.secret().is_some();
     }
 
     /// Waits for a datagram, and returns its length and its sender. Cancel safe.
@@ -110,6 +116,20 @@ impl Peers {
         bytes: &[u8],
         from: SocketAddr,
     ) -> News {
+        // Any user of a member can send from its address, but only its follower from this port.
+        if !self.has_secret && from.port() != self.port {
+            return News::Nothing;
+        }
+        let sender = cluster.known().find(|(_, member)| member.is_at(from.ip()));
+        let sender = sender.map(|(name, _)| name);
+        if let Some(beat) = self.codec.read_heartbeat(bytes) {
+            if let Some(heard) = sender.and_then(|name| self.heard.get_mut(name)) {
+                heard.declines = !beat.leads;
+            }
+            return sender.map_or(News::Stranger, |name| {
+                News::Event(Event::Heard(peer_id(name), beat))
+            });
+        }
         if let (Some(part), Some(clients)) = (list::Unverified::parse(bytes), &self.clients)
             && let Some(part) = part.open(&Key::new(&self.codec.secret_for(self.hello)))
         {
@@ -133,21 +153,24 @@ impl Peers {
             Kind::Hello if number == self.hello => return News::Nothing,
             Kind::Hello => {
                 // Only members learn who the clients are.
-                let is_at = |it: &Member| {
-                    it.addresses.contains(&from.ip()) || it.database.contains(&from.ip())
-                };
-                let Some((name, _)) = cluster.others().find(|(_, member)| is_at(member)) else {
+                let Some(name) = sender else {
                     return News::Stranger;
                 };
                 let contact = Contact {
                     address: from,
                     secret: self.codec.secret_for(number),
                 };
+                let same_process = self
+                    .heard
+                    .get(name)
+                    .filter(|it| it.contact.secret == contact.secret);
+                let declines = same_process.is_some_and(|it| it.declines);
                 self.heard.insert(
                     name.clone(),
                     Heard {
                         at: now,
                         contact,
+                        declines,
                         lock_delay,
                     },
                 );
@@ -158,7 +181,11 @@ impl Peers {
     }
 
     pub(super) fn greet(&mut self, now: Timestamp, cluster: &Cluster) {
-        self.send_to_all(cluster, Kind::Hello, self.hello);
+        let is_there =
+            |(name, _): &(&String, _)| cluster.members.contains_key(*name) || self.hears(now, name);
+        for to in self.ports_of(cluster.known().filter(is_there)) {
+            self.send(to, Kind::Hello, self.hello);
+        }
         // A member that has gone may still have a lease for a while.
         let is_kept = |name: &String, it: &mut Heard| {
             cluster.members.contains_key(name) || now.since(it.at) < SILENCE + it.lock_delay
@@ -176,10 +203,28 @@ impl Peers {
             .is_some_and(|it| now.since(it.at) < SILENCE)
     }
 
+    pub(super) fn declines(&self, now: Timestamp, member: &str) -> bool {
+        self.hears(now, member) && self.heard.get(member).is_some_and(|it| it.declines)
+    }
+
     pub(super) fn send_to_all(&self, cluster: &Cluster, kind: Kind, number: u128) {
-        for address in cluster.others().flat_map(|(_, member)| &member.addresses) {
-            self.send((*address, self.port).into(), kind, number);
+        for to in self.ports_of(cluster.known()) {
+            self.send(to, kind, number);
         }
+    }
+
+    pub(super) fn send_heartbeat(&self, cluster: &Cluster, id: PeerId, beat: &Heartbeat) {
+        for to in self.ports_of(cluster.find(id)) {
+            self.socket.send(to, &self.codec.write_heartbeat(beat));
+        }
+    }
+
+    fn ports_of<'a>(
+        &self,
+        members: impl IntoIterator<Item = (&'a String, &'a Member)>,
+    ) -> impl Iterator<Item = SocketAddr> {
+        let addresses = members.into_iter().flat_map(|(_, it)| &it.addresses);
+        addresses.map(|address| (*address, self.port).into())
     }
 
     pub(super) fn send(&self, to: SocketAddr, kind: Kind, number: u128) {

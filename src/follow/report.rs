@@ -8,7 +8,8 @@ use vip_core::election::call::Failure;
 use vip_core::election::health::Health;
 use vip_core::election::session::SessionId;
 use vip_core::election::status::{
-    Ending, Holder, LockDelay, Outcome, Phase, Status, StoreOperation, StoreProblem, VoterSupport,
+    Ending, Holder, LockDelay, Occupant, Outcome, Phase, Status, StoreOperation, StoreProblem,
+    VoterSupport,
 };
 use vip_core::election::target::VipReport;
 use vip_core::election::time::Timestamp;
@@ -31,6 +32,8 @@ pub(super) struct Reporter {
     name: String,
     pub(super) address: Option<VipReport>,
     pub(super) health: Health,
+    /// The machine that answers for the address while this host waits.
+    pub(super) occupant: Option<Occupant>,
     /// When the newest read that has ended was sent, and why it has failed.
     read: Option<(Timestamp, Option<Failure>)>,
     started_at: Option<Timestamp>,
@@ -55,6 +58,7 @@ impl Reporter {
             name: about.value.clone(),
             address: None,
             health: Health::Unknown,
+            occupant: None,
             read: None,
             started_at: None,
             logged: Logged::default(),
@@ -107,7 +111,7 @@ impl Reporter {
             value: name.clone(),
         });
         let blocker = self.address.as_ref().and_then(|it| it.blocker.clone());
-        let is_fit = blocker.is_none() && !matches!(self.health, Health::Bad(_));
+        let is_fit = self.is_fit();
         let is_settled = now.since(*self.started_at.get_or_insert(now)) >= SETTLING;
         let is_silent = |member: &str| is_settled && peers.is_some_and(|it| !it.hears(now, member));
         let others = || cluster.others().map(|(name, _)| name);
@@ -144,6 +148,7 @@ impl Reporter {
             }),
             health: self.health.clone(),
             candidate: is_fit,
+            old_holder: self.occupant,
             backing: matches!(position, Position::Holding { on_word: true, .. }).then(|| {
                 VoterSupport::Voters {
                     hosts: others().cloned().collect(),
@@ -170,6 +175,11 @@ impl Reporter {
             replaced: matches!(seen, Some(Seen::Other(_))),
             members,
         }
+    }
+
+    pub(super) fn is_fit(&self) -> bool {
+        self.address.as_ref().is_none_or(|it| it.blocker.is_none())
+            && !matches!(self.health, Health::Bad(_))
     }
 
     fn failure(&self) -> Option<&Failure> {
@@ -199,6 +209,14 @@ impl Reporter {
         let (cause, why) = match (position, seen) {
             (Position::Stopped, _) => (Cause::Stopping, "it was stopped"),
             (Position::Holding { .. }, _) => (Cause::Acquired, "Patroni has chosen this host"),
+            (Position::Waiting(_), _) if self.occupant.is_some() => (
+                Cause::Joined,
+                "another machine still answers for the address; if that lasts, take it off there",
+            ),
+            (Position::Waiting(_), Some(Seen::Vacant)) => (
+                Cause::KeyDeleted,
+                "Patroni's key is missing; the last holder takes the address back when all followers have said that they do not have it",
+            ),
             (Position::Waiting(None), _) => (
                 Cause::Joined,
                 "the key names this host, and its Patroni has not said so yet",
@@ -250,7 +268,7 @@ impl Reporter {
         if !std::mem::replace(&mut logged.on_word, on_word) && on_word {
             warn!(
                 group,
-                "this host keeps the address without the store, because every other member says that it does not lead"
+                "this host keeps the address without the store, because its Patroni leads and every other member agrees"
             );
         }
     }

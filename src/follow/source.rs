@@ -13,6 +13,7 @@ use tokio::time::sleep;
 use url::Url;
 use vip_base::clock;
 use vip_core::election::call::{Failure, FailureKind};
+use vip_core::follow::heartbeat::PeerId;
 use vip_core::follow::patroni::Answer;
 use vip_core::follow::{self, Seen};
 use vip_store::any::AnyAdmin;
@@ -56,17 +57,31 @@ impl Source {
         &self.follow
     }
 
+    /// Returns whether there can be members. A trigger key that is not Patroni's has none.
+    pub(crate) fn has_members(&self) -> bool {
+        self.store.is_none() || self.prefix().is_some() || self.follow.patroni_url.is_some()
+    }
+
     pub(super) const fn secret(&self) -> Option<&SecretString> {
         self.follow.secret.as_ref()
     }
 
     /// Reads who leads.
     pub(crate) async fn read(&self, cluster: &Cluster) -> Result<Seen, Failure> {
+        self.read_without(cluster, &[]).await
+    }
+
+    /// Does the same. An address for replicas is not left to these members, whose followers would not take it.
+    pub(super) async fn read_without(
+        &self,
+        cluster: &Cluster,
+        unable: &[String],
+    ) -> Result<Seen, Failure> {
         let Some(store) = &self.store else {
             self.check_endpoint().await?;
             let own = self.ask(cluster.own_api.as_ref(), &self.key).await?;
             return match self.follow.is_for_replicas {
-                true => self.first_that_matches(cluster, &own).await,
+                true => self.first_that_matches(cluster, &own, unable).await,
                 false => own.answer.seen().ok_or_else(|| self.unclear(&own.answer)),
             };
         };
@@ -134,29 +149,37 @@ impl Source {
     /// Asks this host's Patroni whether it leads.
     pub(super) async fn ask_own(&self, cluster: &Cluster) -> Option<Answer> {
         Some(
-            self.ask(cluster.own_api.as_ref(), "/leader")
+            self.ask(
+                cluster
+                    .own_api
+                    .as_ref()
+                    .filter(|_| !self.follow.is_for_replicas),
+                "/leader",
+            )
+            .await
+            .ok()?
+            .answer,
+        )
+    }
+
+    /// Asks another member's Patroni the same.
+    pub(super) async fn ask_other(&self, cluster: &Cluster, id: PeerId) -> Option<Answer> {
+        let member = cluster.find(id).filter(|_| !self.follow.is_for_replicas)?;
+        Some(
+            self.ask_member(cluster, member, "/leader")
                 .await
                 .ok()?
                 .answer,
         )
     }
 
-    /// Asks every member the same. Returns this host's answer, and those of the others.
-    pub(super) async fn ask_members(
+    /// Gives an address for replicas to the first member by name that answers as the trigger value says.
+    async fn first_that_matches(
         &self,
         cluster: &Cluster,
-    ) -> (Option<Answer>, Vec<Option<Answer>>) {
-        if self.follow.is_for_replicas || !cluster.has_us() || cluster.other_name().is_some() {
-            return (None, Vec::new());
-        }
-        let others = cluster.others().map(|it| async move {
-            Some(self.ask_member(cluster, it, "/leader").await.ok()?.answer)
-        });
-        join(self.ask_own(cluster), join_all(others)).await
-    }
-
-    /// Gives an address for replicas to the first member by name that answers as the trigger value says.
-    async fn first_that_matches(&self, cluster: &Cluster, own: &Status) -> Result<Seen, Failure> {
+        own: &Status,
+        unable: &[String],
+    ) -> Result<Seen, Failure> {
         let matches = |status: &Status| status.answer.status.to_string() == self.value;
         if !matches(own) {
             return Ok(Seen::Other(None));
@@ -169,7 +192,7 @@ impl Source {
         let earlier = || {
             cluster
                 .others()
-                .filter(|(name, _)| Some(*name) < cluster.name.as_ref())
+                .filter(|(name, _)| Some(*name) < cluster.name.as_ref() && !unable.contains(name))
         };
         let answers = join_all(earlier().map(|it| self.ask_member(cluster, it, &self.key))).await;
         let mut silent = None;
@@ -286,8 +309,12 @@ pub(crate) async fn keep_looking(
 
 /// Returns one of the addresses if none of them is this host's.
 fn elsewhere(addresses: &[IpAddr]) -> Option<&IpAddr> {
-    let is_here = |it: &IpAddr| it.is_loopback() || it.is_unspecified() || has_address(*it);
-    addresses.first().filter(|_| !addresses.iter().any(is_here))
+    addresses.first().filter(|_| !addresses.iter().any(is_own))
+}
+
+/// Debian gives a host's own name the address 127.0.1.1, which no interface has.
+fn is_own(address: &IpAddr) -> bool {
+    address.is_loopback() || address.is_unspecified() || has_address(*address)
 }
 
 const fn refused(message: String) -> Failure {

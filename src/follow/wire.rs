@@ -7,6 +7,15 @@
 //!  6  the addresses    66  end
 //! ```
 //!
+//! A heartbeat has version 2, which earlier followers ignore. Its times are in milliseconds:
+//!
+//! ```text
+//!  0  magic "vipf"     14  stamp           54  short for
+//!  4  version          30  echo            58  HMAC-SHA256 of all before
+//!  5  flags            46  idle for        90  end
+//!  6  the addresses    50  promise
+//! ```
+//!
 //! Numbers are in network byte order. Without `peer-secret-file`, the key of the signature is empty.
 
 use std::net::IpAddr;
@@ -16,11 +25,19 @@ use ring::hmac;
 use vip_core::election::candidate::Secret;
 use vip_core::election::lease::MAX_LOCK_DELAY;
 use vip_core::election::peer::GroupId;
+use vip_core::follow::heartbeat::{Claim, Heartbeat};
 
 use crate::peers::wire::group_id;
 
 const HEAD: [u8; 5] = *b"vipf\x01";
-const SIGNED: usize = 34;
+const HEARTBEAT: [u8; 5] = *b"vipf\x02";
+const SIGNATURE: usize = 32;
+
+/// The flags of a heartbeat.
+const REPLY: u8 = 1;
+const LEADS: u8 = 2;
+const IDLE: u8 = 4;
+const LEASE: u8 = 8;
 
 /// What a datagram says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,30 +81,91 @@ impl Codec {
     pub(super) fn write(&self, datagram: &Datagram) -> Vec<u8> {
         let lock_delay =
             u32::try_from(datagram.lock_delay.as_micros().div_ceil(1000)).unwrap_or(u32::MAX);
-        let mut bytes = HEAD.to_vec();
-        bytes.push(datagram.kind as u8);
-        bytes.extend(self.addresses.0.to_be_bytes());
-        bytes.extend(datagram.number.to_be_bytes());
-        bytes.extend(lock_delay.to_be_bytes());
+        self.seal(
+            HEAD,
+            datagram.kind as u8,
+            [&datagram.number.to_be_bytes(), &lock_delay.to_be_bytes()],
+        )
+    }
+
+    pub(super) fn read(&self, bytes: &[u8]) -> Option<Datagram> {
+        let (kind, body) = self.open(HEAD, bytes)?;
+        let (number, lock_delay) = body.split_first_chunk()?;
+        let kinds = [Kind::Hello, Kind::Question, Kind::Yours, Kind::Notice];
+        let lock_delay = u32::from_be_bytes(lock_delay.try_into().ok()?);
+        Some(Datagram {
+            kind: kinds.into_iter().find(|it| *it as u8 == kind)?,
+            number: u128::from_be_bytes(*number),
+            lock_delay: Duration::from_millis(lock_delay.into()).min(MAX_LOCK_DELAY),
+        })
+    }
+
+    pub(super) fn write_heartbeat(&self, beat: &Heartbeat) -> Vec<u8> {
+        let (claim, idle_for) = match beat.claim {
+            Claim::Idle(time) => (IDLE, time),
+            Claim::Pending => (0, Duration::ZERO),
+            Claim::Lease => (LEASE, Duration::ZERO),
+        };
+        let flags = claim + REPLY * u8::from(beat.is_reply) + LEADS * u8::from(beat.leads);
+        let stamps = [beat.stamp, beat.echo].map(u128::to_be_bytes);
+        let times = [idle_for, beat.promise, beat.short_for];
+        let times = times.map(|it| {
+            u32::try_from(it.as_millis())
+                .unwrap_or(u32::MAX)
+                .to_be_bytes()
+        });
+        self.seal(
+            HEARTBEAT,
+            flags,
+            [stamps.as_flattened(), times.as_flattened()],
+        )
+    }
+
+    pub(super) fn read_heartbeat(&self, bytes: &[u8]) -> Option<Heartbeat> {
+        let (flags, body) = self.open(HEARTBEAT, bytes)?;
+        let (&[stamp, echo], times) = body.as_chunks() else {
+            return None;
+        };
+        let (&[idle_for, promise, short_for], []) = times.as_chunks() else {
+            return None;
+        };
+        let time = |bytes| Duration::from_millis(u32::from_be_bytes(bytes).into());
+        Some(Heartbeat {
+            stamp: u128::from_be_bytes(stamp),
+            echo: u128::from_be_bytes(echo),
+            is_reply: flags & REPLY != 0,
+            leads: flags & LEADS != 0,
+            claim: match flags & (IDLE | LEASE) {
+                IDLE => Claim::Idle(time(idle_for)),
+                LEASE => Claim::Lease,
+                _ => Claim::Pending,
+            },
+            promise: time(promise),
+            short_for: time(short_for),
+        })
+    }
+
+    fn seal(&self, head: [u8; 5], kind: u8, [first, second]: [&[u8]; 2]) -> Vec<u8> {
+        let mut bytes = [
+            &head[..],
+            &[kind],
+            &self.addresses.0.to_be_bytes(),
+            first,
+            second,
+        ]
+        .concat();
         let signature = hmac::sign(&self.key, &bytes);
         bytes.extend(signature.as_ref());
         bytes
     }
 
-    pub(super) fn read(&self, bytes: &[u8]) -> Option<Datagram> {
-        let (signed, signature) = bytes.split_at_checked(SIGNED)?;
-        let (kind, rest) = signed.strip_prefix(&HEAD)?.split_first()?;
-        let (number, lock_delay) = rest
-            .strip_prefix(&self.addresses.0.to_be_bytes())?
-            .split_first_chunk()?;
+    /// Returns the byte after the head, and what stands between the addresses and the signature.
+    fn open<'a>(&self, head: [u8; 5], bytes: &'a [u8]) -> Option<(u8, &'a [u8])> {
+        let (signed, signature) = bytes.split_last_chunk::<SIGNATURE>()?;
+        let (kind, rest) = signed.strip_prefix(&head)?.split_first()?;
+        let body = rest.strip_prefix(&self.addresses.0.to_be_bytes())?;
         hmac::verify(&self.key, signed, signature).ok()?;
-        let kinds = [Kind::Hello, Kind::Question, Kind::Yours, Kind::Notice];
-        let lock_delay = u32::from_be_bytes(lock_delay.try_into().ok()?);
-        Some(Datagram {
-            kind: kinds.into_iter().find(|it| *it as u8 == *kind)?,
-            number: u128::from_be_bytes(*number),
-            lock_delay: Duration::from_millis(lock_delay.into()).min(MAX_LOCK_DELAY),
-        })
+        Some((*kind, body))
     }
 
     /// Returns what the lists of clients are signed with that answer a hello with this number.
@@ -123,6 +201,33 @@ mod tests {
         );
         assert_eq!(codec(&["192.0.2.1"], "s").read(&bytes), None);
         assert_eq!(codec(&["192.0.2.1", "2001:db8::1"], "").read(&bytes), None);
+    }
+
+    #[test]
+    fn a_heartbeat_is_read_as_it_was_written_and_is_no_other_datagram() {
+        let codec = codec(&["192.0.2.1"], "s");
+        for claim in [
+            Claim::Idle(Duration::from_millis(7)),
+            Claim::Pending,
+            Claim::Lease,
+        ] {
+            let beat = Heartbeat {
+                stamp: u128::MAX,
+                echo: 2,
+                is_reply: claim == Claim::Pending,
+                leads: claim == Claim::Lease,
+                claim,
+                promise: Duration::from_secs(20),
+                short_for: Duration::from_secs(48),
+            };
+            let bytes = codec.write_heartbeat(&beat);
+            assert_eq!(
+                (bytes.len(), codec.read_heartbeat(&bytes)),
+                (90, Some(beat))
+            );
+            assert_eq!(codec.read(&bytes), None);
+            assert!((0..90).all(|length| codec.read_heartbeat(&bytes[..length]).is_none()));
+        }
     }
 
     #[test]

@@ -116,6 +116,11 @@ impl AddressFence {
     pub fn open() -> Result<Self, String> {
         Self::start(Fence::open)
     }
+
+    /// Returns whether the lease of an address that an earlier process has left may be over.
+    pub(crate) fn mutes(&self, address: IpAddr) -> bool {
+        self.kernel.mutes(address).unwrap_or(true)
+    }
 }
 
 impl<K: KernelFence> AddressFence<K> {

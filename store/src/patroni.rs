@@ -12,6 +12,7 @@ use reqwest::dns::{Name, Resolve, Resolving};
 use url::Url;
 use vip_base::lock::lock;
 use vip_core::election::call::{Failure, FailureKind};
+use vip_core::follow::heartbeat::Times;
 
 use self::documents::{Cluster, Status};
 use crate::access::Tls;
@@ -101,6 +102,12 @@ impl Api {
     pub async fn cluster(&self, base: &Url, timeout: Duration) -> Result<Cluster, Failure> {
         let parse = |status, body: &[u8]| Cluster::parse(body).filter(|_| status == 200);
         self.get(base, "/cluster", timeout, parse).await
+    }
+
+    /// Asks for the times of the cluster's configuration.
+    pub async fn times(&self, base: &Url, timeout: Duration) -> Result<Times, Failure> {
+        let parse = |status, body: &[u8]| documents::times(body).filter(|_| status == 200);
+        self.get(base, "/config", timeout, parse).await
     }
 
     async fn get<T>(

@@ -1,108 +1,28 @@
 //! Pure: the machine of a follower. The argument for its rules is in the parent module.
 
+mod interface;
+mod peer;
+mod peers;
 mod requests;
+mod schedule;
 mod wait;
 
 use alloc::vec::Vec;
-use core::net::SocketAddr;
 use core::time::Duration;
 
-use self::requests::{REPEAT, Requests};
+pub use self::interface::{Action, Asker, Event, Position};
+use self::peers::{Own, Peers};
+use self::requests::Requests;
 use self::wait::Wait;
 use super::patroni::{Answer, Seen};
 use super::rules::Rule;
-use super::terms::Terms;
+use super::terms::{Abilities, SHORT_LOCK_DELAY, Terms};
 use crate::election::lease::Lease;
 use crate::election::target::{VipOrder, VipTarget};
 use crate::election::time::Timestamp;
 
-/// How late a read must be before the members are asked.
-const LATE: Duration = Duration::from_millis(500);
-
 /// How long a process that is stopped between two leaders stays, to hand over to the next one.
 const LINGER: Duration = Duration::from_secs(2);
-
-/// A follower that asks for the lease.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Asker {
-    pub address: SocketAddr,
-    /// The random number that the answer repeats.
-    pub question: u128,
-}
-
-/// What has happened. `sent` is the `now` of the step that has asked for a request, and `None` in place of an answer
-/// means that there was none in time.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Event {
-    DeadlineReached,
-    /// The end of [`Action::Read`].
-    Read {
-        sent: Timestamp,
-        seen: Option<Seen>,
-    },
-    /// The end of [`Action::AskPatroni`].
-    Patroni {
-        sent: Timestamp,
-        answer: Option<Answer>,
-    },
-    /// The end of [`Action::AskMembers`]. `own` is `None`, too, if the members are not known.
-    Members {
-        sent: Timestamp,
-        own: Option<Answer>,
-        others: Vec<Option<Answer>>,
-    },
-    /// The key may have changed.
-    Hint,
-    /// Another follower has given the address up.
-    Notice,
-    /// Another follower asks for the lease.
-    Asked(Asker),
-    /// Another follower has handed its lease to this question.
-    Given(u128),
-    /// What the kernel has said in answer to the order with this version.
-    Vip {
-        version: u64,
-        held: bool,
-    },
-    /// Whether Patroni is in pause.
-    Paused(bool),
-    /// The longest lock-delay of the other followers.
-    LockDelay(Duration),
-    /// Whether this host's probe lets it have the address.
-    Fit(bool),
-    Stop,
-}
-
-/// What the driver has to do. Each request ends with exactly one event.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Action {
-    /// Read who leads.
-    Read,
-    /// Ask this host's Patroni for `/leader`.
-    AskPatroni,
-    /// Ask every member's Patroni for `/leader`.
-    AskMembers,
-    /// Ask the other followers for the lease, with this question.
-    Ask(u128),
-    /// Tell this follower that the lease is its own.
-    Give(Asker),
-    /// Tell the other followers that the address is given up.
-    Notify,
-}
-
-/// Where a follower stands, as operators see it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Position {
-    Standby,
-    /// This host leads, and waits until this instant. `None` while its own Patroni does not agree.
-    Waiting(Option<Timestamp>),
-    /// This host is to have the address. `on_word` says whether only the members' word prolongs its lease.
-    Holding {
-        lease: Lease,
-        on_word: bool,
-    },
-    Stopped,
-}
 
 #[derive(Debug)]
 enum State {
@@ -127,7 +47,11 @@ struct Tenure {
 pub struct Machine {
     terms: Terms,
     state: State,
+    abilities: Abilities,
     requests: Requests,
+    peers: Peers,
+    /// When this host's Patroni was last asked, and its answer.
+    own_patroni: (Timestamp, Option<Answer>),
     /// The newest answered read, and when it was sent.
     seen: Option<(Timestamp, Seen)>,
     order: VipOrder,
@@ -135,11 +59,14 @@ pub struct Machine {
     is_off: bool,
     /// Whether the last process may have left its address, and with it a lease.
     inherits: bool,
+    /// From when that lease would count, while the kernel is asked.
+    inherits_from: Option<Timestamp>,
     /// Who waits for the lease that is being left, and who has got the last one.
     asker: Option<Asker>,
     given_to: Option<Asker>,
     last_question: u128,
-    longest_lock_delay: Duration,
+    has_started: bool,
+    has_fence: bool,
     alert_until: Timestamp,
     is_paused: bool,
     is_fit: bool,
@@ -155,14 +82,19 @@ impl Machine {
             terms,
             state: State::Standby,
             requests: Requests::default(),
+            abilities: Abilities::default(),
+            peers: Peers::new(terms, random),
+            own_patroni: (Timestamp::ZERO, None),
             seen: None,
             order: VipOrder::first(VipTarget::Kept),
             is_off: false,
             inherits: true,
+            inherits_from: None,
             asker: None,
             given_to: None,
             last_question: random,
-            longest_lock_delay: terms.lock_delay,
+            has_started: false,
+            has_fence: false,
             alert_until: Timestamp::ZERO,
             is_paused: false,
             is_fit: true,
@@ -171,24 +103,40 @@ impl Machine {
         }
     }
 
+    #[doc(hidden)]
+    pub fn with(self, abilities: Abilities) -> Self {
+        Self { abilities, ..self }
+    }
+
+    /// Returns what the next process is to be told as [`Abilities::was_holder`].
+    #[doc(hidden)]
+    pub const fn was_holder(&self) -> bool {
+        self.abilities.was_holder
+    }
+
     /// Handles an event. The lease is compared with the clock first, because the process may have been frozen.
     pub fn step(&mut self, now: Timestamp, event: Event) -> Vec<Action> {
+        if !core::mem::replace(&mut self.has_started, true) {
+            self.peers.start(now);
+        }
         let has_ended = self.lease().is_some_and(|lease| !lease.is_live(now));
         if has_ended && self.terms.keeps(Rule::OnlyLiveLeaseIsProlonged) {
             self.state = State::Standby;
         }
         let was_up = self.is_up();
         self.handle(now, event);
-        if let State::Waiting(wait) = &self.state
-            && let Some(proven) = wait.is_over(self.wait())
-        {
-            self.hold(now, proven);
+        if !self.asks_network() {
+            self.end_wait(now);
+        }
+        if let State::Holding(tenure) = &self.state {
+            self.abilities.was_holder = tenure.is_up;
         }
         if was_up && !self.is_up() {
             self.actions.push(Action::Notify);
         }
         self.update_order();
         self.hand_over();
+        self.peers.update(now, self.own(now));
         self.send_what_is_due(now);
         core::mem::take(&mut self.actions)
     }
@@ -198,31 +146,18 @@ impl Machine {
         self.order
     }
 
-    /// Returns when to call [`step`](Self::step) again without an event.
-    pub fn deadline(&self, now: Timestamp) -> Option<Timestamp> {
-        let read = self.requests.read_at(&self.terms, self.pace(now));
-        let read = read.filter(|_| self.stops_at.is_none());
-        let ask = match &self.state {
-            State::Waiting(wait) if self.may_ask(now, wait) => Some(wait.ask_at),
-            State::Waiting(_) | State::Standby | State::Holding(_) | State::Leaving(_) => None,
-        };
-        let stop = self.stops_at.filter(|at| *at > now);
-        let end = self.lease().map(Lease::end).filter(|at| *at > now);
-        let others = self.requests.of_patroni_at(&self.terms, self.wants(now));
-        [read, ask, stop, end, others].into_iter().flatten().min()
-    }
-
     pub fn position(&self, now: Timestamp) -> Position {
-        let lingers = |at| now < at && matches!(self.state, State::Leaving(_));
+        // Its last heartbeat frees the others from their promises.
+        let lingers = |at| now < at && !self.own(now).is_idle;
         match &self.state {
             _ if self.stops_at.is_some_and(|at| !lingers(at)) => Position::Stopped,
-            State::Waiting(wait) => Position::Waiting(wait.end(self.wait())),
+            State::Waiting(wait) => Position::Waiting(self.end_of(wait)),
             State::Holding(Tenure { lease, .. }) if self.is_up() => Position::Holding {
                 lease: *lease,
                 on_word: self
                     .seen
                     .as_ref()
-                    .is_some_and(|(sent, _)| *sent < lease.confirmed_at()),
+                    .is_none_or(|(sent, _)| *sent < lease.confirmed_at()),
             },
             State::Standby | State::Holding(_) | State::Leaving(_) => Position::Standby,
         }
@@ -258,13 +193,32 @@ impl Machine {
             }
             Event::Patroni { sent, answer } => {
                 self.requests.patroni.is_open = false;
+                self.own_patroni = (sent, answer);
                 self.hear_own_patroni(now, sent, answer);
+                self.prolong_by_word(now);
             }
+            Event::Member { id, sent, answer } => {
+                if let Some(peer) = self.peers.all.get_mut(&id) {
+                    peer.hear_patroni(&self.terms, now, sent, answer);
+                }
+                self.prolong_by_word(now);
+            }
+            Event::Network { sent, is_taken } => {
+                self.requests.network.is_open = false;
+                if !is_taken && now <= sent + SHORT_LOCK_DELAY {
+                    self.end_wait(now);
+                }
+            }
+            Event::Roster(roster) => self.peers.list(now, &roster),
+            Event::Heard(id, beat) => {
+                let reply = self.peers.hear(now, id, &beat);
+                self.actions.extend(reply.map(|it| Action::Send(id, it)));
+            }
+            Event::Fence(works) => self.has_fence = works,
+            Event::GiveUp => self.leave(),
             Event::Members { sent, own, others } => {
                 self.requests.members.is_open = false;
-                let lax = !self.terms.keeps(Rule::EveryMemberDenies);
-                let denies = |other: &Option<Answer>| other.map_or(lax, |it| it.says_no());
-                // A member that says 503 has not begun its wait, so that ends more than D after this question.
+                let denies = |other: &Option<Answer>| other.is_some_and(|it| it.says_no());
                 if own.is_some_and(|it| it.says_yes()) && others.iter().all(denies) {
                     self.prolong(now, sent);
                 }
@@ -282,26 +236,43 @@ impl Machine {
             }
             Event::Vip { .. } => {}
             Event::Paused(is_paused) => self.is_paused = is_paused,
-            Event::LockDelay(others) => self.longest_lock_delay = others.max(self.terms.lock_delay),
+            Event::LockDelay(_) if !self.terms.keeps(Rule::WaitIsLongestLockDelay) => {}
+            Event::LockDelay(others) => self.peers.lock_delay = others.max(self.terms.lock_delay),
             Event::Fit(is_fit) => self.is_fit = is_fit,
             Event::Stop => {
-                let leads = matches!(self.seen(), Some(Seen::Own { .. })) || !self.terms.is_managed;
-                self.stops_at = Some(if leads { now } else { now + LINGER });
+                self.stops_at = Some(if self.terms.is_managed {
+                    now + LINGER
+                } else {
+                    now
+                });
+                self.abilities.was_holder = false;
                 self.leave();
+                // Nobody is going to ask for the lease of a host that leads.
+                if matches!(self.seen(), Some(Seen::Own { .. }) | None) {
+                    self.state = State::Standby;
+                }
             }
         }
     }
 
     fn see(&mut self, now: Timestamp, sent: Timestamp, seen: &Seen) {
         match (seen, &mut self.state) {
-            (Seen::Other(_), _) => self.leave(),
+            (Seen::Other(_), _) => {
+                self.abilities.was_holder = false;
+                self.leave();
+            }
             (Seen::Own { .. }, State::Holding(tenure)) => {
                 (tenure.is_up, tenure.asker) = (true, None);
                 self.prolong(now, sent);
             }
-            (Seen::Own { index }, _) => self.wait_with(now, sent, *index),
-            // No wait is under way while there is no key.
+            (Seen::Own { index }, _) => self.wait_with(now, sent, Some(*index)),
+            // While there is no key, no wait ends without this host's word.
             (Seen::Vacant, State::Holding(_)) => self.prolong(now, sent),
+            (Seen::Vacant, _)
+                if self.terms.is_managed && (self.inherits || self.abilities.was_holder) =>
+            {
+                self.wait_with(now, sent, None);
+            }
             (Seen::Unlocked { is_primary }, State::Holding(tenure)) => {
                 tenure.is_up = *is_primary;
                 if !self.terms.keeps(Rule::UnlockedProlongsNothing) {
@@ -315,11 +286,14 @@ impl Machine {
         }
     }
 
-    /// Begins or continues a wait with a proof.
-    fn wait_with(&mut self, now: Timestamp, sent: Timestamp, index: u64) {
-        if !self.terms.is_managed {
+    /// Begins or continues a wait with a proof, or with a read that shows no key.
+    fn wait_with(&mut self, now: Timestamp, sent: Timestamp, index: Option<u64>) {
+        if !self.terms.is_managed
+            || self.inherits && index.is_some() && !self.terms.keeps(Rule::InheritanceAfterProof)
+        {
             return self.hold(now, sent);
         }
+        self.prolong(now, sent);
         if let State::Waiting(wait) = &mut self.state
             && wait.goes_on_with(&self.terms, now, sent, index)
         {
@@ -327,33 +301,59 @@ impl Machine {
         }
         self.last_question = self.last_question.wrapping_add(1);
         self.state = State::Waiting(Wait::new(&self.terms, now, sent, index, self.last_question));
-        if self.inherits && !self.terms.keeps(Rule::InheritanceAfterProof) {
-            self.hold(now, sent);
-        } else if self.inherits {
-            // Another version makes the VIP task look at the kernel again.
-            self.order.version += 1;
+    }
+
+    /// Returns from when this host's lease counts, if its wait is over.
+    fn wait_is_over(&self) -> Option<Timestamp> {
+        let State::Waiting(wait) = &self.state else {
+            return None;
+        };
+        let free_at = self.peers.free_at(wait.span()?, wait.has_key())?;
+        // Two reads without a key do not show that there was none in between.
+        Some(if wait.has_key() { wait.key.to } else { free_at })
+    }
+
+    fn end_wait(&mut self, now: Timestamp) {
+        if let Some(from) = self.wait_is_over() {
+            self.hold(now, from);
         }
+    }
+
+    /// Returns when a wait will be over, if those who answer stay idle.
+    fn end_of(&self, wait: &Wait) -> Option<Timestamp> {
+        let answers = |until| wait.proven <= until;
+        self.peers.end(wait.span()?.from, wait.has_key(), |peer| {
+            peer.said.idle.is_some_and(|it| answers(it.to))
+        })
     }
 
     fn hear_own_patroni(&mut self, now: Timestamp, sent: Timestamp, answer: Option<Answer>) {
         let is_vacant = self.seen() == Some(&Seen::Vacant);
+        // In pause, Patroni may be stopped while its PostgreSQL goes on.
+        let is_primary = |was| answer.map_or(self.is_paused && was, |it| it.is_primary);
         match &mut self.state {
-            State::Waiting(wait) => wait.hear_own_patroni(now, sent, answer),
-            // In pause, Patroni may be stopped while its PostgreSQL goes on.
-            State::Holding(tenure) if is_vacant => {
-                tenure.is_up = answer.map_or(self.is_paused && tenure.is_up, |it| it.is_primary);
+            State::Waiting(wait) if wait.has_key() || is_primary(true) => {
+                wait.hear_own_patroni(now, sent, answer)
             }
+            State::Waiting(_) => (self.state, self.abilities.was_holder) = (State::Standby, false),
+            State::Holding(tenure) if is_vacant => tenure.is_up = is_primary(tenure.is_up),
             State::Holding(_) | State::Standby | State::Leaving(_) => {}
         }
     }
 
-    /// The kernel removes an address before its lease ends. So if it is still there after a proof, that lease has lasted
-    /// until then, as one does that is handed over.
+    fn prolong_by_word(&mut self, now: Timestamp) {
+        let (sent, answer) = self.own_patroni;
+        if let Some(from) = self.peers.word(sent, answer) {
+            self.prolong(now, from);
+        }
+    }
+
+    /// The kernel removes or mutes an address before its lease ends. So if it has done neither by now, that lease has lasted
+    /// until it could be prolonged.
     fn inherit(&mut self, now: Timestamp, held: bool) {
         self.inherits &= held;
-        if let (true, State::Waiting(wait)) = (self.inherits, &self.state) {
-            self.hold(now, wait.proven);
-            self.inherits = false;
+        if let Some(from) = self.inherits_from.take().filter(|_| self.inherits) {
+            self.hold(now, from);
         }
     }
 
@@ -372,6 +372,7 @@ impl Machine {
 
     fn be_given(&mut self, now: Timestamp, question: u128) {
         if let State::Waiting(wait) = &self.state
+            && wait.has_key()
             && (wait.question == question || !self.terms.keeps(Rule::AnswerRepeatsQuestion))
         {
             let is_earlier = self.terms.keeps(Rule::HandoverCountsFromEarlierProof);
@@ -395,16 +396,28 @@ impl Machine {
 
     fn prolong(&mut self, now: Timestamp, sent: Timestamp) {
         let lease = self.lease_from(now, sent);
-        if let State::Holding(tenure) = &mut self.state
-            && lease.end() > tenure.lease.end()
-        {
-            tenure.lease = lease;
+        if let State::Holding(tenure) = &mut self.state {
+            // A short lease replaces a long one that would end later: the kernel cannot use the last seconds of that.
+            if lease.confirmed_at() > tenure.lease.confirmed_at() && lease.is_live(now) {
+                tenure.lease = lease;
+            }
+        } else if self.inherits && self.inherits_from.is_none() {
+            self.inherits_from = Some(sent);
+            // Another version makes the VIP task look at the kernel again.
+            self.order.version += 1;
         }
     }
 
     fn lease_from(&self, now: Timestamp, sent: Timestamp) -> Lease {
-        let from_request = self.terms.keeps(Rule::LeaseCountsFromRequest);
-        Lease::new(self.terms.of_lease(), if from_request { sent } else { now })
+        let from = if self.terms.keeps(Rule::LeaseCountsFromRequest) {
+            sent
+        } else {
+            now
+        };
+        match self.abilities.may_be_short && self.peers.need_short_lease(from) {
+            true => Lease::new(Terms::of_short_lease(), from),
+            false => Lease::new(self.terms.of_lease(), from),
+        }
     }
 
     fn leave(&mut self) {
@@ -432,7 +445,7 @@ impl Machine {
             if self.terms.keeps(Rule::HandoverToOneQuestion) {
                 self.state = State::Standby;
             }
-            self.given_to = Some(asker);
+            (self.given_to, self.abilities.was_holder) = (Some(asker), false);
             self.actions.push(Action::Give(asker));
         }
     }
@@ -450,55 +463,33 @@ impl Machine {
             self.is_off = false;
         }
         self.order.target = target;
-    }
-
-    fn send_what_is_due(&mut self, now: Timestamp) {
-        if self.stops_at.is_some() {
-            return;
-        }
-        let (pace, wants) = (self.pace(now), self.wants(now));
-        let due = self.requests.take_due(now, &self.terms, pace, wants);
-        self.actions.extend(due);
-        let may_ask = matches!(&self.state, State::Waiting(wait) if self.may_ask(now, wait));
-        if let (true, State::Waiting(wait)) = (may_ask, &mut self.state)
-            && wait.ask_at <= now
-        {
-            wait.ask_at = now + REPEAT;
-            self.actions.push(Action::Ask(wait.question));
+        if let Some(long) = self.lease().filter(|it| !it.terms().is_fenced()) {
+            self.peers.long_until = self
+                .peers
+                .long_until
+                .max(long.confirmed_at() + self.terms.lock_delay);
         }
     }
 
-    /// Returns from when on this host's Patroni, and all members, are to be asked.
-    fn wants(&self, now: Timestamp) -> [Option<Timestamp>; 2] {
-        match (&self.state, &self.seen) {
-            (State::Waiting(wait), _) if wait.needs_own_patroni() => [Some(now), None],
-            (State::Holding(_), Some((sent, seen))) => {
-                let is_silent_at = *sent + self.terms.often() + LATE;
-                [(*seen == Seen::Vacant).then_some(now), Some(is_silent_at)]
+    fn own(&self, now: Timestamp) -> Own {
+        let (asked_at, answer) = self.own_patroni;
+        let (said_at, leads) = match &self.seen {
+            Some((sent, seen)) if *sent + self.terms.often() >= asked_at => {
+                (*sent, matches!(seen, Seen::Own { .. }))
             }
-            (_, _) => [None, None],
+            Some(_) | None => (asked_at, answer.is_some_and(|it| it.says_yes())),
+        };
+        let is_off = self.is_off || !self.terms.keeps(Rule::IdleAfterAddressOff);
+        Own {
+            leads: leads && now < said_at + self.terms.lock_delay && self.stops_at.is_none(),
+            has_lease: self.lease().is_some(),
+            is_idle: matches!(self.state, State::Standby) && !self.inherits && is_off,
+            has_fence: self.has_fence && self.abilities.may_be_short,
         }
     }
 
-    fn pace(&self, now: Timestamp) -> Duration {
-        match self.state {
-            State::Standby if !self.inherits => self.terms.seldom(now < self.alert_until),
-            State::Standby | State::Waiting(_) | State::Holding(_) | State::Leaving(_) => {
-                self.terms.often()
-            }
-        }
-    }
-
-    /// Returns whether a lease that is handed over now would be of any use.
-    fn may_ask(&self, now: Timestamp, wait: &Wait) -> bool {
-        Lease::new(self.terms.of_lease(), wait.proven).is_live(now)
-    }
-
-    fn wait(&self) -> Duration {
-        match self.terms.keeps(Rule::WaitIsLongestLockDelay) {
-            true => self.longest_lock_delay,
-            false => self.terms.lock_delay,
-        }
+    fn asks_network(&self) -> bool {
+        self.abilities.asks_network && self.terms.keeps(Rule::NetworkIsAsked)
     }
 
     const fn is_up(&self) -> bool {

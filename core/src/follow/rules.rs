@@ -17,10 +17,24 @@ pub enum Rule {
     HandoverCountsFromEarlierProof,
     AnswerRepeatsQuestion,
     InheritanceAfterProof,
+    WaitHasNoGap,
+    WaitOutlastsPromise,
+    StartIsAPromise,
+    EveryMemberPromises,
+    LeaseEndsWithinPromise,
+    PromiseNeedsOwnPatroni,
+    PausedAloneProvesNothing,
+    ShortLeaseAsAnnounced,
+    StartIsAnAnnouncement,
+    ShortWaitNeedsAnnouncement,
+    IdleAfterAddressOff,
+    IdleCountsUntilEcho,
+    NoKeyNeedsEveryFollower,
+    NetworkIsAsked,
 }
 
 impl Rule {
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 28] = [
         Self::LeaseCountsFromRequest,
         Self::OnlyLiveLeaseIsProlonged,
         Self::UnlockedProlongsNothing,
@@ -35,6 +49,20 @@ impl Rule {
         Self::HandoverCountsFromEarlierProof,
         Self::AnswerRepeatsQuestion,
         Self::InheritanceAfterProof,
+        Self::WaitHasNoGap,
+        Self::WaitOutlastsPromise,
+        Self::StartIsAPromise,
+        Self::EveryMemberPromises,
+        Self::LeaseEndsWithinPromise,
+        Self::PromiseNeedsOwnPatroni,
+        Self::PausedAloneProvesNothing,
+        Self::ShortLeaseAsAnnounced,
+        Self::StartIsAnAnnouncement,
+        Self::ShortWaitNeedsAnnouncement,
+        Self::IdleAfterAddressOff,
+        Self::IdleCountsUntilEcho,
+        Self::NoKeyNeedsEveryFollower,
+        Self::NetworkIsAsked,
     ];
 
     /// Returns the rule as a sentence.
@@ -58,6 +86,34 @@ impl Rule {
             }
             Self::AnswerRepeatsQuestion => "only the answer to this wait's question counts",
             Self::InheritanceAfterProof => "an address is inherited if it is there after a proof",
+            Self::WaitHasNoGap => "a time without proofs begins the wait anew",
+            Self::WaitOutlastsPromise => "a wait lasts until this host's promises are over",
+            Self::StartIsAPromise => {
+                "a new process keeps the promises that the last one may have made"
+            }
+            Self::EveryMemberPromises => "all other members promise, or none counts",
+            Self::LeaseEndsWithinPromise => "a promise prolongs no lease beyond its end",
+            Self::PromiseNeedsOwnPatroni => {
+                "a promise prolongs nothing while this host's patroni does not lead"
+            }
+            Self::PausedAloneProvesNothing => {
+                "a patroni in pause proves nothing without the store or another member"
+            }
+            Self::ShortLeaseAsAnnounced => "a lease is as short as was announced",
+            Self::StartIsAnAnnouncement => {
+                "a new process keeps the announcements that the last one may have made"
+            }
+            Self::ShortWaitNeedsAnnouncement => {
+                "a wait is short only while the others have announced that"
+            }
+            Self::IdleAfterAddressOff => "a follower is idle only after its address is off",
+            Self::IdleCountsUntilEcho => {
+                "a follower is known to be idle only until the stamp that it repeats"
+            }
+            Self::NoKeyNeedsEveryFollower => {
+                "without a key, every follower must say that it is idle"
+            }
+            Self::NetworkIsAsked => "a wait ends only if nobody answers for the address",
         }
     }
 }

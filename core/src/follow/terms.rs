@@ -12,6 +12,20 @@ pub const LOCK_DELAY: Duration = Duration::from_secs(4);
 /// The shortest lock-delay. With it, the kernel removes the address in time by itself, so a follower needs no fence.
 pub const LEAST_LOCK_DELAY: Duration = Duration::from_secs(3);
 
+/// The lock-delay of a follower with a fence, towards those whom it has told so.
+pub const SHORT_LOCK_DELAY: Duration = Duration::from_secs(1);
+
+/// What a process can do beside reading, and what it has from the last one.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Abilities {
+    /// Whether it has a fence, talks to other followers, and nobody has chosen its lock-delay.
+    pub may_be_short: bool,
+    /// Whether it can ask the network for the address.
+    pub asks_network: bool,
+    /// Whether this host was the last one to have the address. No rule of safety depends on that.
+    pub was_holder: bool,
+}
+
 /// Where a follower learns who leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
@@ -20,6 +34,9 @@ pub enum Source {
     /// The REST API of this host's Patroni.
     Patroni,
 }
+
+/// The least time between two requests to Patroni, in milliseconds.
+const ALERT_PACE: u64 = 50;
 
 /// The settings of a follower.
 #[derive(Clone, Copy, Debug)]
@@ -40,6 +57,10 @@ impl Terms {
         LeaseTerms::managed(self.lock_delay, self.lock_delay)
     }
 
+    pub(super) const fn of_short_lease() -> LeaseTerms {
+        LeaseTerms::managed(SHORT_LOCK_DELAY, SHORT_LOCK_DELAY).with_fence()
+    }
+
     /// Returns how long to wait for an answer. A later one would leave the kernel no whole second.
     pub fn timeout(&self) -> Duration {
         self.of_lease().longest_answer().min(Duration::from_secs(2))
@@ -55,8 +76,13 @@ impl Terms {
         self.at_most(match (self.source, is_alert) {
             (Source::Key, _) => 2000,
             (Source::Patroni, false) => 500,
-            (Source::Patroni, true) => 50,
+            (Source::Patroni, true) => ALERT_PACE,
         })
+    }
+
+    /// Returns the time between two questions to a Patroni that is about to say that it leads.
+    pub(super) fn alert(&self) -> Duration {
+        self.at_most(ALERT_PACE)
     }
 
     /// Returns how many reads may be under way. Patroni answers with five threads, and its members need them, too.
@@ -73,6 +99,7 @@ impl Terms {
 
     fn at_most(&self, milliseconds: u64) -> Duration {
         let longest = Duration::from_millis(milliseconds);
-        self.interval.clamp(Duration::from_millis(50), longest)
+        self.interval
+            .clamp(Duration::from_millis(ALERT_PACE), longest)
     }
 }

@@ -44,6 +44,12 @@ pub(super) fn ask(address: IpAddr) -> Message {
     message(libc::NFT_MSG_GETSETELEM, held, &[(address, None)])
 }
 
+/// Does the same for an address whose lease lasts.
+pub(super) fn ask_live(address: IpAddr) -> Message {
+    let [_, live] = SETS[usize::from(address.is_ipv6())];
+    message(libc::NFT_MSG_GETSETELEM, live, &[(address, None)])
+}
+
 /// An address, and how long it stays in the set; `None` if it does not.
 type Element = (IpAddr, Option<Duration>);
 

@@ -14,10 +14,9 @@ use vip_store::any::AnyAdmin;
 use vip_store::follow::{Key, Reader};
 use vip_store::patroni::documents::{self, Members, Settings};
 
-use super::Source;
+use super::{Source, is_own};
 use crate::config::LOCAL_API;
 use crate::follow::cluster::{Cluster, Member};
-use crate::peers::own::has_address;
 
 /// The time between two looks: at least, in the store, and at `/cluster`, which makes Patroni ask the store.
 const LEAST_PAUSE: Duration = Duration::from_millis(500);
@@ -75,6 +74,8 @@ impl Source {
         cluster.own_api = self.own_api(&cluster);
         if let Some(api) = &cluster.own_api {
             let own = self.ask(Some(api), "/leader").await;
+            // The key `config` may be gone, or have been read before the pause began.
+            cluster.settings.pause |= own.as_ref().is_ok_and(|it| it.answer.is_paused);
             cluster.own = Some(own.map_err(|failure| failure.message));
         }
         published.send_replace(Arc::new(cluster.clone()));
@@ -93,6 +94,11 @@ impl Source {
         cluster.unlisted = listed.as_ref().err().cloned();
         if let Ok(listed) = listed {
             (cluster.leader, cluster.settings.pause) = (listed.leader, listed.is_paused);
+            cluster.times = self
+                .api
+                .times(&api, self.timeout())
+                .await
+                .unwrap_or(cluster.times);
             self.record(listed.members, asked_at, &mut cluster).await;
         }
         if self.store.is_none() {
@@ -131,7 +137,10 @@ impl Source {
                     return !is_denied;
                 }
             };
-        cluster.settings = Settings::parse(&config);
+        // `patronictl remove` deletes the key, and does not end a pause.
+        if let Some(times) = documents::times(&config) {
+            (cluster.settings, cluster.times) = (Settings::parse(&config), times);
+        }
         // Patroni leaves that key as it is when the mode is turned off.
         let mut all = match cluster.settings.failsafe_mode {
             true => documents::failsafe(&failsafe),
@@ -174,11 +183,11 @@ impl Source {
                         },
                     )
                 });
-        cluster.members = join_all(members).await.into_iter().collect();
+        cluster.replace_members(join_all(members).await.into_iter().collect());
         (cluster.listed_at, cluster.is_settled) = (Some(asked_at), true);
     }
 
-    fn own_api(&self, cluster: &Cluster) -> Option<Url> {
+    pub(crate) fn own_api(&self, cluster: &Cluster) -> Option<Url> {
         let listed = cluster.members.get(&self.value).filter(|it| is_here(it));
         let usual = || self.prefix().and(LOCAL_API.parse().ok());
         // A member's key goes while its Patroni has no store.
@@ -211,5 +220,5 @@ fn own_name(cluster: &Cluster, api: &Url) -> Option<String> {
 }
 
 fn is_here(member: &Member) -> bool {
-    member.addresses.iter().any(|address| has_address(*address))
+    member.addresses.iter().any(is_own)
 }

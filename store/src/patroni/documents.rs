@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::time::Duration;
 
 use serde::Deserialize;
 use url::Url;
+use vip_core::follow::heartbeat::Times;
 use vip_core::follow::patroni::Answer;
 
 use crate::text::{cut, printable};
@@ -126,6 +128,18 @@ impl Settings {
     pub fn parse(value: &[u8]) -> Self {
         serde_json::from_slice(value).unwrap_or_default()
     }
+}
+
+/// Reads `ttl` and `loop_wait` from the key `config`. Patroni also takes them in quotes.
+pub fn times(value: &[u8]) -> Option<Times> {
+    let config: BTreeMap<String, serde_json::Value> = serde_json::from_slice(value).ok()?;
+    let seconds = |key: &str, default: u16| {
+        let written = config
+            .get(key)
+            .and_then(|it| it.to_string().trim_matches('"').parse().ok());
+        Duration::from_secs(written.unwrap_or(default).into())
+    };
+    Some(Times::of(seconds("ttl", 30), seconds("loop_wait", 10)))
 }
 
 /// Reads a key below `members/`.

@@ -2,7 +2,6 @@
 
 use core::time::Duration;
 
-use super::Action;
 use crate::election::time::Timestamp;
 use crate::follow::terms::Terms;
 
@@ -16,6 +15,26 @@ pub(super) struct Requests {
     is_hurried: bool,
     pub(super) patroni: Single,
     pub(super) members: Single,
+    pub(super) network: Single,
+}
+
+/// When a kind of request is wanted.
+#[derive(Clone, Copy)]
+pub(super) struct Pace {
+    pub(super) from: Timestamp,
+    pub(super) every: Duration,
+    /// The end of a wait, which needs a request that is sent after it.
+    pub(super) also_at: Option<Timestamp>,
+}
+
+impl Pace {
+    fn after(self, last: Option<Timestamp>) -> Timestamp {
+        let next = last.map(|last| {
+            let extra = self.also_at.filter(|at| *at > last);
+            extra.map_or(last + self.every, |at| at.min(last + self.every))
+        });
+        self.from.max(next.unwrap_or_default())
+    }
 }
 
 /// A kind of request of which one is under way at a time.
@@ -26,12 +45,12 @@ pub(super) struct Single {
 }
 
 impl Single {
-    fn due_at(&self, terms: &Terms, from: Option<Timestamp>) -> Option<Timestamp> {
-        let next = self.last.map(|last| last + terms.often());
-        Some(
-            from.filter(|_| !self.is_open)?
-                .max(next.unwrap_or_default()),
-        )
+    pub(super) fn due_at(&self, pace: Option<Pace>) -> Option<Timestamp> {
+        Some(pace.filter(|_| !self.is_open)?.after(self.last))
+    }
+
+    pub(super) const fn send(&mut self, now: Timestamp) {
+        (self.last, self.is_open) = (Some(now), true);
     }
 }
 
@@ -41,51 +60,17 @@ impl Requests {
         self.is_hurried = true;
     }
 
+    pub(super) const fn send_read(&mut self, now: Timestamp) {
+        (self.last_read, self.is_hurried) = (Some(now), false);
+        self.open_reads += 1;
+    }
+
     pub(super) const fn read_ended(&mut self) {
         self.open_reads = self.open_reads.saturating_sub(1);
     }
 
-    pub(super) fn read_at(&self, terms: &Terms, pace: Duration) -> Option<Timestamp> {
-        let pace = if self.is_hurried { REPEAT } else { pace };
-        let at = self.last_read.map(|last| last + pace).unwrap_or_default();
-        (self.open_reads < terms.open_reads()).then_some(at)
-    }
-
-    /// Returns when the next request to a Patroni is due. `wants` says from when on each kind is wanted.
-    pub(super) fn of_patroni_at(
-        &self,
-        terms: &Terms,
-        wants: [Option<Timestamp>; 2],
-    ) -> Option<Timestamp> {
-        let kinds = [&self.patroni, &self.members].into_iter().zip(wants);
-        kinds
-            .filter_map(|(kind, from)| kind.due_at(terms, from))
-            .min()
-    }
-
-    /// Returns the requests that are due, and notes that they are under way.
-    pub(super) fn take_due(
-        &mut self,
-        now: Timestamp,
-        terms: &Terms,
-        pace: Duration,
-        [patroni, members]: [Option<Timestamp>; 2],
-    ) -> impl Iterator<Item = Action> + use<> {
-        let reads = self.read_at(terms, pace).is_some_and(|at| at <= now);
-        if reads {
-            (self.last_read, self.is_hurried) = (Some(now), false);
-            self.open_reads += 1;
-        }
-        let take = |kind: &mut Single, from, action| {
-            kind.due_at(terms, from).filter(|at| *at <= now)?;
-            (kind.last, kind.is_open) = (Some(now), true);
-            Some(action)
-        };
-        let due = [
-            reads.then_some(Action::Read),
-            take(&mut self.patroni, patroni, Action::AskPatroni),
-            take(&mut self.members, members, Action::AskMembers),
-        ];
-        due.into_iter().flatten()
+    pub(super) fn read_at(&self, terms: &Terms, pace: Pace) -> Option<Timestamp> {
+        let every = if self.is_hurried { REPEAT } else { pace.every };
+        (self.open_reads < terms.open_reads()).then(|| Pace { every, ..pace }.after(self.last_read))
     }
 }

@@ -3,8 +3,6 @@
 //! Two things prolong another host's lease: a read of the key, and a 503 of this host's Patroni. The wait is a time in which
 //! neither can have happened, so each must be seen before it and after it.
 
-use core::time::Duration;
-
 use crate::election::time::Timestamp;
 use crate::follow::patroni::Answer;
 use crate::follow::rules::Rule;
@@ -12,10 +10,11 @@ use crate::follow::terms::{Source, Terms};
 
 #[derive(Debug)]
 pub(super) struct Wait {
-    index: u64,
+    /// `None` if there is no key, and this host was the last to have the address.
+    index: Option<u64>,
     /// When the first proof was sent. A lease that is handed over counts from then.
     pub(super) proven: Timestamp,
-    key: Span,
+    pub(super) key: Span,
     patroni: Patroni,
     pub(super) question: u128,
     pub(super) ask_at: Timestamp,
@@ -23,9 +22,9 @@ pub(super) struct Wait {
 
 /// A time in which something was so: from the first answer that has shown it to the last request that has.
 #[derive(Clone, Copy, Debug)]
-struct Span {
-    from: Timestamp,
-    to: Timestamp,
+pub(super) struct Span {
+    pub(super) from: Timestamp,
+    pub(super) to: Timestamp,
 }
 
 /// What this host's Patroni says.
@@ -45,7 +44,7 @@ impl Wait {
         terms: &Terms,
         now: Timestamp,
         sent: Timestamp,
-        index: u64,
+        index: Option<u64>,
         question: u128,
     ) -> Self {
         let asks = terms.source == Source::Key && terms.keeps(Rule::WaitNeedsOwnPatroni);
@@ -76,16 +75,21 @@ impl Wait {
         terms: &Terms,
         now: Timestamp,
         sent: Timestamp,
-        index: u64,
+        index: Option<u64>,
     ) -> bool {
-        // Patroni's answers have no index that shows what was between two of them.
-        let has_gap = terms.source == Source::Patroni && self.key.to + terms.timeout() < sent;
+        // Patroni's answers have no index that shows what was between two of them, and a restored store has an old one again.
+        let has_gap = terms.keeps(Rule::WaitHasNoGap) && self.key.to + terms.timeout() < sent;
         self.key.to = if terms.keeps(Rule::WaitEndsWithLaterProof) {
             sent
         } else {
             now
         };
-        self.index == index && !has_gap || !terms.keeps(Rule::WaitNeedsSameIndex)
+        let is_lax = !terms.keeps(Rule::WaitNeedsSameIndex) && self.has_key() == index.is_some();
+        (self.index == index || is_lax) && !has_gap
+    }
+
+    pub(super) const fn has_key(&self) -> bool {
+        self.index.is_some()
     }
 
     pub(super) const fn needs_own_patroni(&self) -> bool {
@@ -101,7 +105,9 @@ impl Wait {
         let status = answer.map(|it| it.status);
         self.patroni = match self.patroni {
             Patroni::NotAsked => Patroni::NotAsked,
-            _ if sent < self.proven || answer.is_some_and(|it| it.says_no()) => Patroni::Denies,
+            _ if sent < self.proven || self.has_key() && answer.is_some_and(|it| it.says_no()) => {
+                Patroni::Denies
+            }
             Patroni::Agrees(last, span) if last == status => {
                 Patroni::Agrees(status, Span { to: sent, ..span })
             }
@@ -115,17 +121,8 @@ impl Wait {
         };
     }
 
-    /// Returns when a wait of this length ends at the earliest; `None` while it does not run.
-    pub(super) fn end(&self, length: Duration) -> Option<Timestamp> {
-        Some(self.span()?.from + length)
-    }
-
-    /// Returns when the proof was sent with which the wait is over, if it is.
-    pub(super) fn is_over(&self, length: Duration) -> Option<Timestamp> {
-        (self.end(length)? <= self.span()?.to).then_some(self.key.to)
-    }
-
-    fn span(&self) -> Option<Span> {
+    /// Returns the wait so far; `None` while it does not run.
+    pub(super) fn span(&self) -> Option<Span> {
         match self.patroni {
             Patroni::NotAsked => Some(self.key),
             Patroni::Denies => None,

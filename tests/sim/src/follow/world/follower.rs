@@ -182,6 +182,7 @@ impl World<'_> {
     fn carry_out(&mut self, request: Request) {
         let host = request.host;
         let (event, to) = match request.action {
+            Action::AskMember(_) | Action::AskNetwork { .. } | Action::Send(..) => return,
             Action::Read | Action::AskPatroni | Action::AskMembers => {
                 let at = self.now + self.stall(host).unwrap_or_else(|| self.latency(host));
                 return self

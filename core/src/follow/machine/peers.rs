@@ -1,0 +1,301 @@
+//! Pure: the heartbeats of a follower, and what follows from all other members together.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use super::peer::Peer;
+use super::wait::Span;
+use crate::election::time::Timestamp;
+use crate::follow::heartbeat::{Claim, Heartbeat, PeerId, Roster, Times};
+use crate::follow::patroni::Answer;
+use crate::follow::rules::Rule;
+use crate::follow::terms::{SHORT_LOCK_DELAY, Terms};
+
+/// The time between two heartbeats of a follower that is idle. The others send one with each read.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(super) struct Peers {
+    terms: Terms,
+    pub(super) all: BTreeMap<PeerId, Peer>,
+    /// `None` until the members are known.
+    pub(super) times: Option<Times>,
+    has_us: bool,
+    /// The longest lock-delay of all followers.
+    pub(super) lock_delay: Duration,
+    pub(super) started_at: Timestamp,
+    stamp_offset: u128,
+    own: Own,
+    /// When this host has last become idle, or stopped being so.
+    since: Timestamp,
+    /// Until when the kernel may have the address by a lease that is not short.
+    pub(super) long_until: Timestamp,
+    /// When this host has last known who has the lease.
+    pub(super) holder_seen_at: Option<Timestamp>,
+    beat_at: Timestamp,
+}
+
+/// What this host says about itself.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Own {
+    pub(super) leads: bool,
+    pub(super) has_lease: bool,
+    pub(super) is_idle: bool,
+    pub(super) has_fence: bool,
+}
+
+impl Peers {
+    pub(super) fn new(terms: Terms, random: u128) -> Self {
+        Self {
+            terms,
+            all: BTreeMap::new(),
+            times: None,
+            has_us: false,
+            lock_delay: terms.lock_delay,
+            started_at: Timestamp::ZERO,
+            stamp_offset: random,
+            own: Own::default(),
+            since: Timestamp::ZERO,
+            long_until: Timestamp::ZERO,
+            holder_seen_at: None,
+            beat_at: Timestamp::ZERO,
+        }
+    }
+
+    pub(super) fn start(&mut self, now: Timestamp) {
+        (self.started_at, self.long_until) = (now, now + self.terms.lock_delay);
+    }
+
+    pub(super) fn list(&mut self, now: Timestamp, roster: &Roster) {
+        (self.times, self.has_us) = (Some(roster.times), roster.has_us);
+        for id in roster.listed.iter().chain(&roster.former) {
+            self.all.entry(*id).or_insert_with(|| {
+                self.beat_at = now;
+                Peer::after_start(&self.terms, self.started_at, roster.times)
+            });
+        }
+        self.all.retain(|id, peer| {
+            let was_listed = core::mem::replace(&mut peer.is_listed, roster.listed.contains(id));
+            if was_listed || peer.is_listed {
+                peer.present_at = now;
+            }
+            roster.former.contains(id) || now <= peer.present_at + roster.times.failover
+        });
+    }
+
+    /// Records what this host is by now. The others learn of a change at once.
+    pub(super) fn update(&mut self, now: Timestamp, own: Own) {
+        let before = core::mem::replace(&mut self.own, own);
+        if before != own {
+            self.beat_at = now;
+        }
+        if before.is_idle != own.is_idle {
+            self.since = now;
+        }
+        if own.is_idle {
+            self.long_until = Timestamp::ZERO;
+            for peer in self.all.values_mut() {
+                peer.said.promised_until = Timestamp::ZERO;
+            }
+        }
+        if own.has_lease {
+            self.holder_seen_at = Some(now);
+        }
+    }
+
+    /// Records a heartbeat, and returns the reply.
+    pub(super) fn hear(
+        &mut self,
+        now: Timestamp,
+        from: PeerId,
+        beat: &Heartbeat,
+    ) -> Option<Heartbeat> {
+        let (own, times, after) = (self.own, self.times?, self.sent_at(now, beat.echo));
+        // Another member may be listed with an address of this host.
+        let is_own = self.sent_at(now, beat.stamp).is_some();
+        let peer = self.all.get_mut(&from).filter(|_| !is_own)?;
+        peer.present_at = now;
+        if let Some(after) = after {
+            peer.hear(
+                &self.terms,
+                now,
+                after,
+                beat,
+                (!own.is_idle).then_some(self.since),
+            );
+            self.holder_seen_at = self
+                .holder_seen_at
+                .max((beat.claim == Claim::Lease).then_some(after));
+        }
+        let promises = !own.leads && !matches!(beat.claim, Claim::Idle(_));
+        // It must be true of the present lease, too.
+        let is_short = own.has_fence && self.long_until <= now.max(peer.said.promised_until);
+        peer.answer(
+            now,
+            beat.stamp,
+            times.promise * u32::from(promises),
+            times.failover * u32::from(is_short),
+        );
+        let peer = self.all.get(&from).filter(|_| !beat.is_reply)?;
+        Some(self.heartbeat(now, peer, true))
+    }
+
+    pub(super) fn beat_at(&self) -> Option<Timestamp> {
+        (!self.all.is_empty()).then_some(self.beat_at)
+    }
+
+    pub(super) fn take_due(&mut self, now: Timestamp) -> Vec<(PeerId, Heartbeat)> {
+        if now < self.beat_at {
+            return Vec::new();
+        }
+        self.beat_at = now
+            + if self.own.is_idle {
+                IDLE_INTERVAL
+            } else {
+                self.terms.often()
+            };
+        let peers = self.all.iter().filter(|(_, it)| self.counts(it));
+        peers
+            .map(|(id, it)| (*id, self.heartbeat(now, it, false)))
+            .collect()
+    }
+
+    fn heartbeat(&self, now: Timestamp, to: &Peer, is_reply: bool) -> Heartbeat {
+        Heartbeat {
+            stamp: self.stamp_offset.wrapping_add(now.since_boot().as_nanos()),
+            echo: to.owed.echo,
+            is_reply,
+            leads: self.own.leads,
+            claim: match self.own {
+                Own {
+                    has_lease: true, ..
+                } => Claim::Lease,
+                Own { is_idle: true, .. } => Claim::Idle(now.since(self.since)),
+                Own { .. } => Claim::Pending,
+            },
+            promise: to.owed.promise,
+            short_for: to.owed.short_for * u32::from(self.own.has_fence),
+        }
+    }
+
+    /// Returns when this process has sent a stamp, if it has.
+    fn sent_at(&self, now: Timestamp, stamp: u128) -> Option<Timestamp> {
+        let nanoseconds = stamp.wrapping_sub(self.stamp_offset).try_into().ok()?;
+        let at = Timestamp::from_boot(Duration::from_nanos(nanoseconds));
+        (self.started_at <= at && at <= now).then_some(at)
+    }
+
+    /// Returns whether a member may have a lease. One has none that was long gone when another was seen to have it.
+    fn counts(&self, peer: &Peer) -> bool {
+        peer.is_listed || self.holder_seen_at <= Some(peer.present_at + self.failover())
+    }
+
+    fn failover(&self) -> Duration {
+        self.times.unwrap_or_default().failover
+    }
+
+    /// Returns whether a lease that counts from `sent` has to be short.
+    pub(super) fn need_short_lease(&self, sent: Timestamp) -> bool {
+        let expects = |it: &Peer| sent <= it.owed.short_until && !self.covers(it, sent);
+        match self.times {
+            _ if !self.terms.keeps(Rule::ShortLeaseAsAnnounced) => false,
+            Some(_) => self.all.values().any(expects),
+            None => expects(&Peer::after_start(
+                &self.terms,
+                self.started_at,
+                Times::default(),
+            )),
+        }
+    }
+
+    /// Returns whether a whole lease from `sent` ends within this member's promise.
+    fn covers(&self, peer: &Peer, sent: Timestamp) -> bool {
+        let length =
+            self.terms.lock_delay * u32::from(self.terms.keeps(Rule::LeaseEndsWithinPromise));
+        sent + length <= peer.said.promised_until
+    }
+
+    /// Returns from when a lease may count without the store, if this host's Patroni has given this answer to a question at `sent`.
+    pub(super) fn word(&self, sent: Timestamp, own: Option<Answer>) -> Option<Timestamp> {
+        let (terms, since) = (&self.terms, sent.before(self.terms.lock_delay));
+        if !self.has_us || self.all.values().any(|it| it.has_led_since(since)) {
+            return None;
+        }
+        let listed = || self.all.values().filter(|it| it.is_listed);
+        let (own, covers) = (own.filter(Answer::says_yes), |it| self.covers(it, sent));
+        if self.all.values().any(covers)
+            && (listed().all(covers) || !terms.keeps(Rule::EveryMemberPromises))
+            && (own.is_some() || !terms.keeps(Rule::PromiseNeedsOwnPatroni))
+        {
+            return Some(sent);
+        }
+        // In pause, a primary never steps down, and anybody may be promoted beside it.
+        if own?.is_paused
+            && listed().next().is_none()
+            && terms.keeps(Rule::PausedAloneProvesNothing)
+        {
+            return None;
+        }
+        // A member that says 503 has not begun its wait, so that ends after a lease from this question.
+        let lax = (!terms.keeps(Rule::EveryMemberDenies)).then_some(sent);
+        listed().try_fold(sent, |at, it| {
+            Some(at.min(it.denial.map(|it| it.to).or(lax)?))
+        })
+    }
+
+    /// Returns the last instant of a wait at which no other host had a lease, if there is one.
+    pub(super) fn free_at(&self, wait: Span, has_key: bool) -> Option<Timestamp> {
+        let idle_until = self
+            .all
+            .values()
+            .filter_map(|it| Some(it.said.idle?.to.min(wait.to)));
+        let is_free = |at: &Timestamp| {
+            self.end(wait.from, has_key, |it| it.is_idle_at(*at))
+                .is_some_and(|end| end <= *at)
+        };
+        idle_until.chain([wait.to]).filter(is_free).max()
+    }
+
+    /// Returns when a wait from this instant is over, if these members are idle then.
+    pub(super) fn end(
+        &self,
+        from: Timestamp,
+        has_key: bool,
+        is_idle: impl Fn(&Peer) -> bool,
+    ) -> Option<Timestamp> {
+        let (terms, lock_delay) = (&self.terms, self.lock_delay);
+        // Unless a known host has lately had the lease, it may be on one that this host has never heard of.
+        let knows_all = self.times.is_some()
+            && self
+                .holder_seen_at
+                .is_some_and(|at| from <= at + self.failover());
+        let mut end = if knows_all && has_key {
+            from
+        } else {
+            from + lock_delay
+        };
+        for peer in self
+            .all
+            .values()
+            .filter(|it| self.counts(it) && !is_idle(it))
+        {
+            // Reads that show no key go on prolonging its lease.
+            if !has_key && terms.keeps(Rule::NoKeyNeedsEveryFollower) {
+                return None;
+            }
+            end = end
+                .max(peer.reads_end(terms, from, lock_delay))
+                .max(peer.promise_ends(terms, from, lock_delay));
+        }
+        (has_key || self.times.is_some()).then_some(end)
+    }
+
+    /// Returns whether the holder has been silent for so long that Patroni is about to choose another.
+    pub(super) fn expect_failover(&self, now: Timestamp) -> bool {
+        let is_due = |it: &Peer| {
+            it.owed.promised_until <= now + SHORT_LOCK_DELAY && now <= it.said.short_until
+        };
+        self.all.values().any(|it| it.said.has_lease && is_due(it))
+    }
+}

@@ -1,0 +1,103 @@
+//! Applier: passes the members, the pause, and whether this host had the address on to the next process.
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use vip_base::clock;
+use vip_core::election::time::Timestamp;
+use vip_core::follow::heartbeat::Times;
+
+use super::cluster::{Cluster, Member};
+use crate::runtime::disk::Disk;
+use crate::runtime::follower::{self, FollowerFile, Record};
+
+pub(crate) struct Memory {
+    file: FollowerFile,
+    disk: Disk,
+    written: Option<Record>,
+    writing: Option<BoxFuture<'static, Option<()>>>,
+}
+
+impl Memory {
+    pub(crate) const fn new(file: FollowerFile, disk: Disk) -> Self {
+        Self {
+            file,
+            disk,
+            written: None,
+            writing: None,
+        }
+    }
+
+    /// Adds what the last process knew, and returns whether this host was the last to have the address. After the time of a
+    /// failover, anything may have changed unseen.
+    pub(crate) fn recall(&self, cluster: &mut Cluster) -> bool {
+        let is_recent = |it: &Record| clock::now().since(Timestamp::from_boot(it.at)) < it.failover;
+        let is_ours = |it: &Record| cluster.name.as_ref().is_none_or(|name| *name == it.name);
+        let Some(record) = self.file.read().filter(is_recent).filter(is_ours) else {
+            return false;
+        };
+        for follower::Member {
+            name,
+            is_listed,
+            api,
+            addresses,
+            database,
+        } in record.members
+        {
+            let api = api.and_then(|it| it.parse().ok());
+            let member = Member {
+                api,
+                addresses,
+                database,
+            };
+            match is_listed {
+                true => drop(cluster.members.insert(name, member)),
+                false => cluster.former.push((name, member)),
+            }
+        }
+        cluster.times = Times {
+            promise: record.promise,
+            failover: record.failover,
+        };
+        (cluster.name, cluster.settings.pause) = (Some(record.name), record.is_paused);
+        // Too old for an address for replicas.
+        cluster.listed_at = Some(Timestamp::ZERO);
+        record.was_holder
+    }
+
+    /// Writes the record if it has changed, or is getting old.
+    pub(super) fn keep(&mut self, now: Timestamp, cluster: &Cluster, was_holder: bool) {
+        self.writing.take_if(|it| it.now_or_never().is_some());
+        let (Some(name), Some(_), None) = (&cluster.name, cluster.listed_at, &self.writing) else {
+            return;
+        };
+        let former = cluster.former.iter().map(|(name, it)| (name, it));
+        let members = cluster
+            .members
+            .iter()
+            .chain(former)
+            .map(|(name, it)| follower::Member {
+                name: name.clone(),
+                is_listed: cluster.members.contains_key(name),
+                api: it.api.as_ref().map(ToString::to_string),
+                addresses: it.addresses.clone(),
+                database: it.database.clone(),
+            });
+        let Times { promise, failover } = cluster.times;
+        let written_at = self.written.as_ref().map(|it| it.at);
+        let record = Record {
+            name: name.clone(),
+            members: members.collect(),
+            promise,
+            failover,
+            is_paused: cluster.settings.pause,
+            was_holder,
+            at: written_at
+                .filter(|at| now.since_boot() < *at + failover / 2)
+                .unwrap_or(now.since_boot()),
+        };
+        if self.written.replace(record.clone()).as_ref() != Some(&record) {
+            let file = self.file.clone();
+            self.writing = Some(self.disk.run(move || file.write(record)).boxed());
+        }
+    }
+}

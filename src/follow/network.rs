@@ -1,0 +1,51 @@
+//! Applier: what a follower asks of the kernel beside holding the address.
+
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+
+use vip_base::lock::lock;
+use vip_core::election::status::Occupant;
+
+use crate::config::Vip;
+use crate::vip::old_holder::HolderSearch;
+use crate::vip::shared_kernel::SharedKernel;
+
+pub(crate) struct Network {
+    kernel: Arc<SharedKernel>,
+    vips: Vec<Vip>,
+    search: HolderSearch,
+    /// Who has answered the last question.
+    pub(super) occupant: Mutex<Option<Occupant>>,
+}
+
+impl Network {
+    pub(crate) fn new(kernel: &Arc<SharedKernel>, vips: &[Vip]) -> Arc<Self> {
+        Arc::new(Self {
+            kernel: Arc::clone(kernel),
+            vips: vips.to_vec(),
+            search: HolderSearch::new(Arc::clone(kernel)),
+            occupant: Mutex::default(),
+        })
+    }
+
+    pub(super) fn may_ask(&self) -> bool {
+        self.kernel.options.asks_hosts
+    }
+
+    /// Returns whether one of these hosts answers for the address; without a list, whether any machine does.
+    pub(super) async fn is_taken(self: Arc<Self>, hosts: Option<Vec<IpAddr>>) -> bool {
+        let last = *lock(&self.occupant);
+        let (_, found) = self.search.ask(&self.vips, hosts.as_deref(), last).await;
+        *lock(&self.occupant) = found;
+        found.is_some()
+    }
+
+    pub(super) fn has_fence(&self) -> bool {
+        self.kernel.fence.is_some() && self.kernel.no_fence.borrow().is_none()
+    }
+
+    pub(super) fn is_muted(&self) -> bool {
+        let fence = self.kernel.fence.as_ref();
+        fence.is_some_and(|fence| self.vips.iter().any(|vip| fence.mutes(vip.address)))
+    }
+}
