@@ -29,6 +29,7 @@ use record::{Report, StackReport};
 use series::Plan;
 use stack::{Programs, Stack};
 use vip_lab::cluster::Store;
+use vip_lab::scene::Scene;
 use vip_lab::{chain, parts, sandbox};
 
 use crate::compile::{self, Profile};
@@ -118,9 +119,12 @@ pub(super) struct Arguments {
     #[arg(long, requires = "groups")]
     shared: bool,
     /// Measure `vip-elector follow` and vip-manager beside a real Patroni instead: a switchover, and
-    /// four slow faults [defaults then: --store etcd --runs 5 --slow-runs 2]
+    /// six slow faults [defaults then: --store etcd --runs 5 --slow-runs 2]
     #[arg(long, conflicts_with_all = ["stacks", "faults", "peers", "weight", "pauses", "clients", "ipv6", "groups", "out", "with"])]
     patroni: bool,
+    /// Which scenes to play with --patroni [default: all]
+    #[arg(long, value_name = "NAMES", value_enum, value_delimiter = ',', requires = "patroni", default_values_t = Scene::ALL, hide_default_value = true)]
+    scenes: Vec<Scene>,
     /// Directory for bench.json and the timelines [default: target/lab/bench]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
@@ -150,7 +154,7 @@ Beside another version (5 minutes):
   cargo lab bench --with /usr/bin/vip-elector --stacks ours --faults stop,crash,silent-store --slow-runs 3
 How fast a thousand connections follow a planned move (5 minutes):
   cargo lab bench --clients 1000 --faults stop,switchover --stacks ours
-`vip-elector follow` and vip-manager with Patroni (a quarter of an hour):
+`vip-elector follow` and vip-manager with Patroni (20 minutes):
   cargo lab bench --patroni
 Memory, processor time and requests:
   cargo lab bench --runs 0 --weight --peers
@@ -176,7 +180,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     }
     let programs = programs(arguments)?;
     if arguments.patroni {
-        return patroni::run(&programs, &plan(arguments), screen);
+        return patroni::run(&programs, &plan(arguments), &arguments.scenes, screen);
     }
     let machine = machine::look(&stores, &programs);
     let out = out(arguments)?;

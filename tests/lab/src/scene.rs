@@ -21,7 +21,7 @@ const HELD: Duration = Duration::from_secs(8);
 const SILENCE: Duration = PATRONI_TTL.saturating_add(Duration::from_secs(5));
 
 /// What happens to a cluster with Patroni.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq, clap::ValueEnum)]
 pub enum Scene {
     /// An operator asks Patroni for a switchover.
     Switchover,
@@ -33,6 +33,10 @@ pub enum Scene {
     FrozenFollower,
     /// Every server of the store is suspended.
     SilentStore,
+    /// A replica's host loses power, and the store is silent for 5 s.
+    DeadReplica,
+    /// The store is down, and a replica is out of reach for 4 s between two of Patroni's rounds.
+    Failsafe,
 }
 
 /// What a scene has cost.
@@ -40,7 +44,7 @@ pub enum Scene {
 pub struct Cost {
     /// The longest time without an answer from the address, until all was repaired.
     pub outage: Duration,
-    /// How long two hosts had the address, until all was repaired.
+    /// How long two hosts answered for the address, until all was repaired: see [`Cluster::breach`].
     pub overlap: Duration,
     /// How often the address was removed from a host before the repair.
     pub removals: usize,
@@ -54,17 +58,25 @@ pub struct Cost {
 
 impl Scene {
     /// All scenes.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 7] = [
         Self::Switchover,
         Self::DeadPrimary,
         Self::CutOffPrimary,
         Self::FrozenFollower,
         Self::SilentStore,
+        Self::DeadReplica,
+        Self::Failsafe,
     ];
+
+    /// Returns whether Patroni keeps its primary.
+    pub fn keeps_primary(self) -> bool {
+        matches!(self, Self::SilentStore | Self::DeadReplica | Self::Failsafe)
+    }
 
     /// Waits until the cluster is settled, plays the scene, and waits until it is settled again.
     pub fn play(self, cluster: &mut Cluster) -> Result<Cost, Error> {
         let old = &cluster.settle_on_primary()?;
+        let replica = &cluster.plain_replica(old)?;
         let through = Writer::start(cluster.client(), cluster.vip())?;
         through.wait_for(old, Instant::now(), HELD)?;
         let replicas = cluster.others(old).map(|host| {
@@ -76,9 +88,18 @@ impl Scene {
         std::thread::sleep(Cluster::LISTED);
 
         let start = Instant::now();
-        self.inject(cluster, old)?;
-        let reached = if self == Self::SilentStore {
-            std::thread::sleep(SILENCE);
+        self.inject(cluster, old, replica)?;
+        let reached = if self.keeps_primary() {
+            std::thread::sleep(if self == Self::SilentStore {
+                SILENCE
+            } else {
+                HELD
+            });
+            if cluster.has_demoted(old, start)? {
+                let reason =
+                    "Patroni itself has given up its primary; try again on a quieter machine";
+                return Err(Error::Impossible(reason.to_owned()));
+            }
             None
         } else {
             let first = first_write(&replicas, start)?;
@@ -89,7 +110,9 @@ impl Scene {
                 Self::DeadPrimary
                 | Self::CutOffPrimary
                 | Self::FrozenFollower
-                | Self::SilentStore => left(),
+                | Self::SilentStore
+                | Self::DeadReplica
+                | Self::Failsafe => left(),
             });
             reached.map(|write| write.at.saturating_duration_since(first.at))
         };
@@ -98,19 +121,19 @@ impl Scene {
         let removals = cluster.removals(start..Instant::now())?;
         drop((through, replicas, clients));
 
-        self.repair(cluster, old)?;
+        self.repair(cluster, old, replica)?;
         cluster.settle_on_primary()?;
         let window = start..Instant::now();
         Ok(Cost {
             outage: cluster.outage(window.clone()),
-            overlap: cluster.two_holders(window)?,
+            overlap: cluster.breach(window)?,
             removals,
             reached,
             clients: following.transpose()?,
         })
     }
 
-    fn inject(self, cluster: &mut Cluster, primary: &str) -> Result<(), Error> {
+    fn inject(self, cluster: &mut Cluster, primary: &str, replica: &str) -> Result<(), Error> {
         let next = cluster.others(primary).next().map_or(primary, Host::name);
         let next = next.to_owned();
         match self {
@@ -122,16 +145,20 @@ impl Scene {
                 cluster.switch_primary(primary, &next)
             }
             Self::SilentStore => cluster.signal_every_store(Signal::SIGSTOP),
+            Self::DeadReplica => cluster.crash_with_store(replica),
+            Self::Failsafe => cluster.blink_in_failsafe(primary, replica),
         }
     }
 
-    fn repair(self, cluster: &mut Cluster, old: &str) -> Result<(), Error> {
+    fn repair(self, cluster: &mut Cluster, old: &str, replica: &str) -> Result<(), Error> {
         match self {
             Self::Switchover => Ok(()),
             Self::DeadPrimary => cluster.reboot(old),
             Self::CutOffPrimary => cluster.reconnect(old),
             Self::FrozenFollower => cluster.thaw_daemon(old),
             Self::SilentStore => cluster.signal_every_store(Signal::SIGCONT),
+            Self::DeadReplica => cluster.end_crash_with_store(replica),
+            Self::Failsafe => cluster.end_failsafe(),
         }
     }
 }
@@ -144,6 +171,8 @@ impl fmt::Display for Scene {
             Self::CutOffPrimary => "cut-off primary",
             Self::FrozenFollower => "frozen follower",
             Self::SilentStore => "silent store",
+            Self::DeadReplica => "dead replica",
+            Self::Failsafe => "failsafe",
         })
     }
 }

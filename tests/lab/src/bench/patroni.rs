@@ -28,16 +28,23 @@ const HEADINGS: [&str; 7] = [
     "clients told",
 ];
 
-const NOTES: [&str; 4] = [
+const NOTES: [&str; 6] = [
     "Milliseconds, min/median/max. No answer: the longest time without an answer from the address.",
     "Reached after: from the new primary's first write to its first write through the address.",
-    "Two holders: the longest of all runs. A fault lasts until 8 s after the new primary's first write.",
+    "Two holders: how long two hosts answered, the longest of all runs. A fault lasts until 8 s after the new primary's first write.",
     "Clients told: connections to the old primary's host that were made again to the new one by then.",
+    "Dead replica: its host loses power, and the store is suspended for 5 s, as for an election; retry_timeout is 9 s.",
+    "Failsafe: the store is killed, and a replica is cut off for 4 s between two of Patroni's rounds; loop_wait is 10 s.",
 ];
 
-/// Runs the benchmark. Returns whether everything was measured, and two of our followers never had
-/// the address at the same time.
-pub(super) fn run(programs: &Programs, plan: &Plan, screen: Screen) -> anyhow::Result<bool> {
+/// Runs the benchmark. Returns whether everything was measured, and two of our followers never answered
+/// for the address at the same time.
+pub(super) fn run(
+    programs: &Programs,
+    plan: &Plan,
+    scenes: &[Scene],
+    screen: Screen,
+) -> anyhow::Result<bool> {
     let store = programs.store;
     let vip_manager = match store {
         Store::Consul => parts::vip_manager()?,
@@ -56,7 +63,7 @@ pub(super) fn run(programs: &Programs, plan: &Plan, screen: Screen) -> anyhow::R
         screen.title(&format!("{name} with Patroni on {store}"));
         let setup = setup.supervised(RESTART).probe_every(PROBE_INTERVAL);
         let mut cluster = setup.start()?;
-        for scene in Scene::ALL {
+        for &scene in scenes {
             let runs = if scene == Scene::Switchover {
                 plan.runs
             } else {
@@ -107,7 +114,7 @@ fn row(name: &str, scene: Scene, costs: &[Cost]) -> [String; 7] {
     let told: usize = following.map(|it| it.clients - it.hanging).sum();
     let connected = costs.len() * vip_lab::drill::CLIENTS;
     let if_moved = |text| {
-        if scene == Scene::SilentStore {
+        if scene.keeps_primary() {
             String::new()
         } else {
             text

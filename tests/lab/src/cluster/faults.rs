@@ -5,6 +5,7 @@ mod heartbeats;
 mod host;
 mod network;
 mod operator;
+mod patroni;
 mod store;
 
 use std::fmt;

@@ -19,7 +19,10 @@ use crate::{chain, parts};
 pub const PATRONI_TTL: Duration = Duration::from_secs(20);
 
 /// Patroni's `loop_wait`. A change of its configuration takes effect within that time.
-const PATRONI_LOOP: Duration = Duration::from_secs(2);
+pub(super) const PATRONI_LOOP: Duration = Duration::from_secs(2);
+
+/// Patroni's `retry_timeout`: the shortest that it accepts.
+pub(super) const PATRONI_RETRY: Duration = Duration::from_secs(3);
 
 /// The port of Patroni's REST API.
 const PORT: u16 = 8008;
@@ -192,7 +195,7 @@ fn configuration(store: Store, postgres: &Path) -> Value {
             "dcs": {
                 "ttl": PATRONI_TTL.as_secs(),
                 "loop_wait": PATRONI_LOOP.as_secs(),
-                "retry_timeout": 3,
+                "retry_timeout": PATRONI_RETRY.as_secs(),
                 "failsafe_mode": true,
                 "postgresql": { "use_pg_rewind": true }
             }

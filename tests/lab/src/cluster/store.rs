@@ -129,7 +129,7 @@ impl StoreClient {
     }
 
     /// Writes a key, without a session.
-    pub(super) fn write(&self, key: &str, value: &str) -> Result<(), Error> {
+    pub fn write(&self, key: &str, value: &str) -> Result<(), Error> {
         match &self.0 {
             Client::Consul(agent) => agent.put(&format!("/v1/kv/{key}"), value).map(drop),
             Client::Etcd(member) => member.write(key, value),
@@ -137,7 +137,7 @@ impl StoreClient {
     }
 
     /// Deletes a key.
-    pub(super) fn delete(&self, key: &str) -> Result<(), Error> {
+    pub fn delete(&self, key: &str) -> Result<(), Error> {
         match &self.0 {
             Client::Consul(agent) => agent.delete(key),
             Client::Etcd(member) => member.delete(&[key]),

@@ -34,21 +34,29 @@ impl Setup {
         &self,
         mut test: impl FnMut(&mut Cluster, &str) -> Result<(), Box<dyn Error>>,
     ) -> Result<(), String> {
+        self.run_unsettled(|cluster| {
+            cluster.skip_first_wait(SETTLE_LIMIT)?;
+            let leader = cluster.settle(SETTLE_LIMIT)?;
+            test(cluster, &leader)
+        })
+    }
+
+    /// Does the same without waiting for a leader, for a test that starts the daemons itself.
+    pub fn run_unsettled(
+        &self,
+        mut test: impl FnMut(&mut Cluster) -> Result<(), Box<dyn Error>>,
+    ) -> Result<(), String> {
         repeat_if_stalled(|| self.run_once(&mut test))
     }
 
     fn run_once(
         &self,
-        test: impl FnOnce(&mut Cluster, &str) -> Result<(), Box<dyn Error>>,
+        test: impl FnOnce(&mut Cluster) -> Result<(), Box<dyn Error>>,
     ) -> Result<(), Failure> {
         let start = Instant::now();
         let mut cluster = self.start().map_err(|error| Failure::at_start(&error))?;
         let stalls = Stalls::watch().map_err(|error| Failure::at_start(&error))?;
-        let result = catch_unwind(AssertUnwindSafe(|| {
-            cluster.skip_first_wait(SETTLE_LIMIT)?;
-            let leader = cluster.settle(SETTLE_LIMIT)?;
-            test(&mut cluster, &leader)
-        }));
+        let result = catch_unwind(AssertUnwindSafe(|| test(&mut cluster)));
         let message = match result {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(error)) => chain(error.as_ref()),

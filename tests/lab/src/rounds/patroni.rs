@@ -21,6 +21,9 @@ use crate::table::{align, milliseconds};
 /// How long a write through the address may take once that is on the primary.
 const WRITE_LIMIT: Duration = Duration::from_secs(10);
 
+/// Longer than a follower's lease.
+const LEASE: Duration = Duration::from_secs(5);
+
 /// How often a fault hits the primary's host, and not any of the three, in percent.
 const AIMED: u8 = 70;
 
@@ -30,6 +33,7 @@ enum Fault {
     FollowerKilled,
     FollowerKilledAndBack,
     FollowerRestarted,
+    FollowerUpgraded,
     DatagramsDropped,
     Switchover,
     SwitchoverInPause,
@@ -41,9 +45,12 @@ enum Fault {
     KeyDeleted,
     StoreFrozen,
     StoreFrozenWithoutFailsafe,
+    ReplicaCrashedWithStore,
+    BlinkInFailsafe,
+    UpgradeWithoutStore,
 }
 
-const OF_FOLLOWERS: [Option<Fault>; 8] = [
+const OF_FOLLOWERS: [Option<Fault>; 9] = [
     None,
     None,
     None,
@@ -51,11 +58,12 @@ const OF_FOLLOWERS: [Option<Fault>; 8] = [
     Some(Fault::FollowerKilled),
     Some(Fault::FollowerKilledAndBack),
     Some(Fault::FollowerRestarted),
+    Some(Fault::FollowerUpgraded),
     Some(Fault::DatagramsDropped),
 ];
 
 /// Switchovers are short, and only they hand the address over, so there are more of them.
-const OF_THE_REST: [Fault; 13] = [
+const OF_THE_REST: [Fault; 16] = [
     Fault::Switchover,
     Fault::Switchover,
     Fault::Switchover,
@@ -69,6 +77,9 @@ const OF_THE_REST: [Fault; 13] = [
     Fault::KeyDeleted,
     Fault::StoreFrozen,
     Fault::StoreFrozenWithoutFailsafe,
+    Fault::ReplicaCrashedWithStore,
+    Fault::BlinkInFailsafe,
+    Fault::UpgradeWithoutStore,
 ];
 
 /// What the rounds so far have done.
@@ -80,8 +91,8 @@ struct Tally {
 }
 
 /// Enters the sandbox, and runs rounds until the time is up or one fails. Returns whether two hosts
-/// never had the address, the primary took a write through it after each round, and no follower died
-/// by itself.
+/// never answered for the address, the primary kept it where it has to and took a write through it after
+/// each round, and no follower died by itself.
 pub(crate) fn run(daemon: &std::path::Path, arguments: &Arguments) -> anyhow::Result<bool> {
     let (screen, store, build) = (Screen::new(), arguments.store, build(daemon)?);
     let seed = arguments.seed.unwrap_or_else(clock);
@@ -96,7 +107,7 @@ pub(crate) fn run(daemon: &std::path::Path, arguments: &Arguments) -> anyhow::Re
     let mut tally = Tally::default();
     let time = Duration::from_secs(60 * arguments.minutes);
     let ended = rounds(&mut cluster, Random::new(seed), time, screen, &mut tally);
-    let overlap = cluster.two_holders(start..Instant::now())?;
+    let overlap = cluster.breach(start..Instant::now())?;
     if let Err(error) = &ended {
         screen.bad(&format!("{error:#}"));
     }
@@ -132,11 +143,22 @@ fn rounds(
     while Instant::now() < end {
         let first = draw(&mut of_followers, &OF_FOLLOWERS, &mut random);
         let second = draw(&mut of_the_rest, &OF_THE_REST, &mut random);
+        // A follower that is frozen or dead cannot be upgraded.
+        let first = first.filter(|_| second != Fault::UpgradeWithoutStore);
         let start = Instant::now();
         let mut done = Vec::new();
         for fault in first.into_iter().chain([second]) {
             let any = cluster.hosts()[random.below(3) as usize].name();
             let host = if random.chance(AIMED) { &primary } else { any }.to_owned();
+            let hits_replica = matches!(
+                fault,
+                Fault::ReplicaCrashedWithStore | Fault::BlinkInFailsafe
+            );
+            let host = if hits_replica {
+                cluster.plain_replica(&primary)?
+            } else {
+                host
+            };
             screen.fault(&format!("{fault:?}, {host}; the primary is {primary}"));
             match fault.inject(cluster, &host, &primary) {
                 Ok(()) => *tally.faults.entry(fault).or_default() += 1,
@@ -151,6 +173,9 @@ fn rounds(
         sleep(
             PATRONI_TTL * u32::from(outlasts_the_key) + Duration::from_millis(random.below(8000)),
         );
+        if first.is_none() && second.is_ridden_out() {
+            check_kept(cluster, &primary, start, screen)?;
+        }
         // In reverse order, because nothing can be repaired on a host that is down.
         for (fault, host) in done.iter().rev() {
             screen.note(&format!("the end of {fault:?}"));
@@ -162,10 +187,10 @@ fn rounds(
         tally.rounds += 1;
         tally.moves += usize::from(next != primary);
         primary = next;
-        let overlap = cluster.two_holders(start..Instant::now())?;
+        let overlap = cluster.breach(start..Instant::now())?;
         ensure!(
             overlap.is_zero(),
-            "two hosts had the address for {}",
+            "two hosts answered for the address for {}",
             milliseconds(overlap)
         );
         for host in cluster.hosts() {
@@ -180,6 +205,25 @@ fn rounds(
             "round {}: {primary} takes writes; no answer for {outage}",
             tally.rounds
         ));
+    }
+    Ok(())
+}
+
+/// Fails if the address has been removed since `start`, although Patroni has kept its primary.
+fn check_kept(
+    cluster: &Cluster,
+    primary: &str,
+    start: Instant,
+    screen: Screen,
+) -> anyhow::Result<()> {
+    if cluster.has_lost_an_address(start..Instant::now())? {
+        // The follower may be ahead of Patroni's next round.
+        sleep(PATRONI_TTL);
+        ensure!(
+            cluster.has_demoted(primary, start)?,
+            "Patroni kept {primary} as its primary, and that lost the address"
+        );
+        screen.note("Patroni itself has given up its primary");
     }
     Ok(())
 }
@@ -207,6 +251,14 @@ impl Fault {
         )
     }
 
+    /// Returns whether the primary has to keep the address, if this is the only fault.
+    fn is_ridden_out(self) -> bool {
+        matches!(
+            self,
+            Self::ReplicaCrashedWithStore | Self::BlinkInFailsafe | Self::UpgradeWithoutStore
+        )
+    }
+
     fn inject(self, cluster: &mut Cluster, host: &str, primary: &str) -> Result<(), Error> {
         match self {
             Self::FollowerFrozen => cluster.freeze_daemon(host),
@@ -219,6 +271,7 @@ impl Fault {
                 cluster.stop_daemon(host)?;
                 cluster.start_daemon(host)
             }
+            Self::FollowerUpgraded => cluster.upgrade_daemon(host),
             Self::DatagramsDropped => cluster.cut_all_heartbeats(host),
             Self::Switchover => {
                 let replica = cluster.others(primary).find(|it| it.name() != host);
@@ -242,6 +295,15 @@ impl Fault {
                 cluster.configure_patroni(&json!({ "failsafe_mode": false }))?;
                 cluster.signal_every_store(Signal::SIGSTOP)
             }
+            Self::ReplicaCrashedWithStore => cluster.crash_with_store(host),
+            Self::BlinkInFailsafe => cluster.blink_in_failsafe(primary, host),
+            Self::UpgradeWithoutStore => {
+                cluster.signal_every_store(Signal::SIGSTOP)?;
+                sleep(LEASE);
+                cluster.upgrade_daemon(host)?;
+                sleep(LEASE);
+                Ok(())
+            }
         }
     }
 
@@ -249,6 +311,7 @@ impl Fault {
         match self {
             Self::FollowerKilledAndBack
             | Self::FollowerRestarted
+            | Self::FollowerUpgraded
             | Self::Switchover
             | Self::PatroniRestarted
             | Self::KeyDeleted => Ok(()),
@@ -260,7 +323,11 @@ impl Fault {
             Self::PatroniKilled => cluster.start_patroni(host),
             Self::HostCutOff => cluster.reconnect(host),
             Self::HostCrashed => cluster.reboot(host),
-            Self::StoreFrozen => cluster.signal_every_store(Signal::SIGCONT),
+            Self::ReplicaCrashedWithStore => cluster.end_crash_with_store(host),
+            Self::BlinkInFailsafe => cluster.end_failsafe(),
+            Self::StoreFrozen | Self::UpgradeWithoutStore => {
+                cluster.signal_every_store(Signal::SIGCONT)
+            }
             Self::StoreFrozenWithoutFailsafe => {
                 cluster.signal_every_store(Signal::SIGCONT)?;
                 cluster.configure_patroni(&json!({ "failsafe_mode": true }))

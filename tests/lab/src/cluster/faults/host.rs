@@ -69,6 +69,13 @@ impl Cluster {
         self.host(host)?.start_daemon()
     }
 
+    /// Replaces the daemon's process, as an upgrade of the package does.
+    pub fn upgrade_daemon(&mut self, host: &str) -> Result<(), Error> {
+        let daemon = self.host(host)?.daemon();
+        daemon.stop(Signal::SIGUSR2, STOP_LIMIT)?;
+        daemon.start()
+    }
+
     /// Suspends the daemon (SIGSTOP).
     pub fn freeze_daemon(&mut self, host: &str) -> Result<(), Error> {
         self.host(host)?.daemon().signal(Signal::SIGSTOP)

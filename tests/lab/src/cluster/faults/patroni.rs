@@ -1,0 +1,97 @@
+//! Applier: faults of a replica and the store together, which Patroni rides out.
+//!
+//! It does not with the lab's short times. So each fault gets the one time that it needs, as near to Patroni's default as the
+//! lab's `ttl` allows.
+
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::Signal;
+use serde_json::json;
+
+use crate::cluster::patroni::{PATRONI_LOOP, PATRONI_RETRY};
+use crate::cluster::{Cluster, Error, SETTLE_LIMIT};
+use crate::process::Line;
+
+/// The shortest election of an etcd with the timers that Autobase gives it.
+const ELECTION: Duration = Duration::from_secs(5);
+
+/// A `retry_timeout` that outlasts it.
+const LONG_RETRY: Duration = Duration::from_secs(9);
+
+/// For how long a replica is out of reach.
+const BLINK: Duration = Duration::from_secs(4);
+
+/// A `loop_wait` with room for that between two rounds.
+const LONG_LOOP: Duration = Duration::from_secs(10);
+
+/// How long after Patroni the followers have read a new `loop_wait`.
+const FOLLOWERS_LOOK: Duration = Duration::from_secs(4);
+
+impl Cluster {
+    /// Crashes a replica's host, and suspends the store as if its leader had been there. Returns when the store runs again.
+    pub fn crash_with_store(&mut self, replica: &str) -> Result<(), Error> {
+        self.configure_patroni(&json!({ "retry_timeout": LONG_RETRY.as_secs() }))?;
+        // A request that is under way still has the old limit.
+        sleep(PATRONI_LOOP);
+        let end = Instant::now() + ELECTION;
+        self.signal_every_store(Signal::SIGSTOP)?;
+        self.crash(replica)?;
+        sleep(end.saturating_duration_since(Instant::now()));
+        self.others(replica)
+            .try_for_each(|host| host.store().signal(Signal::SIGCONT))
+    }
+
+    /// Undoes [`crash_with_store`](Self::crash_with_store).
+    pub fn end_crash_with_store(&mut self, replica: &str) -> Result<(), Error> {
+        self.reboot(replica)?;
+        self.wait_for_store(SETTLE_LIMIT)?;
+        self.configure_patroni(&json!({ "retry_timeout": PATRONI_RETRY.as_secs() }))
+    }
+
+    /// Kills the store, and cuts a replica off between two rounds of `failsafe_mode`. Returns when the replica is back.
+    pub fn blink_in_failsafe(&mut self, primary: &str, replica: &str) -> Result<(), Error> {
+        self.configure_patroni(&json!({ "loop_wait": LONG_LOOP.as_secs() }))?;
+        sleep(FOLLOWERS_LOOK);
+        let log = self.host(primary)?.companion().log().clone();
+        let from = log.len();
+        self.kill_every_store()?;
+        let ends_round = |line: &Line| {
+            demotes(line)
+                || line
+                    .text
+                    .contains("failsafe mode is enabled and all members")
+        };
+        log.wait("Patroni to miss its store", SETTLE_LIMIT, |lines| {
+            lines[from..].iter().position(ends_round)
+        })?;
+        self.partition(replica)?;
+        sleep(BLINK);
+        self.reconnect(replica)
+    }
+
+    /// Undoes [`blink_in_failsafe`](Self::blink_in_failsafe).
+    pub fn end_failsafe(&mut self) -> Result<(), Error> {
+        self.start_every_store()?;
+        self.configure_patroni(&json!({ "loop_wait": PATRONI_LOOP.as_secs() }))?;
+        sleep(LONG_LOOP - PATRONI_LOOP);
+        Ok(())
+    }
+
+    /// Returns a replica whose server does not lead the store, so that no real election prolongs the faults above.
+    pub fn plain_replica(&self, primary: &str) -> Result<String, Error> {
+        let leader = self.raft_leader()?;
+        let replica = self.others(primary).find(|host| host.name() != leader);
+        Ok(replica.map_or(leader, |host| host.name().to_owned()))
+    }
+
+    /// Returns whether a host's Patroni has logged since `from` that it steps down.
+    pub fn has_demoted(&self, host: &str, from: Instant) -> Result<bool, Error> {
+        let log = self.host(host)?.companion().log();
+        Ok(log.read(|lines| lines.iter().any(|line| line.at >= from && demotes(line))))
+    }
+}
+
+fn demotes(line: &Line) -> bool {
+    line.text.to_lowercase().contains("demot")
+}
