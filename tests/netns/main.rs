@@ -23,6 +23,7 @@ mod etcd;
 mod failover;
 mod follow;
 mod follower;
+mod followers;
 mod groups;
 mod hooks;
 mod managed;
@@ -41,6 +42,7 @@ mod reload;
 mod remembered;
 mod roster;
 mod routes;
+mod stand_in;
 mod stopping;
 mod switch;
 mod takeover;
@@ -63,6 +65,7 @@ fn main() -> ExitCode {
     let trials = managed::trials()
         .into_iter()
         .chain(follow::trials())
+        .chain(followers::trials())
         .chain(many::trials())
         .chain(adoption::trials())
         .chain(etcd::trials())

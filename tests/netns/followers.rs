@@ -1,0 +1,425 @@
+//! Tests of several followers with a real kernel, a real etcd and a stand-in for Patroni: who has the address on a bad day.
+//!
+//! web1 is the primary at first. Every test also fails if two hosts have answered for the address.
+
+use std::error::Error;
+use std::fs;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use libtest_mimic::{Failed, Trial};
+use nix::sys::signal::Signal;
+use vip_lab::cluster::{Cluster, Host, LOCAL_URL, Program, Setup, Store, VIP};
+use vip_lab::time::until;
+
+use crate::DAEMON;
+use crate::alone::LIMIT;
+use crate::stand_in::{Patroni, Settings};
+
+type Tried = Result<(), Box<dyn Error>>;
+type Test = fn(&mut Cluster, &mut Patroni) -> Tried;
+
+const HOSTS: [&str; 3] = ["web1", "web2", "web3"];
+
+/// Longer than the usual lease of 4 s.
+const LEASE: Duration = Duration::from_secs(5);
+
+/// Longer than a follower takes to read the members and the key `config` again.
+const LOOK: Duration = Duration::from_secs(7);
+
+/// Shorter than the usual wait of 4 s.
+const EARLY: Duration = Duration::from_millis(3500);
+
+/// The shortest `ttl` whose promises cover a lease with time to spare, in seconds.
+const SHORT_TTL: u64 = 8;
+
+/// What a test begins with. All three hosts run etcd.
+#[derive(Clone, Copy)]
+struct Site {
+    members: usize,
+    /// What the followers ask their Patroni for; `None` if they read the key.
+    path: Option<&'static str>,
+    patroni: Settings,
+}
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let patroni = Settings {
+        ttl: 20,
+        is_paused: false,
+        is_nameless: false,
+    };
+    let pair = Site {
+        members: 2,
+        path: None,
+        patroni,
+    };
+    let three = Site { members: 3, ..pair };
+    let with_ttl = |ttl| Site {
+        patroni: Settings { ttl, ..patroni },
+        ..pair
+    };
+    let by_api = Site {
+        path: Some("/leader"),
+        ..pair
+    };
+    let replicas = Site {
+        path: Some("/replica"),
+        ..three
+    };
+    let (mut paused, mut nameless) = (with_ttl(SHORT_TTL), replicas);
+    (paused.patroni.is_paused, nameless.patroni.is_nameless) = (true, true);
+    let tests: [(&str, Site, Test); 17] = [
+        (
+            "keep_the_address_when_a_replica_dies_and_the_store_is_silent",
+            three,
+            dead_replica,
+        ),
+        (
+            "keep_the_address_without_the_store_while_a_replica_is_out_of_reach",
+            pair,
+            blink,
+        ),
+        (
+            "keep_the_address_without_the_store_through_an_upgrade",
+            pair,
+            upgrade_without_store,
+        ),
+        (
+            "in_pause_keep_the_address_when_all_keys_are_removed",
+            paused,
+            removed_in_pause,
+        ),
+        (
+            "in_pause_keep_the_address_without_a_key_through_an_upgrade",
+            paused,
+            upgrade_in_pause,
+        ),
+        (
+            "in_pause_take_the_address_back_when_the_store_answers_again",
+            paused,
+            silence_in_pause,
+        ),
+        (
+            "in_pause_give_the_address_to_the_newer_of_two_primaries",
+            paused,
+            two_primaries,
+        ),
+        (
+            "wait_for_a_cut_off_primary_whose_key_is_deleted",
+            with_ttl(14),
+            deleted_key,
+        ),
+        (
+            "do_not_wait_a_whole_lock_delay_after_a_death",
+            with_ttl(SHORT_TTL),
+            death,
+        ),
+        ("of_the_key_do_not_wait_for_a_killed_patroni", pair, killed),
+        (
+            "of_the_api_do_not_wait_for_a_killed_patroni",
+            by_api,
+            killed,
+        ),
+        ("do_not_inherit_a_muted_address", with_ttl(SHORT_TTL), muted),
+        (
+            "pass_over_a_replica_whose_follower_is_stopped",
+            replicas,
+            stopped_replica,
+        ),
+        ("pass_over_a_replica_whose_api_is_dead", replicas, dead_api),
+        (
+            "pass_over_a_replica_that_is_unhealthy",
+            replicas,
+            unhealthy_replica,
+        ),
+        (
+            "that_do_not_hear_each_other_agree_on_one_replica",
+            replicas,
+            closed_port,
+        ),
+        (
+            "know_their_host_by_a_name_at_a_loopback_address",
+            nameless,
+            own_name,
+        ),
+    ];
+    let trial = |(name, site, test): (&str, Site, Test)| {
+        Trial::test(format!("followers_{name}"), move || {
+            let setup = Setup::new()
+                .store(Store::Etcd)
+                .key("/service/pg/leader")
+                .lockless();
+            setup
+                .run_unsettled(|cluster| site.run(cluster, test))
+                .map_err(Failed::from)
+        })
+    };
+    tests.into_iter().map(trial).collect()
+}
+
+impl Site {
+    fn run(self, cluster: &mut Cluster, test: Test) -> Tried {
+        let start = Instant::now();
+        let mut patroni = Patroni::new(cluster.host("web2")?.store_client(), self.patroni)?;
+        for name in &HOSTS[..self.members] {
+            patroni.start(cluster.host(name)?)?;
+        }
+        patroni.choose("web1")?;
+        for name in &HOSTS[..self.members] {
+            cluster.install_daemon(name, self.follower(cluster, cluster.host(name)?)?)?;
+            cluster.start_daemon(name)?;
+        }
+        until_only(
+            cluster,
+            if self.path == Some("/replica") {
+                "web2"
+            } else {
+                "web1"
+            },
+        )?;
+        // The others learn of the holder from its heartbeats, and the runtime directory is written once a second.
+        sleep(Duration::from_millis(1500));
+        test(cluster, &mut patroni)?;
+        assert_eq!(
+            cluster.breach(start..Instant::now())?,
+            Duration::ZERO,
+            "two hosts have answered"
+        );
+        Ok(())
+    }
+
+    /// Writes a host's files, and returns its follower.
+    fn follower(self, cluster: &Cluster, host: &Host) -> std::io::Result<Program> {
+        let Some(path) = self.path else {
+            return Ok(Program::follower(DAEMON.as_ref()));
+        };
+        let file = format!(
+            "ip: {VIP}\nnetmask: 24\ninterface: eth0\ndcs-type: patroni\ntrigger-key: {path}\nvip-elector:\n  health-url: {LOCAL_URL}\n"
+        );
+        fs::write(host.directory().join("follow.yml"), file)?;
+        // As Debian writes it.
+        let others = cluster
+            .others(host.name())
+            .map(|it| format!("{} {}\n", it.address(), it.name()));
+        let names = format!(
+            "127.0.0.1 localhost\n127.0.1.1 {}\n{}",
+            host.name(),
+            String::from_iter(others)
+        );
+        fs::write(host.directory().join("hosts"), names)?;
+        let script = r#"mount --bind {directory}/hosts /etc/hosts && exec "$0" follow --config={directory}/follow.yml"#;
+        Ok(Program::new("unshare").args(["--mount", "sh", "-c", script, DAEMON]))
+    }
+}
+
+fn dead_replica(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
+    let start = Instant::now();
+    cluster.signal_every_store(Signal::SIGSTOP)?;
+    cluster.crash("web3")?;
+    stays(cluster, start, LEASE)
+}
+
+fn blink(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
+    let start = lose_store(cluster)?;
+    cluster.partition("web2")?;
+    sleep(LEASE);
+    cluster.reconnect("web2")?;
+    stays(cluster, start, Duration::from_secs(1))
+}
+
+fn upgrade_without_store(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
+    let start = lose_store(cluster)?;
+    cluster.upgrade_daemon("web1")?;
+    stays(cluster, start, LEASE)
+}
+
+fn removed_in_pause(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
+    let start = stop_patroni(patroni)?;
+    patroni.set_key("config", None)?;
+    stays(cluster, start, LOOK)
+}
+
+fn upgrade_in_pause(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
+    let start = stop_patroni(patroni)?;
+    cluster.upgrade_daemon("web1")?;
+    stays(cluster, start, LEASE)
+}
+
+fn silence_in_pause(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
+    stop_patroni(patroni)?;
+    cluster.signal_every_store(Signal::SIGSTOP)?;
+    sleep(LEASE);
+    cluster.wait_for_removal("web1", LIMIT)?;
+    cluster.signal_every_store(Signal::SIGCONT)?;
+    until_only(cluster, "web1")
+}
+
+/// web1 loses the store while it is the only member, and never steps down.
+fn two_primaries(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
+    patroni.end("web2")?;
+    sleep(LOOK);
+    ip(cluster, "rule add ipproto tcp dport 2379 blackhole")?;
+    cluster.kill_store("web1")?;
+    patroni.start(cluster.host("web2")?)?;
+    patroni.set_key("leader", None)?;
+    patroni.choose("web2")?;
+    until_only(cluster, "web2")
+}
+
+fn deleted_key(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
+    let start = Instant::now();
+    cluster.partition("web1")?;
+    patroni.set_key("leader", None)?;
+    patroni.choose("web2")?;
+    until_only(cluster, "web2")?;
+    // Otherwise the usual wait would have been enough, and this would prove nothing.
+    assert_eq!(
+        cluster.removals(start..start + LEASE)?,
+        0,
+        "web1 has not used the promise"
+    );
+    Ok(())
+}
+
+fn death(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
+    cluster.crash("web1")?;
+    sleep(Duration::from_secs(SHORT_TTL));
+    patroni.end("web1")?;
+    moves_early(cluster, patroni)
+}
+
+/// web2's promises outlast this test, so only the word of web1's follower can end its wait.
+fn killed(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
+    patroni.end("web1")?;
+    sleep(LEASE);
+    moves_early(cluster, patroni)
+}
+
+fn muted(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
+    // Without promises, the leases become short ones, which the fence ends.
+    cluster.cut_all_heartbeats("web2")?;
+    sleep(LEASE);
+    let start = Instant::now();
+    cluster.kill_daemon("web1")?;
+    // The address has to outlast the start of the next process, also on a busy machine.
+    ip(
+        cluster,
+        &format!("address change {VIP}/24 dev eth0 valid_lft 4 preferred_lft 4"),
+    )?;
+    sleep(Duration::from_millis(1200));
+    until("web1 to fall silent", LIMIT, || {
+        cluster
+            .probe()
+            .now()
+            .map_or(Ok(()), |_| Err("it answers".to_owned()))
+    })?;
+    assert_eq!(
+        cluster.removals(start..Instant::now())?,
+        0,
+        "the address is gone, and was never muted"
+    );
+    let restart = Instant::now();
+    cluster.start_daemon("web1")?;
+    until_only(cluster, "web1")?;
+    assert!(restart.elapsed() > EARLY, "it answers without a wait");
+    Ok(())
+}
+
+fn stopped_replica(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
+    cluster.stop_daemon("web2")?;
+    until_only(cluster, "web3")
+}
+
+fn dead_api(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
+    patroni.close_api("web2");
+    until_only(cluster, "web3")
+}
+
+fn unhealthy_replica(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
+    cluster.fail_local_health("web2")?;
+    until_only(cluster, "web3")?;
+    cluster.heal_local_health("web2")?;
+    until_only(cluster, "web2")
+}
+
+fn closed_port(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
+    let start = Instant::now();
+    for name in HOSTS {
+        cluster.cut_all_heartbeats(name)?;
+    }
+    // web3 has missed web2's follower by then, and has waited.
+    stays(cluster, start, 2 * LEASE)?;
+    stopped_replica(cluster, patroni)
+}
+
+/// web2 has found itself among the members, or it would not have the address. web3 has to do so, too.
+fn own_name(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
+    patroni.end("web2")?;
+    until_only(cluster, "web3")
+}
+
+/// Kills etcd, and waits until web1 does without. Returns when that began.
+fn lose_store(cluster: &mut Cluster) -> Result<Instant, Box<dyn Error>> {
+    let (start, from) = (Instant::now(), cluster.host("web1")?.log().len());
+    cluster.kill_every_store()?;
+    cluster
+        .host("web1")?
+        .log()
+        .wait_for("without the store", from, LIMIT)?;
+    Ok(start)
+}
+
+/// Ends Patroni on both members, and gives the followers time to miss its keys. Returns when that began.
+fn stop_patroni(patroni: &mut Patroni) -> Result<Instant, Box<dyn Error>> {
+    let start = Instant::now();
+    patroni.end("web2")?;
+    patroni.end("web1")?;
+    sleep(Duration::from_secs(2));
+    Ok(start)
+}
+
+/// Runs ip(8) on web1.
+fn ip(cluster: &Cluster, command: &str) -> Tried {
+    cluster
+        .host("web1")?
+        .namespace()
+        .ip(&Vec::from_iter(command.split(' ')))?;
+    Ok(())
+}
+
+/// Waits for `time`, and checks that the address has been neither removed nor muted since `start`.
+fn stays(cluster: &Cluster, start: Instant, time: Duration) -> Tried {
+    sleep(time);
+    let window = start..Instant::now();
+    assert_eq!(
+        cluster.removals(window.clone())?,
+        0,
+        "the address was removed"
+    );
+    let outage = cluster.outage(window);
+    assert!(outage < Duration::from_secs(1), "no answer for {outage:?}");
+    Ok(())
+}
+
+fn moves_early(cluster: &Cluster, patroni: &Patroni) -> Tried {
+    let start = Instant::now();
+    patroni.choose("web2")?;
+    let took = cluster.wait_for_successor(start, "web1", LIMIT)?.at - start;
+    assert!(took < EARLY, "web2 answered after {took:?}");
+    Ok(())
+}
+
+/// Waits until only this host has the address, and the client reaches it.
+fn until_only(cluster: &Cluster, host: &str) -> Tried {
+    Ok(until(
+        &format!("only {host} to have the address"),
+        LIMIT,
+        || match (
+            &cluster.addresses().holders(cluster.vip())[..],
+            cluster.probe().now(),
+        ) {
+            ([only], Some(by)) if **only == *host && by == *only => Ok(()),
+            (holders, by) => Err(format!("it is on {holders:?}, and {by:?} answers")),
+        },
+    )?)
+}

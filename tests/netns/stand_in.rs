@@ -1,0 +1,168 @@
+//! A stand-in for Patroni on the hosts of a cluster: its REST API, and its keys in a real etcd. It decides nothing and no key
+//! expires, so a test chooses the order of events, and a `ttl` that Patroni would refuse.
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::io::{self, BufRead, BufReader, Write};
+use std::net::{TcpListener, TcpStream};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use vip_lab::chain;
+use vip_lab::cluster::{Host, StoreClient};
+use vip_lab::time::until;
+use vip_lab::worker::{Wake, Worker};
+
+use crate::alone::LIMIT;
+
+type Tried = Result<(), Box<dyn Error>>;
+
+/// How Patroni is set up.
+#[derive(Clone, Copy)]
+pub(crate) struct Settings {
+    /// In seconds. `loop_wait` is 2 s.
+    pub(crate) ttl: u64,
+    pub(crate) is_paused: bool,
+    /// Whether members are listed by host name and, as before Patroni 3.2, do not say who they are.
+    pub(crate) is_nameless: bool,
+}
+
+/// The Patronis of all members.
+pub(crate) struct Patroni {
+    store: StoreClient,
+    state: Arc<Mutex<State>>,
+    apis: BTreeMap<String, Worker>,
+}
+
+struct State {
+    settings: Settings,
+    members: BTreeMap<String, Value>,
+    /// Who says that it leads. One that is cut off does not learn of its successor.
+    leaders: Vec<String>,
+}
+
+impl Patroni {
+    /// Makes a cluster without members, whose keys are written through `store`.
+    pub(crate) fn new(store: StoreClient, settings: Settings) -> Result<Self, Box<dyn Error>> {
+        let state = State {
+            settings,
+            members: BTreeMap::new(),
+            leaders: Vec::new(),
+        };
+        let config = state.config().to_string();
+        let patroni = Self {
+            store,
+            state: Arc::new(Mutex::new(state)),
+            apis: BTreeMap::new(),
+        };
+        patroni.set_key("config", Some(&config))?;
+        Ok(patroni)
+    }
+
+    /// Starts a member, and lists it.
+    pub(crate) fn start(&mut self, host: &Host) -> Tried {
+        let listener = host
+            .namespace()
+            .enter(|| TcpListener::bind("0.0.0.0:8008"))??;
+        listener.set_nonblocking(true)?;
+        let name = host.name();
+        let (state, own) = (Arc::clone(&self.state), name.to_owned());
+        let api = Worker::start("patroni", move |stop| {
+            while stop.wait(&listener, None) == Wake::Readable {
+                // A follower that hangs up will ask again.
+                let _ = listener
+                    .accept()
+                    .and_then(|(client, _)| serve(&client, &own, &state));
+            }
+        })?;
+        self.apis.insert(name.to_owned(), api);
+        let place = match lock(&self.state).settings.is_nameless {
+            true => name.to_owned(),
+            false => host.address().to_string(),
+        };
+        let member = json!({ "name": name, "api_url": format!("http://{place}:8008/patroni") });
+        self.set_key(&format!("members/{name}"), Some(&member.to_string()))?;
+        lock(&self.state).members.insert(name.to_owned(), member);
+        Ok(())
+    }
+
+    /// Closes a member's API. Its keys stay.
+    pub(crate) fn close_api(&mut self, name: &str) {
+        self.apis.remove(name);
+    }
+
+    /// Ends a member, and lets its keys expire.
+    pub(crate) fn end(&mut self, name: &str) -> Tried {
+        self.close_api(name);
+        self.set_key(&format!("members/{name}"), None)?;
+        lock(&self.state).members.remove(name);
+        let has_led = lock(&self.state).leaders.pop_if(|it| it == name).is_some();
+        if has_led {
+            self.set_key("leader", None)?;
+        }
+        Ok(())
+    }
+
+    /// Gives a member the leader key, and tells only that member.
+    pub(crate) fn choose(&self, name: &str) -> Tried {
+        self.set_key("leader", Some(name))?;
+        lock(&self.state).leaders.push(name.to_owned());
+        Ok(())
+    }
+
+    /// Writes or deletes one of Patroni's keys. etcd may have to elect a leader first.
+    pub(crate) fn set_key(&self, key: &str, value: Option<&str>) -> Tried {
+        let key = format!("/service/pg/{key}");
+        Ok(until("etcd to take a change", LIMIT, || {
+            match value {
+                Some(value) => self.store.write(&key, value),
+                None => self.store.delete(&key),
+            }
+            .map_err(|error| chain(&error))
+        })?)
+    }
+}
+
+impl State {
+    fn config(&self) -> Value {
+        json!({ "ttl": self.settings.ttl, "loop_wait": 2, "pause": self.settings.is_paused })
+    }
+
+    fn cluster(&self) -> Value {
+        let mut members = self.members.clone();
+        if let Some(leader) = self.leaders.last().and_then(|it| members.get_mut(it)) {
+            leader["role"] = "leader".into();
+        }
+        json!({ "members": Vec::from_iter(members.values()), "pause": self.settings.is_paused })
+    }
+
+    fn answer(&self, name: &str, path: &str) -> (u16, Value) {
+        let leads = self.leaders.iter().any(|it| it == name);
+        let status = json!({
+            "state": "running",
+            "role": if leads { "primary" } else { "replica" },
+            "pause": self.settings.is_paused,
+            "cluster_unlocked": self.leaders.is_empty(),
+            "patroni": { "scope": "pg", "name": (!self.settings.is_nameless).then_some(name) },
+        });
+        match (path, leads) {
+            ("/config", _) => (200, self.config()),
+            ("/cluster", _) => (200, self.cluster()),
+            ("/leader", true) | ("/replica", false) => (200, status),
+            (_, _) => (503, status),
+        }
+    }
+}
+
+fn serve(mut client: &TcpStream, name: &str, state: &Mutex<State>) -> io::Result<()> {
+    client.set_read_timeout(Some(Duration::from_millis(500)))?;
+    let (mut reader, mut request) = (BufReader::new(client), String::new());
+    while reader.read_line(&mut request)? > 2 {}
+    let (status, body) = lock(state).answer(name, request.split(' ').nth(1).unwrap_or_default());
+    client.write_all(format!("HTTP/1.0 {status} Whatever\r\n\r\n{body}").as_bytes())
+}
+
+fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
+    state.lock().unwrap_or_else(PoisonError::into_inner)
+}
