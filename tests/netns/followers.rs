@@ -2,19 +2,21 @@
 //!
 //! web1 is the primary at first. Every test also fails if two hosts have answered for the address.
 
+mod site;
+mod stand_in;
+
 use std::error::Error;
-use std::fs;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
 use nix::sys::signal::Signal;
-use vip_lab::cluster::{Cluster, Host, LOCAL_URL, Program, Setup, Store, VIP};
+use vip_lab::cluster::{Cluster, Setup, Store, VIP};
 use vip_lab::time::until;
 
-use crate::DAEMON;
+use self::site::Site;
+use self::stand_in::{Patroni, Settings};
 use crate::alone::LIMIT;
-use crate::stand_in::{Patroni, Settings};
 
 type Tried = Result<(), Box<dyn Error>>;
 type Test = fn(&mut Cluster, &mut Patroni) -> Tried;
@@ -32,15 +34,6 @@ const EARLY: Duration = Duration::from_millis(3500);
 
 /// The shortest `ttl` whose promises cover a lease with time to spare, in seconds.
 const SHORT_TTL: u64 = 8;
-
-/// What a test begins with. All three hosts run etcd.
-#[derive(Clone, Copy)]
-struct Site {
-    members: usize,
-    /// What the followers ask their Patroni for; `None` if they read the key.
-    path: Option<&'static str>,
-    patroni: Settings,
-}
 
 pub(crate) fn trials() -> Vec<Trial> {
     let patroni = Settings {
@@ -155,61 +148,6 @@ pub(crate) fn trials() -> Vec<Trial> {
         })
     };
     tests.into_iter().map(trial).collect()
-}
-
-impl Site {
-    fn run(self, cluster: &mut Cluster, test: Test) -> Tried {
-        let start = Instant::now();
-        let mut patroni = Patroni::new(cluster.host("web2")?.store_client(), self.patroni)?;
-        for name in &HOSTS[..self.members] {
-            patroni.start(cluster.host(name)?)?;
-        }
-        patroni.choose("web1")?;
-        for name in &HOSTS[..self.members] {
-            cluster.install_daemon(name, self.follower(cluster, cluster.host(name)?)?)?;
-            cluster.start_daemon(name)?;
-        }
-        until_only(
-            cluster,
-            if self.path == Some("/replica") {
-                "web2"
-            } else {
-                "web1"
-            },
-        )?;
-        // The others learn of the holder from its heartbeats, and the runtime directory is written once a second.
-        sleep(Duration::from_millis(1500));
-        test(cluster, &mut patroni)?;
-        assert_eq!(
-            cluster.breach(start..Instant::now())?,
-            Duration::ZERO,
-            "two hosts have answered"
-        );
-        Ok(())
-    }
-
-    /// Writes a host's files, and returns its follower.
-    fn follower(self, cluster: &Cluster, host: &Host) -> std::io::Result<Program> {
-        let Some(path) = self.path else {
-            return Ok(Program::follower(DAEMON.as_ref()));
-        };
-        let file = format!(
-            "ip: {VIP}\nnetmask: 24\ninterface: eth0\ndcs-type: patroni\ntrigger-key: {path}\nvip-elector:\n  health-url: {LOCAL_URL}\n"
-        );
-        fs::write(host.directory().join("follow.yml"), file)?;
-        // As Debian writes it.
-        let others = cluster
-            .others(host.name())
-            .map(|it| format!("{} {}\n", it.address(), it.name()));
-        let names = format!(
-            "127.0.0.1 localhost\n127.0.1.1 {}\n{}",
-            host.name(),
-            String::from_iter(others)
-        );
-        fs::write(host.directory().join("hosts"), names)?;
-        let script = r#"mount --bind {directory}/hosts /etc/hosts && exec "$0" follow --config={directory}/follow.yml"#;
-        Ok(Program::new("unshare").args(["--mount", "sh", "-c", script, DAEMON]))
-    }
 }
 
 fn dead_replica(cluster: &mut Cluster, _: &mut Patroni) -> Tried {

@@ -42,7 +42,6 @@ mod reload;
 mod remembered;
 mod roster;
 mod routes;
-mod stand_in;
 mod stopping;
 mod switch;
 mod takeover;

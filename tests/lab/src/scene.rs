@@ -17,7 +17,8 @@ const PROMOTION_LIMIT: Duration = Duration::from_secs(90);
 /// How long a fault lasts after that. A follower's lock-delay is well within it.
 const HELD: Duration = Duration::from_secs(8);
 
-/// For how long the store is silent: until every key of Patroni would have expired.
+/// For how long the store or a dead replica is silent: until every key of Patroni would have expired, and every
+/// promise of a follower has.
 const SILENCE: Duration = PATRONI_TTL.saturating_add(Duration::from_secs(5));
 
 /// What happens to a cluster with Patroni.
@@ -90,10 +91,10 @@ impl Scene {
         let start = Instant::now();
         self.inject(cluster, old, replica)?;
         let reached = if self.keeps_primary() {
-            std::thread::sleep(if self == Self::SilentStore {
-                SILENCE
-            } else {
+            std::thread::sleep(if self == Self::Failsafe {
                 HELD
+            } else {
+                SILENCE
             });
             if cluster.has_demoted(old, start)? {
                 let reason =

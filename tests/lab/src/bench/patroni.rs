@@ -33,7 +33,7 @@ const NOTES: [&str; 6] = [
     "Reached after: from the new primary's first write to its first write through the address.",
     "Two holders: how long two hosts answered, the longest of all runs. A fault lasts until 8 s after the new primary's first write.",
     "Clients told: connections to the old primary's host that were made again to the new one by then.",
-    "Dead replica: its host loses power, and the store is suspended for 5 s, as for an election; retry_timeout is 9 s.",
+    "Dead replica: its host is off for 30 s, and the store is suspended for the first 5 s; retry_timeout is 9 s.",
     "Failsafe: the store is killed, and a replica is cut off for 4 s between two of Patroni's rounds; loop_wait is 10 s.",
 ];
 

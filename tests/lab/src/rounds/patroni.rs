@@ -238,7 +238,7 @@ fn draw<T: Copy>(deck: &mut Vec<T>, all: &[T], random: &mut Random) -> T {
 }
 
 impl Fault {
-    /// Returns whether the leader key may expire while this fault lasts.
+    /// Returns whether a key of Patroni may expire while this fault lasts.
     fn lasts(self) -> bool {
         matches!(
             self,
@@ -246,6 +246,7 @@ impl Fault {
                 | Self::PatroniKilled
                 | Self::HostCutOff
                 | Self::HostCrashed
+                | Self::ReplicaCrashedWithStore
                 | Self::StoreFrozen
                 | Self::StoreFrozenWithoutFailsafe
         )

@@ -14,22 +14,21 @@ use vip_lab::cluster::{Host, StoreClient};
 use vip_lab::time::until;
 use vip_lab::worker::{Wake, Worker};
 
+use super::Tried;
 use crate::alone::LIMIT;
-
-type Tried = Result<(), Box<dyn Error>>;
 
 /// How Patroni is set up.
 #[derive(Clone, Copy)]
-pub(crate) struct Settings {
+pub(super) struct Settings {
     /// In seconds. `loop_wait` is 2 s.
-    pub(crate) ttl: u64,
-    pub(crate) is_paused: bool,
+    pub(super) ttl: u64,
+    pub(super) is_paused: bool,
     /// Whether members are listed by host name and, as before Patroni 3.2, do not say who they are.
-    pub(crate) is_nameless: bool,
+    pub(super) is_nameless: bool,
 }
 
 /// The Patronis of all members.
-pub(crate) struct Patroni {
+pub(super) struct Patroni {
     store: StoreClient,
     state: Arc<Mutex<State>>,
     apis: BTreeMap<String, Worker>,
@@ -44,7 +43,7 @@ struct State {
 
 impl Patroni {
     /// Makes a cluster without members, whose keys are written through `store`.
-    pub(crate) fn new(store: StoreClient, settings: Settings) -> Result<Self, Box<dyn Error>> {
+    pub(super) fn new(store: StoreClient, settings: Settings) -> Result<Self, Box<dyn Error>> {
         let state = State {
             settings,
             members: BTreeMap::new(),
@@ -61,7 +60,7 @@ impl Patroni {
     }
 
     /// Starts a member, and lists it.
-    pub(crate) fn start(&mut self, host: &Host) -> Tried {
+    pub(super) fn start(&mut self, host: &Host) -> Tried {
         let listener = host
             .namespace()
             .enter(|| TcpListener::bind("0.0.0.0:8008"))??;
@@ -88,12 +87,12 @@ impl Patroni {
     }
 
     /// Closes a member's API. Its keys stay.
-    pub(crate) fn close_api(&mut self, name: &str) {
+    pub(super) fn close_api(&mut self, name: &str) {
         self.apis.remove(name);
     }
 
     /// Ends a member, and lets its keys expire.
-    pub(crate) fn end(&mut self, name: &str) -> Tried {
+    pub(super) fn end(&mut self, name: &str) -> Tried {
         self.close_api(name);
         self.set_key(&format!("members/{name}"), None)?;
         lock(&self.state).members.remove(name);
@@ -105,14 +104,14 @@ impl Patroni {
     }
 
     /// Gives a member the leader key, and tells only that member.
-    pub(crate) fn choose(&self, name: &str) -> Tried {
+    pub(super) fn choose(&self, name: &str) -> Tried {
         self.set_key("leader", Some(name))?;
         lock(&self.state).leaders.push(name.to_owned());
         Ok(())
     }
 
     /// Writes or deletes one of Patroni's keys. etcd may have to elect a leader first.
-    pub(crate) fn set_key(&self, key: &str, value: Option<&str>) -> Tried {
+    pub(super) fn set_key(&self, key: &str, value: Option<&str>) -> Tried {
         let key = format!("/service/pg/{key}");
         Ok(until("etcd to take a change", LIMIT, || {
             match value {
