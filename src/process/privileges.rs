@@ -111,15 +111,33 @@ fn require(manage_vip: bool) -> Result<(), Error> {
 
 /// Returns whether a process has all capabilities of this one, and may gain more.
 pub(crate) fn is_unrestricted(pid: u32) -> bool {
-    let field = |process: &str, name: &str| {
-        let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
-        let value = status.lines().find_map(|line| line.strip_prefix(name))?;
-        u64::from_str_radix(value.trim(), 16).ok()
-    };
     let both = field("self", "CapEff:").zip(field(&pid.to_string(), "CapEff:"));
     shares("user", pid)
         && both.is_some_and(|(own, its)| own & !its == 0)
         && field(&pid.to_string(), "NoNewPrivs:") == Some(0)
+}
+
+/// Returns whether a process has a thread that may read every file, as a follower has.
+pub(crate) fn reads_all_files(pid: u32) -> bool {
+    let threads = fs::read_dir(format!("/proc/{pid}/task"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    let mut sets = threads.filter_map(|it| {
+        field(
+            &format!("{pid}/task/{}", it.file_name().display()),
+            "CapEff:",
+        )
+    });
+    // Anybody can have capabilities in a new user namespace. There is no way back from there, so that is looked at last.
+    sets.any(|set| set & Capability::CAP_DAC_READ_SEARCH.bitmask() != 0) && shares("user", pid)
+}
+
+/// Returns a hexadecimal number in the status of a process.
+fn field(process: &str, name: &str) -> Option<u64> {
+    let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
+    let value = status.lines().find_map(|line| line.strip_prefix(name))?;
+    u64::from_str_radix(value.trim(), 16).ok()
 }
 
 /// Returns whether a process is in the same namespace of this kind as this one.
@@ -226,6 +244,7 @@ pub struct FileRights {
     user: u32,
     group: u32,
     groups: Vec<u32>,
+    reads_all: bool,
 }
 
 impl FileRights {
@@ -247,6 +266,7 @@ impl FileRights {
                 user: *users.get(3)?,
                 group: *groups.get(3)?,
                 groups: numbers("Groups:")?,
+                reads_all: reads_all_files(pid),
             })
         });
         rights.ok_or_else(|| io::ErrorKind::InvalidData.into())
@@ -278,6 +298,10 @@ impl FileRights {
         // These calls do not say whether they have worked; the next one returns what was in force.
         let is_other = setfsuid(Uid::from_raw(self.user)).as_raw() == self.user
             && setfsgid(Gid::from_raw(self.group)).as_raw() == self.group;
+        if self.reads_all {
+            // If this fails, the work reports the file that it cannot read.
+            let _ = caps::raise(None, CapSet::Effective, Capability::CAP_DAC_READ_SEARCH);
+        }
         let done = is_other.then(work);
         setfsuid(root);
         setfsgid(group);

@@ -8,6 +8,7 @@ mod health_unit;
 mod hosts;
 mod journal;
 mod keepalived;
+mod no_root;
 mod patroni;
 mod recipes;
 mod renewal;
@@ -30,6 +31,7 @@ fn main() -> ExitCode {
         .into_iter()
         .chain(trouble::trials())
         .chain(walls::trials())
+        .chain(no_root::trials())
         .chain(health_unit::trials())
         .chain(journal::trials())
         .chain(template::trials())
