@@ -14,6 +14,8 @@ mod peer_network;
 mod plan;
 mod reload;
 mod reservations;
+mod services;
+mod shutdown;
 mod spread;
 mod stop;
 pub(crate) mod store;
@@ -23,14 +25,12 @@ mod words;
 
 use std::io;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime};
 
 use nix::sys::signal::{SigSet, Signal as Number};
 use thiserror::Error;
-use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
-use tracing::{error, info, warn};
+use tracing::{info, warn};
 use vip_base::clock::BootClock;
 use vip_base::runtime_thread::RuntimeThread;
 use vip_core::election::health::Health;
@@ -38,7 +38,6 @@ use vip_core::election::voters::MachineId;
 use vip_store::connection::Connection;
 
 use self::common::ProcessContext;
-use self::control::ControlSocket;
 pub use self::descriptors::{OpenFiles, TooFewFiles};
 use self::groups::Groups;
 use self::host::HostLocks;
@@ -46,34 +45,27 @@ pub(crate) use self::host::claimed_by;
 use self::peer_network::PeerNetwork;
 use self::plan::Scale;
 pub(crate) use self::plan::terms;
-use self::reload::Reloading;
 pub use self::reload::Reread;
 use self::reservations::AddressReservations;
-use self::stop::{Stop, stalled};
+use self::services::Services;
+use self::shutdown::Order;
 use self::store::AccessError;
 use self::supervisor::FailurePolicy;
 use self::threads::WorkerThreads;
 pub use self::threads::set_up_heap;
 use crate::config::{Config, FenceNeed, KernelLease, WarningKind};
 use crate::health;
-use crate::logging::{Logging, code};
+use crate::logging::Logging;
 use crate::peers::own;
 use crate::process::orphans;
-use crate::runtime::RuntimeDirectory;
 use crate::runtime::disk::Disk;
 use crate::runtime::lock;
-use crate::status::board::{Board, GroupSnapshots};
-use crate::status::serve;
 use crate::status::socket::StatusSocket;
-use crate::systemd::{Notification, Systemd};
+use crate::systemd::Notification;
 use crate::vip::kernel::marks_addresses;
 use crate::vip::probe::Prober;
 use crate::vip::shared_kernel::SharedKernel;
 use crate::wording;
-
-/// How long the process waits, before it exits, to close connections to addresses that another host
-/// has taken over.
-const CLIENTS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why the daemon could not start, or ended by itself.
 #[derive(Debug, Error)]
@@ -140,6 +132,11 @@ pub enum Error {
         "left without giving the lock up; it is free when the session's ttl and lock-delay are over, if this host held it"
     )]
     LeftAtOnce,
+    /// The same for a follower.
+    #[error(
+        "left without handing the address over; if this host still has it, the kernel removes it within the lock-delay"
+    )]
+    FollowerLeftAtOnce,
 }
 
 /// Runs until SIGTERM or SIGINT stops the daemon. SIGHUP reloads the configuration.
@@ -147,7 +144,7 @@ pub enum Error {
 /// # Errors
 ///
 /// When the daemon cannot start, or ends without being asked to.
-pub fn run(config: Config, reread: Reread, logging: Logging) -> Result<(), Error> {
+pub fn run(mut config: Config, reread: Reread, logging: Logging) -> Result<(), Error> {
     wording::choose(config.wording());
     let runtime = threads::runtime().map_err(Error::Threads)?;
     if std::process::id() == 1 {
@@ -155,10 +152,13 @@ pub fn run(config: Config, reread: Reread, logging: Logging) -> Result<(), Error
     }
     let threads = WorkerThreads::start(&config).map_err(Error::Threads)?;
     let repeats = logging.repeats().clone();
-    let ended = match config.follow.clone() {
-        Some(follow) => runtime.block_on(follow::supervise(config, follow, reread, logging)),
-        None => runtime.block_on(supervise(config, threads, reread, logging)),
-    };
+    let ended = runtime.block_on(async {
+        let services = Services::open(&mut config, reread, logging)?;
+        match config.follow.clone() {
+            Some(follow) => follow::supervise(config, follow, services).await,
+            None => supervise(config, threads, services).await,
+        }
+    });
     repeats.tell_all();
     // Does not wait for name lookups that are still running.
     runtime.shutdown_background();
@@ -173,15 +173,10 @@ fn open_kernel(config: &Config, thread: Option<&RuntimeThread>) -> Result<Shared
 }
 
 async fn supervise(
-    mut config: Config,
+    config: Config,
     WorkerThreads { network, addresses }: WorkerThreads,
-    reread: Reread,
-    logging: Logging,
+    services: Services,
 ) -> Result<(), Error> {
-    let mut signals = Signals::open().map_err(setup("signal handlers"))?;
-    let hangup = signal(SignalKind::hangup()).map_err(setup("signal handlers"))?;
-    // From here on SIGHUP is handled, also one that came earlier.
-    unblock_hangup().map_err(|errno| setup("signal handlers")(errno.into()))?;
     let unlimited = config.manage_vip && config.kernel_lease == KernelLease::Off;
     if unlimited && !marks_addresses() {
         return Err(Error::Unmarked);
@@ -189,9 +184,8 @@ async fn supervise(
     OpenFiles::of(&config).check()?;
     descriptors::raise();
     let lacks_health_check = config.lacks_health_check();
-    let systemd = Systemd::find(|name| std::env::var_os(name));
-    let variable = RuntimeDirectory::variable();
-    let directory = RuntimeDirectory::of(variable.as_deref());
+    let (systemd, board) = (services.systemd.clone(), services.board.clone());
+    let (directory, settings) = (services.directory.clone(), &services.settings);
     let presence = presence();
     let _directory_lock = match &presence {
         Some(presence) => presence.lock_directory(&config, &directory).await?,
@@ -200,12 +194,6 @@ async fn supervise(
     let store = store::connect(&config, network.clone())?;
     let (health_tx, health) = watch::channel(Health::Unknown);
     let checks = health::GroupChecks::default();
-    let (hooks_tx, hooks) = watch::channel(config.hooks.clone());
-    let (snapshots_tx, snapshots) = watch::channel(GroupSnapshots::default());
-    let (metrics, metrics_detail) = watch::channel(config.metrics);
-    let (refused, refused_reload) = watch::channel(None);
-    let board =
-        Board::new(SystemTime::now(), metrics_detail, snapshots).with_reloads(refused_reload);
     // Background tasks. They end with this function, or before.
     let mut beside = JoinSet::new();
     let kernel = match config.manage_vip {
@@ -233,8 +221,6 @@ async fn supervise(
     if let Some(presence) = presence.clone() {
         beside.spawn(presence.answer());
     }
-    // Taken out, so that the copies of the first configuration do not keep them beyond a reload.
-    let (texts, texts_in_force) = watch::channel(std::mem::take(&mut config.texts));
     let common = ProcessContext {
         config: config.clone(),
         directory,
@@ -248,28 +234,24 @@ async fn supervise(
         peer_network,
         health,
         checks: checks.clone(),
-        hooks,
+        hooks: settings.hooks.subscribe(),
         reservations: AddressReservations::new(),
         presence,
         socket: StatusSocket::new(board.clone()),
         scale: Mutex::new(Scale::of(&config, &config.groups)),
         turns: Arc::new(Semaphore::new(common::HANDOVERS)),
     };
-    let (reloads, reload_requests) = mpsc::channel(1);
-    if let Some(control) = ControlSocket::open(&common.directory, &common.disk).await {
-        beside.spawn(control.serve(reloads, texts_in_force));
-    }
+    services.open_control(&mut beside, &common.disk).await;
     let (name, failing) = match (config.groups.as_slice(), &config.directory) {
         ([group], None) => (group.name().to_owned(), FailurePolicy::EndsTheProcess),
         (_, _) => ("all".to_owned(), FailurePolicy::IsTriedAgain),
     };
-    let (health, sources) = watch::channel(health::Sources::of(&config));
-    let (health_tls, tls) = watch::channel(config.health_tls.clone());
+    let (sources, tls) = (settings.health.subscribe(), settings.health_tls.subscribe());
     let asked = store.clone();
     beside.spawn(async move {
         health::run_for_groups(&name, sources, tls, &checks, asked, health_tx).await
     });
-    let mut groups = Groups::new(Arc::new(common), failing, snapshots_tx);
+    let mut groups = Groups::new(Arc::new(common), failing, services.snapshots.clone());
     groups.take(&config.groups).await?;
     if network.is_some() {
         beside.spawn(threads::trim_heap());
@@ -278,33 +260,15 @@ async fn supervise(
         beside.spawn(enrol::run(board.clone(), store.clone()));
     }
     beside.spawn(store.clone().follow_credentials());
-    beside.spawn(logging.repeats().clone().run());
-    beside.spawn(systemd.clone().show(board.clone()));
-    beside.spawn(systemd.clone().feed(board.clone()));
-    let (spread, spreads) = watch::channel(config.spread);
-    beside.spawn(spread::run(board.clone(), store.clone(), spreads));
+    beside.spawn(spread::run(
+        board.clone(),
+        store.clone(),
+        settings.spread.subscribe(),
+    ));
     beside.spawn(words::run(board.words(), store.clone()));
-    let (listen, listened) = watch::channel(config.listen);
-    beside.spawn(serve::serve_tcp(listened, board));
-    let (wanted, mut newest) = watch::channel(config.groups.clone());
-    let reloading = Reloading {
-        health_tls,
-        reread,
-        in_force: config,
-        prepare: store::access,
-        replace: Box::new(move |access| store.replace_access(access)),
-        groups: wanted,
-        health,
-        hooks: hooks_tx,
-        spread,
-        listen,
-        metrics,
-        texts,
-        logging,
-        systemd: systemd.clone(),
-        refused,
-    };
-    beside.spawn(reloading.run(hangup, reload_requests));
+    let mut newest = settings.groups.subscribe();
+    let replace = move |access| store.replace_access(access);
+    let mut shutdown = services.serve(&mut beside, config, store::access, replace);
     if lacks_health_check {
         info!(
             "there is no health check: this host leads even if its service stops; set {}",
@@ -313,9 +277,8 @@ async fn supervise(
     }
     systemd.tell(&Notification::Ready);
     let mut ended = Ok(());
-    let mut stop: Option<Stop> = None;
     loop {
-        let is_stopping = stop.is_some();
+        let is_stopping = shutdown.has_begun();
         tokio::select! {
             done = groups.ended(), if is_stopping || groups.are_there() => {
                 let went_on = match done {
@@ -324,46 +287,22 @@ async fn supervise(
                     None => break,
                 };
                 ended = went_on.and(ended);
-                if let Some(stop) = &mut stop {
-                    stop.progress(&systemd);
-                }
+                shutdown.progress();
             }
             Ok(()) = newest.changed(), if !is_stopping => {
                 let wanted = newest.borrow_and_update().clone();
                 ended = groups.take(&wanted).await;
             }
-            name = signals.next() => {
-                if is_stopping {
-                    return Err(Error::LeftAtOnce);
-                }
-                info!(name: code::STOPPING, signal = name, "stopping");
-                systemd.tell(&Notification::Stopping);
-                stop = Some(groups.stop());
-            }
-            () = stalled(stop.as_ref()) => {
-                error!(
-                    "stopping takes too long, and is cut short; see above whether {} or the kernel did not answer",
-                    wording::store().name
-                );
-                return Err(Error::LeftAtOnce);
-            }
+            order = shutdown.next_order() => match order {
+                Order::Stop => shutdown.begin(groups.stop()),
+                Order::LeaveAtOnce => return Err(Error::LeftAtOnce),
+            },
         }
-        if ended.is_err() && stop.is_none() {
-            stop = Some(groups.stop());
+        if ended.is_err() && !shutdown.has_begun() {
+            shutdown.begin(groups.stop());
         }
     }
-    if let Some(clients) = clients {
-        let _ = tokio::time::timeout(CLIENTS_TIMEOUT, clients.finish()).await;
-    }
-    // Lock and address are released by now. Each hook has its own timeout.
-    tokio::select! {
-        () = groups.finish_hooks() => {}
-        name = signals.next() => warn!(
-            signal = name,
-            "told twice to stop, left before the last hook was done; run its command by hand, or set a shorter \
-             --hook-timeout"
-        ),
-    }
+    shutdown.finish(clients, groups.finish_hooks()).await;
     ended
 }
 
@@ -397,27 +336,6 @@ fn presence() -> Option<Arc<HostLocks>> {
         );
     });
     opened.ok().map(Arc::new)
-}
-
-struct Signals {
-    terminate: Signal,
-    interrupt: Signal,
-}
-
-impl Signals {
-    fn open() -> io::Result<Self> {
-        Ok(Self {
-            terminate: signal(SignalKind::terminate())?,
-            interrupt: signal(SignalKind::interrupt())?,
-        })
-    }
-
-    async fn next(&mut self) -> &'static str {
-        tokio::select! {
-            _ = self.terminate.recv() => "SIGTERM",
-            _ = self.interrupt.recv() => "SIGINT",
-        }
-    }
 }
 
 fn setup(what: &'static str) -> impl Fn(io::Error) -> Error {

@@ -3,6 +3,7 @@
 //! `driver.rs` runs the [`Machine`](vip_core::follow::Machine). `source.rs` answers its requests, with what `cluster.rs`
 //! has found out about the members, and `peers.rs` talks to their followers. `report.rs` tells operators.
 
+pub(crate) mod answers;
 mod cluster;
 pub(crate) mod driver;
 pub(crate) mod hetzner;

@@ -296,7 +296,7 @@ tests:
               summary: "no standby gets an answer from the address of vip"
               description: >-
                 Its leader has the address, but nobody reaches it. See the leader's switch port, VLAN and firewall, and the
-                service behind the address. `vip-elector switchover` moves it.
+                service behind the address. `vip-elector switchover` moves it. With Patroni, see first whether the follower runs there.
 
   # Consul is silent for longer than a rolling restart takes.
   - interval: 1m

@@ -54,7 +54,7 @@ groups:
           summary: "no standby gets an answer from the address of {{ $labels.group }}"
           description: >-
             Its leader has the address, but nobody reaches it. See the leader's switch port, VLAN and firewall, and the
-            service behind the address. `vip-elector switchover` moves it.
+            service behind the address. `vip-elector switchover` moves it. With Patroni, see first whether the follower runs there.
 
       - alert: VipElectorHostMissing
         expr: max by (group) (vip_elector_missing_hosts) > 0

@@ -4,10 +4,9 @@ mod takeover;
 
 use std::io;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tracing::{info, warn};
@@ -17,60 +16,55 @@ use vip_core::follow::{Abilities, Machine};
 
 use self::takeover::Takeover;
 use super::addresses::GroupAddresses;
-use super::control::ControlSocket;
 use super::ownership::Ownership;
-use super::reload::{Reloading, Reread};
 use super::reservations::AddressReservations;
-use super::{CLIENTS_TIMEOUT, Error, Signals, presence, setup, store, unblock_hangup};
+use super::services::Services;
+use super::stop::Stop;
+use super::{Error, presence, setup, store};
 use crate::config::{Config, Follow, Group, KernelLease};
+use crate::follow::answers::Answers;
 use crate::follow::memory::Memory;
 use crate::follow::network::Network;
 use crate::follow::peers::Peers;
 use crate::follow::{self, driver, hetzner, wire};
 use crate::health;
 use crate::hooks::{self, FirstReport};
-use crate::logging::{Logging, code};
+use crate::logging::code;
 use crate::peers::own;
-use crate::runtime::RuntimeDirectory;
 use crate::runtime::disk::Disk;
 use crate::runtime::follower::FollowerFile;
-use crate::status::board::{Board, GroupSnapshots};
+use crate::status::Role;
+use crate::status::board::GroupSnapshots;
 use crate::status::snapshot::{About, Snapshot};
 use crate::status::socket::StatusSocket;
 use crate::status::takeover::Obstacles;
-use crate::status::{Role, serve};
-use crate::systemd::{Notification, Systemd};
+use crate::systemd::Notification;
 use crate::vip::shared_kernel::SharedKernel;
 
 /// Runs until a signal stops the follower.
 pub(super) async fn supervise(
-    mut config: Config,
+    config: Config,
     follow: Follow,
-    reread: Reread,
-    logging: Logging,
+    services: Services,
 ) -> Result<(), Error> {
-    let mut signals = Signals::open().map_err(setup("signal handlers"))?;
-    let hangup = signal(SignalKind::hangup()).map_err(setup("signal handlers"))?;
-    unblock_hangup().map_err(|errno| setup("signal handlers")(errno.into()))?;
-    let systemd = Systemd::find(|name| std::env::var_os(name));
-    let directory = RuntimeDirectory::of(RuntimeDirectory::variable().as_deref());
+    let (directory, settings) = (services.directory.clone(), &services.settings);
     let no_group = || Error::Crashed("a follower".to_owned());
     let group = config.groups.first().cloned().ok_or_else(no_group)?;
     let (name, lock_delay) = (group.name().to_owned(), follow.terms.lock_delay);
     let clock = BootClock::open().map_err(setup("a timer"))?;
     let (snapshot_tx, mut snapshot) = watch::channel(first_snapshot(&group, &follow));
-    let (metrics, metrics_detail) = watch::channel(config.metrics);
-    let (refused, refused_reload) = watch::channel(None);
-    let (_snapshots_tx, snapshots) = watch::channel(GroupSnapshots {
+    services.snapshots.send_replace(GroupSnapshots {
         present: vec![snapshot.clone()],
         gone: Arc::default(),
     });
-    let board =
-        Board::new(SystemTime::now(), metrics_detail, snapshots).with_reloads(refused_reload);
 
     // Background tasks. They end with this function, or before.
     let mut beside = JoinSet::new();
-    let _ownership = Ownership::take(&directory, &StatusSocket::new(board.clone()), &name)?;
+    let _ownership = Ownership::take(
+        &directory,
+        &StatusSocket::new(services.board.clone()),
+        &name,
+    )?;
     let mut reservation = AddressReservations::new().wait(&group.addresses()).await;
     if let Some(presence) = presence() {
         beside.spawn(Arc::clone(&presence).answer());
@@ -134,46 +128,20 @@ pub(super) async fn supervise(
         );
     }
 
-    let (hooks_tx, hooks) = watch::channel(config.hooks.clone());
+    let hooks = settings.hooks.subscribe();
     let mut hooked = JoinSet::new();
     hooked.spawn(hooks::tell(
-        hooks,
+        hooks.clone(),
         snapshot.clone(),
         FirstReport::TheBeginning,
     ));
     let (health_tx, health) = watch::channel(Health::Unknown);
-    let (probe, probes) = watch::channel(health::Sources::of(&config));
-    let (health_tls, tls) = watch::channel(config.health_tls.clone());
+    let (probes, tls) = (settings.health.subscribe(), settings.health_tls.subscribe());
     beside.spawn(async move { health::run_probe(&name, probes, tls, health_tx).await });
-    let (texts, texts_in_force) = watch::channel(std::mem::take(&mut config.texts));
-    let (reloads, reload_requests) = mpsc::channel(1);
-    if let Some(control) = ControlSocket::open(&directory, &disk).await {
-        beside.spawn(control.serve(reloads, texts_in_force));
-    }
-    let (listen, listened) = watch::channel(config.listen);
-    beside.spawn(serve::serve_tcp(listened, board.clone()));
-    beside.spawn(logging.repeats().clone().run());
-    beside.spawn(systemd.clone().show(board.clone()));
-    beside.spawn(systemd.clone().feed(board));
-    let reloading = Reloading {
-        health_tls,
-        reread,
-        in_force: config,
-        prepare: store::source,
-        replace: Box::new(move |source| drop(source_tx.send_replace(Arc::new(source)))),
-        groups: watch::Sender::default(),
-        health: probe,
-        hooks: hooks_tx,
-        spread: watch::Sender::default(),
-        listen,
-        metrics,
-        texts,
-        logging,
-        systemd: systemd.clone(),
-        refused,
-    };
-    beside.spawn(reloading.run(hangup, reload_requests));
-    let ready = systemd.clone();
+    services.open_control(&mut beside, &disk).await;
+    let ready = services.systemd.clone();
+    let replace = move |source| drop(source_tx.send_replace(Arc::new(source)));
+    let mut shutdown = services.serve(&mut beside, config, store::source, replace);
     beside.spawn(async move {
         let _ = timeout(lock_delay, snapshot.wait_for(|it| it.role != Role::Joining)).await;
         ready.tell(&Notification::Ready);
@@ -189,6 +157,10 @@ pub(super) async fn supervise(
         was_holder,
     });
     let network = kernel.as_ref().map(|it| Network::new(it, &group.vips));
+    let answers = kernel
+        .as_ref()
+        .filter(|_| peers.is_some())
+        .map(|it| Answers::start(it, &group));
     let addresses = GroupAddresses {
         group,
         id,
@@ -210,6 +182,7 @@ pub(super) async fn supervise(
         peers,
         link,
         network,
+        answers,
         memory,
         health,
         clock,
@@ -217,22 +190,18 @@ pub(super) async fn supervise(
         snapshot_tx,
     };
     let mut running = Box::pin(addresses.serve(driver::run(machine, world)));
-    let signal = tokio::select! {
-        ended = &mut running => return ended.and(Err(no_group())),
-        signal = signals.next() => signal,
-    };
-    info!(name: code::STOPPING, signal, "stopping");
-    systemd.tell(&Notification::Stopping);
-    let _ = stop_tx.send(());
-    running.await?;
-    if let Some(clients) = clients {
-        let _ = timeout(CLIENTS_TIMEOUT, clients.finish()).await;
-    }
-    // The address is off by now. Each hook has its own timeout.
     tokio::select! {
-        _ = hooked.join_next() => {}
-        signal = signals.next() => warn!(signal, "told twice to stop, left before the last hook was done; run its command by hand"),
+        ended = &mut running => return ended.and(Err(no_group())),
+        _ = shutdown.next_order() => {}
     }
+    shutdown.begin(Stop::of(1, hooks.borrow().timeout, Duration::ZERO));
+    let _ = stop_tx.send(());
+    tokio::select! {
+        ended = running => ended?,
+        _ = shutdown.next_order() => return Err(Error::FollowerLeftAtOnce),
+    }
+    shutdown.progress();
+    shutdown.finish(clients, hooked.join_next()).await;
     Ok(())
 }
 

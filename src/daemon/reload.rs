@@ -29,13 +29,8 @@ pub type Reread = Arc<dyn Fn() -> Result<Config, Box<dyn Error + Send + Sync>> +
 /// Asks for a reload, and is told the reasons if that is refused.
 pub(super) type ReloadRequest = oneshot::Sender<Result<(), Vec<String>>>;
 
-/// What a reload reads and changes. `A` is the access to the store, ready for use.
-pub(super) struct Reloading<A> {
-    pub(super) reread: Reread,
-    pub(super) in_force: Config,
-    /// May block.
-    pub(super) prepare: fn(&Config) -> Result<A, AccessError>,
-    pub(super) replace: Box<dyn Fn(A) + Send + Sync>,
+/// The settings in force, for the tasks that follow them.
+pub(super) struct Settings {
     pub(super) groups: watch::Sender<Vec<Arc<Group>>>,
     pub(super) health: watch::Sender<health::Sources>,
     pub(super) health_tls: watch::Sender<HealthTls>,
@@ -44,6 +39,45 @@ pub(super) struct Reloading<A> {
     pub(super) listen: watch::Sender<Option<SocketAddr>>,
     pub(super) metrics: watch::Sender<MetricsDetail>,
     pub(super) texts: watch::Sender<Arc<Texts>>,
+}
+
+impl Settings {
+    pub(super) fn take_from(config: &mut Config) -> Self {
+        Self {
+            groups: watch::Sender::new(config.groups.clone()),
+            health: watch::Sender::new(health::Sources::of(config)),
+            health_tls: watch::Sender::new(config.health_tls.clone()),
+            hooks: watch::Sender::new(config.hooks.clone()),
+            spread: watch::Sender::new(config.spread),
+            listen: watch::Sender::new(config.listen),
+            metrics: watch::Sender::new(config.metrics),
+            // Taken out, so that the copies of the first configuration do not keep them beyond a reload.
+            texts: watch::Sender::new(std::mem::take(&mut config.texts)),
+        }
+    }
+
+    fn replace(&self, config: &Config) {
+        self.groups.send_replace(config.groups.clone());
+        self.health_tls.send_replace(config.health_tls.clone());
+        self.health.send_replace(health::Sources::of(config));
+        self.hooks.send_replace(config.hooks.clone());
+        self.spread.send_replace(config.spread);
+        // An unchanged address keeps its connections.
+        self.listen
+            .send_if_modified(|last| std::mem::replace(last, config.listen) != config.listen);
+        self.metrics.send_replace(config.metrics);
+        self.texts.send_replace(Arc::clone(&config.texts));
+    }
+}
+
+/// What a reload reads and changes. `A` is the access to the store, ready for use.
+pub(super) struct Reloading<A> {
+    pub(super) reread: Reread,
+    pub(super) in_force: Config,
+    /// May block.
+    pub(super) prepare: fn(&Config) -> Result<A, AccessError>,
+    pub(super) replace: Box<dyn Fn(A) + Send + Sync>,
+    pub(super) settings: Settings,
     pub(super) logging: Logging,
     pub(super) systemd: Systemd,
     /// The last reload, if it was refused.
@@ -96,16 +130,7 @@ impl<A: Send + 'static> Reloading<A> {
         }
         self.logging.change(&config.log);
         (self.replace)(access);
-        self.groups.send_replace(config.groups.clone());
-        self.health_tls.send_replace(config.health_tls.clone());
-        self.health.send_replace(health::Sources::of(&config));
-        self.hooks.send_replace(config.hooks.clone());
-        self.spread.send_replace(config.spread);
-        // An unchanged address keeps its connections.
-        self.listen
-            .send_if_modified(|last| std::mem::replace(last, config.listen) != config.listen);
-        self.metrics.send_replace(config.metrics);
-        self.texts.send_replace(Arc::clone(&config.texts));
+        self.settings.replace(&config);
         for warning in &config.warnings {
             warn!("{warning}");
         }

@@ -75,6 +75,13 @@ impl Stop {
         }
     }
 
+    /// Asks systemd to wait for hooks that may take longer than the units allow.
+    pub(super) fn make_time_for_hooks(&self, systemd: &Systemd) {
+        if self.extension > EXTENSION {
+            systemd.tell(&Notification::ExtendTimeout(self.extension));
+        }
+    }
+
     /// Records that a group has ended.
     pub(super) fn progress(&mut self, systemd: &Systemd) {
         self.progress_at = Instant::now();

@@ -17,6 +17,7 @@ use vip_core::election::target::VipTarget;
 use vip_core::election::time::Timestamp;
 use vip_core::follow::{Action, Event, Machine, Position, Seen};
 
+use super::answers::Answers;
 use super::cluster::Cluster;
 use super::memory::Memory;
 use super::network::Network;
@@ -41,6 +42,7 @@ pub(crate) struct Environment {
     /// `None` where a provider routes the address.
     pub(crate) link: Option<Link>,
     pub(crate) network: Option<Arc<Network>>,
+    pub(crate) answers: Option<Answers>,
     pub(crate) memory: Memory,
     pub(crate) health: watch::Receiver<Health>,
     pub(crate) clock: BootClock,
@@ -185,9 +187,10 @@ impl Driver {
             occupant.take_if(|_| !matches!(self.machine.position(now), Position::Waiting(_)));
             self.reporter.occupant = *occupant;
         }
-        let state = self
-            .reporter
-            .report(now, &self.machine, &cluster, self.world.peers.as_ref());
+        let mut state =
+            self.reporter
+                .report(now, &self.machine, &cluster, self.world.peers.as_ref());
+        state.status.address_answers = self.world.answers.as_mut().and_then(|it| it.check(&state));
         let at = self.world.clock.time_of_day();
         self.world
             .snapshot_tx

@@ -164,6 +164,12 @@ impl WatchedGroup {
         *lock(&self.state.seat) = Seat { rank, standbys };
     }
 
+    /// Returns what has last been found, if that is about this leader.
+    pub(crate) fn found_for(&self, leader: &SessionId) -> Option<Reachability> {
+        let last = self.findings.borrow();
+        last.as_ref().filter(|it| it.leader == *leader)?.found
+    }
+
     /// Waits until something else is found than before. Cancel safe.
     pub async fn news(&mut self) -> Finding {
         loop {

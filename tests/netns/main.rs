@@ -23,6 +23,7 @@ mod etcd;
 mod failover;
 mod follow;
 mod follower;
+mod follower_peers;
 mod groups;
 mod hooks;
 mod managed;
@@ -42,6 +43,7 @@ mod remembered;
 mod roster;
 mod routes;
 mod stopping;
+mod stops;
 mod switch;
 mod takeover;
 mod tokens;
@@ -86,6 +88,8 @@ fn main() -> ExitCode {
         .chain(mistakes::trials())
         .chain(old_holder::trials())
         .chain(stopping::trials())
+        .chain(stops::trials())
+        .chain(follower_peers::trials())
         .chain(endings::trials())
         .chain(daemon::trials())
         .chain(network::trials())

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use vip_core::election::status::Status;
 use vip_core::election::time::Timestamp;
 
-use super::{Snapshot, differ, role, stands_on_voters};
+use super::{Snapshot, differ, is_unanswered, role, stands_on_voters};
 use crate::status::Role;
 use crate::status::change::Cause;
 use crate::status::hosts::Part;
@@ -43,6 +43,9 @@ impl Snapshot {
         }
         if self.stands_on_voters() && !stands_on_voters(&before) {
             self.on_voters_since = at;
+        }
+        if !is_unanswered(&before) {
+            self.unanswered_since = at;
         }
         (self.held, self.replaced, self.loop_ran_at) = (state.held, state.replaced, now);
         self.about.value = state.name;

@@ -1,0 +1,113 @@
+//! Driver: takes an elector or a follower from the signal that stops it to its last hook.
+
+use std::io;
+use std::time::Duration;
+
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::time::timeout;
+use tracing::{error, info, warn};
+
+use super::stop::{Stop, stalled};
+use crate::clients::Clients;
+use crate::logging::code;
+use crate::systemd::{Notification, Systemd};
+use crate::wording;
+
+/// How long the process waits, before it exits, to close connections to addresses that another host
+/// has taken over.
+const CLIENTS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What the process has to do.
+pub(super) enum Order {
+    Stop,
+    /// The stop takes too long, or a signal has come during it.
+    LeaveAtOnce,
+}
+
+pub(super) struct Shutdown {
+    signals: Signals,
+    systemd: Systemd,
+    stop: Option<Stop>,
+}
+
+impl Shutdown {
+    pub(super) fn open(systemd: Systemd) -> io::Result<Self> {
+        let signals = Signals {
+            terminate: signal(SignalKind::terminate())?,
+            interrupt: signal(SignalKind::interrupt())?,
+        };
+        Ok(Self {
+            signals,
+            systemd,
+            stop: None,
+        })
+    }
+
+    /// Waits for the next order. Answer [`Order::Stop`] with [`Self::begin`]. Cancel safe.
+    pub(super) async fn next_order(&mut self) -> Order {
+        tokio::select! {
+            signal = self.signals.next() => {
+                if self.has_begun() {
+                    return Order::LeaveAtOnce;
+                }
+                info!(name: code::STOPPING, signal, "stopping");
+                self.systemd.tell(&Notification::Stopping);
+                Order::Stop
+            }
+            () = stalled(self.stop.as_ref()) => {
+                error!(
+                    "stopping takes too long, and is cut short; see above whether {} or the kernel did not answer",
+                    wording::store().name
+                );
+                Order::LeaveAtOnce
+            }
+        }
+    }
+
+    pub(super) const fn begin(&mut self, stop: Stop) {
+        self.stop = Some(stop);
+    }
+
+    pub(super) const fn has_begun(&self) -> bool {
+        self.stop.is_some()
+    }
+
+    /// Records that a group has ended.
+    pub(super) fn progress(&mut self) {
+        if let Some(stop) = &mut self.stop {
+            stop.progress(&self.systemd);
+        }
+    }
+
+    /// Waits for what is left when locks and addresses are released. Each hook has its own timeout.
+    pub(super) async fn finish(mut self, clients: Option<Clients>, hooks: impl Future) {
+        if let Some(stop) = &self.stop {
+            stop.make_time_for_hooks(&self.systemd);
+        }
+        if let Some(clients) = clients {
+            let _ = timeout(CLIENTS_TIMEOUT, clients.finish()).await;
+        }
+        tokio::select! {
+            _ = hooks => {}
+            signal = self.signals.next() => warn!(
+                signal,
+                "told twice to stop, left before the last hook was done; run its command by hand, or set a shorter \
+                 --hook-timeout"
+            ),
+        }
+    }
+}
+
+struct Signals {
+    terminate: Signal,
+    interrupt: Signal,
+}
+
+impl Signals {
+    async fn next(&mut self) -> &'static str {
+        tokio::select! {
+            _ = self.terminate.recv() => "SIGTERM",
+            _ = self.interrupt.recv() => "SIGINT",
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! Applier: finds out whether the address answers while another member should have it. That is only reported: Patroni
+//! decides where the address is.
+
+use std::sync::Arc;
+
+use tracing::{info, warn};
+use vip_core::election::peer::Reachability;
+use vip_core::election::session::SessionId;
+
+use crate::config::Group;
+use crate::status::hosts::Part;
+use crate::status::snapshot::Following;
+use crate::vip::answer_monitor::{AnswerMonitor, WatchedGroup};
+use crate::vip::reach::Reach;
+use crate::vip::shared_kernel::SharedKernel;
+
+pub(crate) struct Answers {
+    _monitor: AnswerMonitor,
+    watched: WatchedGroup,
+    group: String,
+    /// Who should have the address, unless that is this host or nobody. Empty if Patroni does not say who.
+    holder: Option<String>,
+    /// Counts the holders, so that one which comes back is not judged by its last time.
+    term: u64,
+    answers: Option<bool>,
+}
+
+impl Answers {
+    pub(crate) fn start(kernel: &SharedKernel, group: &Group) -> Self {
+        let (netlink, announcements) = (&kernel.netlink, &kernel.announcements);
+        let reach = Arc::new(Reach::new(Arc::clone(netlink), Arc::clone(announcements)));
+        let monitor = AnswerMonitor::start(Arc::clone(netlink), Arc::clone(announcements), reach);
+        Self {
+            watched: monitor.watch_group(group),
+            _monitor: monitor,
+            group: group.name().to_owned(),
+            holder: None,
+            term: 0,
+            answers: None,
+        }
+    }
+
+    /// Has the address asked while this state says that it is elsewhere, and returns whether it answers.
+    pub(super) fn check(&mut self, state: &Following) -> Option<bool> {
+        let name = state.status.holder.as_ref().map_or("", |it| &it.value);
+        let holder = state.replaced.then_some(name);
+        if holder != self.holder.as_deref() {
+            self.holder = holder.map(str::to_owned);
+            self.term += 1;
+        }
+        let term = holder.map(|_| SessionId::new(self.term.to_string()));
+        self.watched.follow(term.as_ref());
+
+        let (mut rank, mut standbys) = (0, 1);
+        for (member, part) in &state.members {
+            if *part == Part::Ready && member != name && *member != state.name {
+                rank += u32::from(*member < state.name);
+                standbys += 1;
+            }
+        }
+        self.watched.set_rank(rank, standbys);
+
+        let found = term.and_then(|term| self.watched.found_for(&term));
+        let (group, answers) = (&self.group, found.map(|it| it == Reachability::Answers));
+        match (std::mem::replace(&mut self.answers, answers), answers) {
+            (None | Some(true), Some(false)) => warn!(
+                group,
+                "the address does not answer this host; see the follower, switch port, VLAN and firewall of the member that \
+                 should have it"
+            ),
+            (Some(false), Some(true)) => info!(group, "the address answers this host again"),
+            (_, _) => {}
+        }
+        answers
+    }
+}
