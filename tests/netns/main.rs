@@ -24,6 +24,7 @@ mod failover;
 mod follow;
 mod follower;
 mod followers;
+mod follower_peers;
 mod groups;
 mod hooks;
 mod managed;
@@ -43,6 +44,7 @@ mod remembered;
 mod roster;
 mod routes;
 mod stopping;
+mod stops;
 mod switch;
 mod takeover;
 mod tokens;
@@ -88,6 +90,8 @@ fn main() -> ExitCode {
         .chain(mistakes::trials())
         .chain(old_holder::trials())
         .chain(stopping::trials())
+        .chain(stops::trials())
+        .chain(follower_peers::trials())
         .chain(endings::trials())
         .chain(daemon::trials())
         .chain(network::trials())
