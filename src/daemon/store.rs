@@ -68,6 +68,12 @@ pub(super) fn access(config: &Config) -> Result<StoreAccess, AccessError> {
                 &config.renewal,
             )?)
         }
-        StoreKind::Etcd => Any::Etcd(etcd::Transport::renewing(&config.access, &config.renewal)?),
+        StoreKind::Etcd => {
+            let transport = etcd::Transport::renewing(&config.access, &config.renewal)?;
+            if config.follow.is_some() {
+                transport.follow_majority();
+            }
+            Any::Etcd(transport)
+        }
     })
 }

@@ -4,6 +4,7 @@
 
 mod votes;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -26,6 +27,7 @@ pub(crate) const PACE: Duration = Duration::from_secs(1);
 /// What the endpoints of one transport have said. They are known by their place in the configuration.
 pub(crate) struct Clusters {
     votes: Mutex<Votes>,
+    follows_majority: AtomicBool,
     questions: Mutex<Vec<Question>>,
     first_asked_at: OnceLock<Instant>,
     question_ended: Notify,
@@ -42,9 +44,15 @@ impl Clusters {
         Arc::new(Self {
             questions: Mutex::new(vec![Question::default(); labels.len()]),
             votes: Mutex::new(Votes::new(labels)),
+            follows_majority: AtomicBool::new(false),
             first_asked_at: OnceLock::new(),
             question_ended: Notify::new(),
         })
+    }
+
+    /// Has the cluster count that most endpoints name now, whichever has counted before.
+    pub(crate) fn follow_majority(&self) {
+        self.follows_majority.store(true, Ordering::Relaxed);
     }
 
     /// Goes on from the transport that a reload replaces.
@@ -75,6 +83,9 @@ impl Clusters {
     pub(crate) fn record(&self, number: usize, cluster: &Cluster) {
         let mut votes = lock(&self.votes);
         let before = votes.conflict();
+        if self.follows_majority.load(Ordering::Relaxed) {
+            votes.withdraw(number);
+        }
         votes.record(number, cluster);
         match votes.conflict() {
             same if same == before => {}
@@ -112,6 +123,23 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
+
+    #[test]
+    fn only_a_follower_goes_with_most_endpoints_to_a_new_cluster() {
+        for follows in [false, true] {
+            let clusters = Clusters::new((0..3).map(|it: u8| it.to_string()));
+            if follows {
+                clusters.follow_majority();
+            }
+            let ours = || [0, 1, 2].map(|it| clusters.is_ours(it));
+            for (number, id) in [(0, 1), (1, 1), (2, 1), (0, 2)] {
+                clusters.record(number, &Cluster::Id(id));
+            }
+            assert_eq!(ours(), [false, true, true]);
+            clusters.record(1, &Cluster::Id(2));
+            assert_eq!(ours(), [follows, follows, !follows]);
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_silent_endpoint_delays_only_a_start_without_a_majority() {

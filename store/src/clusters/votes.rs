@@ -2,7 +2,7 @@
 //!
 //! Each endpoint has one vote, and the cluster with the most votes counts; in a tie, none does. So hosts with the same endpoints
 //! agree, in whatever order they name them. A vote for the cluster that counts stays when its endpoint dies or names another
-//! one: the leader may still be there.
+//! one: the leader may still be there. Only a follower's votes move with their endpoints, because Patroni does.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -105,6 +105,11 @@ impl Votes {
         if let Cluster::Servers(_) = cluster {
             self.follow_servers(cluster);
         }
+    }
+
+    /// Frees an endpoint to vote for the next cluster that it names.
+    pub(super) fn withdraw(&mut self, number: usize) {
+        self.0[number].vote = None;
     }
 
     /// Keeps up with a Consul whose servers change: one by one, or all at once if most endpoints say so.

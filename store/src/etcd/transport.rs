@@ -95,6 +95,12 @@ impl Transport {
         })))
     }
 
+    /// Goes with most endpoints to a cluster that was set up anew. That is safe only for a client that takes no lock.
+    #[doc(hidden)]
+    pub fn follow_majority(&self) {
+        self.0.clusters.follow_majority();
+    }
+
     /// Keeps to the cluster of the transport that this one replaces.
     pub(super) fn inherit(&self, last: &Self) {
         self.0.clusters.inherit(&last.0.clusters);
