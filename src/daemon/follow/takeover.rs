@@ -14,6 +14,7 @@ use tracing::info;
 use crate::config::{Group, Vip};
 use crate::daemon::Error;
 use crate::follow::{Cluster, Source};
+use crate::peers::own::has_address;
 use crate::vip::shared_kernel::SharedKernel;
 use crate::vip::takeover;
 
@@ -40,7 +41,7 @@ impl Takeover {
             takeover::claim_leftover(netlink, vip).await;
         }
         let Some(there) = self.needed().await else {
-            return Ok(());
+            return self.check_store().await;
         };
         let _ = timeout(
             self.lifetime,
@@ -87,6 +88,26 @@ impl Takeover {
             sleep(LOOK_PAUSE).await;
             let _ = select_all(changes.iter_mut().map(|it| Box::pin(it.next()))).await;
         }
+    }
+
+    /// Fails if Patroni keeps its keys elsewhere. So a migration ends on the first replica, before vip-manager is stopped.
+    async fn check_store(&self) -> Result<(), Error> {
+        // The address of the last process has to be prolonged at once.
+        if self.group.vips.iter().any(|it| has_address(it.address)) {
+            return Ok(());
+        }
+        let patience = self.source.borrow().settings().terms.timeout();
+        let has_looked =
+            |it: &Arc<Cluster>| it.is_settled || it.listed_at.is_some() || it.own.is_some();
+        let _ = timeout(patience, self.cluster.clone().wait_for(has_looked)).await;
+        if !self.cluster.borrow().is_elsewhere() {
+            return Ok(());
+        }
+        self.check().await.map_err(|why| {
+            Error::LeaderUnknown(format!(
+                "Patroni has a leader, but its keys are not in the store: {why}"
+            ))
+        })
     }
 
     /// Returns an address of which somebody else has a copy here.
