@@ -163,6 +163,9 @@ pub struct GroupReport {
     /// Who gets no answer from the leader's address: some standbys of this leader, or this standby.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unanswered: Option<UnansweredAddress>,
+    /// Why Hetzner is not known to route the address to this leader, as a sentence.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unrouted: Option<String>,
     /// The latest changes of the role, newest last; at most [`TRANSITIONS`].
     pub transitions: Vec<Transition>,
     /// What currently goes wrong between this host and Consul.

@@ -45,6 +45,13 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
         };
         findings.warning("rivals", format!("{name} runs here, process {pid}"), remedy);
     }
+    if let Some(why) = facts.daemon.as_ref().and_then(|it| it.unrouted.as_ref()) {
+        findings.problem(
+            "address",
+            why,
+            "the follower tries again by itself; its log has Hetzner's answers",
+        );
+    }
     for address in &facts.addresses {
         match address {
             AddressFacts::TakenOver(vip) => findings.ok(
@@ -173,7 +180,7 @@ fn judge_peers(facts: &Facts, findings: &mut Findings) {
     };
     let (port, cost) = (
         listen.port(),
-        "a move takes a lock-delay, and connected clients are not told",
+        "a move takes a lock-delay or more, connected clients are not told, and the primary loses the address if the store and a member are silent at once",
     );
     match &facts.daemon {
         _ if is_bound == Some(true) && facts.host.daemon_has_port == Some(false) => findings.warning(

@@ -93,7 +93,8 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
     judge_rivals(facts, findings);
     judge_runtime(facts, findings);
     judge_heartbeats(facts, findings);
-    judge_takeover(facts, findings);
+    let cost = "the others first have to notice a leader's death, and then wait for the lock-delay (3 s by default)";
+    judge_takeover(facts, cost, findings);
     judge_clock(facts, findings);
 }
 
@@ -103,6 +104,8 @@ pub(super) fn judge_follower(facts: &Facts, findings: &mut Findings) {
     if facts.manage_vip {
         judge_capabilities(facts, findings);
     }
+    let cost = "if this host dies as the primary, the next one waits for the lock-delay (4 s by default) in place of 1 s";
+    judge_takeover(facts, cost, findings);
     judge_clock(facts, findings);
 }
 
@@ -292,8 +295,7 @@ fn judge_heartbeats(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-fn judge_takeover(facts: &Facts, findings: &mut Findings) {
-    const COST: &str = "the others first have to notice a leader's death, and then wait for the lock-delay (3 s by default)";
+fn judge_takeover(facts: &Facts, cost: &str, findings: &mut Findings) {
     let lacks_capabilities =
         !matches!(&facts.missing_capabilities, Ok(missing) if missing.is_empty());
     match &facts.takeover {
@@ -301,10 +303,10 @@ fn judge_takeover(facts: &Facts, findings: &mut Findings) {
         Some(Takeover::Quick) => {
             findings.ok("takeover", "the kernel can mute the address of a leader that has died");
         }
-        Some(Takeover::Setting(setting)) => findings.ok("takeover", format!("{setting}: {COST}")),
+        Some(Takeover::Setting(setting)) => findings.ok("takeover", format!("{setting}: {cost}")),
         Some(Takeover::KernelLacks(missing)) => findings.warning(
             "takeover",
-            format!("the kernel has no {missing}: {COST}"),
+            format!("the kernel has no {missing}: {cost}"),
             // Only nf_tables itself is a module. Its parts are chosen when the kernel is built.
             match missing.ends_with("(CONFIG_NF_TABLES)") {
                 true => "load the module with modprobe nf_tables, or run a kernel that was built with this",
@@ -319,12 +321,12 @@ fn judge_takeover(facts: &Facts, findings: &mut Findings) {
         ),
         Some(Takeover::Forbidden) => findings.warning(
             "takeover",
-            format!("the kernel does not let this process change nftables: {COST}"),
+            format!("the kernel does not let this process change nftables: {cost}"),
             "see what forbids it: a security module, or the container that this runs in",
         ),
         Some(Takeover::Refused(why)) => findings.warning(
             "takeover",
-            format!("the kernel cannot mute an address: {COST}: {why}"),
+            format!("the kernel cannot mute an address: {cost}: {why}"),
             "see that lo is up, and what `nft list ruleset` and the kernel's log say",
         ),
     }

@@ -1,81 +1,121 @@
-//! Applier: has Hetzner route a failover IP to this host while it leads.
+//! Applier: has Hetzner route a failover IP to this host while it leads, and records what Hetzner says.
 
 use std::net::IpAddr;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
+use vip_base::lock::lock;
 
 use crate::hooks::run_one;
 use crate::peers::own;
+use crate::runtime::RuntimeDirectory;
 use crate::status::Role;
-use crate::status::snapshot::Snapshot;
+use crate::status::snapshot::{About, Snapshot};
 
 const HOOK: &str = include_str!("hetzner.sh");
 
-/// How long the hook may take. Hetzner answers a change only when it has made it, which takes up to a minute or two.
+/// What the hook says if another server has the address, and if it cannot keep itself from repeating a refused login.
+const ELSEWHERE: &str = "Hetzner routes it to";
+const NOT_NOTED: &str = "which cannot be noted";
+
+/// How long a move may take. Hetzner answers a change only when it has made it, which takes up to a minute or two.
 const LIMIT: Duration = Duration::from_secs(180);
 
-/// The pause after the first failure, which doubles up to the longest. Hetzner allows 100 reads an hour, and locks a client
-/// out for ten minutes after three wrong passwords.
+/// The pause after the first failure, which doubles up to the longest. Hetzner allows 100 reads an hour.
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 const LONGEST_PAUSE: Duration = Duration::from_secs(120);
 
-/// How often the route is checked: the request of an earlier leader may have been carried out late.
-const CHECK_INTERVAL: Duration = Duration::from_secs(60 * 60);
+/// The longest pause while a move of the last leader may be under way. Until its end, Hetzner shows the route before it.
+const EARLY_PAUSE: Duration = Duration::from_secs(20);
+
+/// How often the route is checked after that.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
 /// Runs until the follower is gone.
 pub(crate) async fn run(addresses: Vec<IpAddr>, mut snapshot: watch::Receiver<Snapshot>) {
-    let group = snapshot.borrow().about.group.clone();
-    while snapshot
-        .wait_for(|it| it.role == Role::Leader)
-        .await
-        .is_ok()
-    {
-        tokio::select! {
-            () = keep_routed(&group, &addresses) => {}
-            _ = snapshot.wait_for(|it| it.role != Role::Leader) => {}
-        }
-    }
-}
-
-async fn keep_routed(group: &str, addresses: &[IpAddr]) {
-    let mut pause = FIRST_PAUSE;
+    let about = snapshot.borrow().about.clone();
     loop {
-        match route(group, addresses).await {
-            Ok(()) => {
-                info!(group, "Hetzner routes the address to this host");
-                pause = FIRST_PAUSE;
-                sleep(CHECK_INTERVAL).await;
-            }
-            Err(error) => {
-                let again_in_s = pause.as_secs();
-                warn!(
-                    group,
-                    error,
-                    again_in_s,
-                    "having Hetzner route the address here failed, trying again; see what the hook has said"
-                );
-                sleep(pause).await;
-                pause = (pause * 2).min(LONGEST_PAUSE);
-            }
+        let unknown = |it: &IpAddr| (*it, Err("Hetzner has not answered yet".to_owned()));
+        *lock(&about.address_counters.routes) = addresses.iter().map(unknown).collect();
+        let leading = snapshot.wait_for(|it| it.role == Role::Leader);
+        if leading.await.is_err() {
+            return;
+        }
+        tokio::select! {
+            () = keep_routed(&about, &addresses) => {}
+            ended = snapshot.wait_for(|it| it.role != Role::Leader) => if ended.is_err() { return },
         }
     }
 }
 
-async fn route(group: &str, addresses: &[IpAddr]) -> Result<(), String> {
+async fn keep_routed(about: &About, addresses: &[IpAddr]) {
+    let (since, mut retry) = (Instant::now(), FIRST_PAUSE);
+    loop {
+        let longest = match since.elapsed() < LIMIT {
+            true => EARLY_PAUSE,
+            false => CHECK_INTERVAL,
+        };
+        let Err(error) = route(about, addresses).await else {
+            retry = FIRST_PAUSE;
+            sleep(longest).await;
+            continue;
+        };
+        let pause = match error.contains(NOT_NOTED) {
+            true => CHECK_INTERVAL,
+            false => retry.min(longest),
+        };
+        warn!(
+            group = about.group,
+            error,
+            again_in_s = pause.as_secs(),
+            "having Hetzner route the address here failed, trying again; see what the hook has said"
+        );
+        sleep(pause).await;
+        retry = (retry * 2).min(LONGEST_PAUSE);
+    }
+}
+
+async fn route(about: &About, addresses: &[IpAddr]) -> Result<(), String> {
     let host = own::sources(&[])
         .into_iter()
         .find(|it| it.is_ipv4() && !addresses.contains(it));
-    let host =
-        host.ok_or("the default route has no IPv4 source address that is this server's own")?;
-    for address in addresses {
-        let environment = [
-            ("VIP_ELECTOR_ADDRESS", address.to_string()),
-            ("VIP_ELECTOR_SERVER", host.to_string()),
-        ];
-        run_one(group, "hetzner", HOOK, &environment, LIMIT).await?;
+    for &address in addresses {
+        match ask(about, "look", address, host).await {
+            Err(said) if said.contains(ELSEWHERE) => ask(about, "move", address, host).await?,
+            result => result?,
+        }
     }
     Ok(())
+}
+
+/// Runs a step of the hook, and records whether the address is routed to `host` after it.
+async fn ask(
+    about: &About,
+    step: &str,
+    address: IpAddr,
+    host: Option<IpAddr>,
+) -> Result<(), String> {
+    let directory = RuntimeDirectory::of(RuntimeDirectory::variable().as_deref());
+    let refusal = directory.path().join("hetzner-refused");
+    let environment = [
+        ("VIP_ELECTOR_STEP", step.to_owned()),
+        ("VIP_ELECTOR_ADDRESS", address.to_string()),
+        (
+            "VIP_ELECTOR_SERVER",
+            host.map(|it| it.to_string()).unwrap_or_default(),
+        ),
+        ("VIP_ELECTOR_REFUSAL", refusal.display().to_string()),
+    ];
+    let result = run_one(&about.group, "hetzner", HOOK, &environment, LIMIT).await;
+    let result = result.map_err(|why| match why.split_once(", and said ") {
+        Some((_, said)) => said.trim_matches('"').to_owned(),
+        None => format!("the request to Hetzner {why}"),
+    });
+    let before = lock(&about.address_counters.routes).insert(address, result.clone());
+    if result.is_ok() && before != Some(Ok(())) {
+        info!(group = about.group, %address, "Hetzner routes the address to this host");
+    }
+    result
 }

@@ -106,7 +106,10 @@ fn view(
             None if here && geteuid().is_root() => (false, "no follower runs"),
             None if here => (false, "not known without sudo"),
             None => (false, "not known"),
-            Some(it) if here && it.role == Role::Leader => (true, "has the address"),
+            Some(it) if here && it.role == Role::Leader => match it.unrouted {
+                Some(_) => (false, "waits for Hetzner"),
+                None => (true, "has the address"),
+            },
             Some(it) if here && (leads || !it.candidate) => {
                 (false, it.why.as_deref().unwrap_or_default())
             }
@@ -135,7 +138,9 @@ fn view(
     });
     let on_word = daemon.is_some_and(|it| it.on_voters_since.is_some());
     let remarks = [
-        on_word.then(|| "the address stays without the store, because every other member says that it does not lead".to_owned()),
+        on_word.then(|| "the address stays without the store, because this host's Patroni leads, and the other members agree or have promised to wait".to_owned()),
+        daemon.and_then(|it| it.unrouted.clone()),
+        daemon.and_then(|it| it.old_holder.clone()),
         cluster.is_elsewhere().then(|| format!("Patroni has a leader, but its keys are not in the store: {NOT_IN_V3}")),
         cluster.other_name().map(|name| format!("this host's Patroni is called {name}: write that as trigger-value")),
         daemon.and_then(|it| Some(it.conflict.as_ref()?.words(&it.group).0)),

@@ -167,6 +167,7 @@ pub(super) fn daemon(value: &str, role: Own, why: Option<&str>) -> GroupReport {
         addresses: Vec::new(),
         conflict: None,
         unanswered: None,
+        unrouted: None,
         transitions: vec![
             Transition {
                 at: "2026-11-22T12:00:00.000Z".to_owned(),

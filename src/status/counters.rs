@@ -82,6 +82,8 @@ pub struct AddressCounters {
     pub clients_left: AtomicU64,
     /// Connections that were closed on this host because another host has the address.
     pub connections_ended: AtomicU64,
+    /// For each address that a provider routes: whether that has said that it comes here, or why not.
+    pub(crate) routes: Mutex<BTreeMap<IpAddr, Result<(), String>>>,
     /// Tells the hooks that an address has been added.
     pub(crate) added: Notify,
 }
@@ -105,6 +107,7 @@ impl AddressCounters {
             clients_left,
             connections_ended,
             added: _,
+            routes: _,
         } = self;
         [
             announcements,

@@ -159,6 +159,9 @@ fn unsorted(group: &Snapshot, now: Now<'_>, said: &BTreeSet<&str>) -> Vec<Proble
     if leads && !group.about.vips.is_empty() && !group.held {
         add(Level::Down, format!("the address is not up on {own} yet"));
     }
+    if let Some(why) = group.unrouted() {
+        add(Level::Down, format!("{own}: {why}"));
+    }
     if let Some(conflict) = group.conflict(now.clock) {
         let (what, remedy) = conflict.words(&group.about.group);
         add(Level::Warning, format!("{own}: {what}; {remedy}"));

@@ -114,6 +114,7 @@ mod tests {
             addresses: Vec::new(),
             conflict: None,
             unanswered: None,
+            unrouted: None,
             transitions: Vec::new(),
             trouble: None,
             lost: std::collections::BTreeMap::new(),

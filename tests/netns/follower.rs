@@ -58,13 +58,13 @@ pub(crate) fn trials() -> Vec<Trial> {
     tests.into_iter().map(trial).collect()
 }
 
-fn choose(host: &Host, leader: &str) -> Tried {
+pub(crate) fn choose(host: &Host, leader: &str) -> Tried {
     host.agent().put("/v1/kv/service/pg/leader", leader)?;
     Ok(())
 }
 
 /// Starts a follower. `variables` come after those that all tests have.
-fn follow(host: &Host, variables: &[(&str, &str)]) -> Result<Daemon, Box<dyn Error>> {
+pub(crate) fn follow(host: &Host, variables: &[(&str, &str)]) -> Result<Daemon, Box<dyn Error>> {
     let mut command = host.command(DAEMON);
     command.arg("follow").envs([
         ("VIP_IP", VIP),
@@ -288,7 +288,7 @@ fn hetzner(_: &Cluster, host: &Host) -> Tried {
     let error = |code: &str| format!(r#"{{"error": {{"code": "{code}", "message": "no"}}}}"#);
     let own = host.address().to_string();
     let answers = [
-        (401, 0, error("UNAUTHORIZED")),
+        (500, 0, error("INTERNAL_ERROR")),
         (200, 0, routed_to("10.77.0.99")),
         (409, 0, error("FAILOVER_LOCKED")),
         (200, 0, routed_to("10.77.0.99")),
@@ -327,7 +327,7 @@ fn hetzner(_: &Cluster, host: &Host) -> Tried {
     assert_eq!(requests.try_recv().ok(), None);
     choose(host, "web1")?;
     for words in [
-        "UNAUTHORIZED",
+        "INTERNAL_ERROR",
         "FAILOVER_LOCKED",
         "Hetzner routes the address to this host",
     ] {
@@ -361,7 +361,7 @@ fn hetzner(_: &Cluster, host: &Host) -> Tried {
 }
 
 /// Reads an HTTP request.
-fn request(client: &TcpStream) -> std::io::Result<String> {
+pub(crate) fn request(client: &TcpStream) -> std::io::Result<String> {
     let (mut reader, mut text) = (BufReader::new(client), String::new());
     while reader.read_line(&mut text)? > 2 {}
     let length = text

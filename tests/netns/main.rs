@@ -24,11 +24,13 @@ mod failover;
 mod follow;
 mod follower;
 mod groups;
+mod hetzner;
 mod hooks;
 mod managed;
 mod many;
 mod members;
 mod mistakes;
+mod moved_store;
 mod network;
 mod old_holder;
 mod operate;
@@ -96,6 +98,8 @@ fn main() -> ExitCode {
         .chain(routes::trials())
         .chain(ports::trials())
         .chain(hooks::trials())
+        .chain(hetzner::trials())
+        .chain(moved_store::trials())
         .chain(doctor::trials())
         .chain(tokens::trials())
         .chain(certificates::trials())

@@ -132,12 +132,21 @@ pub(super) fn look(config: &Config) -> Facts {
 /// Returns what keeps a dead leader from being replaced at once. The kernel is only asked whether it
 /// would make the fence.
 fn takeover(config: &Config) -> Option<Takeover> {
-    if !config.manage_vip || config.address_options.is_witness || config.follow.is_some() {
+    let is_for_replicas = config.follow.as_ref().is_some_and(|it| it.is_for_replicas);
+    if !config.manage_vip || config.address_options.is_witness || is_for_replicas {
         return None;
     }
     let mut groups = config.groups.iter();
     let too_many = !config.pacing().allows_short_lease;
-    if let Some(setting) = groups.find_map(|group| takeover::setting(config, group, too_many)) {
+    let setting = groups.find_map(|group| match config.follow {
+        None => takeover::setting(config, group, too_many),
+        Some(_) if config.peers.is_none() => Some("followers send no heartbeats"),
+        Some(_) => group
+            .session
+            .chose_lock_delay
+            .then_some("lock-delay is set"),
+    });
+    if let Some(setting) = setting {
         return Some(Takeover::Setting(setting));
     }
     Some(match Fence::check() {

@@ -1,5 +1,6 @@
 //! Pure: the metrics of each group.
 
+use vip_base::lock::lock;
 use vip_core::election::health::Health;
 use vip_core::election::time::Timestamp;
 
@@ -111,7 +112,8 @@ fn election(page: &mut Page, groups: &[Snapshot], rows: &[Row<'_>], now: Timesta
 fn address(page: &mut Page, groups: &[Snapshot]) {
     let managed = groups.iter().filter(|group| !group.about.vips.is_empty());
     let managed: Vec<_> = managed.collect();
-    if managed.is_empty() {
+    let routes = |group: &Snapshot| lock(&group.about.address_counters.routes).clone();
+    if managed.is_empty() && groups.iter().all(|it| routes(it).is_empty()) {
         return;
     }
     let name = "vip_elector_address_held";
@@ -128,6 +130,15 @@ fn address(page: &mut Page, groups: &[Snapshot]) {
             ];
             page.sample(name, labels, u8::from(group.held));
         }
+    }
+    for group in groups {
+        for (address, route) in routes(group) {
+            let labels = [of(group), ("address", &address.to_string())];
+            page.sample(name, labels, u8::from(route.is_ok()));
+        }
+    }
+    if managed.is_empty() {
+        return;
     }
     let name = "vip_elector_address_answers";
     page.gauge(

@@ -93,6 +93,7 @@ impl Snapshot {
             addresses: self.addresses().collect(),
             conflict: self.conflict(now),
             unanswered: self.unanswered(),
+            unrouted: self.unrouted(),
             transitions: self.transitions.iter().map(Change::report).collect(),
             trouble: self
                 .status
@@ -112,6 +113,16 @@ impl Snapshot {
         let seen = seen.map(|host| &*host.name);
         let all: BTreeSet<&str> = seen.chain([self.about.value.as_str()]).collect();
         all.into_iter().map(str::to_owned).collect()
+    }
+
+    /// Returns why the provider is not known to route an address to this leader.
+    pub(in crate::status) fn unrouted(&self) -> Option<String> {
+        self.lease()?;
+        let routes = lock(&self.about.address_counters.routes);
+        routes.iter().find_map(|(address, route)| {
+            let why = route.as_ref().err()?;
+            Some(format!("{address} is not known to be routed here: {why}"))
+        })
     }
 
     /// Returns the other machine that has lately claimed an address of this leader.

@@ -1,0 +1,85 @@
+//! Tests of a follower whose Patroni does not have its keys where they were, or where the follower looks.
+
+use std::error::Error;
+use std::io::Write;
+use std::net::TcpListener;
+
+use libtest_mimic::Trial;
+use nix::sys::signal::Signal;
+use vip_lab::cluster::{Cluster, Host};
+use vip_lab::parts;
+use vip_lab::process::{Log, Process};
+
+use crate::DAEMON;
+use crate::alone::{LIMIT, ends_with, run, until_up};
+use crate::follower::{choose, follow, request};
+
+type Tried<T = ()> = Result<T, Box<dyn Error>>;
+
+const ETCD: &str = "http://127.0.0.1:23790";
+
+pub(crate) fn trials() -> Vec<Trial> {
+    vec![
+        Trial::test("a_follower_goes_with_patroni_to_a_rebuilt_etcd", || {
+            run(rebuilt)
+        }),
+        Trial::test(
+            "a_replicas_follower_refuses_a_store_without_patronis_keys",
+            || run(elsewhere),
+        ),
+    ]
+}
+
+/// Starts a new cluster, whose key names this leader.
+fn etcd(host: &Host, leader: &str) -> Tried<Process> {
+    let (mut command, log) = (host.command(parts::etcd()?), Log::default());
+    command
+        .args([
+            "--listen-client-urls",
+            ETCD,
+            "--advertise-client-urls",
+            ETCD,
+        ])
+        .args(["--initial-cluster-token", leader, "--data-dir"])
+        .arg(host.directory().join(format!("etcd-{leader}")));
+    let process = Process::start(command, &log, &host.directory().join("etcd.log"))?;
+    log.wait_for("ready to serve client requests", 0, LIMIT)?;
+    let put = ["--endpoints", ETCD, "put", "/service/pg/leader", leader];
+    let output = host.command(parts::etcdctl()?).args(put).output()?;
+    assert!(output.status.success(), "{output:?}");
+    Ok(process)
+}
+
+fn rebuilt(_: &Cluster, host: &Host) -> Tried {
+    let mut first = etcd(host, "web2")?;
+    let daemon = follow(
+        host,
+        &[("VIP_DCS_TYPE", "etcd"), ("VIP_DCS_ENDPOINTS", ETCD)],
+    )?;
+    daemon.log.wait_for("web2 leads", 0, LIMIT)?;
+    first.signal(Signal::SIGKILL)?;
+    let _ = first.wait(LIMIT)?;
+    let _second = etcd(host, "web1")?;
+    until_up(host, true)?;
+    let status = host.command(DAEMON).arg("status").output()?;
+    assert!(status.status.success(), "{status:?}");
+    Ok(())
+}
+
+fn elsewhere(_: &Cluster, host: &Host) -> Tried {
+    let patroni = host
+        .namespace()
+        .enter(|| TcpListener::bind("127.0.0.1:8008"))??;
+    std::thread::spawn(move || {
+        let body = r#"{"state": "running", "role": "replica", "patroni": {"scope": "pg"}}"#;
+        for mut client in patroni.incoming().take(1000).flatten() {
+            let _ = request(&client).and_then(|_| write!(client, "HTTP/1.0 503 No\r\n\r\n{body}"));
+        }
+    });
+    let mut daemon = follow(host, &[])?;
+    ends_with(&mut daemon, 1)?;
+    daemon.log.wait_for("dcs-type: patroni", 0, LIMIT)?;
+    choose(host, "web2")?;
+    follow(host, &[])?.log.wait_for("web2 leads", 0, LIMIT)?;
+    Ok(())
+}
