@@ -158,10 +158,26 @@ fn new_address(hosts: &Hosts) -> Outcome {
     )
 }
 
+/// Pastes the recipe into a shell, which goes on after a failure, while only vip-manager finds Patroni's keys.
+fn ends_at_a_wrong_file(hosts: &Hosts) -> Outcome {
+    let blocks = hosts.blocks("Replace vip-manager")?;
+    let recipe = blocks
+        .iter()
+        .find_map(|it| it.strip_prefix("sh\n"))
+        .ok_or("no recipe")?;
+    hosts.everywhere(&format!(
+        "sed -i s,/service/,/other/, /etc/default/vip-manager.yml
+        set +e\n{recipe}\nset -e
+        systemctl is-active vip-manager
+        sed -i s,/other/,/service/, /etc/default/vip-manager.yml"
+    ))
+}
+
 fn replace(hosts: &Hosts, stop: &str) -> Outcome {
     hosts.everywhere(&VIP_MANAGER.replace("STOP", stop))?;
     writes_to(hosts, "db1")?;
     hosts.stay_connected_during(|| {
+        ends_at_a_wrong_file(hosts)?;
         hosts.follow("Replace vip-manager")?;
         // Longer than the lifetime that the address gets when it is taken over.
         hosts
