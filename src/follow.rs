@@ -10,6 +10,7 @@ pub(crate) mod hetzner;
 pub(crate) mod memory;
 pub(crate) mod network;
 pub(crate) mod peers;
+mod replicas;
 mod report;
 mod source;
 pub(crate) mod wire;

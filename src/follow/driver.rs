@@ -22,6 +22,7 @@ use super::cluster::Cluster;
 use super::memory::Memory;
 use super::network::Network;
 use super::peers::{HELLO_INTERVAL, News, Peers};
+use super::replicas::Replicas;
 use super::report::Reporter;
 use super::source::Source;
 use super::wire::Kind;
@@ -61,6 +62,9 @@ struct Driver {
     /// What the machine was last told.
     told_cluster: Option<Arc<Cluster>>,
     told_fence: bool,
+    replicas: Replicas,
+    /// Whether this process has seen another member lead, and so knows who may have the address.
+    knows_members: bool,
 }
 
 /// Runs a follower until it has stopped.
@@ -75,6 +79,8 @@ pub(crate) async fn run(machine: Machine, world: Environment) {
         is_stopping: false,
         told_cluster: None,
         told_fence: false,
+        replicas: Replicas::default(),
+        knows_members: false,
     };
     let mut event = Event::DeadlineReached;
     while driver.turn(event) != Position::Stopped {
@@ -158,6 +164,7 @@ impl Driver {
             Arc::clone(&self.world.cluster.borrow()),
         );
         let seen = self.machine.seen().cloned();
+        self.knows_members |= cluster.has_us() && matches!(seen, Some(Seen::Other(_)));
         for event in self.news(&source, &cluster).into_iter().chain([event]) {
             for action in self.machine.step(now, event) {
                 self.carry_out(now, action, Arc::clone(&source), Arc::clone(&cluster));
@@ -177,10 +184,8 @@ impl Driver {
                 peers.use_secret_of(&source);
                 peers.greet(now, &cluster);
             }
-            self.world
-                .memory
-                .keep(now, &cluster, self.machine.was_holder());
-            self.look_for_earlier_replica(now, &source, &cluster);
+            self.world.memory.keep(now, &cluster, &self.machine);
+            self.look_at_earlier_replicas(now, &source, &cluster);
         }
         if let Some(network) = &self.world.network {
             let mut occupant = lock(&network.occupant);
@@ -215,6 +220,13 @@ impl Driver {
         if std::mem::replace(&mut self.told_fence, has_fence) != has_fence {
             news.push(Event::Fence(has_fence));
         }
+        news.extend(
+            self.world
+                .peers
+                .as_mut()
+                .and_then(|it| it.released.take())
+                .map(Event::Released),
+        );
         let told = self.told_cluster.replace(Arc::clone(cluster));
         if told.is_none_or(|told| !Arc::ptr_eq(&told, cluster)) {
             news.push(Event::Paused(cluster.settings.pause));
@@ -228,42 +240,28 @@ impl Driver {
         news
     }
 
-    /// Returns the members whose followers would not take an address for replicas. Silence counts only if the network can be asked.
-    fn unable(&self, now: Timestamp, cluster: &Cluster) -> Vec<String> {
-        let (Some(peers), Some(network)) = (&self.world.peers, &self.world.network) else {
-            return Vec::new();
-        };
-        let is_unable = |name: &&String| {
-            peers.declines(now, name) || network.may_ask() && !peers.hears(now, name)
-        };
-        cluster
-            .others()
-            .map(|(name, _)| name)
-            .filter(is_unable)
-            .cloned()
-            .collect()
-    }
-
-    /// Two replicas that do not hear each other may have taken the address at the same instant. The later one by name gives way.
-    fn look_for_earlier_replica(&self, now: Timestamp, source: &Source, cluster: &Cluster) {
+    fn look_at_earlier_replicas(
+        &self,
+        now: Timestamp,
+        source: &Arc<Source>,
+        cluster: &Arc<Cluster>,
+    ) {
         if let (Some(peers), Some(network)) = (&self.world.peers, &self.world.network)
             && source.settings().is_for_replicas
-            && network.may_ask()
-            && matches!(self.machine.position(now), Position::Holding { .. })
-            && cluster
-                .others()
-                .any(|(name, _)| Some(name) < cluster.name.as_ref() && !peers.hears(now, name))
+            && let Some(look) = self.replicas.look(now, (source, cluster), peers, network)
         {
-            let event = |is_taken| {
-                if is_taken {
-                    Event::GiveUp
-                } else {
-                    Event::DeadlineReached
-                }
-            };
-            let asking = Arc::clone(network).is_taken(None);
             self.requests
-                .push(asking.map(move |it| (event(it), None)).boxed());
+                .push(look.map(|_| (Event::DeadlineReached, None)).boxed());
+            // Two that do not hear each other may have taken the address at the same instant. The later name gives way.
+            if matches!(self.machine.position(now), Position::Holding { .. }) {
+                let asking = Arc::clone(network)
+                    .is_taken(None)
+                    .map(|is_taken| match is_taken {
+                        true => (Event::GiveUp, None),
+                        false => (Event::DeadlineReached, None),
+                    });
+                self.requests.push(asking.boxed());
+            }
         }
     }
 
@@ -276,7 +274,12 @@ impl Driver {
     ) {
         let request = match (action, &self.world.peers) {
             (Action::Read, _) => {
-                let unable = self.unable(sent, &cluster);
+                let both = self.world.peers.as_ref().zip(self.world.network.as_ref());
+                let unable = both
+                    .map(|(peers, network)| {
+                        self.replicas.passed_over(sent, &cluster, peers, network)
+                    })
+                    .unwrap_or_default();
                 // Unlike the primary, another replica will do as well.
                 let declines = source.settings().is_for_replicas && !self.reporter.is_fit();
                 async move {
@@ -307,7 +310,8 @@ impl Driver {
                     .known()
                     .flat_map(|(_, it)| it.addresses.iter().chain(&it.database));
                 // Between replicas, this is the only safeguard.
-                let members_only = members_only && !source.settings().is_for_replicas;
+                let members_only =
+                    (members_only || self.knows_members) && !source.settings().is_for_replicas;
                 let hosts =
                     members_only.then(|| BTreeSet::from_iter(hosts.copied()).into_iter().collect());
                 network

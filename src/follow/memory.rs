@@ -4,9 +4,10 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use vip_base::clock;
 use vip_core::election::time::Timestamp;
+use vip_core::follow::Machine;
 use vip_core::follow::heartbeat::Times;
 
-use super::cluster::{Cluster, Member};
+use super::cluster::{Cluster, Member, peer_id};
 use crate::runtime::disk::Disk;
 use crate::runtime::follower::{self, FollowerFile, Record};
 
@@ -65,12 +66,17 @@ impl Memory {
     }
 
     /// Writes the record if it has changed, or is getting old.
-    pub(super) fn keep(&mut self, now: Timestamp, cluster: &Cluster, was_holder: bool) {
+    pub(super) fn keep(&mut self, now: Timestamp, cluster: &Cluster, machine: &Machine) {
         self.writing.take_if(|it| it.now_or_never().is_some());
         let (Some(name), Some(_), None) = (&cluster.name, cluster.listed_at, &self.writing) else {
             return;
         };
-        let former = cluster.former.iter().map(|(name, it)| (name, it));
+        // The next process would wait for each of them.
+        let former = cluster
+            .former
+            .iter()
+            .map(|(name, it)| (name, it))
+            .filter(|(name, _)| machine.counts(peer_id(name)));
         let members = cluster
             .members
             .iter()
@@ -90,7 +96,7 @@ impl Memory {
             promise,
             failover,
             is_paused: cluster.settings.pause,
-            was_holder,
+            was_holder: machine.was_holder(),
             at: written_at
                 .filter(|at| now.since_boot() < *at + failover / 2)
                 .unwrap_or(now.since_boot()),

@@ -1,11 +1,13 @@
 //! Applier: what a follower asks of the kernel beside holding the address.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
 use vip_base::lock::lock;
 use vip_core::election::status::Occupant;
 
+use super::cluster::Member;
 use crate::config::Vip;
 use crate::vip::old_holder::HolderSearch;
 use crate::vip::shared_kernel::SharedKernel;
@@ -38,6 +40,22 @@ impl Network {
         let (_, found) = self.search.ask(&self.vips, hosts.as_deref(), last).await;
         *lock(&self.occupant) = found;
         found.is_some()
+    }
+
+    /// Returns whether that question would reach this member.
+    pub(super) async fn reaches(&self, member: &Member) -> bool {
+        let hosts = BTreeSet::from_iter(member.addresses.iter().chain(&member.database));
+        for vip in &self.vips {
+            for host in hosts
+                .iter()
+                .filter(|it| it.is_ipv4() == vip.address.is_ipv4())
+            {
+                if self.search.reaches(vip, **host).await {
+                    return true;
+                }
+            }
+        }
+        false
     }
 
     pub(super) fn has_fence(&self) -> bool {

@@ -11,12 +11,12 @@ use vip_core::election::candidate::Contact;
 use vip_core::election::peer::GroupId;
 use vip_core::election::session::SessionId;
 use vip_core::election::time::Timestamp;
-use vip_core::follow::heartbeat::{Heartbeat, PeerId};
+use vip_core::follow::heartbeat::{Claim, Heartbeat, PeerId};
 use vip_core::follow::{Asker, Event};
 
 use super::cluster::{Cluster, Member, peer_id};
 use super::source::Source;
-use super::wire::{Codec, Datagram, Kind};
+use super::wire::{self, Codec, Datagram, Kind};
 use crate::clients::Clients;
 use crate::peers::socket::{Listeners, PeerSocket};
 use crate::peers::wire::{Key, list, uuid};
@@ -37,6 +37,8 @@ pub(crate) struct Peers {
     hello: u128,
     /// The last hello of each member.
     heard: BTreeMap<String, Heard>,
+    /// Who has just sent the hello of a version without heartbeats.
+    pub(super) released: Option<PeerId>,
     listeners: Listeners,
     clients: Option<Clients>,
 }
@@ -75,7 +77,8 @@ impl Peers {
             codec: codec(addresses, source),
             has_secret: source.secret().is_some(),
             lock_delay: source.settings().terms.lock_delay,
-            hello: random,
+            hello: wire::hello_of(random),
+            released: None,
             heard: BTreeMap::new(),
             clients,
         }
@@ -124,7 +127,7 @@ impl Peers {
         let sender = sender.map(|(name, _)| name);
         if let Some(beat) = self.codec.read_heartbeat(bytes) {
             if let Some(heard) = sender.and_then(|name| self.heard.get_mut(name)) {
-                heard.declines = !beat.leads;
+                heard.declines = !beat.leads && beat.claim != Claim::Lease;
             }
             return sender.map_or(News::Stranger, |name| {
                 News::Event(Event::Heard(peer_id(name), beat))
@@ -156,6 +159,7 @@ impl Peers {
                 let Some(name) = sender else {
                     return News::Stranger;
                 };
+                self.released = (wire::hello_of(number) != number).then(|| peer_id(name));
                 let contact = Contact {
                     address: from,
                     secret: self.codec.secret_for(number),
@@ -201,6 +205,10 @@ impl Peers {
         self.heard
             .get(member)
             .is_some_and(|it| now.since(it.at) < SILENCE)
+    }
+
+    pub(super) fn has_heard(&self, member: &str) -> bool {
+        self.heard.contains_key(member)
     }
 
     pub(super) fn declines(&self, now: Timestamp, member: &str) -> bool {

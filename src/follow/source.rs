@@ -212,7 +212,7 @@ impl Source {
     }
 
     /// An answer counts for a member only if it is that member's own.
-    async fn ask_member(
+    pub(super) async fn ask_member(
         &self,
         cluster: &Cluster,
         (name, member): (&String, &Member),

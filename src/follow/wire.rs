@@ -72,6 +72,11 @@ pub(crate) fn id_of(mut addresses: Vec<IpAddr>) -> GroupId {
     group_id(&texts.join(" "))
 }
 
+/// Returns the number for the hellos of a follower that sends heartbeats. It ends in 32 ones; earlier versions draw all of it.
+pub(super) fn hello_of(random: u128) -> u128 {
+    random | u128::from(u32::MAX)
+}
+
 impl Codec {
     pub(super) fn new(addresses: GroupId, secret: &[u8]) -> Self {
         let key = hmac::Key::new(hmac::HMAC_SHA256, secret);

@@ -79,6 +79,21 @@ impl HolderSearch {
         (asked_at, found)
     }
 
+    /// Returns whether a host replies to the same kind of ping for an address of its own.
+    pub(crate) async fn reaches(&self, vip: &Vip, host: IpAddr) -> bool {
+        let sockets = self.sockets();
+        // One frame may be lost.
+        for _ in 0..2 {
+            if let Ok(Some(ping)) = self.ping(&sockets, &vip.interface, host).await {
+                sleep(HOLDER_ANSWER_TIME).await;
+                if !ping.replies.so_far().is_empty() {
+                    return true;
+                }
+            }
+        }
+        false
+    }
+
     async fn find(
         &self,
         vips: &[Vip],
