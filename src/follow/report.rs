@@ -206,9 +206,15 @@ impl Reporter {
             (_, _, Some(failure), _) => Some((Cause::LeaseExpired, failure.message.clone())),
             (..) => holder.map(|it| (Cause::Taken, format!("{} leads", it.value))),
         };
+        let expired = (
+            Cause::LeaseExpired,
+            "no proof that this host leads has come in time",
+        );
         let (cause, why) = match (position, seen) {
             (Position::Stopped, _) => (Cause::Stopping, "it was stopped"),
             (Position::Holding { .. }, _) => (Cause::Acquired, "Patroni has chosen this host"),
+            // Why the address has gone matters first. The next report says what this host waits for.
+            (Position::Waiting(_), _) if self.logged.holds => expired,
             (Position::Waiting(_), _) if self.occupant.is_some() => (
                 Cause::Joined,
                 "another machine still answers for the address; if that lasts, take it off there",
@@ -232,10 +238,7 @@ impl Reporter {
             (_, Some(Seen::Unlocked { .. })) => {
                 (Cause::Unlocked, "this host's Patroni knows of no leader")
             }
-            (_, Some(Seen::Own { .. })) => (
-                Cause::LeaseExpired,
-                "no proof that this host leads has come in time",
-            ),
+            (_, Some(Seen::Own { .. })) => expired,
             (_, None) => (Cause::Joined, "it is not known yet who leads"),
         };
         obstacle.unwrap_or_else(|| (cause, why.to_owned()))
@@ -264,7 +267,8 @@ impl Reporter {
             (_, _) => {}
         }
         logged.why.clone_from(reason);
-        let on_word = status.backing.is_some();
+        // After an upgrade, Patroni may answer before the store does.
+        let on_word = status.backing.is_some() && self.read.is_some();
         if !std::mem::replace(&mut logged.on_word, on_word) && on_word {
             warn!(
                 group,
