@@ -61,7 +61,17 @@ pub(crate) fn trials() -> Vec<Trial> {
     };
     let (mut paused, mut nameless) = (with_ttl(SHORT_TTL), replicas);
     (paused.patroni.is_paused, nameless.patroni.is_nameless) = (true, true);
-    let tests: [(&str, Site, Test); 17] = [
+    let tests: [(&str, Site, Test); 19] = [
+        (
+            "go_on_without_a_wait_after_a_short_lease_has_run_out",
+            with_ttl(SHORT_TTL),
+            short_pause,
+        ),
+        (
+            "behind_a_firewall_leave_the_address_to_the_first_replica",
+            replicas,
+            firewall,
+        ),
         (
             "keep_the_address_when_a_replica_dies_and_the_store_is_silent",
             three,
@@ -288,6 +298,33 @@ fn closed_port(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
     // web3 has missed web2's follower by then, and has waited.
     stays(cluster, start, 2 * LEASE)?;
     stopped_replica(cluster, patroni)
+}
+
+/// Neither datagrams nor pings show web3 that web2 has the address.
+fn firewall(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
+    let start = Instant::now();
+    cluster
+        .host("web2")?
+        .namespace()
+        .sysctl("net/ipv4/icmp_echo_ignore_all", "1")?;
+    cluster.cut_all_heartbeats("web2")?;
+    stays(cluster, start, 2 * LEASE)?;
+    until_only(cluster, "web2")
+}
+
+fn short_pause(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
+    // Without promises, the leases become short ones.
+    cluster.crash("web2")?;
+    sleep(LEASE);
+    let from = cluster.host("web1")?.log().len();
+    cluster.freeze_daemon("web1")?;
+    sleep(Duration::from_millis(1200));
+    cluster.thaw_daemon("web1")?;
+    let log = cluster.host("web1")?.log();
+    log.wait_for("gives the address up", from, LIMIT)?;
+    // No wait is shorter than a second.
+    log.wait_for("takes the address", from, Duration::from_millis(900))?;
+    until_only(cluster, "web1")
 }
 
 /// web2 has found itself among the members, or it would not have the address. web3 has to do so, too.

@@ -175,7 +175,8 @@ pub(super) fn user_of(pid: u32) -> Option<(u32, u32)> {
 /// Returns whether the user of a process may read a file. Only root can test that. `None` where the
 /// process runs as root, or where the test was not possible.
 fn may_read(pid: u32, file: &Path) -> Option<bool> {
-    let (user, group) = user_of(pid).filter(|(user, _)| *user != 0)?;
+    let (user, group) =
+        user_of(pid).filter(|(user, _)| *user != 0 && !privileges::reads_all_files(pid))?;
     let owner = fs::metadata(file).ok()?.gid();
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let groups = status
