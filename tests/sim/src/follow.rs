@@ -1,7 +1,8 @@
-//! Pure: the simulation of followers: the shipped machine and reconciler on three hosts, beside a model of Patroni.
+//! Pure: the simulation of followers: the shipped machine and reconciler on up to three hosts, beside a model of Patroni.
 
 mod patroni;
 mod schedule;
+mod story;
 mod world;
 
 use std::fmt;
@@ -34,6 +35,8 @@ pub enum Violation {
     NoHolder,
     /// Nothing but a switchover has happened, and the address was not handed over.
     SlowSwitchover,
+    /// Nothing but a death has happened, and the next leader has waited too long.
+    SlowFailover,
     /// Nothing has happened that the primary must not ride out, and it has lost the address.
     Gap,
 }
@@ -45,6 +48,7 @@ impl Violation {
             Self::TwoLeases(..) => "two leases",
             Self::NoHolder => "no holder within the bound",
             Self::SlowSwitchover => "a switchover without a handover",
+            Self::SlowFailover => "a slow failover",
             Self::Gap => "a primary without its address",
         }
     }
@@ -57,7 +61,7 @@ impl fmt::Display for Violation {
             Self::TwoHolders(one, other) | Self::TwoLeases(one, other) => {
                 write!(f, ": host{one} and host{other}")
             }
-            Self::NoHolder | Self::SlowSwitchover | Self::Gap => Ok(()),
+            Self::NoHolder | Self::SlowSwitchover | Self::SlowFailover | Self::Gap => Ok(()),
         }
     }
 }

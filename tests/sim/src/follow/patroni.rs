@@ -2,7 +2,8 @@
 //!
 //! A member says 200 from when it has learnt that it has the key until it learns otherwise, gives up, or its ttl is over. It
 //! restarts PostgreSQL to demote it. Where followers read the key, nothing else is assumed: a leader that has lost the store
-//! may go on saying 200 beside the next one.
+//! may go on saying 200 beside the next one. In pause nobody is demoted, a primary without the store says 200 without end, and
+//! a replica takes the key only when it is told to.
 
 use std::time::Duration;
 
@@ -26,6 +27,8 @@ struct Member {
     is_unlocked: bool,
     run: u64,
     reached_store: Duration,
+    lacks_store: bool,
+    is_paused: bool,
 }
 
 /// What a member reaches in one run of its loop.
@@ -36,8 +39,18 @@ pub(super) struct Reach {
     pub(super) is_paused: bool,
 }
 
+/// The keys that name the members.
+#[derive(Clone, Copy, Debug, Default)]
+struct Names {
+    expire: [Option<Duration>; HOSTS],
+    failsafe: [bool; HOSTS],
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Cluster {
+    names: Names,
+    /// The store as it was when each leader had just been chosen.
+    snapshots: Vec<(Option<Key>, Names)>,
     pub(super) key: Option<Key>,
     /// The host that has the key, or has last had it.
     pub(super) leader: usize,
@@ -56,20 +69,59 @@ impl Cluster {
         }
     }
 
-    pub(super) fn answer(&self, now: Duration, host: usize, is_paused: bool) -> Answer {
+    pub(super) fn listed(&self) -> [bool; HOSTS] {
+        std::array::from_fn(|it| self.names.expire[it].is_some() || self.names.failsafe[it])
+    }
+
+    /// Returns whether a member thinks that it has the key.
+    pub(super) fn has_lock(&self, now: Duration, host: usize) -> bool {
+        now < self.members[host].leads_until
+    }
+
+    pub(super) fn answer(&self, now: Duration, host: usize) -> Answer {
         let member = &self.members[host];
+        let leads = if member.is_paused && member.lacks_store {
+            member.is_primary
+        } else {
+            self.has_lock(now, host)
+        };
         Answer {
-            status: if now < member.leads_until { 200 } else { 503 },
+            status: if leads { 200 } else { 503 },
             is_primary: member.is_primary,
-            is_paused,
+            is_paused: member.is_paused,
             is_unlocked: member.is_unlocked,
             run: member.run,
         }
     }
 
-    /// Deletes the key if its ttl is over.
+    /// Deletes the keys whose ttl is over.
     pub(super) fn expire(&mut self, now: Duration) {
         self.key.take_if(|key| key.expires <= now);
+        for key in &mut self.names.expire {
+            key.take_if(|at| *at <= now);
+        }
+    }
+
+    /// Goes back by so many leaders, or to an empty store. The keys get a new ttl.
+    pub(super) fn restore(&mut self, back: usize, expires: Duration) {
+        let (key, names) = self
+            .snapshots
+            .iter()
+            .rev()
+            .nth(back)
+            .copied()
+            .unwrap_or_default();
+        self.key = key.map(|key| Key { expires, ..key });
+        self.names = Names {
+            expire: names.expire.map(|it| it.and(Some(expires))),
+            ..names
+        };
+        (self.leader, self.index) = key.map_or((self.leader, 0), |it| (it.host, it.index));
+    }
+
+    /// Has this member take the key when there is none, also in pause.
+    pub(super) const fn fail_over(&mut self, to: usize, until: Duration) {
+        self.candidate = Some((to, until));
     }
 
     /// Runs the loop of a member once. It learns only in its next run that it has got the key.
@@ -81,11 +133,17 @@ impl Cluster {
         schedule: &Schedule,
     ) {
         let says_yes = |other: usize| other != host && now < self.members[other].leads_until;
-        let has_rival = schedule.source == Source::Patroni && (0..HOSTS).any(says_yes);
+        let has_rival =
+            schedule.source == Source::Patroni && schedule.failsafe && (0..HOSTS).any(says_yes);
         let member = &mut self.members[host];
+        member.lacks_store = !reach.store;
         if !reach.store {
             member.is_unlocked = true;
-            if now < member.leads_until && schedule.failsafe && reach.all_members {
+            if now < member.leads_until
+                && schedule.failsafe
+                && reach.all_members
+                && !member.is_paused
+            {
                 (member.leads_until, member.reached_store) = (now + schedule.ttl, now);
             } else if now < member.leads_until
                 && now < member.reached_store + schedule.retry_timeout
@@ -93,24 +151,33 @@ impl Cluster {
                 member.leads_until = member
                     .leads_until
                     .max(member.reached_store + schedule.retry_timeout);
-            } else if !reach.is_paused {
+            } else if !member.is_paused {
                 member.demote();
             }
             return;
         }
         (member.reached_store, member.is_unlocked) = (now, self.key.is_none());
+        member.is_paused = reach.is_paused;
+        self.names.expire[host] = Some(now + schedule.ttl);
         match &mut self.key {
             Some(key) if key.host == host => {
                 key.expires = now + schedule.ttl;
                 (member.leads_until, member.is_primary) = (key.expires, true);
+                self.names.failsafe = self
+                    .names
+                    .expire
+                    .map(|it| schedule.failsafe && it.is_some());
             }
+            Some(_) if member.is_paused => member.leads_until = Duration::ZERO,
             Some(_) => member.demote(),
             None => {
                 member.leads_until = Duration::ZERO;
-                let is_wanted = self
-                    .candidate
-                    .is_none_or(|(who, until)| who == host || until < now);
-                if is_wanted && !has_rival && (member.is_primary || !reach.is_paused) {
+                let candidate = self.candidate.filter(|(_, until)| now <= *until);
+                let is_wanted = candidate
+                    .map_or(member.is_primary || !member.is_paused, |(who, _)| {
+                        who == host
+                    });
+                if is_wanted && !has_rival {
                     self.index += 1;
                     let (index, expires) = (self.index, now + schedule.ttl);
                     (self.key, self.leader) = (
@@ -121,6 +188,7 @@ impl Cluster {
                         }),
                         host,
                     );
+                    self.snapshots.push((self.key, self.names));
                 }
             }
         }

@@ -1,15 +1,24 @@
 //! Pure: what a seed decides before a simulation of followers runs.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use fastrand::Rng;
+use vip_core::follow::heartbeat::Times;
 use vip_core::follow::{LOCK_DELAY, Source};
 
 use super::HOSTS;
+use super::story::{AIMED, Goal, ORDINARY, Scene};
 
 /// When the first leader has the address at the latest.
 pub(super) const SETTLED: Duration = Duration::from_secs(9);
+
+/// The longest time between two runs of Patroni's loop, in milliseconds.
+pub(super) const LOOP_WAIT: u64 = 1000;
+
+/// For how long a store is down at least while it is restored.
+const RESTORE: Duration = Duration::from_secs(4);
 
 /// What goes wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,10 +40,16 @@ pub enum Fault {
     DatagramsLost,
     DatagramsLate,
     ProbeFails,
+    Failover,
+    StoreRestored,
+    CutFromMembers,
+    FollowerCutFromStore,
+    Upgrade,
+    UpgradeWithoutMemory,
 }
 
 impl Fault {
-    pub const ALL: [(Self, &'static str); 17] = [
+    pub const ALL: [(Self, &'static str); 23] = [
         (Self::Switchover, "switchover"),
         (Self::KeyDeleted, "key deleted"),
         (Self::Pause, "pause"),
@@ -52,6 +67,18 @@ impl Fault {
         (Self::DatagramsLost, "datagrams lost"),
         (Self::DatagramsLate, "datagrams late and doubled"),
         (Self::ProbeFails, "probe fails"),
+        (Self::Failover, "manual failover"),
+        (Self::StoreRestored, "store restored"),
+        (Self::CutFromMembers, "cut off from the members"),
+        (
+            Self::FollowerCutFromStore,
+            "follower cut off from the store",
+        ),
+        (Self::Upgrade, "upgrade"),
+        (
+            Self::UpgradeWithoutMemory,
+            "upgrade without runtime directory",
+        ),
     ];
 
     pub(super) const fn name(self) -> &'static str {
@@ -65,8 +92,9 @@ pub(super) struct Strike {
     pub(super) fault: Fault,
     pub(super) at: Duration,
     pub(super) lasts: Duration,
-    /// The host, counted from the one that leads or has last led.
     pub(super) victim: usize,
+    /// Whether the victim is counted from the host that leads or has last led.
+    pub(super) is_relative: bool,
 }
 
 /// The settings of a cluster, and its faults.
@@ -74,6 +102,13 @@ pub(super) struct Strike {
 pub struct Schedule {
     pub(super) seed: u64,
     pub(super) source: Source,
+    pub(super) members: usize,
+    pub(super) has_fence: [bool; HOSTS],
+    /// Whose follower is of a version without heartbeats, until it is upgraded.
+    pub(super) is_released: [bool; HOSTS],
+    /// A ping that is answered would hide most faults of the other rules.
+    pub(super) pings_pass: bool,
+    pub(super) goal: Option<Goal>,
     pub(super) lock_delays: [Duration; HOSTS],
     pub(super) failsafe: bool,
     pub(super) ttl: Duration,
@@ -98,62 +133,16 @@ impl Schedule {
                 LOCK_DELAY
             }
         });
-        let ttl = Duration::from_secs(draw.u64(4..=10));
-        let count = if draw.u8(..8) == 0 {
-            1
-        } else {
-            draw.usize(2..=24)
-        };
-        // Few kinds in a schedule meet one another more often.
-        let kinds: Vec<_> = (0..draw.usize(2..=6))
-            .map(|_| Fault::ALL[draw.usize(..Fault::ALL.len())].0)
-            .collect();
-        // The wait only matters where nothing is handed over, and most where answers are late. So some schedules have that
-        // from beginning to end.
-        let lasting = [Fault::DatagramsLost, Fault::SlowRequests]
-            .into_iter()
-            .filter(|_| count > 1 && draw.u8(..3) == 0);
-        let lasting: Vec<_> = lasting
-            .flat_map(|fault| (0..HOSTS).map(move |victim| (fault, victim)))
-            .collect();
-        let mut at = SETTLED;
-        let strikes = (0..count).map(|_| {
-            at += time(&mut draw, &[20, 300, 1500, 4500, 9000]);
-            let mut fault = kinds[draw.usize(..kinds.len())];
-            if draw.u8(..3) == 0 {
-                fault = Fault::Switchover;
-            } else if fault == Fault::KeyDeleted && source == Source::Patroni {
-                // Two Patronis could then say that they lead, and this source is only as good as they are.
-                fault = Fault::CutOff;
-            }
-            let victim = if draw.bool() { 0 } else { draw.usize(..HOSTS) };
-            let lasts = time(&mut draw, &[300, 2500, 6000, 20_000]);
-            Strike {
-                fault,
-                at,
-                lasts,
-                victim,
-            }
-        });
-        let mut strikes = Vec::from_iter(strikes);
-        let (lasts, at) = (at - SETTLED + ttl, SETTLED);
-        strikes.splice(
-            ..0,
-            lasting.into_iter().map(|(fault, victim)| Strike {
-                fault,
-                at,
-                lasts,
-                victim,
-            }),
-        );
-        let kept = strikes
-            .into_iter()
-            .enumerate()
-            .filter(|(number, _)| !without.contains(number));
-        Self {
-            strikes: kept.map(|(_, strike)| strike).collect(),
+        let ttl = Duration::from_secs(draw.u64(4..=14));
+        let released_of_four = [0, 0, 0, 0, 2, 3][draw.usize(..6)];
+        let mut it = Self {
             seed,
             source,
+            members: [1, 2, 2, 2, 2, 3, 3, 3, 3, 3, 3, 3][draw.usize(..12)],
+            has_fence: lock_delays.map(|it| it == LOCK_DELAY && draw.u8(..4) > 0),
+            is_released: [(); HOSTS].map(|()| draw.u8(..4) < released_of_four),
+            pings_pass: draw.u8(..4) == 0,
+            goal: None,
             lock_delays,
             failsafe: draw.bool(),
             ttl,
@@ -162,7 +151,101 @@ impl Schedule {
             } else {
                 ttl / 2
             },
+            strikes: Vec::new(),
+        };
+        match draw.u8(..16) {
+            0 => it.make_ordinary(&mut draw),
+            1 => it.add_random(&mut draw, 1..=1),
+            2..8 => {
+                let story = AIMED[draw.usize(..AIMED.len())];
+                it.add_story(&mut draw, story);
+                if draw.bool() {
+                    it.add_random(&mut draw, 1..=8);
+                }
+            }
+            _ => it.add_random(&mut draw, 2..=24),
         }
+        it.strikes.sort_by_key(|it| it.at);
+        let mut numbers = 0..;
+        it.strikes
+            .retain(|_| numbers.next().is_some_and(|it| !without.contains(&it)));
+        it.goal.take_if(|_| !without.is_empty());
+        it
+    }
+
+    fn make_ordinary(&mut self, draw: &mut Rng) {
+        let (goal, story) = ORDINARY[draw.usize(..ORDINARY.len())];
+        (self.goal, self.ttl) = (Some(goal), Duration::from_secs(30));
+        self.retry_timeout = self.ttl / 2;
+        (self.lock_delays, self.is_released) = ([LOCK_DELAY; HOSTS], [false; HOSTS]);
+        self.failsafe |= goal == Goal::StaysInFailsafe;
+        self.has_fence[0] |= goal == Goal::Moves;
+        // A stopped Patroni is no source.
+        if goal == Goal::Returns {
+            self.source = Source::Key;
+        }
+        self.add_story(draw, story);
+    }
+
+    fn add_story(&mut self, draw: &mut Rng, story: &[Scene]) {
+        self.members = self.members.max(2);
+        let mut at = SETTLED;
+        for (fault, victim, after, lasts) in story.iter().cloned() {
+            at += Duration::from_millis(draw.u64(after));
+            let lasts = Duration::from_millis(draw.u64(lasts));
+            self.strikes.push(Strike {
+                fault,
+                at,
+                lasts,
+                victim,
+                is_relative: false,
+            });
+        }
+    }
+
+    fn add_random(&mut self, draw: &mut Rng, count: RangeInclusive<usize>) {
+        let count = draw.usize(count);
+        // Few kinds in a schedule meet one another more often.
+        let kinds: Vec<_> = (0..draw.usize(2..=7))
+            .map(|_| Fault::ALL[draw.usize(..Fault::ALL.len())].0)
+            .collect();
+        let mut at = SETTLED;
+        for _ in 0..count {
+            at += time(draw, &[20, 300, 1500, 4500, 9000]);
+            let fault = if draw.u8(..3) == 0 {
+                Fault::Switchover
+            } else {
+                kinds[draw.usize(..kinds.len())]
+            };
+            let victim = if draw.bool() { 0 } else { draw.usize(..HOSTS) };
+            let lasts = time(draw, &[300, 2500, 6000, 20_000])
+                .max(RESTORE * u32::from(fault == Fault::StoreRestored));
+            self.strikes.push(Strike {
+                fault,
+                at,
+                lasts,
+                victim,
+                is_relative: true,
+            });
+        }
+        // The wait only matters where nothing is handed over, and most where answers are late. So some schedules have that
+        // from beginning to end.
+        let (lasts, at) = (at - SETTLED + self.ttl, SETTLED);
+        for fault in [Fault::DatagramsLost, Fault::SlowRequests] {
+            if count > 1 && draw.u8(..4) == 0 {
+                self.strikes.extend((0..self.members).map(|victim| Strike {
+                    fault,
+                    at,
+                    lasts,
+                    victim,
+                    is_relative: false,
+                }));
+            }
+        }
+    }
+
+    pub(super) fn times(&self) -> Times {
+        Times::of(self.ttl, Duration::from_millis(LOOP_WAIT))
     }
 
     /// Returns the only fault, if there is no other.
@@ -187,21 +270,32 @@ impl fmt::Display for Schedule {
             ttl,
             retry_timeout,
             strikes,
+            members,
+            has_fence,
+            is_released,
+            pings_pass,
+            goal,
         } = self;
         writeln!(
             f,
             "seed {seed}: {source:?}, lock-delays {lock_delays:?}, ttl {ttl:?}, retry {retry_timeout:?}, failsafe {failsafe}"
+        )?;
+        writeln!(
+            f,
+            "  {members} members, fences {has_fence:?}, released {is_released:?}, pings {pings_pass}, goal {goal:?}"
         )?;
         for Strike {
             fault,
             at,
             lasts,
             victim,
+            is_relative,
         } in strikes
         {
+            let from = if *is_relative { "the leader" } else { "host0" };
             writeln!(
                 f,
-                "  at {at:.3?}: {} for {lasts:.3?}, {victim} behind the leader",
+                "  at {at:.3?}: {} for {lasts:.3?}, {victim} behind {from}",
                 fault.name()
             )?;
         }

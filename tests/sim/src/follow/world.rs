@@ -1,15 +1,22 @@
 //! Pure: runs one schedule of followers, and checks the invariants after each event.
 
+mod excuse;
 mod follower;
+mod members;
+mod requests;
 
 use std::time::Duration;
 
 use fastrand::Rng;
 use vip_core::follow::{self, Rule, Source};
 
-use self::follower::{Process, Request};
+use self::excuse::{Causes, LATELY};
+use self::follower::Process;
+use self::members::{List, Memory};
+use self::requests::Request;
 use super::patroni::{Cluster, Reach};
-use super::schedule::{Fault, SETTLED, Schedule, time};
+use super::schedule::{Fault, LOOP_WAIT, SETTLED, Schedule, time};
+use super::story::Goal;
 use super::{HOSTS, Violation};
 use crate::agenda::Agenda;
 use crate::clock::Clock;
@@ -20,6 +27,12 @@ use crate::trace::{Trace, Who};
 
 /// How long after the last fault the leader has the address: a ttl, a lock-delay, and what runs beside them.
 const RECOVERY: Duration = Duration::from_secs(24);
+
+/// How long after Patroni's choice the successor of a dead host has the address.
+const FAILOVER: Duration = Duration::from_millis(1300);
+
+/// How long after a fault a primary without a key has the address again: a read of a standby, and a wait.
+const RETURN: Duration = Duration::from_secs(7);
 
 /// How long after Patroni's new leader says so it has the address, if nothing goes wrong. Where Patroni is asked, the last
 /// holder needs one read to notice.
@@ -48,12 +61,18 @@ enum Event {
     Task(usize, u64),
     Expire(usize, u64),
     Check(Violation),
+    /// A follower may be due to look at the members, and the process with this number has.
+    Look(usize),
+    Listed(usize, u64, Option<List>),
 }
 
 struct Host {
     clock: Clock,
     kernel: Kernel,
     process: Option<Process>,
+    is_released: bool,
+    memory: Option<Memory>,
+    causes: [Causes; HOSTS],
     /// How many faults of each kind are under way.
     faults: [u32; Fault::ALL.len()],
 }
@@ -68,13 +87,20 @@ struct World<'a> {
     cluster: Cluster,
     /// The last number of a process, or of a plan.
     numbers: u64,
+    /// The last host that was alone with a lease.
+    holder: usize,
+    /// Until when an overlap is still the one that was excused.
+    excused_until: Duration,
     tally: Tally,
     trace: Trace,
 }
 
 pub(super) fn run(schedule: &Schedule, broken: Option<Rule>, trace: Trace) -> Ended<Violation> {
     let mut draw = Rng::with_seed(!schedule.seed);
-    let hosts = [(); HOSTS].map(|()| Host {
+    let hosts = schedule.is_released.map(|is_released| Host {
+        is_released,
+        memory: None,
+        causes: Default::default(),
         clock: Clock::new(
             Duration::ZERO,
             Duration::from_secs(draw.u64(10..1000)),
@@ -93,6 +119,8 @@ pub(super) fn run(schedule: &Schedule, broken: Option<Rule>, trace: Trace) -> En
         hosts,
         cluster: Cluster::default(),
         numbers: 0,
+        holder: 0,
+        excused_until: Duration::ZERO,
         tally: Tally::default(),
         trace,
     };
@@ -117,7 +145,15 @@ impl World<'_> {
         for (number, strike) in strikes.iter().enumerate() {
             self.agenda.push(strike.at, Event::Strike(number));
         }
-        for host in 0..HOSTS {
+        if let (Some(Goal::Returns), Some(last)) = (self.schedule.goal, strikes.last()) {
+            self.agenda
+                .push(last.at + last.lasts + RETURN, Event::Check(Violation::Gap));
+        }
+        if self.schedule.goal.is_some() {
+            self.tally.saw("ordinary bad days");
+        }
+        self.cluster.fail_over(0, Duration::from_secs(1));
+        for host in 0..self.schedule.members {
             self.after(
                 &[100],
                 Event::Loop {
@@ -140,7 +176,13 @@ impl World<'_> {
 
     fn handle(&mut self, event: Event) -> Option<Violation> {
         let key = self.cluster.key.map(|it| it.host);
+        let may_be_cause = matches!(
+            event,
+            Event::Strike(_) | Event::Heal(..) | Event::Loop { .. }
+        );
         match event {
+            Event::Look(host) => self.look(host),
+            Event::Listed(host, process, list) => self.end_look(host, process, list),
             Event::Strike(number) => self.strike(number),
             Event::Heal(fault, host) => self.heal(fault, host),
             Event::Loop { host, repeats } => self.run_loop(host, repeats),
@@ -155,8 +197,12 @@ impl World<'_> {
                 }
             }
             Event::Check(violation) => {
-                return Some(violation).filter(|_| !self.has_address(self.cluster.leader));
+                let is_right = |host| self.has_address(host) == (host == self.cluster.leader);
+                return Some(violation).filter(|_| !(0..HOSTS).all(is_right));
             }
+        }
+        if may_be_cause {
+            self.note_causes();
         }
         if key != self.cluster.key.map(|it| it.host) {
             self.key_changed();
@@ -164,7 +210,7 @@ impl World<'_> {
         None
     }
 
-    fn check(&self) -> Option<Violation> {
+    fn check(&mut self) -> Option<Violation> {
         let has_lease = |host: usize| {
             let Host { clock, process, .. } = &self.hosts[host];
             let lease = process.as_ref().and_then(|it| it.machine.lease());
@@ -172,18 +218,40 @@ impl World<'_> {
         };
         let mut hosts = (0..HOSTS).filter(|host| has_lease(*host));
         match (hosts.next(), hosts.next()) {
-            (Some(one), Some(other)) if self.has_address(one) && self.has_address(other) => {
-                Some(Violation::TwoHolders(one, other))
-            }
-            (Some(one), Some(other)) => Some(Violation::TwoLeases(one, other)),
-            _ if self.must_stay() && !self.has_address(self.cluster.leader) => Some(Violation::Gap),
-            (_, _) => None,
+            (Some(one), Some(other)) => return self.overlap(one, other),
+            (one, _) => self.holder = one.unwrap_or(self.holder),
         }
+        (self.must_stay() && !self.has_address(self.cluster.leader)).then_some(Violation::Gap)
+    }
+
+    fn overlap(&mut self, one: usize, other: usize) -> Option<Violation> {
+        if self.excused_until <= self.now {
+            let (old, new) = if other == self.holder {
+                (other, one)
+            } else {
+                (one, other)
+            };
+            let Some(excuse) = self.excuse(old, new) else {
+                return Some(match self.has_address(one) && self.has_address(other) {
+                    true => Violation::TwoHolders(one, other),
+                    false => Violation::TwoLeases(one, other),
+                });
+            };
+            self.trace
+                .say(self.now, Who::Fate, || format!("excused: {excuse:?}"));
+            *self.tally.excused.entry(excuse).or_default() += 1;
+        }
+        self.excused_until = self.now + LATELY;
+        None
     }
 
     /// Returns whether nothing has happened so far that may cost the primary its address.
     fn must_stay(&self) -> bool {
         let is_borne = match self.schedule.only() {
+            _ if self.schedule.goal == Some(Goal::Stays) => true,
+            _ if self.schedule.goal == Some(Goal::StaysInFailsafe) => {
+                self.is_on(Fault::StoreSilent)
+            }
             Some(Fault::StoreSilent) => self.schedule.failsafe && self.is_on(Fault::StoreSilent),
             Some(Fault::Pause | Fault::DatagramsLost | Fault::DatagramsLate) => true,
             Some(_) | None => false,
@@ -200,7 +268,8 @@ impl World<'_> {
     fn strike(&mut self, number: usize) {
         let strike = self.schedule.strikes[number];
         let (fault, leader) = (strike.fault, self.cluster.leader);
-        let host = (leader + strike.victim) % HOSTS;
+        let members = self.schedule.members;
+        let host = (leader * usize::from(strike.is_relative) + strike.victim) % members;
         self.trace.say(self.now, Who::Fate, || {
             format!("{}, host{host}", fault.name())
         });
@@ -214,9 +283,24 @@ impl World<'_> {
             && self.cluster.key.is_some()
         {
             self.cluster
-                .switch_over(self.now, (leader + strike.victim.max(1)) % HOSTS);
+                .switch_over(self.now, (host + usize::from(host == leader)) % members);
         }
-        if fault == Fault::KeyDeleted && !self.is_on(Fault::StoreSilent) {
+        if fault == Fault::Failover {
+            self.cluster.fail_over(host, self.now + strike.lasts);
+        }
+        if fault == Fault::StoreRestored {
+            self.cluster.restore(
+                self.draw.usize(..3),
+                self.now + strike.lasts + self.schedule.ttl,
+            );
+        }
+        if matches!(fault, Fault::Upgrade | Fault::UpgradeWithoutMemory) {
+            (self.hosts[host].process, self.hosts[host].is_released) = (None, false);
+        }
+        if matches!(fault, Fault::HostDown | Fault::UpgradeWithoutMemory) {
+            self.hosts[host].memory = None;
+        }
+        if fault == Fault::KeyDeleted && self.store_runs() {
             self.cluster.key = None;
         }
         if matches!(fault, Fault::PatroniKilled | Fault::HostDown) {
@@ -248,9 +332,9 @@ impl World<'_> {
 
     fn run_loop(&mut self, host: usize, repeats: bool) {
         if repeats {
-            self.after(&[1000], Event::Loop { host, repeats });
+            self.after(&[LOOP_WAIT], Event::Loop { host, repeats });
         }
-        if !self.is_on(Fault::StoreSilent) {
+        if self.store_runs() {
             self.cluster.expire(self.now);
         }
         if !self.patroni_runs(host) {
@@ -259,13 +343,21 @@ impl World<'_> {
         let reach = Reach {
             store: self.reaches_store(host),
             all_members: (0..HOSTS)
+                .filter(|other| self.cluster.listed()[*other])
                 .all(|other| self.patroni_runs(other) && self.reaches(host, other)),
             is_paused: self.is_on(Fault::Pause),
         };
-        let said_yes = self.cluster.answer(self.now, host, false).says_yes();
+        let said_yes = self.cluster.answer(self.now, host).says_yes();
         self.cluster.run_loop(self.now, host, reach, self.schedule);
-        let is_new = !said_yes && self.cluster.answer(self.now, host, false).says_yes();
-        if is_new && self.now > SETTLED && self.schedule.only() == Some(Fault::Switchover) {
+        let is_new = !said_yes && self.cluster.answer(self.now, host).says_yes();
+        if !is_new || self.now <= SETTLED {
+            return;
+        }
+        if matches!(self.schedule.goal, Some(Goal::Moves | Goal::IsHandedOver)) {
+            self.agenda
+                .push(self.now + FAILOVER, Event::Check(Violation::SlowFailover));
+        }
+        if self.schedule.members > 1 && self.schedule.only() == Some(Fault::Switchover) {
             let at = self.now + handover(self.schedule.source);
             self.agenda
                 .push(at, Event::Check(Violation::SlowSwitchover));
@@ -277,8 +369,8 @@ impl World<'_> {
         let key = self.cluster.key;
         self.trace.say(self.now, Who::Store, || format!("{key:?}"));
         self.tally.saw("changes of the key");
-        let is_calm = self.schedule.only().is_some();
-        for host in 0..HOSTS {
+        let is_calm = self.schedule.only().is_some() || self.schedule.goal.is_some();
+        for host in 0..self.schedule.members {
             if is_calm || self.draw.u8(..4) > 0 {
                 self.after(
                     &[5, 100],
@@ -289,7 +381,7 @@ impl World<'_> {
                 );
             }
             if self.schedule.source == Source::Key
-                && self.reaches_store(host)
+                && self.follower_reaches_store(host)
                 && (is_calm || self.draw.u8(..8) > 0)
             {
                 self.after(&[5], Event::Deliver(host, None, follow::Event::Hint));
@@ -321,12 +413,23 @@ impl World<'_> {
     }
 
     fn reaches(&self, host: usize, other: usize) -> bool {
-        host == other || !self.has(host, Fault::CutOff) && !self.has(other, Fault::CutOff)
+        let is_cut = |host| {
+            [Fault::CutOff, Fault::CutFromMembers, Fault::HostDown]
+                .iter()
+                .any(|it| self.has(host, *it))
+        };
+        host == other || !is_cut(host) && !is_cut(other)
+    }
+
+    fn store_runs(&self) -> bool {
+        !self.is_on(Fault::StoreSilent) && !self.is_on(Fault::StoreRestored)
+    }
+
+    fn follower_reaches_store(&self, host: usize) -> bool {
+        self.reaches_store(host) && !self.has(host, Fault::FollowerCutFromStore)
     }
 
     fn reaches_store(&self, host: usize) -> bool {
-        !self.is_on(Fault::StoreSilent)
-            && !self.has(host, Fault::CutOff)
-            && !self.has(host, Fault::CutFromStore)
+        self.store_runs() && !self.has(host, Fault::CutOff) && !self.has(host, Fault::CutFromStore)
     }
 }

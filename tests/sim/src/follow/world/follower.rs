@@ -1,26 +1,33 @@
-//! Pure: the process of a follower: its driver, its requests and its VIP task.
+//! Pure: the process of a follower: its driver and its VIP task.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
+use vip_core::election::target::VipTarget;
 use vip_core::election::time::Timestamp;
-use vip_core::follow::patroni::Answer;
-use vip_core::follow::{self, Action, Asker, Machine, Position, Source, Terms};
+use vip_core::follow::{self, Abilities, Machine, Position, Terms};
 use vip_core::vip::announce::Announcing;
 use vip_core::vip::reconcile::{Next, Reconciler, Step};
 
+use super::members::{List, Looks, Memory};
+use super::requests::Request;
 use super::{Event, World};
-use crate::follow::HOSTS;
 use crate::follow::schedule::{Fault, time};
 use crate::trace::Who;
 
 /// How many looks and steps a pass of the VIP task may have.
 const STEPS_PER_PASS: usize = 32;
 
+/// How often the runtime directory is brought up to date.
+const MEMORY_INTERVAL: Duration = Duration::from_secs(1);
+
 pub(super) struct Process {
-    number: u64,
+    pub(super) number: u64,
+    pub(super) list: Option<List>,
+    pub(super) looks: Looks,
     pub(super) machine: Machine,
     reconciler: Reconciler,
+    /// When the driver is woken next.
+    wakes_at: Option<Timestamp>,
     /// The plans that count, and whether the VIP task is due at once.
     driver_plan: u64,
     task_plan: u64,
@@ -30,15 +37,6 @@ pub(super) struct Process {
     inbox: Vec<follow::Event>,
 }
 
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Request {
-    host: usize,
-    process: u64,
-    action: Action,
-    sent: Timestamp,
-    times_out: Duration,
-}
-
 impl World<'_> {
     /// Starts a follower, unless one runs or a fault keeps it down.
     pub(super) fn start(&mut self, host: usize) {
@@ -46,6 +44,8 @@ impl World<'_> {
             Fault::HostDown,
             Fault::FollowerKilled,
             Fault::FollowerStopped,
+            Fault::Upgrade,
+            Fault::UpgradeWithoutMemory,
         ];
         if self.hosts[host].process.is_some() || keeps_down.iter().any(|it| self.has(host, *it)) {
             return;
@@ -57,11 +57,23 @@ impl World<'_> {
             is_managed: true,
             broken: self.broken,
         };
+        let it = &self.hosts[host];
+        let memory = it
+            .memory
+            .filter(|it| self.now < it.at + self.schedule.times().failover);
+        let abilities = Abilities {
+            may_be_short: self.schedule.has_fence[host] && !it.is_released,
+            asks_network: !it.is_released,
+            was_holder: memory.is_some_and(|it| it.was_holder),
+        };
         let announcing = Announcing::of([192, 0, 2, 10].into());
         self.numbers += 1;
         self.hosts[host].process = Some(Process {
             number: self.numbers,
-            machine: Machine::new(terms, self.draw.u128(..)),
+            machine: Machine::new(terms, self.draw.u128(..)).with(abilities),
+            list: memory.map(|it| it.list),
+            looks: Looks::default(),
+            wakes_at: None,
             reconciler: Reconciler::new(announcing),
             driver_plan: 0,
             task_plan: 0,
@@ -69,6 +81,8 @@ impl World<'_> {
             reported: None,
             inbox: Vec::new(),
         });
+        self.tell_list(host);
+        self.refresh(host);
         self.tell_settings(host);
         self.plan_task(host, Duration::ZERO);
     }
@@ -87,9 +101,11 @@ impl World<'_> {
             None,
             follow::Event::Fit(!self.has(host, Fault::ProbeFails)),
         );
-        for host in 0..HOSTS {
-            self.deliver(host, None, follow::Event::Paused(self.is_on(Fault::Pause)));
-        }
+        self.deliver(
+            host,
+            None,
+            follow::Event::Fence(self.schedule.has_fence[host]),
+        );
     }
 
     pub(super) fn thaw(&mut self, host: usize) {
@@ -107,16 +123,20 @@ impl World<'_> {
     }
 
     pub(super) fn wake_driver(&mut self, host: usize, plan: u64) {
-        if self.hosts[host]
-            .process
-            .as_ref()
-            .is_some_and(|it| it.driver_plan == plan)
+        if let Some(process) = &mut self.hosts[host].process
+            && process.driver_plan == plan
         {
+            process.wakes_at = None;
             self.deliver(host, None, follow::Event::DeadlineReached);
         }
     }
 
     pub(super) fn deliver(&mut self, host: usize, number: Option<u64>, event: follow::Event) {
+        if let follow::Event::Heard(from, _) = event
+            && !self.knows(host, from.0 as usize)
+        {
+            return self.refresh(host);
+        }
         let is_frozen = self.has(host, Fault::FollowerFrozen);
         let it = &mut self.hosts[host];
         let Some(process) = it
@@ -144,21 +164,48 @@ impl World<'_> {
         self.trace.say(self.now, Who::Host(host), || {
             format!("at {now:?} {event:?}")
         });
+        let (seen, lease) = (machine.seen().cloned(), machine.lease().copied());
+        let is_word = matches!(
+            event,
+            follow::Event::Patroni { .. }
+                | follow::Event::Member { .. }
+                | follow::Event::Members { .. }
+        );
+        let is_muted =
+            || it.kernel.answers_since(self.now).is_none() && !it.kernel.observe().vips.is_empty();
+        let first = (order.target == VipTarget::Kept && is_muted())
+            .then(|| machine.step(now, follow::Event::GiveUp));
         let actions = machine.step(now, event);
+        let has_news = seen.is_some() && seen.as_ref() != machine.seen();
+        let new_lease = machine.lease().filter(|it| Some(**it) != lease).copied();
+        if !it.is_released
+            && it
+                .memory
+                .is_none_or(|it| it.at + MEMORY_INTERVAL <= self.now)
+            && let Some(list) = process.list
+        {
+            it.memory = Some(Memory {
+                at: self.now,
+                list,
+                was_holder: machine.was_holder(),
+            });
+        }
         let position = machine.position(now);
         self.trace.say(self.now, Who::Host(host), || {
             format!("  {actions:?} {position:?}")
         });
         if !had_lease && machine.lease().is_some() {
             self.tally.saw(how);
+            if machine.seen() == Some(&follow::Seen::Vacant) {
+                self.tally.saw("leases begun without a key");
+            }
         }
         let (has_order, number) = (order != machine.vip_order(), process.number);
-        if has_order && matches!(position, Position::Holding { on_word: true, .. }) {
-            self.tally.saw("leases prolonged by the members' word");
-        }
-        self.numbers += 1;
-        process.driver_plan = self.numbers;
-        if let Some(at) = machine.deadline(now) {
+        if let Some(at) = machine.deadline(now)
+            && process.wakes_at.is_none_or(|planned| at < planned)
+        {
+            self.numbers += 1;
+            (process.driver_plan, process.wakes_at) = (self.numbers, Some(at));
             self.agenda.push(
                 it.clock.when(at).max(self.now),
                 Event::Driver(host, self.numbers),
@@ -168,7 +215,17 @@ impl World<'_> {
         if has_order || position == Position::Stopped {
             self.plan_task(host, Duration::ZERO);
         }
-        for action in actions {
+        if had_lease && is_word && new_lease.is_some() {
+            self.tally.saw("leases prolonged by the members' word");
+            self.note_word(host);
+        }
+        if new_lease.is_some_and(|it| it.terms().is_fenced()) {
+            self.tally.saw("short leases");
+        }
+        if has_news {
+            self.refresh(host);
+        }
+        for action in first.into_iter().flatten().chain(actions) {
             self.carry_out(Request {
                 host,
                 process: number,
@@ -177,116 +234,6 @@ impl World<'_> {
                 times_out,
             });
         }
-    }
-
-    fn carry_out(&mut self, request: Request) {
-        let host = request.host;
-        let (event, to) = match request.action {
-            Action::AskMember(_) | Action::AskNetwork { .. } | Action::Send(..) => return,
-            Action::Read | Action::AskPatroni | Action::AskMembers => {
-                let at = self.now + self.stall(host).unwrap_or_else(|| self.latency(host));
-                return self
-                    .agenda
-                    .push(at.min(request.times_out), Event::Arrive(request));
-            }
-            Action::Ask(question) => {
-                let address = SocketAddr::from(([192, 0, 2, 1], host as u16));
-                (follow::Event::Asked(Asker { address, question }), None)
-            }
-            Action::Give(asker) => (
-                follow::Event::Given(asker.question),
-                Some(asker.address.port().into()),
-            ),
-            Action::Notify => (follow::Event::Notice, None),
-        };
-        for other in
-            (0..HOSTS).filter(|other| *other != host && to.is_none_or(|to: usize| to == *other))
-        {
-            let has = |fault| self.has(host, fault) || self.has(other, fault);
-            let (is_lossy, is_late) = (has(Fault::DatagramsLost), has(Fault::DatagramsLate));
-            if !self.reaches(host, other)
-                || is_lossy && (self.has(other, Fault::DatagramsLost) || self.draw.u8(..10) > 0)
-            {
-                continue;
-            }
-            for _ in 0..=u8::from(is_late) {
-                self.after(
-                    if is_late { &[50, 1500, 8000] } else { &[1] },
-                    Event::Deliver(other, None, event.clone()),
-                );
-            }
-        }
-    }
-
-    /// In some schedules, slow requests are held and arrive together, so that none overtakes another.
-    fn stall(&self, host: usize) -> Option<Duration> {
-        const PERIOD: u64 = 1500;
-        let stalls = self.has(host, Fault::SlowRequests) && self.schedule.seed.is_multiple_of(2);
-        let phase = (self.now.as_millis() as u64 + 500 * host as u64) % PERIOD;
-        stalls.then(|| Duration::from_millis(PERIOD - phase))
-    }
-
-    fn latency(&mut self, host: usize) -> Duration {
-        let is_slow = self.has(host, Fault::SlowRequests);
-        time(&mut self.draw, if is_slow { &[3, 400, 1600] } else { &[3] })
-    }
-
-    pub(super) fn answer(&mut self, request: Request) {
-        let Request {
-            host,
-            process,
-            action,
-            sent,
-            times_out,
-        } = request;
-        let is_key = action == Action::Read && self.schedule.source == Source::Key;
-        let asked = |other: &usize| *other == host || action == Action::AskMembers;
-        let hangs = |other| !self.reaches(host, other) || self.has(other, Fault::PatroniFrozen);
-        let waits = if is_key {
-            !self.reaches_store(host)
-        } else {
-            (0..HOSTS).filter(asked).any(hangs)
-        };
-        if waits && self.now < times_out {
-            let at = times_out.min(self.now + Duration::from_millis(100));
-            return self.agenda.push(at, Event::Arrive(request));
-        }
-        let at = self.now + self.latency(host);
-        let is_in_time = at < times_out || waits && action == Action::AskMembers;
-        let ask = |other: usize| -> Option<Answer> {
-            let answers = is_in_time && self.patroni_runs(other) && self.reaches(host, other);
-            answers.then(|| {
-                self.cluster
-                    .answer(self.now, other, self.is_on(Fault::Pause))
-            })
-        };
-        let event = if action == Action::AskMembers {
-            let others = (0..HOSTS).filter(|other| *other != host).map(ask).collect();
-            follow::Event::Members {
-                sent,
-                own: ask(host),
-                others,
-            }
-        } else if action == Action::AskPatroni {
-            follow::Event::Patroni {
-                sent,
-                answer: ask(host),
-            }
-        } else if is_key {
-            follow::Event::Read {
-                sent,
-                seen: is_in_time.then(|| self.cluster.read(host)),
-            }
-        } else {
-            follow::Event::Read {
-                sent,
-                seen: ask(host).and_then(|it| it.seen()),
-            }
-        };
-        self.agenda.push(
-            at.min(times_out),
-            Event::Deliver(host, Some(process), event),
-        );
     }
 
     pub(super) fn plan_task(&mut self, host: usize, pause: Duration) {

@@ -1,0 +1,81 @@
+//! Pure: faults in an order that chance would seldom find. Host 0 is the first leader.
+
+use std::ops::Range;
+
+use super::schedule::Fault::{self, *};
+
+/// A fault, its host, the milliseconds since the last one began, and those that it lasts.
+pub(super) type Scene = (Fault, usize, Range<u64>, Range<u64>);
+
+/// What a story must show beside the invariants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Goal {
+    /// The primary has the address throughout.
+    Stays,
+    /// The same in failsafe mode, for as long as the store is silent.
+    StaysInFailsafe,
+    /// The primary has it again after the last fault, although there is no key.
+    Returns,
+    /// The next leader has it soon after Patroni's choice.
+    Moves,
+    /// The next leader gets it from the old follower.
+    IsHandedOver,
+}
+
+const NOW: Range<u64> = 0..1;
+const SOON: Range<u64> = 0..1500;
+const RESTART: Range<u64> = 1..200;
+const LONG: Range<u64> = 25_000..30_000;
+const THROUGHOUT: Range<u64> = 55_000..56_000;
+
+/// Ordinary bad days, with a ttl of 30 s and no other fault.
+#[rustfmt::skip]
+pub(super) const ORDINARY: [(Goal, &[Scene]); 9] = [
+    (Goal::Stays, &[(HostDown, 1, SOON, 1000..60_000), (StoreSilent, 0, NOW, 5000..13_000)]),
+    (Goal::Stays, &[(Upgrade, 0, SOON, RESTART)]),
+    (Goal::StaysInFailsafe, &[(StoreSilent, 0, SOON, THROUGHOUT), (CutOff, 1, 0..45_000, 1000..9000)]),
+    (Goal::StaysInFailsafe, &[(StoreSilent, 0, SOON, THROUGHOUT), (Upgrade, 0, 0..45_000, RESTART)]),
+    (Goal::Returns, &maintenance((Upgrade, 0, 32_000..35_000, 1..5000))),
+    (Goal::Returns, &maintenance((StoreSilent, 0, 32_000..35_000, 1000..8000))),
+    (Goal::Moves, &[(HostDown, 0, SOON, 35_000..36_000)]),
+    (Goal::Moves, &[(HostDown, 0, SOON, 35_000..36_000), (StoreSilent, 0, NOW, 1000..13_000)]),
+    (Goal::IsHandedOver, &[(PatroniKilled, 0, SOON, 35_000..36_000)]),
+];
+
+/// Patroni is paused and stopped everywhere, and then this happens.
+const fn maintenance(then: Scene) -> [Scene; 5] {
+    [
+        (Pause, 0, SOON, 60_000..61_000),
+        (PatroniKilled, 0, 2000..7000, THROUGHOUT),
+        (PatroniKilled, 1, NOW, THROUGHOUT),
+        (PatroniKilled, 2, NOW, THROUGHOUT),
+        then,
+    ]
+}
+
+/// Stories in which one rule is all that keeps two hosts apart. Random faults are mixed in.
+#[rustfmt::skip]
+pub(super) const AIMED: &[&[Scene]] = &[
+    // The primary lives on promises while another is chosen.
+    &[(CutOff, 0, SOON, LONG), (KeyDeleted, 0, 0..9000, NOW)],
+    &[(CutOff, 0, SOON, LONG), (UpgradeWithoutMemory, 1, SOON, RESTART), (KeyDeleted, 0, SOON, NOW)],
+    &[(CutFromStore, 0, SOON, LONG), (CutFromMembers, 1, SOON, LONG), (Failover, 1, NOW, LONG)],
+    &[(FollowerCutFromStore, 0, SOON, LONG), (DatagramsLost, 0, SOON, LONG), (Switchover, 1, SOON, NOW), (PatroniKilled, 1, 0..300, 3000..9000)],
+    // A member that the primary no longer lists is promoted beside it.
+    &[(Pause, 0, NOW, 40_000..41_000), (PatroniKilled, 1, SOON, 20_000..21_000), (CutFromStore, 0, 17_000..20_000, LONG), (Failover, 1, NOW, LONG)],
+    &[(Pause, 0, NOW, 40_000..41_000), (PatroniKilled, 1, SOON, 20_000..21_000), (CutOff, 0, 17_000..20_000, LONG), (Failover, 1, NOW, LONG)],
+    // The next leader has forgotten the primary.
+    &[(Pause, 0, NOW, LONG), (CutFromStore, 0, 1000..2000, LONG), (UpgradeWithoutMemory, 1, 14_000..15_000, RESTART), (Failover, 1, SOON, 3000..4000)],
+    &[(Pause, 0, NOW, LONG), (CutFromStore, 0, 1000..2000, LONG), (UpgradeWithoutMemory, 1, 14_000..15_000, RESTART), (CutOff, 0, SOON, 5000..9000), (Failover, 1, NOW, 3000..4000)],
+    // A member leads for a while of which the next leader has never heard.
+    &[(PatroniKilled, 2, NOW, 17_000..18_000), (UpgradeWithoutMemory, 1, 14_000..15_000, RESTART), (FollowerCutFromStore, 1, 1000..2000, 4000..6000), (Switchover, 2, 3000..4000, NOW), (FollowerFrozen, 2, SOON, 3000..6000), (Switchover, 1, SOON, NOW)],
+    // The promises are over, and the announcement is not.
+    &[(DatagramsLost, 0, NOW, LONG), (DatagramsLost, 1, NOW, LONG), (Upgrade, 0, 5000..14_000, RESTART), (FollowerFrozen, 0, SOON, 3000..6000), (Switchover, 1, 0..300, NOW)],
+    // Two primaries in pause have each been the last holder, and there is no key.
+    &[(Pause, 0, NOW, 40_000..41_000), (CutOff, 0, 1000..2000, 21_000..23_000), (Failover, 1, NOW, 15_000..16_000), (PatroniKilled, 0, 6000..7000, LONG), (PatroniKilled, 1, 13_000..14_000, 12_000..13_000), (KeyDeleted, 0, NOW, NOW)],
+    // The key comes back with its old index to a follower that has seen nothing else.
+    &[(DatagramsLost, 1, NOW, LONG), (Switchover, 1, SOON, NOW), (FollowerCutFromStore, 1, SOON, 9000..12_000), (Switchover, 0, SOON, NOW), (PatroniKilled, 1, NOW, SOON), (StoreRestored, 0, 5000..7000, 4000..5000)],
+    // The key moves faster than the followers learn of it.
+    &[(SlowRequests, 1, NOW, 9000..12_000), (DatagramsLate, 1, NOW, 9000..12_000), (Switchover, 1, SOON, NOW), (Switchover, 0, SOON, NOW), (Switchover, 1, 0..5000, NOW), (Switchover, 2, SOON, NOW)],
+    &[(DatagramsLost, 0, NOW, LONG), (DatagramsLost, 1, NOW, LONG), (SlowRequests, 1, 9000..14_000, 9000..12_000), (Switchover, 1, SOON, NOW)],
+];

@@ -1,0 +1,105 @@
+//! Pure: tells the overlaps that docs/safety.md allows from all others.
+
+use std::time::Duration;
+
+use vip_core::follow::Source;
+
+use super::World;
+use crate::follow::HOSTS;
+use crate::follow::schedule::Fault;
+
+/// For how long a cause can lead to an overlap: the longest lease.
+pub(super) const LATELY: Duration = Duration::from_secs(6);
+
+/// When a host has last had each part of an excuse towards another.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Causes {
+    /// Both Patronis thought that they had the key.
+    two_locks: Option<Duration>,
+    /// Its Patroni said 200, and the other had the key.
+    two_leaders: Option<Duration>,
+    /// It could not ask the other's Patroni and act on the answer.
+    apart: Option<Duration>,
+    /// The other's follower did not know that it exists.
+    unknown: Option<Duration>,
+    /// It prolonged its lease without the store; and did so by a list that lacks the other.
+    on_word: Option<Duration>,
+    unlisted: Option<Duration>,
+}
+
+impl World<'_> {
+    pub(super) fn note_causes(&mut self) {
+        let (now, members) = (self.now, self.schedule.members);
+        for (host, other) in
+            (0..members).flat_map(|host| (1..members).map(move |it| (host, (host + it) % members)))
+        {
+            let mut it = self.hosts[host].causes[other];
+            let note = |at: &mut Option<Duration>, is_so: bool| *at = is_so.then_some(now).or(*at);
+            let hindrances = [
+                Fault::SlowRequests,
+                Fault::FollowerFrozen,
+                Fault::FollowerKilled,
+            ];
+            note(
+                &mut it.two_locks,
+                self.cluster.has_lock(now, host) && self.cluster.has_lock(now, other),
+            );
+            note(
+                &mut it.two_leaders,
+                self.cluster.answer(now, host).says_yes() && self.cluster.leader == other,
+            );
+            note(
+                &mut it.apart,
+                !self.reaches(host, other)
+                    || !self.patroni_runs(other)
+                    || hindrances.iter().any(|it| self.has(host, *it)),
+            );
+            note(&mut it.unknown, !self.knows(other, host));
+            self.hosts[host].causes[other] = it;
+        }
+    }
+
+    pub(super) fn note_word(&mut self, host: usize) {
+        let list = self.list_of(host).unwrap_or_default();
+        // In pause F2 would have no end, so one of a pair must not go on alone.
+        let knows_better = self.schedule.members == 2
+            && !self.hosts[host].is_released
+            && self.cluster.answer(self.now, host).is_paused;
+        for other in 0..HOSTS {
+            let causes = &mut self.hosts[host].causes[other];
+            causes.on_word = Some(self.now);
+            if !list.listed[other] && !knows_better {
+                causes.unlisted = Some(self.now);
+            }
+        }
+    }
+
+    /// Returns the exception by which `new` has got a lease beside `old`, and why the ping has not prevented that.
+    pub(super) fn excuse(&self, old: usize, new: usize) -> Option<(&'static str, &'static str)> {
+        let it = self.hosts[old].causes[new];
+        let lately = |at: Option<Duration>| at.is_some_and(|at| self.now <= at + LATELY);
+        let exception = if self.schedule.source == Source::Patroni && lately(it.two_locks) {
+            "F1"
+        } else if lately(it.unlisted) {
+            "F2"
+        } else if [it.two_leaders, it.apart, it.unknown, it.on_word]
+            .into_iter()
+            .all(lately)
+        {
+            "two leaders apart"
+        } else {
+            return None;
+        };
+        let answers_since = self.hosts[old].kernel.answers_since(self.now);
+        let hidden_by = if !self.schedule.pings_pass || self.hosts[new].is_released {
+            "no ping"
+        } else if lately(it.apart) {
+            "a partition"
+        } else if answers_since.is_none_or(|since| self.now < since + Duration::from_secs(1)) {
+            "an address being off"
+        } else {
+            return None;
+        };
+        Some((exception, hidden_by))
+    }
+}

@@ -1,0 +1,132 @@
+//! Pure: the list of members as a follower reads it, and what it leaves to the next process.
+
+use std::time::Duration;
+
+use vip_core::follow::heartbeat::{PeerId, Roster};
+use vip_core::follow::{self, Source};
+
+use super::{Event, World};
+use crate::follow::HOSTS;
+use crate::follow::schedule::Fault;
+
+/// The least time between two looks.
+const LEAST_PAUSE: Duration = Duration::from_millis(500);
+
+/// What a follower knows of the cluster.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct List {
+    pub(super) listed: [bool; HOSTS],
+    /// Those that are listed, or were.
+    pub(super) known: [bool; HOSTS],
+    pub(super) is_paused: bool,
+}
+
+/// The file in the runtime directory.
+#[derive(Clone, Copy)]
+pub(super) struct Memory {
+    pub(super) at: Duration,
+    pub(super) list: List,
+    pub(super) was_holder: bool,
+}
+
+/// When a follower looks at the members.
+#[derive(Default)]
+pub(super) struct Looks {
+    not_before: Duration,
+    due: Duration,
+    is_open: bool,
+    is_wanted: bool,
+}
+
+impl World<'_> {
+    pub(super) fn list_of(&self, host: usize) -> Option<List> {
+        self.hosts[host].process.as_ref()?.list
+    }
+
+    pub(super) fn knows(&self, host: usize, other: usize) -> bool {
+        self.list_of(host).is_some_and(|it| it.known[other])
+    }
+
+    /// Asks for a look as soon as possible.
+    pub(super) fn refresh(&mut self, host: usize) {
+        if let Some(process) = &mut self.hosts[host].process
+            && !std::mem::replace(&mut process.looks.is_wanted, true)
+        {
+            process.looks.due = process.looks.not_before.max(self.now);
+            self.agenda.push(process.looks.due, Event::Look(host));
+        }
+    }
+
+    pub(super) fn look(&mut self, host: usize) {
+        let answers = !self.has(host, Fault::FollowerFrozen)
+            && match self.schedule.source {
+                Source::Key => self.follower_reaches_store(host),
+                Source::Patroni => self.reaches_store(host) && self.patroni_runs(host),
+            };
+        let (at, is_paused) = (self.now + self.latency(host), self.is_on(Fault::Pause));
+        let Some(process) = self.hosts[host]
+            .process
+            .as_mut()
+            .filter(|it| !it.looks.is_open && it.looks.due <= self.now)
+        else {
+            return;
+        };
+        (process.looks.is_open, process.looks.is_wanted) = (true, false);
+        let (listed, before) = (self.cluster.listed(), process.list.unwrap_or_default());
+        let known = std::array::from_fn(|it| listed[it] || before.known[it]);
+        let list = answers.then_some(List {
+            listed,
+            known,
+            is_paused,
+        });
+        self.agenda
+            .push(at, Event::Listed(host, process.number, list));
+    }
+
+    pub(super) fn end_look(&mut self, host: usize, number: u64, list: Option<List>) {
+        let list = list.filter(|_| !self.has(host, Fault::FollowerFrozen));
+        let Some(process) = self.hosts[host]
+            .process
+            .as_mut()
+            .filter(|it| it.number == number)
+        else {
+            return;
+        };
+        process.list = list.or(process.list);
+        let pause = match self.schedule.source {
+            _ if process.list.is_none_or(|it| !it.listed[host]) => LEAST_PAUSE,
+            _ if process.looks.is_wanted => Duration::ZERO,
+            Source::Patroni if list.is_some() => Duration::from_secs(30),
+            Source::Patroni | Source::Key => Duration::from_secs(5),
+        };
+        let not_before = self.now + LEAST_PAUSE;
+        process.looks = Looks {
+            not_before,
+            due: not_before + pause,
+            ..Looks::default()
+        };
+        self.agenda.push(process.looks.due, Event::Look(host));
+        self.tell_list(host);
+    }
+
+    pub(super) fn tell_list(&mut self, host: usize) {
+        let Some(list) = self.list_of(host) else {
+            return;
+        };
+        self.deliver(host, None, follow::Event::Paused(list.is_paused));
+        let ids = |is_listed| {
+            let others = (0..HOSTS)
+                .filter(|it| *it != host && list.known[*it] && list.listed[*it] == is_listed);
+            others.map(|it| PeerId(it as u64)).collect()
+        };
+        if !self.hosts[host].is_released {
+            let roster = Roster {
+                listed: ids(true),
+                former: ids(false),
+                has_us: list.listed[host],
+                times: self.schedule.times(),
+            };
+            self.deliver(host, None, follow::Event::Roster(roster));
+        }
+    }
+}

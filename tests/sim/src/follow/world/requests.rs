@@ -1,0 +1,183 @@
+//! Pure: the requests and datagrams of a follower, on their way and where they are answered.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use vip_core::election::machine::HOLDER_ANSWER_TIME;
+use vip_core::election::time::Timestamp;
+use vip_core::follow::heartbeat::PeerId;
+use vip_core::follow::patroni::Answer;
+use vip_core::follow::{self, Action, Asker, Source};
+
+use super::{Event, World};
+use crate::follow::HOSTS;
+use crate::follow::schedule::{Fault, time};
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Request {
+    pub(super) host: usize,
+    pub(super) process: u64,
+    pub(super) action: Action,
+    pub(super) sent: Timestamp,
+    pub(super) times_out: Duration,
+}
+
+impl World<'_> {
+    pub(super) fn carry_out(&mut self, request: Request) {
+        let host = request.host;
+        let (event, to) = match request.action {
+            Action::AskNetwork { members_only } => return self.ping(request, members_only),
+            Action::AskMembers if !self.hosts[host].is_released => return,
+            Action::Send(to, beat) => (
+                follow::Event::Heard(PeerId(host as u64), beat),
+                Some(to.0 as usize),
+            ),
+            Action::AskMember(_) | Action::Read | Action::AskPatroni | Action::AskMembers => {
+                let at = self.now + self.stall(host).unwrap_or_else(|| self.latency(host));
+                return self
+                    .agenda
+                    .push(at.min(request.times_out), Event::Arrive(request));
+            }
+            Action::Ask(question) => {
+                let address = SocketAddr::from(([192, 0, 2, 1], host as u16));
+                (follow::Event::Asked(Asker { address, question }), None)
+            }
+            Action::Give(asker) => (
+                follow::Event::Given(asker.question),
+                Some(asker.address.port().into()),
+            ),
+            Action::Notify => (follow::Event::Notice, None),
+        };
+        let list = self.list_of(host).unwrap_or_default();
+        let all = if self.hosts[host].is_released {
+            list.listed
+        } else {
+            list.known
+        };
+        for other in
+            (0..HOSTS).filter(|other| *other != host && to.map_or(all[*other], |to| to == *other))
+        {
+            let has = |fault| self.has(host, fault) || self.has(other, fault);
+            let (is_lossy, is_late) = (has(Fault::DatagramsLost), has(Fault::DatagramsLate));
+            if !self.reaches(host, other)
+                || is_lossy && (self.has(other, Fault::DatagramsLost) || self.draw.u8(..10) > 0)
+            {
+                continue;
+            }
+            for _ in 0..=u8::from(is_late) {
+                self.after(
+                    if is_late { &[50, 1500, 8000] } else { &[1] },
+                    Event::Deliver(other, None, event.clone()),
+                );
+            }
+        }
+    }
+
+    fn ping(&mut self, request: Request, members_only: bool) {
+        let Request {
+            host,
+            process,
+            sent,
+            ..
+        } = request;
+        let answers = |other| {
+            other != host
+                && self.has_address(other)
+                && self.reaches(host, other)
+                && (!members_only || self.knows(host, other))
+        };
+        let is_taken = self.schedule.pings_pass && (0..HOSTS).any(answers);
+        self.agenda.push(
+            self.now + HOLDER_ANSWER_TIME,
+            Event::Deliver(
+                host,
+                Some(process),
+                follow::Event::Network { sent, is_taken },
+            ),
+        );
+    }
+
+    /// In some schedules, slow requests are held and arrive together, so that none overtakes another.
+    fn stall(&self, host: usize) -> Option<Duration> {
+        const PERIOD: u64 = 1500;
+        let stalls = self.has(host, Fault::SlowRequests) && self.schedule.seed.is_multiple_of(2);
+        let phase = (self.now.as_millis() as u64 + 500 * host as u64) % PERIOD;
+        stalls.then(|| Duration::from_millis(PERIOD - phase))
+    }
+
+    pub(super) fn latency(&mut self, host: usize) -> Duration {
+        let is_slow = self.has(host, Fault::SlowRequests);
+        time(&mut self.draw, if is_slow { &[3, 400, 1600] } else { &[3] })
+    }
+
+    pub(super) fn answer(&mut self, request: Request) {
+        let Request {
+            host,
+            process,
+            action,
+            sent,
+            times_out,
+        } = request;
+        let is_key = action == Action::Read && self.schedule.source == Source::Key;
+        let listed = self.list_of(host).unwrap_or_default().listed;
+        let whom = if let Action::AskMember(id) = action {
+            id.0 as usize
+        } else {
+            host
+        };
+        let asked =
+            |other: &usize| *other == whom || action == Action::AskMembers && listed[*other];
+        let hangs = |other| !self.reaches(host, other) || self.has(other, Fault::PatroniFrozen);
+        let waits = if is_key {
+            !self.follower_reaches_store(host)
+        } else {
+            (0..HOSTS).filter(asked).any(hangs)
+        };
+        if waits && self.now < times_out {
+            let at = times_out.min(self.now + Duration::from_millis(100));
+            return self.agenda.push(at, Event::Arrive(request));
+        }
+        let at = self.now + self.latency(host);
+        let is_in_time = at < times_out || waits && action == Action::AskMembers;
+        let ask = |other: usize| -> Option<Answer> {
+            let answers = is_in_time && self.patroni_runs(other) && self.reaches(host, other);
+            answers.then(|| self.cluster.answer(self.now, other))
+        };
+        let event = if action == Action::AskMembers {
+            let others = (0..HOSTS)
+                .filter(|other| *other != host && listed[*other])
+                .map(ask)
+                .collect();
+            follow::Event::Members {
+                sent,
+                own: ask(host).filter(|_| listed[host]),
+                others,
+            }
+        } else if action == Action::AskPatroni {
+            follow::Event::Patroni {
+                sent,
+                answer: ask(host),
+            }
+        } else if let Action::AskMember(id) = action {
+            follow::Event::Member {
+                id,
+                sent,
+                answer: ask(whom),
+            }
+        } else if is_key {
+            follow::Event::Read {
+                sent,
+                seen: is_in_time.then(|| self.cluster.read(host)),
+            }
+        } else {
+            follow::Event::Read {
+                sent,
+                seen: ask(host).and_then(|it| it.seen()),
+            }
+        };
+        self.agenda.push(
+            at.min(times_out),
+            Event::Deliver(host, Some(process), event),
+        );
+    }
+}
