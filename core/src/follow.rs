@@ -11,6 +11,7 @@
 //!   also prolonged within what every other member's follower has *promised* to wait.
 //! - A lease is **made** only by a wait, in which there was an instant without any other lease. `machine/peer.rs` says how that
 //!   is known of each host. Usually the key has named this host for all of D by then, and its promises are over.
+//! - A lease that has run out is **resumed** if the key has not changed since it lasted: no other host can have ended a wait.
 //! - A lease is **handed over** only while it lasts, after the address is off, and to one question. It then counts from a proof
 //!   that the asker had before it asked, so that no third host's wait fits in between.
 //! - A lease is **inherited** from this host's last process if the kernel still answers for its address after something that would

@@ -16,7 +16,7 @@ use self::requests::Requests;
 use self::wait::Wait;
 use super::patroni::{Answer, Seen};
 use super::rules::Rule;
-use super::terms::{Abilities, SHORT_LOCK_DELAY, Terms};
+use super::terms::{Abilities, LOCK_DELAY, SHORT_LOCK_DELAY, Source, Terms};
 use crate::election::lease::Lease;
 use crate::election::target::{VipOrder, VipTarget};
 use crate::election::time::Timestamp;
@@ -54,6 +54,8 @@ pub struct Machine {
     own_patroni: (Timestamp, Option<Answer>),
     /// The newest answered read, and when it was sent.
     seen: Option<(Timestamp, Seen)>,
+    /// Whether a lease has run out since that read, without having been left.
+    has_run_out: bool,
     order: VipOrder,
     /// Whether the kernel has said, in answer to this order, that the address is off.
     is_off: bool,
@@ -86,6 +88,7 @@ impl Machine {
             peers: Peers::new(terms, random),
             own_patroni: (Timestamp::ZERO, None),
             seen: None,
+            has_run_out: false,
             order: VipOrder::first(VipTarget::Kept),
             is_off: false,
             inherits: true,
@@ -121,6 +124,7 @@ impl Machine {
         }
         let has_ended = self.lease().is_some_and(|lease| !lease.is_live(now));
         if has_ended && self.terms.keeps(Rule::OnlyLiveLeaseIsProlonged) {
+            self.has_run_out = matches!(self.state, State::Holding(_));
             self.state = State::Standby;
         }
         let was_up = self.is_up();
@@ -154,10 +158,7 @@ impl Machine {
             State::Waiting(wait) => Position::Waiting(self.end_of(wait)),
             State::Holding(Tenure { lease, .. }) if self.is_up() => Position::Holding {
                 lease: *lease,
-                on_word: self
-                    .seen
-                    .as_ref()
-                    .is_none_or(|(sent, _)| *sent < lease.confirmed_at()),
+                on_word: self.is_on_word(),
             },
             State::Standby | State::Holding(_) | State::Leaving(_) => Position::Standby,
         }
@@ -187,8 +188,16 @@ impl Machine {
                 self.requests.read_ended();
                 let is_newest = self.seen.as_ref().is_none_or(|(last, _)| *last <= sent);
                 if let Some(seen) = seen.filter(|_| is_newest && self.stops_at.is_none()) {
+                    // Meanwhile the store may have been restored, or have had a leader that this host has never heard of.
+                    if self
+                        .seen
+                        .as_ref()
+                        .is_none_or(|(last, _)| *last + LOCK_DELAY < now)
+                    {
+                        (self.peers.reads_since, self.has_run_out) = (now, false);
+                    }
                     self.see(now, sent, &seen);
-                    self.seen = Some((sent, seen));
+                    (self.seen, self.has_run_out) = (Some((sent, seen)), false);
                 }
             }
             Event::Patroni { sent, answer } => {
@@ -200,6 +209,13 @@ impl Machine {
             Event::Member { id, sent, answer } => {
                 if let Some(peer) = self.peers.all.get_mut(&id) {
                     peer.hear_patroni(&self.terms, now, sent, answer);
+                }
+                // Its follower may know nothing of this host, and then waits for no more than D from its own 200.
+                if answer.is_some_and(|it| it.says_yes())
+                    && self.is_on_word()
+                    && self.terms.keeps(Rule::RivalEndsWord)
+                {
+                    self.state = State::Standby;
                 }
                 self.prolong_by_word(now);
             }
@@ -300,7 +316,14 @@ impl Machine {
             return;
         }
         self.last_question = self.last_question.wrapping_add(1);
-        self.state = State::Waiting(Wait::new(&self.terms, now, sent, index, self.last_question));
+        let mut wait = Wait::new(&self.terms, now, sent, index, self.last_question);
+        let is_same = |index| {
+            self.seen() == Some(&Seen::Own { index })
+                || !self.terms.keeps(Rule::ResumeNeedsSameIndex)
+        };
+        wait.resumes =
+            self.has_run_out && self.terms.source == Source::Key && index.is_some_and(is_same);
+        self.state = State::Waiting(wait);
     }
 
     /// Returns from when this host's lease counts, if its wait is over.
@@ -308,6 +331,10 @@ impl Machine {
         let State::Waiting(wait) = &self.state else {
             return None;
         };
+        if wait.resumes {
+            // This host may have said that it was idle while the first proof was under way, so it takes another.
+            return (wait.key.from <= wait.key.to).then_some(wait.key.to);
+        }
         let free_at = self.peers.free_at(wait.span()?, wait.has_key())?;
         // Two reads without a key do not show that there was none in between.
         Some(if wait.has_key() { wait.key.to } else { free_at })
@@ -321,6 +348,9 @@ impl Machine {
 
     /// Returns when a wait will be over, if those who answer stay idle.
     fn end_of(&self, wait: &Wait) -> Option<Timestamp> {
+        if wait.resumes {
+            return Some(wait.key.from);
+        }
         let answers = |until| wait.proven <= until;
         self.peers.end(wait.span()?.from, wait.has_key(), |peer| {
             peer.said.idle.is_some_and(|it| answers(it.to))
@@ -421,7 +451,7 @@ impl Machine {
     }
 
     fn leave(&mut self) {
-        self.inherits = false;
+        (self.inherits, self.has_run_out) = (false, false);
         match &self.state {
             State::Holding(tenure) => {
                 self.asker = tenure.asker;
@@ -486,6 +516,12 @@ impl Machine {
             is_idle: matches!(self.state, State::Standby) && !self.inherits && is_off,
             has_fence: self.has_fence && self.abilities.may_be_short,
         }
+    }
+
+    /// Returns whether the lease counts from something later than the newest read.
+    fn is_on_word(&self) -> bool {
+        let read_at = self.seen.as_ref().map(|(sent, _)| *sent);
+        read_at < self.lease().map(Lease::confirmed_at)
     }
 
     fn asks_network(&self) -> bool {

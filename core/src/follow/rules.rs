@@ -31,10 +31,13 @@ pub enum Rule {
     IdleCountsUntilEcho,
     NoKeyNeedsEveryFollower,
     NetworkIsAsked,
+    RivalEndsWord,
+    ResumeNeedsSameIndex,
+    SilenceMayHideAMember,
 }
 
 impl Rule {
-    pub const ALL: [Self; 28] = [
+    pub const ALL: [Self; 31] = [
         Self::LeaseCountsFromRequest,
         Self::OnlyLiveLeaseIsProlonged,
         Self::UnlockedProlongsNothing,
@@ -63,6 +66,9 @@ impl Rule {
         Self::IdleCountsUntilEcho,
         Self::NoKeyNeedsEveryFollower,
         Self::NetworkIsAsked,
+        Self::RivalEndsWord,
+        Self::ResumeNeedsSameIndex,
+        Self::SilenceMayHideAMember,
     ];
 
     /// Returns the rule as a sentence.
@@ -114,6 +120,15 @@ impl Rule {
                 "without a key, every follower must say that it is idle"
             }
             Self::NetworkIsAsked => "a wait ends only if nobody answers for the address",
+            Self::RivalEndsWord => {
+                "a lease on the members' word ends when another patroni says 200"
+            }
+            Self::ResumeNeedsSameIndex => {
+                "a lease that has run out goes on only with the same index"
+            }
+            Self::SilenceMayHideAMember => {
+                "no wait ends within the lock-delay after a time without reads"
+            }
         }
     }
 }

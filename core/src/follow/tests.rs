@@ -1,5 +1,7 @@
 //! Tests of a follower, one situation each. The simulation in `tests/sim` mixes them.
 
+mod heartbeats;
+
 use core::time::Duration;
 
 use super::patroni::Answer;

@@ -52,6 +52,7 @@ pub(super) struct Said {
     pub(super) leads: bool,
     pub(super) has_lease: bool,
     pub(super) idle: Option<Span>,
+    pub(super) promised_since: Timestamp,
     pub(super) promised_until: Timestamp,
     short_since: Timestamp,
     pub(super) short_until: Timestamp,
@@ -96,6 +97,9 @@ impl Peer {
         };
         // An earlier promise has ended when this host said that it was idle.
         if busy_since.is_some_and(|since| since <= after) {
+            if said.promised_until < now {
+                said.promised_since = now;
+            }
             said.promised_until = said.promised_until.max(after + surely(beat.promise));
         }
         said.idle = match beat.claim {

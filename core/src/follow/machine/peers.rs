@@ -6,6 +6,7 @@ use core::time::Duration;
 
 use super::peer::Peer;
 use super::wait::Span;
+use crate::election::lease::Lease;
 use crate::election::time::Timestamp;
 use crate::follow::heartbeat::{Claim, Heartbeat, PeerId, Roster, Times};
 use crate::follow::patroni::Answer;
@@ -25,6 +26,8 @@ pub(super) struct Peers {
     /// The longest lock-delay of all followers.
     pub(super) lock_delay: Duration,
     pub(super) started_at: Timestamp,
+    /// Since when reads have been answered without a long gap.
+    pub(super) reads_since: Timestamp,
     stamp_offset: u128,
     own: Own,
     /// When this host has last become idle, or stopped being so.
@@ -54,6 +57,7 @@ impl Peers {
             has_us: false,
             lock_delay: terms.lock_delay,
             started_at: Timestamp::ZERO,
+            reads_since: Timestamp::ZERO,
             stamp_offset: random,
             own: Own::default(),
             since: Timestamp::ZERO,
@@ -213,7 +217,10 @@ impl Peers {
     fn covers(&self, peer: &Peer, sent: Timestamp) -> bool {
         let length =
             self.terms.lock_delay * u32::from(self.terms.keeps(Rule::LeaseEndsWithinPromise));
-        sent + length <= peer.said.promised_until
+        // Before it promised, it may have waited for a short lease, and made its own.
+        let is_in_time =
+            Lease::new(Terms::of_short_lease(), sent).is_live(peer.said.promised_since);
+        is_in_time && sent + length <= peer.said.promised_until
     }
 
     /// Returns from when a lease may count without the store, if this host's Patroni has given this answer to a question at `sent`.
@@ -275,6 +282,10 @@ impl Peers {
         } else {
             from + lock_delay
         };
+        // The list of members is as old as the silence was long.
+        if terms.keeps(Rule::SilenceMayHideAMember) {
+            end = end.max(self.reads_since.min(from) + lock_delay);
+        }
         for peer in self
             .all
             .values()

@@ -15,6 +15,8 @@ pub(super) struct Wait {
     /// When the first proof was sent. A lease that is handed over counts from then.
     pub(super) proven: Timestamp,
     pub(super) key: Span,
+    /// Whether the key is still as it was during this host's last lease.
+    pub(super) resumes: bool,
     patroni: Patroni,
     pub(super) question: u128,
     pub(super) ask_at: Timestamp,
@@ -51,6 +53,7 @@ impl Wait {
         Self {
             index,
             proven: sent,
+            resumes: false,
             key: Span {
                 from: if terms.keeps(Rule::WaitCountsFromAnswer) {
                     now

@@ -158,6 +158,15 @@ impl Schedule {
             1 => it.add_random(&mut draw, 1..=1),
             2..8 => {
                 let story = AIMED[draw.usize(..AIMED.len())];
+                // Most stories need promises that outlast a wait, and a leader that goes on without the store.
+                if draw.u8(..4) > 0 {
+                    (it.ttl, it.failsafe) = (Duration::from_secs(13), false);
+                    it.retry_timeout = if source == Source::Key {
+                        it.ttl * 3
+                    } else {
+                        it.ttl / 2
+                    };
+                }
                 it.add_story(&mut draw, story);
                 if draw.bool() {
                     it.add_random(&mut draw, 1..=8);

@@ -68,14 +68,24 @@ pub(super) const AIMED: &[&[Scene]] = &[
     &[(Pause, 0, NOW, LONG), (CutFromStore, 0, 1000..2000, LONG), (UpgradeWithoutMemory, 1, 14_000..15_000, RESTART), (Failover, 1, SOON, 3000..4000)],
     &[(Pause, 0, NOW, LONG), (CutFromStore, 0, 1000..2000, LONG), (UpgradeWithoutMemory, 1, 14_000..15_000, RESTART), (CutOff, 0, SOON, 5000..9000), (Failover, 1, NOW, 3000..4000)],
     // A member leads for a while of which the next leader has never heard.
-    &[(PatroniKilled, 2, NOW, 17_000..18_000), (UpgradeWithoutMemory, 1, 14_000..15_000, RESTART), (FollowerCutFromStore, 1, 1000..2000, 4000..6000), (Switchover, 2, 3000..4000, NOW), (FollowerFrozen, 2, SOON, 3000..6000), (Switchover, 1, SOON, NOW)],
+    &[(PatroniKilled, 2, NOW, 17_000..18_000), (UpgradeWithoutMemory, 1, 14_000..15_000, RESTART), (FollowerCutFromStore, 1, 1000..2000, 5000..6000), (Switchover, 2, 3000..3500, NOW), (FollowerCutFromStore, 2, 1000..1500, 3000..6000), (Switchover, 1, NOW, NOW)],
     // The promises are over, and the announcement is not.
     &[(DatagramsLost, 0, NOW, LONG), (DatagramsLost, 1, NOW, LONG), (Upgrade, 0, 5000..14_000, RESTART), (FollowerFrozen, 0, SOON, 3000..6000), (Switchover, 1, 0..300, NOW)],
     // Two primaries in pause have each been the last holder, and there is no key.
-    &[(Pause, 0, NOW, 40_000..41_000), (CutOff, 0, 1000..2000, 21_000..23_000), (Failover, 1, NOW, 15_000..16_000), (PatroniKilled, 0, 6000..7000, LONG), (PatroniKilled, 1, 13_000..14_000, 12_000..13_000), (KeyDeleted, 0, NOW, NOW)],
+    &[(Pause, 0, NOW, 40_000..41_000), (CutOff, 0, 6000..7000, 21_000..23_000), (Failover, 1, NOW, 15_000..16_000), (PatroniKilled, 0, 6000..7000, LONG), (PatroniKilled, 1, 13_000..14_000, 12_000..13_000), (KeyDeleted, 0, NOW, NOW)],
     // The key comes back with its old index to a follower that has seen nothing else.
-    &[(DatagramsLost, 1, NOW, LONG), (Switchover, 1, SOON, NOW), (FollowerCutFromStore, 1, SOON, 9000..12_000), (Switchover, 0, SOON, NOW), (PatroniKilled, 1, NOW, SOON), (StoreRestored, 0, 5000..7000, 4000..5000)],
+    &[(DatagramsLost, 1, NOW, LONG), (Switchover, 1, SOON, NOW), (FollowerFrozen, 1, 500..900, 12_500..13_500), (Switchover, 0, NOW, NOW), (StoreRestored, 0, 8000..8001, 4000..4001)],
+    // It goes away and comes back between two reads.
+    &[(CutFromMembers, 0, NOW, LONG), (FollowerCutFromStore, 0, 13_000..14_000, 600..700), (Switchover, 1, NOW, NOW), (FollowerFrozen, 1, 300..500, 1400..1700), (Switchover, 0, NOW, NOW), (Switchover, 1, 800..1200, NOW)],
+    // Only the ping shows the primary, which has never heard of the next leader.
+    &[(PatroniKilled, 1, NOW, 17_000..18_000), (UpgradeWithoutMemory, 0, 15_000..15_500, RESTART), (CutFromStore, 0, 500..1000, 12_000..13_000), (Failover, 1, NOW, 5000..6000), (KeyDeleted, 0, SOON, NOW)],
+    // The address outlasts its lease.
+    &[(SlowKernel, 0, NOW, 3000..4000), (FollowerStopped, 0, SOON, SOON), (Switchover, 1, NOW, NOW)],
+    // A short lease runs out, and the key goes away and comes back.
+    &[(DatagramsLost, 0, NOW, LONG), (FollowerFrozen, 0, 5000..12_000, 2500..3500), (Switchover, 1, NOW, NOW), (Switchover, 0, 2000..2500, NOW)],
+    &[(CutFromMembers, 0, NOW, LONG), (FollowerCutFromStore, 0, 9000..14_000, 2500..3500), (Switchover, 1, NOW, NOW), (Switchover, 0, 2000..2500, NOW)],
     // The key moves faster than the followers learn of it.
     &[(SlowRequests, 1, NOW, 9000..12_000), (DatagramsLate, 1, NOW, 9000..12_000), (Switchover, 1, SOON, NOW), (Switchover, 0, SOON, NOW), (Switchover, 1, 0..5000, NOW), (Switchover, 2, SOON, NOW)],
-    &[(DatagramsLost, 0, NOW, LONG), (DatagramsLost, 1, NOW, LONG), (SlowRequests, 1, 9000..14_000, 9000..12_000), (Switchover, 1, SOON, NOW)],
+    &[(CutFromMembers, 0, NOW, 20_000..21_000), (SlowRequests, 1, 13_000..14_500, 900..1000), (Switchover, 1, 700..1000, NOW)],
+    &[(DatagramsLost, 1, NOW, 12_000..15_000), (SlowRequests, 1, NOW, 4000..5000), (Switchover, 1, SOON, NOW), (FollowerFrozen, 1, 1500..2500, 9000..14_000), (Switchover, 0, NOW, NOW)],
 ];

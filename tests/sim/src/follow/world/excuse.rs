@@ -20,8 +20,6 @@ pub(super) struct Causes {
     two_leaders: Option<Duration>,
     /// It could not ask the other's Patroni and act on the answer.
     apart: Option<Duration>,
-    /// The other's follower did not know that it exists.
-    unknown: Option<Duration>,
     /// It prolonged its lease without the store; and did so by a list that lacks the other.
     on_word: Option<Duration>,
     unlisted: Option<Duration>,
@@ -54,7 +52,7 @@ impl World<'_> {
                     || !self.patroni_runs(other)
                     || hindrances.iter().any(|it| self.has(host, *it)),
             );
-            note(&mut it.unknown, !self.knows(other, host));
+
             self.hosts[host].causes[other] = it;
         }
     }
@@ -82,9 +80,10 @@ impl World<'_> {
             "F1"
         } else if lately(it.unlisted) {
             "F2"
-        } else if [it.two_leaders, it.apart, it.unknown, it.on_word]
-            .into_iter()
-            .all(lately)
+        } else if !self.knows(new, old)
+            && [it.two_leaders, it.apart, it.on_word]
+                .into_iter()
+                .all(lately)
         {
             "two leaders apart"
         } else {

@@ -1,0 +1,175 @@
+//! Tests of a follower beside one other that sends heartbeats.
+
+use core::time::Duration;
+
+use super::{Bench, OWN, says};
+use crate::follow::heartbeat::{Claim, Heartbeat, PeerId, Roster, Times};
+use crate::follow::patroni::Answer;
+use crate::follow::{Abilities, Action, Event, Seen, Source};
+
+const OTHER: PeerId = PeerId(2);
+const IDLE: Claim = Claim::Idle(Duration::from_secs(60));
+
+impl Bench {
+    /// Returns a standby with a fence, which has run for longer than a promise lasts.
+    fn of_pair() -> Self {
+        let mut bench = Self::new(Source::Key);
+        bench.machine = bench.machine.with(Abilities {
+            may_be_short: true,
+            ..Abilities::default()
+        });
+        bench.step(Event::Fence(true));
+        bench.list(vec![OTHER]);
+        bench.stand_by(21_000);
+        bench
+    }
+
+    /// Returns a holder to which nothing has been promised.
+    fn with_short_lease() -> Self {
+        let mut bench = Self::of_pair();
+        assert_eq!(bench.wait(), 4000);
+        assert!(bench.is_short());
+        bench
+    }
+
+    fn list(&mut self, listed: Vec<PeerId>) {
+        self.step(Event::Roster(Roster {
+            listed,
+            former: Vec::new(),
+            has_us: true,
+            times: Times::default(),
+        }));
+    }
+
+    fn stand_by(&mut self, milliseconds: u64) {
+        self.run(milliseconds, Some(Seen::Other(None)), says(503, false));
+    }
+
+    /// The other answers a heartbeat of this instant, with a promise and an announcement of so many seconds.
+    fn hear(&mut self, claim: Claim, promise: u64, short_for: u64) {
+        let beat = Heartbeat {
+            stamp: u128::MAX,
+            echo: self.now.since_boot().as_nanos(),
+            is_reply: true,
+            leads: claim == Claim::Lease,
+            claim,
+            promise: Duration::from_secs(promise),
+            short_for: Duration::from_secs(short_for),
+        };
+        self.step(Event::Heard(OTHER, beat));
+    }
+
+    /// Returns the milliseconds from the next proof to the address.
+    fn wait(&mut self) -> u64 {
+        let holds = |_: &u64| {
+            self.run(250, Some(OWN), says(200, true));
+            self.holds()
+        };
+        (0..60_000).step_by(250).find(holds).unwrap()
+    }
+
+    fn is_short(&self) -> bool {
+        self.machine.lease().unwrap().terms().is_fenced()
+    }
+}
+
+#[test]
+fn a_holder_without_the_store_stays_within_the_promise() {
+    let mut bench = Bench::with_short_lease();
+    bench.hear(IDLE, 20, 0);
+    bench.run(19_000, None, says(200, true));
+    assert!(bench.holds() && !bench.is_short());
+    bench.run(750, None, says(200, true));
+    assert!(!bench.holds());
+}
+
+#[test]
+fn a_new_leader_waits_for_its_promise_and_then_as_was_announced() {
+    for (silence, short_for, wait) in [(0, 48, 19_750), (20_000, 48, 1000), (20_000, 0, 4000)] {
+        let mut bench = Bench::of_pair();
+        bench.hear(Claim::Lease, 0, short_for);
+        bench.stand_by(silence);
+        assert_eq!(bench.wait(), wait);
+    }
+}
+
+#[test]
+fn an_idle_follower_ends_the_wait_unless_the_store_has_just_been_silent() {
+    for (silence, holds) in [(0, true), (5000, false)] {
+        let mut bench = Bench::of_pair();
+        bench.hear(Claim::Lease, 0, 0);
+        bench.run(silence, None, says(503, false));
+        bench.run(500, Some(OWN), says(200, true));
+        bench.hear(IDLE, 0, 0);
+        assert_eq!(bench.holds(), holds);
+    }
+}
+
+#[test]
+fn another_leader_ends_a_lease_at_once_unless_the_store_proves_it() {
+    for seen in [None, Some(OWN)] {
+        let mut bench = Bench::with_short_lease();
+        bench.hear(IDLE, 20, 0);
+        bench.run(2000, seen.clone(), says(200, true));
+        let (id, sent, answer) = (OTHER, bench.now, says(200, true));
+        bench.step(Event::Member { id, sent, answer });
+        assert_eq!(bench.holds(), seen.is_some());
+    }
+}
+
+#[test]
+fn a_lease_that_has_run_out_goes_on_with_the_second_proof_of_the_same_key() {
+    for (index, silence, wait) in [(7, 2000, 250), (6, 2000, 4000), (7, 4250, 4000)] {
+        let mut bench = Bench::with_short_lease();
+        bench.run(250, Some(Seen::Own { index }), None);
+        bench.run(silence, None, None);
+        assert!(!bench.holds());
+        let sent = bench.now.before(Duration::from_millis(100));
+        bench.step(Event::Read {
+            sent,
+            seen: Some(OWN),
+        });
+        assert!(!bench.holds());
+        assert_eq!(bench.wait().max(250), wait);
+    }
+}
+
+/// The other may have waited for a second, and made a lease, before it promised.
+#[test]
+fn a_late_promise_does_not_make_a_short_lease_long() {
+    for (delay, holds) in [(500, true), (1500, false)] {
+        let mut bench = Bench::of_pair();
+        bench.run(250, Some(OWN), None);
+        assert!(bench.actions.contains(&Action::Ask(1)));
+        bench.run(delay, None, None);
+        bench.hear(Claim::Pending, 20, 0);
+        bench.run(1000, None, None);
+        bench.step(Event::Given(1));
+        assert_eq!(bench.holds(), holds);
+    }
+}
+
+#[test]
+fn without_a_key_the_last_holder_returns_when_the_other_is_idle() {
+    let mut bench = Bench::with_short_lease();
+    bench.step(Event::Paused(true));
+    bench.run(5000, None, None);
+    bench.run(30_000, Some(Seen::Vacant), None);
+    assert!(!bench.holds());
+    bench.hear(IDLE, 0, 0);
+    assert!(bench.holds());
+}
+
+#[test]
+fn a_lone_primary_goes_on_without_the_store_unless_in_pause() {
+    for is_paused in [false, true] {
+        let mut bench = Bench::with_short_lease();
+        bench.list(Vec::new());
+        bench.run(
+            5000,
+            None,
+            says(200, true).map(|it| Answer { is_paused, ..it }),
+        );
+        assert_eq!(bench.holds(), !is_paused);
+    }
+}
