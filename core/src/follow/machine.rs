@@ -14,6 +14,7 @@ pub use self::interface::{Action, Asker, Event, Position};
 use self::peers::{Own, Peers};
 use self::requests::Requests;
 use self::wait::Wait;
+use super::heartbeat::PeerId;
 use super::patroni::{Answer, Seen};
 use super::rules::Rule;
 use super::terms::{Abilities, LOCK_DELAY, SHORT_LOCK_DELAY, Source, Terms};
@@ -115,6 +116,15 @@ impl Machine {
     #[doc(hidden)]
     pub const fn was_holder(&self) -> bool {
         self.abilities.was_holder
+    }
+
+    /// Returns whether this member may still have a lease, so that the next process has to know of it.
+    #[doc(hidden)]
+    pub fn counts(&self, id: PeerId) -> bool {
+        self.peers
+            .all
+            .get(&id)
+            .is_some_and(|it| self.peers.counts(it))
     }
 
     /// Handles an event. The lease is compared with the clock first, because the process may have been frozen.
@@ -229,6 +239,11 @@ impl Machine {
             Event::Heard(id, beat) => {
                 let reply = self.peers.hear(now, id, &beat);
                 self.actions.extend(reply.map(|it| Action::Send(id, it)));
+            }
+            Event::Released(id) => {
+                if let Some(peer) = self.peers.all.get_mut(&id) {
+                    peer.forget_heartbeats();
+                }
             }
             Event::Fence(works) => self.has_fence = works,
             Event::GiveUp => self.leave(),
@@ -514,7 +529,7 @@ impl Machine {
             leads: leads && now < said_at + self.terms.lock_delay && self.stops_at.is_none(),
             has_lease: self.lease().is_some(),
             is_idle: matches!(self.state, State::Standby) && !self.inherits && is_off,
-            has_fence: self.has_fence && self.abilities.may_be_short,
+            has_fence: self.has_fence && self.abilities.may_be_short && self.stops_at.is_none(),
         }
     }
 

@@ -46,6 +46,8 @@ pub enum Event {
     /// The members have changed.
     Roster(Roster),
     Heard(PeerId, Heartbeat),
+    /// This member's follower is of a version that knows no heartbeats.
+    Released(PeerId),
     /// Whether the fence works at present.
     Fence(bool),
     /// The address here is not to be kept: the fence has muted that of the last process, or an earlier replica has it, too.

@@ -39,7 +39,11 @@ pub(super) struct Owed {
     pub(super) echo: u128,
     pub(super) promise: Duration,
     pub(super) short_for: Duration,
+    /// When the last promise was made, and in answer to which stamp.
     promised_at: Timestamp,
+    promised_to: u128,
+    /// When the last one was made that may have gone to another process than that.
+    promised_another_at: Timestamp,
     pub(super) promised_until: Timestamp,
     pub(super) short_until: Timestamp,
 }
@@ -66,6 +70,7 @@ impl Peer {
             present_at: at,
             owed: Owed {
                 promised_at: at,
+                promised_another_at: at,
                 promised_until: until(Rule::StartIsAPromise, times.promise),
                 short_until: until(Rule::StartIsAnAnnouncement, times.failover),
                 ..Owed::default()
@@ -113,8 +118,26 @@ impl Peer {
             }),
             Claim::Pending | Claim::Lease => None,
         };
-        if said.idle.is_some() && self.owed.promised_at <= after {
+        // A process uses no answer to a stamp from before it was idle, not even one that is still under way.
+        let promised_at = match is_later(beat.stamp, self.owed.promised_to) {
+            true => self.owed.promised_another_at,
+            false => self.owed.promised_at,
+        };
+        if said.idle.is_some() && promised_at <= after {
             self.owed.promised_until = self.owed.promised_until.min(now);
+        }
+    }
+
+    /// Returns whether another heartbeat has overtaken this one.
+    pub(super) fn has_answered_later(&self, beat: &Heartbeat) -> bool {
+        is_later(self.owed.echo, beat.stamp)
+    }
+
+    /// Its follower keeps nothing that an earlier one has said, and relies on nothing that this host's last process has.
+    pub(super) fn forget_heartbeats(&mut self) {
+        self.said = Said::default();
+        if self.owed.echo == 0 {
+            self.owed = Owed::default();
         }
     }
 
@@ -129,6 +152,10 @@ impl Peer {
         let owed = &mut self.owed;
         (owed.echo, owed.promise, owed.short_for) = (stamp, promise, short_for);
         if !promise.is_zero() {
+            if stamp != owed.promised_to && !is_later(stamp, owed.promised_to) {
+                owed.promised_another_at = owed.promised_at;
+            }
+            owed.promised_to = stamp;
             (owed.promised_at, owed.promised_until) = (now, owed.promised_until.max(now + promise));
         }
         if !short_for.is_zero() {
@@ -203,4 +230,9 @@ impl Peer {
 /// Returns how much of a time on another host's clock has passed on this one at least. Each may be off by 1 %.
 fn surely(time: Duration) -> Duration {
     time - time / 50
+}
+
+/// Returns whether one process has sent both stamps, and the first after the second. Those of two processes are far apart.
+fn is_later(stamp: u128, than: u128) -> bool {
+    (1..Duration::from_secs(60).as_nanos()).contains(&stamp.wrapping_sub(than))
 }

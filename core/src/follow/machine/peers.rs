@@ -118,7 +118,10 @@ impl Peers {
         let (own, times, after) = (self.own, self.times?, self.sent_at(now, beat.echo));
         // Another member may be listed with an address of this host.
         let is_own = self.sent_at(now, beat.stamp).is_some();
-        let peer = self.all.get_mut(&from).filter(|_| !is_own)?;
+        let peer = self
+            .all
+            .get_mut(&from)
+            .filter(|it| !is_own && !it.has_answered_later(beat))?;
         peer.present_at = now;
         if let Some(after) = after {
             peer.hear(
@@ -143,6 +146,10 @@ impl Peers {
         );
         let peer = self.all.get(&from).filter(|_| !beat.is_reply)?;
         Some(self.heartbeat(now, peer, true))
+    }
+
+    pub(super) const fn hurry(&mut self, now: Timestamp) {
+        self.beat_at = now;
     }
 
     pub(super) fn beat_at(&self) -> Option<Timestamp> {
@@ -191,7 +198,7 @@ impl Peers {
     }
 
     /// Returns whether a member may have a lease. One has none that was long gone when another was seen to have it.
-    fn counts(&self, peer: &Peer) -> bool {
+    pub(super) fn counts(&self, peer: &Peer) -> bool {
         peer.is_listed || self.holder_seen_at <= Some(peer.present_at + self.failover())
     }
 

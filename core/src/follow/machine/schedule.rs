@@ -21,11 +21,13 @@ impl Machine {
     }
 
     pub(super) fn send_what_is_due(&mut self, now: Timestamp) {
-        let beats = self.peers.take_due(now).into_iter();
-        self.actions
-            .extend(beats.map(|(to, beat)| Action::Send(to, beat)));
         for (_, action) in Vec::from_iter(self.planned(now).filter(|(at, _)| *at <= now)) {
             match (action, &mut self.state) {
+                // The end of a wait needs the word of the idle followers as much as a proof.
+                (Action::Read, State::Waiting(_)) => {
+                    self.requests.send_read(now);
+                    self.peers.hurry(now);
+                }
                 (Action::Read, _) => self.requests.send_read(now),
                 (Action::AskMembers, _) => self.requests.members.send(now),
                 (Action::AskPatroni, _) => self.requests.patroni.send(now),
@@ -38,6 +40,9 @@ impl Machine {
             }
             self.actions.push(action);
         }
+        let beats = self.peers.take_due(now).into_iter();
+        self.actions
+            .extend(beats.map(|(to, beat)| Action::Send(to, beat)));
     }
 
     /// Returns the next request of each kind that is wanted, with its time.

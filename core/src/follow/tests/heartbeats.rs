@@ -48,7 +48,7 @@ impl Bench {
     /// The other answers a heartbeat of this instant, with a promise and an announcement of so many seconds.
     fn hear(&mut self, claim: Claim, promise: u64, short_for: u64) {
         let beat = Heartbeat {
-            stamp: u128::MAX,
+            stamp: u128::MAX / 2,
             echo: self.now.since_boot().as_nanos(),
             is_reply: true,
             leads: claim == Claim::Lease,
@@ -172,4 +172,48 @@ fn a_lone_primary_goes_on_without_the_store_unless_in_pause() {
         );
         assert_eq!(bench.holds(), !is_paused);
     }
+}
+
+#[test]
+fn the_last_heartbeat_of_a_process_ends_the_promises_to_that_process() {
+    let (pending, idle, idle_of_another) = (
+        (1 << 100, Claim::Pending),
+        ((1 << 100) + 1, IDLE),
+        (1 << 101, IDLE),
+    );
+    for (beats, wait) in [
+        ([pending, idle], 4000),
+        ([idle, pending], 4000),
+        ([pending, idle_of_another], 19_750),
+    ] {
+        let mut bench = Bench::of_pair();
+        let echo = bench.now.since_boot().as_nanos();
+        bench.stand_by(250);
+        for (stamp, claim) in beats {
+            let beat = Heartbeat {
+                stamp,
+                echo,
+                is_reply: false,
+                leads: false,
+                claim,
+                promise: Duration::ZERO,
+                short_for: Duration::ZERO,
+            };
+            bench.step(Event::Heard(OTHER, beat));
+        }
+        assert_eq!(bench.wait(), wait);
+    }
+}
+
+#[test]
+fn beside_a_follower_without_heartbeats_waits_and_leases_last_for_the_lock_delay() {
+    let mut bench = Bench::of_pair();
+    bench.step(Event::Released(OTHER));
+    assert_eq!((bench.wait(), bench.is_short()), (4000, false));
+
+    let mut bench = Bench::of_pair();
+    bench.hear(Claim::Lease, 0, 48);
+    bench.stand_by(20_000);
+    bench.step(Event::Released(OTHER));
+    assert_eq!(bench.wait(), 4000);
 }

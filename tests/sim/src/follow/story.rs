@@ -20,6 +20,8 @@ pub(super) enum Goal {
     Moves,
     /// The next leader gets it from the old follower.
     IsHandedOver,
+    /// The next leader waits for the lock-delay, and for no promise.
+    MovesAfterLockDelay,
 }
 
 const NOW: Range<u64> = 0..1;
@@ -30,7 +32,7 @@ const THROUGHOUT: Range<u64> = 55_000..56_000;
 
 /// Ordinary bad days, with a ttl of 30 s and no other fault.
 #[rustfmt::skip]
-pub(super) const ORDINARY: [(Goal, &[Scene]); 9] = [
+pub(super) const ORDINARY: [(Goal, &[Scene]); 10] = [
     (Goal::Stays, &[(HostDown, 1, SOON, 1000..60_000), (StoreSilent, 0, NOW, 5000..13_000)]),
     (Goal::Stays, &[(Upgrade, 0, SOON, RESTART)]),
     (Goal::StaysInFailsafe, &[(StoreSilent, 0, SOON, THROUGHOUT), (CutOff, 1, 0..45_000, 1000..9000)]),
@@ -39,6 +41,7 @@ pub(super) const ORDINARY: [(Goal, &[Scene]); 9] = [
     (Goal::Returns, &maintenance((StoreSilent, 0, 32_000..35_000, 1000..8000))),
     (Goal::Moves, &[(HostDown, 0, SOON, 35_000..36_000)]),
     (Goal::Moves, &[(HostDown, 0, SOON, 35_000..36_000), (StoreSilent, 0, NOW, 1000..13_000)]),
+    (Goal::MovesAfterLockDelay, &[(FollowerStopped, 0, SOON, 9000..9001), (Switchover, 1, 10..1500, NOW), (HostDown, 0, NOW, 9000..9001)]),
     (Goal::IsHandedOver, &[(PatroniKilled, 0, SOON, 35_000..36_000)]),
 ];
 

@@ -31,6 +31,9 @@ const RECOVERY: Duration = Duration::from_secs(24);
 /// How long after Patroni's choice the successor of a dead host has the address.
 const FAILOVER: Duration = Duration::from_millis(1300);
 
+/// The same after an orderly shutdown.
+const AFTER_SHUTDOWN: Duration = Duration::from_millis(4300);
+
 /// How long after a fault a primary without a key has the address again: a read of a standby, and a wait.
 const RETURN: Duration = Duration::from_secs(7);
 
@@ -333,6 +336,7 @@ impl World<'_> {
     fn run_loop(&mut self, host: usize, repeats: bool) {
         if repeats {
             self.after(&[LOOP_WAIT], Event::Loop { host, repeats });
+            self.greet(host);
         }
         if self.store_runs() {
             self.cluster.expire(self.now);
@@ -356,6 +360,12 @@ impl World<'_> {
         if matches!(self.schedule.goal, Some(Goal::Moves | Goal::IsHandedOver)) {
             self.agenda
                 .push(self.now + FAILOVER, Event::Check(Violation::SlowFailover));
+        }
+        if self.schedule.goal == Some(Goal::MovesAfterLockDelay) {
+            self.agenda.push(
+                self.now + AFTER_SHUTDOWN,
+                Event::Check(Violation::SlowFailover),
+            );
         }
         if self.schedule.members > 1 && self.schedule.only() == Some(Fault::Switchover) {
             let at = self.now + handover(self.schedule.source);

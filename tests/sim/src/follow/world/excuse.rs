@@ -8,8 +8,8 @@ use super::World;
 use crate::follow::HOSTS;
 use crate::follow::schedule::Fault;
 
-/// For how long a cause can lead to an overlap: the longest lease.
-pub(super) const LATELY: Duration = Duration::from_secs(6);
+/// For how long a cause can lead to an overlap: the longest lease, and one of Patroni's loops, in which causes are noted.
+pub(super) const LATELY: Duration = Duration::from_secs(7);
 
 /// When a host has last had each part of an excuse towards another.
 #[derive(Clone, Copy, Default)]

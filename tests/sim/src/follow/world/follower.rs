@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use vip_core::election::target::VipTarget;
 use vip_core::election::time::Timestamp;
+use vip_core::follow::heartbeat::PeerId;
 use vip_core::follow::{self, Abilities, Machine, Position, Terms};
 use vip_core::vip::announce::Announcing;
 use vip_core::vip::reconcile::{Next, Reconciler, Step};
@@ -28,6 +29,7 @@ pub(super) struct Process {
     reconciler: Reconciler,
     /// When the driver is woken next.
     wakes_at: Option<Timestamp>,
+    remembers_at: Duration,
     /// The plans that count, and whether the VIP task is due at once.
     driver_plan: u64,
     task_plan: u64,
@@ -74,6 +76,7 @@ impl World<'_> {
             list: memory.map(|it| it.list),
             looks: Looks::default(),
             wakes_at: None,
+            remembers_at: self.now + MEMORY_INTERVAL,
             reconciler: Reconciler::new(announcing),
             driver_plan: 0,
             task_plan: 0,
@@ -150,6 +153,9 @@ impl World<'_> {
             return process.inbox.push(event);
         }
         let (now, machine) = (it.clock.read(self.now), &mut process.machine);
+        if machine.position(now) == Position::Stopped {
+            return;
+        }
         let (order, had_lease) = (
             machine.vip_order(),
             machine.lease().is_some_and(|it| it.is_live(now)),
@@ -182,8 +188,11 @@ impl World<'_> {
             && it
                 .memory
                 .is_none_or(|it| it.at + MEMORY_INTERVAL <= self.now)
-            && let Some(list) = process.list
+            && let Some(mut list) = process.list
         {
+            process.remembers_at = self.now + MEMORY_INTERVAL;
+            list.known =
+                std::array::from_fn(|it| list.listed[it] || machine.counts(PeerId(it as u64)));
             it.memory = Some(Memory {
                 at: self.now,
                 list,

@@ -73,6 +73,26 @@ impl World<'_> {
         }
     }
 
+    /// Sends the hellos by which a follower without heartbeats is known. It is assumed that none is under way for so long that
+    /// both its sender and its receiver are replaced meanwhile.
+    pub(super) fn greet(&mut self, host: usize) {
+        let it = &self.hosts[host];
+        if !it.is_released || it.process.is_none() || self.has(host, Fault::FollowerFrozen) {
+            return;
+        }
+        for other in (0..HOSTS).filter(|other| *other != host) {
+            if self.knows(host, other)
+                && self.reaches(host, other)
+                && !self.has(other, Fault::DatagramsLost)
+            {
+                self.after(
+                    &[1],
+                    Event::Deliver(other, None, follow::Event::Released(PeerId(host as u64))),
+                );
+            }
+        }
+    }
+
     fn ping(&mut self, request: Request, members_only: bool) {
         let Request {
             host,
