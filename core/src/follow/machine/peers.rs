@@ -6,6 +6,7 @@ use core::time::Duration;
 
 use super::peer::Peer;
 use super::wait::Span;
+use crate::election::lease::Lease;
 use crate::election::time::Timestamp;
 use crate::follow::heartbeat::{Claim, Heartbeat, PeerId, Roster, Times};
 use crate::follow::patroni::Answer;
@@ -25,6 +26,8 @@ pub(super) struct Peers {
     /// The longest lock-delay of all followers.
     pub(super) lock_delay: Duration,
     pub(super) started_at: Timestamp,
+    /// Since when reads have been answered without a long gap.
+    pub(super) reads_since: Timestamp,
     stamp_offset: u128,
     own: Own,
     /// When this host has last become idle, or stopped being so.
@@ -54,6 +57,7 @@ impl Peers {
             has_us: false,
             lock_delay: terms.lock_delay,
             started_at: Timestamp::ZERO,
+            reads_since: Timestamp::ZERO,
             stamp_offset: random,
             own: Own::default(),
             since: Timestamp::ZERO,
@@ -114,7 +118,10 @@ impl Peers {
         let (own, times, after) = (self.own, self.times?, self.sent_at(now, beat.echo));
         // Another member may be listed with an address of this host.
         let is_own = self.sent_at(now, beat.stamp).is_some();
-        let peer = self.all.get_mut(&from).filter(|_| !is_own)?;
+        let peer = self
+            .all
+            .get_mut(&from)
+            .filter(|it| !is_own && !it.has_answered_later(beat))?;
         peer.present_at = now;
         if let Some(after) = after {
             peer.hear(
@@ -139,6 +146,10 @@ impl Peers {
         );
         let peer = self.all.get(&from).filter(|_| !beat.is_reply)?;
         Some(self.heartbeat(now, peer, true))
+    }
+
+    pub(super) const fn hurry(&mut self, now: Timestamp) {
+        self.beat_at = now;
     }
 
     pub(super) fn beat_at(&self) -> Option<Timestamp> {
@@ -187,7 +198,7 @@ impl Peers {
     }
 
     /// Returns whether a member may have a lease. One has none that was long gone when another was seen to have it.
-    fn counts(&self, peer: &Peer) -> bool {
+    pub(super) fn counts(&self, peer: &Peer) -> bool {
         peer.is_listed || self.holder_seen_at <= Some(peer.present_at + self.failover())
     }
 
@@ -213,7 +224,10 @@ impl Peers {
     fn covers(&self, peer: &Peer, sent: Timestamp) -> bool {
         let length =
             self.terms.lock_delay * u32::from(self.terms.keeps(Rule::LeaseEndsWithinPromise));
-        sent + length <= peer.said.promised_until
+        // Before it promised, it may have waited for a short lease, and made its own.
+        let is_in_time =
+            Lease::new(Terms::of_short_lease(), sent).is_live(peer.said.promised_since);
+        is_in_time && sent + length <= peer.said.promised_until
     }
 
     /// Returns from when a lease may count without the store, if this host's Patroni has given this answer to a question at `sent`.
@@ -275,6 +289,10 @@ impl Peers {
         } else {
             from + lock_delay
         };
+        // The list of members is as old as the silence was long.
+        if terms.keeps(Rule::SilenceMayHideAMember) {
+            end = end.max(self.reads_since.min(from) + lock_delay);
+        }
         for peer in self
             .all
             .values()
