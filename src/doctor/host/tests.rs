@@ -349,7 +349,7 @@ fn modprobe_is_advised_only_for_a_module() {
             ..good()
         };
         let mut findings = Findings::default();
-        judge_takeover(&facts, &mut findings);
+        judge_takeover(&facts, "it takes longer", &mut findings);
         let remedy = findings.done().remove(0).remedy.unwrap();
         assert_eq!(remedy.contains("modprobe"), helps, "{missing}");
     }
