@@ -58,13 +58,13 @@ pub(crate) fn print(store: StoreKind, several: bool) -> io::Result<bool> {
 pub(crate) fn print_of_follower() -> io::Result<bool> {
     let mut out = io::stdout().lock();
     let mut all = true;
-    writeln!(out, "{:<58} {:>11}", "rule broken", "schedules")?;
+    writeln!(out, "{:<72} {:>11}", "rule broken", "schedules")?;
     for rule in vip_core::follow::Rule::ALL {
         let swept = sweep(SEEDS, follow::RunOptions { broken: Some(rule) }, 1);
         let first = swept.failures.first().map(|it| (it.seed + 1).to_string());
         all &= first.is_some();
         let first = first.as_deref().unwrap_or("not noticed");
-        writeln!(out, "{:<58} {first:>11}", rule.text())?;
+        writeln!(out, "{:<72} {first:>11}", rule.text())?;
     }
     Ok(all)
 }

@@ -154,7 +154,7 @@ impl World<'_> {
         }
         let (now, machine) = (it.clock.read(self.now), &mut process.machine);
         if machine.position(now) == Position::Stopped {
-            return;
+            return self.plan_task(host, Duration::ZERO);
         }
         let (order, had_lease) = (
             machine.vip_order(),
@@ -185,9 +185,7 @@ impl World<'_> {
         let has_news = seen.is_some() && seen.as_ref() != machine.seen();
         let new_lease = machine.lease().filter(|it| Some(**it) != lease).copied();
         if !it.is_released
-            && it
-                .memory
-                .is_none_or(|it| it.at + MEMORY_INTERVAL <= self.now)
+            && process.remembers_at <= self.now
             && let Some(mut list) = process.list
         {
             process.remembers_at = self.now + MEMORY_INTERVAL;
