@@ -83,7 +83,7 @@ pub(super) const AIMED: &[&[Scene]] = &[
     // Only the ping shows the primary, which has never heard of the next leader.
     &[(PatroniKilled, 1, NOW, 17_000..18_000), (UpgradeWithoutMemory, 0, 15_000..15_500, RESTART), (CutFromStore, 0, 500..1000, 12_000..13_000), (Failover, 1, NOW, 5000..6000), (KeyDeleted, 0, SOON, NOW)],
     // The address outlasts its lease.
-    &[(SlowKernel, 0, NOW, 3000..4000), (FollowerStopped, 0, SOON, SOON), (Switchover, 1, NOW, NOW)],
+    &[(SlowKernel, 0, NOW, 5000..5001), (FollowerCutFromStore, 0, SOON, 4000..5000), (Switchover, 1, 1000..2000, NOW)],
     // A short lease runs out, and the key goes away and comes back.
     &[(DatagramsLost, 0, NOW, LONG), (FollowerFrozen, 0, 5000..12_000, 2500..3500), (Switchover, 1, NOW, NOW), (Switchover, 0, 2000..2500, NOW)],
     &[(CutFromMembers, 0, NOW, LONG), (FollowerCutFromStore, 0, 9000..14_000, 2500..3500), (Switchover, 1, NOW, NOW), (Switchover, 0, 2000..2500, NOW)],

@@ -10,11 +10,14 @@ use crate::{assert_no_violation, assert_repeatable, assert_seen};
 
 #[test]
 fn no_two_followers_ever_have_a_lease() {
-    let tally = assert_no_violation(0..1_500, RunOptions::default());
+    let tally = assert_no_violation(0..2_500, RunOptions::default());
     let others = [
         ("leases after a wait", 1_500),
         ("leases handed over", 1_500),
         ("leases inherited", 30),
+        ("leases begun without a key", 10),
+        ("short leases", 10_000),
+        ("ordinary bad days", 100),
         ("leases prolonged by the members' word", 1_000),
         ("addresses ended by the kernel", 200),
     ];
@@ -22,12 +25,18 @@ fn no_two_followers_ever_have_a_lease() {
 }
 
 /// The rules whose break is noticed only after many schedules, and where the search for them begins.
-/// `cargo lab simulate --follow --rules --seeds 40000` prints the first schedule for each.
-const NOTICED_LATE: [(Rule, u64); 4] = [
-    (Rule::LeaseCountsFromRequest, 2_000),
-    (Rule::WaitCountsFromAnswer, 31_300),
-    (Rule::WaitEndsWithLaterProof, 4_100),
-    (Rule::AnswerRepeatsQuestion, 2_600),
+/// `cargo lab simulate --follow --rules` prints the first schedule for each.
+const NOTICED_LATE: [(Rule, u64); 10] = [
+    (Rule::LeaseCountsFromRequest, 1_900),
+    (Rule::WaitCountsFromAnswer, 1_400),
+    (Rule::WaitEndsWithLaterProof, 1_700),
+    (Rule::WaitNeedsSameIndex, 1_200),
+    (Rule::WaitNeedsOwnPatroni, 2_500),
+    (Rule::HandoverCountsFromEarlierProof, 9_500),
+    (Rule::PromiseNeedsOwnPatroni, 1_000),
+    (Rule::NoKeyNeedsEveryFollower, 1_100),
+    (Rule::NetworkIsAsked, 1_100),
+    (Rule::RivalEndsWord, 4_400),
 ];
 
 #[test]
