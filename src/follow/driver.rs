@@ -58,7 +58,6 @@ struct Driver {
     /// The requests under way. A read that has failed says why.
     requests: FuturesUnordered<BoxFuture<'static, (Event, Option<Failure>)>>,
     greet_at: Timestamp,
-    is_stopping: bool,
     /// What the machine was last told.
     told_cluster: Option<Arc<Cluster>>,
     told_fence: bool,
@@ -76,7 +75,6 @@ pub(crate) async fn run(machine: Machine, world: Environment) {
         reporter,
         requests: FuturesUnordered::new(),
         greet_at: Timestamp::ZERO,
-        is_stopping: false,
         told_cluster: None,
         told_fence: false,
         replicas: Replicas::default(),
@@ -117,8 +115,8 @@ impl Driver {
         let (length, from) = tokio::select! {
             // Datagrams come last, so that a flood of them delays nothing.
             biased;
-            _ = &mut world.stop, if !self.is_stopping => {
-                self.is_stopping = true;
+            _ = &mut world.stop, if !reporter.is_stopping => {
+                reporter.is_stopping = true;
                 return Some(Event::Stop);
             }
             report = next_report(world.link.as_mut()) => {

@@ -32,6 +32,7 @@ pub(super) struct Reporter {
     name: String,
     pub(super) address: Option<VipReport>,
     pub(super) health: Health,
+    pub(super) is_stopping: bool,
     /// The machine that answers for the address while this host waits.
     pub(super) occupant: Option<Occupant>,
     /// When the newest read that has ended was sent, and why it has failed.
@@ -58,6 +59,7 @@ impl Reporter {
             name: about.value.clone(),
             address: None,
             health: Health::Unknown,
+            is_stopping: false,
             occupant: None,
             read: None,
             started_at: None,
@@ -131,7 +133,7 @@ impl Reporter {
                 }
             },
             ending: match (&holder, &self.health) {
-                _ if position == Position::Stopped => Some(Ending::Stopping),
+                _ if self.is_stopping => Some(Ending::Stopping),
                 (_, Health::Bad(why)) => Some(Ending::Unhealthy(why.clone())),
                 (holder, _) => holder.clone().map(Ending::TakenBy),
             },
@@ -194,7 +196,7 @@ impl Reporter {
     ) -> (Cause, String) {
         let blocker = self.address.as_ref().and_then(|it| it.blocker.as_ref());
         let obstacle = match (blocker, &self.health, self.failure(), position) {
-            (_, _, _, Position::Stopped) => None,
+            _ if self.is_stopping => None,
             (Some(blocker), ..) => Some((
                 Cause::Blocked,
                 format!("the address cannot be held here: {blocker}"),
@@ -211,7 +213,7 @@ impl Reporter {
             "no proof that this host leads has come in time",
         );
         let (cause, why) = match (position, seen) {
-            (Position::Stopped, _) => (Cause::Stopping, "it was stopped"),
+            _ if self.is_stopping => (Cause::Stopping, "it was stopped"),
             (Position::Holding { .. }, _) => (Cause::Acquired, "Patroni has chosen this host"),
             // Why the address has gone matters first. The next report says what this host waits for.
             (Position::Waiting(_), _) if self.logged.holds => expired,
@@ -267,8 +269,8 @@ impl Reporter {
             (_, _) => {}
         }
         logged.why.clone_from(reason);
-        // After an upgrade, Patroni may answer before the store does.
-        let on_word = status.backing.is_some() && self.read.is_some();
+        // That Patroni has answered before the store is worth no warning.
+        let on_word = status.backing.is_some() && matches!(self.read, Some((_, Some(_))));
         if !std::mem::replace(&mut logged.on_word, on_word) && on_word {
             warn!(
                 group,

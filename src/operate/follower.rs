@@ -94,7 +94,10 @@ fn view(
         Err(_) => (Lock::Unknown, view.leader.clone()),
     };
     let mut names: Vec<_> = cluster.members.keys().chain(&cluster.name).collect();
-    names.extend(daemon.iter().flat_map(|it| &it.hosts));
+    // The daemon also remembers hosts that have left, and does not say whether those answer.
+    if cluster.members.is_empty() {
+        names.extend(daemon.iter().flat_map(|it| &it.hosts));
+    }
     names.sort();
     names.dedup();
     let hosts = names.into_iter().map(|name| {

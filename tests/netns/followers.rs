@@ -275,6 +275,10 @@ fn muted(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
 
 fn stopped_replica(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
     cluster.stop_daemon("web2")?;
+    cluster
+        .host("web2")?
+        .log()
+        .wait_for("it was stopped", 0, LIMIT)?;
     until_only(cluster, "web3")
 }
 
