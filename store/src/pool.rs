@@ -1,7 +1,7 @@
 //! Driver: the connections to one server, which are replaced when they are of no use.
 //!
 //! TCP cannot tell: a balancer acknowledges everything for a server that hangs or has lost its majority, and gives only new
-//! connections to another one. So the rule does not ask for the cause. If requests have gone unserved for [`USELESS_AFTER`],
+//! connections to another one. So the rule does not ask for the cause. If requests have gone unserved for 2 s,
 //! the next one gets a new connection. Those under way keep theirs, so a server that is only slow loses nothing.
 
 use std::sync::{Arc, Mutex};
