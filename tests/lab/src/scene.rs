@@ -105,7 +105,13 @@ impl Scene {
         } else {
             let first = first_write(&replicas, start)?;
             let left = || (first.at + HELD).saturating_duration_since(Instant::now());
-            let reached = through.wait_for(&first.by, start, left()).ok();
+            // If the old Patroni is too busy to say 503, the new follower waits until its promise is over.
+            let limit = if self == Self::FrozenFollower {
+                PROMOTION_LIMIT
+            } else {
+                left()
+            };
+            let reached = through.wait_for(&first.by, start, limit).ok();
             std::thread::sleep(match self {
                 Self::Switchover => Cluster::FOLLOW_LIMIT,
                 Self::DeadPrimary
