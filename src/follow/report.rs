@@ -8,7 +8,8 @@ use vip_core::election::call::Failure;
 use vip_core::election::health::Health;
 use vip_core::election::session::SessionId;
 use vip_core::election::status::{
-    Ending, Holder, LockDelay, Outcome, Phase, Status, StoreOperation, StoreProblem, VoterSupport,
+    Ending, Holder, LockDelay, Occupant, Outcome, Phase, Status, StoreOperation, StoreProblem,
+    VoterSupport,
 };
 use vip_core::election::target::VipReport;
 use vip_core::election::time::Timestamp;
@@ -31,6 +32,9 @@ pub(super) struct Reporter {
     name: String,
     pub(super) address: Option<VipReport>,
     pub(super) health: Health,
+    pub(super) is_stopping: bool,
+    /// The machine that answers for the address while this host waits.
+    pub(super) occupant: Option<Occupant>,
     /// When the newest read that has ended was sent, and why it has failed.
     read: Option<(Timestamp, Option<Failure>)>,
     started_at: Option<Timestamp>,
@@ -55,6 +59,8 @@ impl Reporter {
             name: about.value.clone(),
             address: None,
             health: Health::Unknown,
+            is_stopping: false,
+            occupant: None,
             read: None,
             started_at: None,
             logged: Logged::default(),
@@ -107,7 +113,7 @@ impl Reporter {
             value: name.clone(),
         });
         let blocker = self.address.as_ref().and_then(|it| it.blocker.clone());
-        let is_fit = blocker.is_none() && !matches!(self.health, Health::Bad(_));
+        let is_fit = self.is_fit();
         let is_settled = now.since(*self.started_at.get_or_insert(now)) >= SETTLING;
         let is_silent = |member: &str| is_settled && peers.is_some_and(|it| !it.hears(now, member));
         let others = || cluster.others().map(|(name, _)| name);
@@ -127,7 +133,7 @@ impl Reporter {
                 }
             },
             ending: match (&holder, &self.health) {
-                _ if position == Position::Stopped => Some(Ending::Stopping),
+                _ if self.is_stopping => Some(Ending::Stopping),
                 (_, Health::Bad(why)) => Some(Ending::Unhealthy(why.clone())),
                 (holder, _) => holder.clone().map(Ending::TakenBy),
             },
@@ -144,6 +150,7 @@ impl Reporter {
             }),
             health: self.health.clone(),
             candidate: is_fit,
+            old_holder: self.occupant,
             backing: matches!(position, Position::Holding { on_word: true, .. }).then(|| {
                 VoterSupport::Voters {
                     hosts: others().cloned().collect(),
@@ -172,6 +179,11 @@ impl Reporter {
         }
     }
 
+    pub(super) fn is_fit(&self) -> bool {
+        self.address.as_ref().is_none_or(|it| it.blocker.is_none())
+            && !matches!(self.health, Health::Bad(_))
+    }
+
     fn failure(&self) -> Option<&Failure> {
         self.read.as_ref()?.1.as_ref()
     }
@@ -184,7 +196,7 @@ impl Reporter {
     ) -> (Cause, String) {
         let blocker = self.address.as_ref().and_then(|it| it.blocker.as_ref());
         let obstacle = match (blocker, &self.health, self.failure(), position) {
-            (_, _, _, Position::Stopped) => None,
+            _ if self.is_stopping => None,
             (Some(blocker), ..) => Some((
                 Cause::Blocked,
                 format!("the address cannot be held here: {blocker}"),
@@ -196,9 +208,23 @@ impl Reporter {
             (_, _, Some(failure), _) => Some((Cause::LeaseExpired, failure.message.clone())),
             (..) => holder.map(|it| (Cause::Taken, format!("{} leads", it.value))),
         };
+        let expired = (
+            Cause::LeaseExpired,
+            "no proof that this host leads has come in time",
+        );
         let (cause, why) = match (position, seen) {
-            (Position::Stopped, _) => (Cause::Stopping, "it was stopped"),
+            _ if self.is_stopping => (Cause::Stopping, "it was stopped"),
             (Position::Holding { .. }, _) => (Cause::Acquired, "Patroni has chosen this host"),
+            // Why the address has gone matters first. The next report says what this host waits for.
+            (Position::Waiting(_), _) if self.logged.holds => expired,
+            (Position::Waiting(_), _) if self.occupant.is_some() => (
+                Cause::Joined,
+                "another machine still answers for the address; if that lasts, take it off there",
+            ),
+            (Position::Waiting(_), Some(Seen::Vacant)) => (
+                Cause::KeyDeleted,
+                "Patroni's key is missing; the last holder takes the address back when all followers have said that they do not have it",
+            ),
             (Position::Waiting(None), _) => (
                 Cause::Joined,
                 "the key names this host, and its Patroni has not said so yet",
@@ -214,10 +240,7 @@ impl Reporter {
             (_, Some(Seen::Unlocked { .. })) => {
                 (Cause::Unlocked, "this host's Patroni knows of no leader")
             }
-            (_, Some(Seen::Own { .. })) => (
-                Cause::LeaseExpired,
-                "no proof that this host leads has come in time",
-            ),
+            (_, Some(Seen::Own { .. })) => expired,
             (_, None) => (Cause::Joined, "it is not known yet who leads"),
         };
         obstacle.unwrap_or_else(|| (cause, why.to_owned()))
@@ -246,11 +269,12 @@ impl Reporter {
             (_, _) => {}
         }
         logged.why.clone_from(reason);
-        let on_word = status.backing.is_some();
+        // That Patroni has answered before the store is worth no warning.
+        let on_word = status.backing.is_some() && matches!(self.read, Some((_, Some(_))));
         if !std::mem::replace(&mut logged.on_word, on_word) && on_word {
             warn!(
                 group,
-                "this host keeps the address without the store, because every other member says that it does not lead"
+                "this host keeps the address without the store, because its Patroni leads and every other member agrees"
             );
         }
     }

@@ -23,12 +23,16 @@ mod etcd;
 mod failover;
 mod follow;
 mod follower;
+mod follower_peers;
+mod followers;
 mod groups;
+mod hetzner;
 mod hooks;
 mod managed;
 mod many;
 mod members;
 mod mistakes;
+mod moved_store;
 mod network;
 mod old_holder;
 mod operate;
@@ -42,6 +46,7 @@ mod remembered;
 mod roster;
 mod routes;
 mod stopping;
+mod stops;
 mod switch;
 mod takeover;
 mod tokens;
@@ -63,6 +68,7 @@ fn main() -> ExitCode {
     let trials = managed::trials()
         .into_iter()
         .chain(follow::trials())
+        .chain(followers::trials())
         .chain(many::trials())
         .chain(adoption::trials())
         .chain(etcd::trials())
@@ -86,6 +92,8 @@ fn main() -> ExitCode {
         .chain(mistakes::trials())
         .chain(old_holder::trials())
         .chain(stopping::trials())
+        .chain(stops::trials())
+        .chain(follower_peers::trials())
         .chain(endings::trials())
         .chain(daemon::trials())
         .chain(network::trials())
@@ -96,6 +104,8 @@ fn main() -> ExitCode {
         .chain(routes::trials())
         .chain(ports::trials())
         .chain(hooks::trials())
+        .chain(hetzner::trials())
+        .chain(moved_store::trials())
         .chain(doctor::trials())
         .chain(tokens::trials())
         .chain(certificates::trials())
