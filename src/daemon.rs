@@ -1,6 +1,8 @@
 //! Wires the parts of the daemon together, and shuts them down in order.
 
 mod addresses;
+pub(crate) mod certificates;
+pub(crate) mod checks;
 mod common;
 mod control;
 mod descriptors;
@@ -37,6 +39,7 @@ use vip_core::election::health::Health;
 use vip_core::election::voters::MachineId;
 use vip_store::connection::Connection;
 
+use self::certificates::Reach;
 use self::common::ProcessContext;
 pub use self::descriptors::{OpenFiles, TooFewFiles};
 use self::groups::Groups;
@@ -221,6 +224,25 @@ async fn supervise(
     if let Some(presence) = presence.clone() {
         beside.spawn(presence.answer());
     }
+    // A witness adds no routes. A large process writes no reports: it would double the keys that every host reads.
+    let (routing, reporting) = (
+        kernel
+            .clone()
+            .filter(|_| !config.address_options.is_witness),
+        network.is_none().then(|| store.admin()),
+    );
+    beside.spawn(checks::of_host(
+        board.clone(),
+        settings.groups.subscribe(),
+        routing,
+        reporting,
+    ));
+    let ((reach_tx, reach), admin) = (watch::channel(Reach::of(&config)), store.admin());
+    store.spawn(checks::of_store(
+        board.clone(),
+        move || Some(admin.clone()),
+        reach,
+    ));
     let common = ProcessContext {
         config: config.clone(),
         directory,
@@ -267,8 +289,12 @@ async fn supervise(
     ));
     beside.spawn(words::run(board.words(), store.clone()));
     let mut newest = settings.groups.subscribe();
-    let replace = move |access| store.replace_access(access);
-    let mut shutdown = services.serve(&mut beside, config, store::access, replace);
+    let replace = move |(access, reach)| {
+        store.replace_access(access);
+        reach_tx.send_replace(reach);
+    };
+    let prepare = |config: &Config| Ok((store::access(config)?, Reach::of(config)));
+    let mut shutdown = services.serve(&mut beside, config, prepare, replace);
     if lacks_health_check {
         info!(
             "there is no health check: this host leads even if its service stops; set {}",

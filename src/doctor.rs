@@ -21,11 +21,12 @@ mod owner;
 mod repeats;
 pub mod report;
 mod speed;
+pub(crate) mod verdict;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use thiserror::Error;
 use vip_core::election::lease::LeaseTerms;
@@ -35,13 +36,17 @@ use vip_store::any::Any;
 
 use self::consul::Wanted;
 use self::report::{Findings, Report};
+use crate::cli::style::Style;
 #[doc(hidden)]
 pub use crate::compat::doctor_group as group;
 use crate::config::{Config, ProbeTarget, Problems};
+use crate::daemon::certificates::Reach;
 use crate::daemon::store::{self, AccessError, AdminClient};
-use crate::daemon::{OpenFiles, terms};
+use crate::daemon::{OpenFiles, checks, terms};
 use crate::follow::Source;
+use crate::operate::{self, CommandContext, Consent};
 use crate::status::GroupReport;
+use crate::status::verdict::Verdict;
 
 /// The process id of the daemon that runs for a group, `None` if none runs, or the reason why that
 /// cannot be determined.
@@ -106,6 +111,9 @@ pub(crate) fn run_with(
         judge_loading(config, facts.daemon.as_ref(), &mut findings);
         judge_endpoints(config, &mut findings);
         follow::judge(&facts, &mut findings);
+        for verdict in verdicts(config).values() {
+            verdict::judge(verdict, false, &mut findings);
+        }
         let health = gather::health::look(config, &facts.host, user).map_err(Error::Runtime)?;
         if config.probe.is_some() {
             health::judge(&health, &mut findings);
@@ -118,6 +126,13 @@ pub(crate) fn run_with(
         });
     }
     let facts = runtime.block_on(gather::look(config, &client, host_name));
+    // A daemon says itself how long its certificates last.
+    let has_daemon = facts.groups.iter().any(|(it, _)| it.daemon.is_some());
+    let certificates = (!has_daemon).then(|| {
+        runtime
+            .block_on(Reach::of(config).check(checks::TIMEOUT))
+            .certificates
+    });
     runtime.shutdown_background();
     let health = gather::health::look(config, &facts.host, user).map_err(Error::Runtime)?;
     let groups = config.groups.iter();
@@ -147,11 +162,24 @@ pub(crate) fn run_with(
         health::judge_lack(&mut shared);
     }
     host::judge(&facts.host, &mut shared);
-    let mut findings = shared.done();
+    for reason in certificates
+        .iter()
+        .flatten()
+        .filter_map(|it| it.judge(SystemTime::now()))
+    {
+        verdict::add(&reason, &mut shared);
+    }
+    let (mut findings, verdicts) = (shared.done(), verdicts(config));
     for ((group, addresses), whose) in facts.groups.iter().zip(&facts.owners) {
         let mut own = Findings::of(Some(&group.key));
         owner::judge(&group.key, whose, &mut own);
         if !matches!(whose, Ok(Ownership::Foreign { .. })) {
+            let unjudged = Verdict::unknown("the group was not judged", "see vip-elector status");
+            verdict::judge(
+                verdicts.get(&group.key).unwrap_or(&unjudged),
+                group.is_new(),
+                &mut own,
+            );
             election::judge(group, &mut own);
         }
         for address in addresses {
@@ -168,6 +196,21 @@ pub(crate) fn run_with(
         addresses: facts.groups.iter().map(|(_, all)| all.len()).sum(),
         findings,
     })
+}
+
+/// Returns the verdicts as `status` gives them.
+fn verdicts(config: &Config) -> BTreeMap<String, Verdict> {
+    let place = CommandContext {
+        terminal: false,
+        style: Style::of_output(),
+        consent: Consent::Refused,
+        who: "",
+        has_daemon: false,
+    };
+    operate::verdicts(config, None, &[], &place)
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 /// Judges the services that could not start. No other check may show why: root can read files that a service cannot.

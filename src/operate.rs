@@ -70,7 +70,6 @@ pub use self::page::open_page;
 pub(crate) use self::pick::listed;
 pub(crate) use self::reasons::without_numbers;
 pub use self::reload::Reload;
-pub(crate) use self::remarks::{bring_back, lost_leader, way_out};
 pub(crate) use self::service::{failed_starts, installed_files};
 pub use self::service::{how_to_check, why_none_runs};
 pub(crate) use self::settings::names_a_group;
@@ -79,14 +78,15 @@ pub use self::status::{StatusOptions, status_without_configuration};
 pub(crate) use self::summary::FEW;
 pub use self::survey::survey;
 pub use self::table::show;
-pub(crate) use self::text::seconds;
 pub use self::view::{GroupView, HostRole, HostView, Lock, Survey};
 use crate::cli::{output, style};
 #[doc(hidden)]
 pub use crate::compat::renamed::operate::*;
 use crate::config::{Config, Group, Problems};
 use crate::daemon::store::{self, AccessError};
+use crate::follow::Source;
 use crate::runtime::RuntimeDirectory;
+use crate::status::verdict::Verdict;
 use crate::wording;
 
 /// How long to wait between two reads if nothing else determines when to read again.
@@ -229,13 +229,7 @@ pub(crate) fn run_with(
     order: &OperatorCommand,
     place: &CommandContext<'_>,
 ) -> Result<bool, Error> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|source| Error::Io {
-            what: "preparing the runtime",
-            source,
-        })?;
+    let runtime = runtime()?;
     let variable = RuntimeDirectory::variable();
     let directories = RuntimeDirectory::all(variable.as_deref());
     let names: Vec<&str> = config.groups.iter().map(|group| group.name()).collect();
@@ -270,6 +264,72 @@ pub(crate) fn run_with(
     // Does not wait for name lookups that are still running.
     runtime.shutdown_background();
     done
+}
+
+/// Returns the verdicts of the groups with these names, or of all, within about 3.5 s.
+pub(crate) fn verdicts(
+    config: &Config,
+    mistakes: Option<&Problems>,
+    names: &[String],
+    place: &CommandContext<'_>,
+) -> Result<Vec<(String, Verdict)>, Error> {
+    let (runtime, client) = (runtime()?, store::client(config)?);
+    let directories = RuntimeDirectory::all(RuntimeDirectory::variable().as_deref());
+    let verdicts = if let Some((source, group)) =
+        Source::of(config, client.clone()).zip(config.groups.first())
+    {
+        let looked = runtime.block_on(status::in_time(follower::look(
+            &source,
+            group,
+            &directories,
+        )));
+        let view = looked.unwrap_or_else(|it| {
+            alone::view(
+                group.name(),
+                &it.message,
+                local::report(&directories, group.name()),
+            )
+        });
+        Ok(vec![(view.group, view.verdict)])
+    } else {
+        let reports = local::reports(
+            &directories,
+            &Vec::from_iter(config.groups.iter().map(|it| it.name())),
+        );
+        let GroupsInForce { groups, missing } =
+            in_force::groups(config, mistakes, reports, place.has_daemon);
+        let unread = (missing > 0 && names.is_empty()).then(|| {
+            (
+                "other groups".to_owned(),
+                Verdict::unknown("their files have mistakes", "see vip-elector check-config"),
+            )
+        });
+        let operator = Operator {
+            inspector: Inspector {
+                client,
+                directories,
+            },
+            groups: &groups,
+            place,
+            who: place.who,
+            lacks_health_check: false,
+        };
+        runtime
+            .block_on(operator.verdicts(names))
+            .map(|all| all.into_iter().chain(unread).collect())
+    };
+    runtime.shutdown_background();
+    verdicts
+}
+
+fn runtime() -> Result<tokio::runtime::Runtime, Error> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    runtime.map_err(|source| Error::Io {
+        what: "preparing the runtime",
+        source,
+    })
 }
 
 /// Returns what follows for a command if the store is silent.
@@ -355,6 +415,9 @@ impl<S: Admin> Operator<'_, S> {
             (OperatorCommand::Drain(named), _) => {
                 for host in self.hosts(named.as_deref()) {
                     self.drain(host).await?;
+                    if let Some(warning) = self.before_shutdown(host).await {
+                        let _ = writeln!(io::stderr(), "vip-elector: WARNING: {warning}");
+                    }
                 }
                 Ok(true)
             }

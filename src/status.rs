@@ -5,6 +5,7 @@
 
 pub mod board;
 pub mod change;
+pub(crate) mod checks;
 pub mod counters;
 pub mod hosts;
 pub mod http;
@@ -22,6 +23,7 @@ pub mod snapshot;
 pub mod socket;
 pub mod takeover;
 pub mod totals;
+pub mod verdict;
 pub mod why;
 pub mod words;
 
@@ -172,6 +174,13 @@ pub struct GroupReport {
     pub trouble: Option<String>,
     /// Optional features that do not work at present, by name, each with the reason.
     pub lost: BTreeMap<String, String>,
+    /// Whether a failover would work. Earlier versions do not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verdict: Option<verdict::Verdict>,
+    /// What a command needs beside the other fields to make its own verdict.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_report: Option<verdict::HostReport>,
     /// What [`Report::refused_reload`] says. Readers of the report add it here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refused_reload: Option<RefusedReload>,

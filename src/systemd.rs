@@ -6,6 +6,7 @@
 
 mod line;
 
+use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::fmt;
 use std::io;
@@ -34,6 +35,9 @@ const SEND_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The shortest time between two changes of the status line.
 const STATUS_PAUSE: Duration = Duration::from_secs(1);
+
+/// How old it gets at most. A conflict is heard, and the time of a leader runs out, without a change of the election.
+const STATUS_AGE: Duration = Duration::from_secs(15);
 
 /// How many characters of a failure are reported. systemd ignores messages above 4096 bytes.
 const MAX_REASON: usize = 1000;
@@ -143,17 +147,23 @@ impl Systemd {
         }
         let mut snapshots = board.groups();
         let mut groups = snapshots.borrow_and_update().present.clone();
-        let mut shown = String::new();
+        let (mut shown, mut checks) = (String::new(), board.checks.subscribe());
         loop {
             tokio::select! {
                 () = news(&mut groups) => {}
                 () = board.reloaded() => {}
+                Ok(()) = checks.changed() => {}
+                () = tokio::time::sleep(STATUS_AGE) => {}
                 () = others(&mut snapshots) => groups = snapshots.borrow_and_update().present.clone(),
             }
             let now = clock::now();
             let known = groups.iter_mut();
             let reports: Vec<GroupReport> = known
-                .map(|group| group.borrow_and_update().report(now))
+                .map(|group| {
+                    group
+                        .borrow_and_update()
+                        .judged(now, &checks.borrow(), BTreeMap::new())
+                })
                 .collect();
             let mut line = line::line(&reports);
             if let Some(refused) = board.refused_reload() {

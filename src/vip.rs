@@ -12,7 +12,7 @@ pub mod fence;
 mod journal;
 pub mod kernel;
 pub(crate) mod old_holder;
-mod own_routes;
+pub(crate) mod own_routes;
 pub(crate) mod probe;
 pub mod reach;
 pub mod route;

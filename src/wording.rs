@@ -5,6 +5,7 @@
 
 use std::fmt::Display;
 use std::sync::Mutex;
+use std::time::Duration;
 
 use vip_base::lock::lock;
 use vip_store::admin::READ_SESSIONS;
@@ -36,6 +37,11 @@ pub(crate) struct Wording {
     pub(crate) health_checks: &'static str,
     /// What to do for a leader without a session: the words before and after its name.
     pub(crate) bring_back: (&'static str, &'static str),
+    /// The command that shows its servers, and what makes it show them to us.
+    pub(crate) list_servers: &'static str,
+    pub(crate) show_servers: &'static str,
+    /// How long a verdict says that it takes to replace its raft leader: two rounds with its default timers.
+    pub(crate) election: Duration,
     /// Whether the log of the Go tool says lease for session.
     pub(crate) go_says_lease: bool,
     /// Phrases in the messages of [`vip_core`], which are written for Consul, and what stands for them.
@@ -59,6 +65,9 @@ pub(crate) const CONSUL: Wording = Wording {
         "back, else a healthy host takes over: within 20 s if that agent is gone and --check-id is set, otherwise after \
          2.5 minutes",
     ),
+    list_servers: "consul members, consul operator raft list-peers",
+    show_servers: "if that lasts, give the token node_prefix \"\" read",
+    election: Duration::from_secs(30),
     go_says_lease: false,
     for_core: &[],
 };
@@ -83,6 +92,9 @@ pub(crate) const ETCD: Wording = Wording {
         "let the host of",
         "reach etcd again, else a healthy host takes over after 2.5 minutes",
     ),
+    list_servers: "etcdctl endpoint health --cluster",
+    show_servers: "if that lasts, name all members in dcs-endpoints",
+    election: Duration::from_secs(5),
     go_says_lease: true,
     // Whole phrases, because a message may also name a host that is called consul.
     for_core: &[

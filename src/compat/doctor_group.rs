@@ -79,4 +79,11 @@ impl Facts {
 /// Adds the findings that follow from the facts.
 pub fn judge(facts: &Facts, findings: &mut Findings) {
     election::judge(&facts.converted(), findings);
+    for reason in facts
+        .daemon
+        .iter()
+        .flat_map(crate::status::verdict::of_host)
+    {
+        crate::doctor::verdict::add(&reason, findings);
+    }
 }

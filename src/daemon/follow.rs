@@ -16,11 +16,12 @@ use vip_core::follow::{Abilities, Machine};
 
 use self::takeover::Takeover;
 use super::addresses::GroupAddresses;
+use super::certificates::Reach;
 use super::ownership::Ownership;
 use super::reservations::AddressReservations;
 use super::services::Services;
 use super::stop::Stop;
-use super::{Error, presence, setup, store};
+use super::{Error, checks, presence, setup, store};
 use crate::config::{Config, Follow, Group, KernelLease};
 use crate::follow::answers::Answers;
 use crate::follow::memory::Memory;
@@ -140,8 +141,33 @@ pub(super) async fn supervise(
     beside.spawn(async move { health::run_probe(&name, probes, tls, health_tx).await });
     services.open_control(&mut beside, &disk).await;
     let ready = services.systemd.clone();
-    let replace = move |source| drop(source_tx.send_replace(Arc::new(source)));
-    let mut shutdown = services.serve(&mut beside, config, store::source, replace);
+    let ((reach_tx, reach), board, asked) = (
+        watch::channel(Reach::of(&config)),
+        &services.board,
+        sources.clone(),
+    );
+    beside.spawn(checks::of_store(
+        board.clone(),
+        move || asked.borrow().store().cloned(),
+        reach,
+    ));
+    beside.spawn(checks::of_patroni(
+        board.clone(),
+        sources.clone(),
+        cluster.clone(),
+    ));
+    beside.spawn(checks::of_host(
+        board.clone(),
+        settings.groups.subscribe(),
+        kernel.clone(),
+        None,
+    ));
+    let prepare = |config: &Config| Ok((store::source(config)?, Reach::of(config)));
+    let replace = move |(source, reach)| {
+        source_tx.send_replace(Arc::new(source));
+        reach_tx.send_replace(reach);
+    };
+    let mut shutdown = services.serve(&mut beside, config, prepare, replace);
     beside.spawn(async move {
         let _ = timeout(lock_delay, snapshot.wait_for(|it| it.role != Role::Joining)).await;
         ready.tell(&Notification::Ready);

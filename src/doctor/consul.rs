@@ -20,7 +20,8 @@ pub struct Facts {
     pub endpoints: Vec<Endpoint>,
     /// How many servers are voters.
     pub peers: Option<usize>,
-    /// How many servers are well, as far as the token may see them.
+    /// Not used: the verdict says which servers are down.
+    #[doc(hidden)]
     pub well: Option<usize>,
     /// The token; `None` where Consul has no ACL.
     pub token: Result<Option<Token>, Failure>,
@@ -95,7 +96,9 @@ pub fn judge(facts: &Facts, wanted: &Wanted, findings: &mut Findings) {
     if !reached {
         return;
     }
-    judge_servers(facts.peers, facts.well, findings);
+    if let Some(count @ 3..) = facts.peers {
+        findings.ok("servers", format!("consul has {count} servers"));
+    }
     if judge_token(facts, findings) {
         for right in &facts.rights {
             judge_right(right, findings);
@@ -171,32 +174,6 @@ fn judge_endpoint(one: &Endpoint, reached: bool, wanted: &Wanted, findings: &mut
             "sessions and checks belong to the node of the agent that is asked: run an agent on each host, and \
              name that one",
         );
-    }
-}
-
-fn judge_servers(peers: Option<usize>, well: Option<usize>, findings: &mut Findings) {
-    // Fewer cannot have a leader, so a token that shows fewer may not read all of them.
-    let is_at_the_limit = |count: usize| count > 2 && well == Some(count / 2 + 1);
-    match peers {
-        None | Some(0) => findings.unknown(
-            "servers",
-            "consul did not say how many servers it has",
-            "consul operator raft list-peers",
-        ),
-        Some(count @ 1..=2) => findings.warning(
-            "servers",
-            format!("consul has {count} server(s): when one is lost, nobody can lead"),
-            "run three or five",
-        ),
-        Some(count) if is_at_the_limit(count) => findings.warning(
-            "servers",
-            format!(
-                "only {} of consul's {count} servers are healthy: when another one is lost, nobody can lead",
-                count / 2 + 1
-            ),
-            "bring the others back: consul members, consul operator raft list-peers",
-        ),
-        Some(count) => findings.ok("servers", format!("consul has {count} servers")),
     }
 }
 

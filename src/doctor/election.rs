@@ -6,10 +6,8 @@ use vip_core::election::status::NoVotersReason;
 use vip_store::admin::{READ_SESSIONS, RegularKey, TriggerKey};
 
 use super::report::Findings;
-use crate::operate::{bring_back, lost_leader, seconds, way_out};
-use crate::status::mistakes::{IF_MISMATCHED, IF_OCCUPIED, of_network};
-use crate::status::takeover::OPEN_THE_PORT;
-use crate::status::{GroupReport, Role, twin_words};
+use crate::status::verdict::leader::lost_leader;
+use crate::status::{GroupReport, Role};
 use crate::wording;
 
 /// What the store contains about the group.
@@ -102,6 +100,13 @@ impl Facts {
         is_unheard.then_some(leader)
     }
 
+    /// Returns whether nothing shows that a host has ever taken part.
+    pub(super) fn is_new(&self) -> bool {
+        self.daemon.is_none()
+            && self.members.is_empty()
+            && self.lock_state() == Some(&LockState::Missing)
+    }
+
     /// Returns the state of the lock, if it could be read.
     pub(super) fn lock_state(&self) -> Option<&LockState> {
         self.lock.as_ref().ok().map(|(key, _)| &key.lock)
@@ -117,31 +122,6 @@ pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
             "this host is drained, and does not lead",
             "to end that: vip-elector resume, with the same flags",
         );
-    }
-    let conflict = facts.daemon.as_ref().and_then(|it| it.conflict.as_ref());
-    if let Some(conflict) = conflict {
-        let (what, remedy) = conflict.words(&facts.key);
-        findings.problem("address", what, remedy);
-    }
-    let daemon = facts.daemon.as_ref();
-    for (what, remedy) in daemon
-        .iter()
-        .flat_map(|it| of_network(it.old_holder.as_ref(), it.cut_off))
-    {
-        findings.problem("address", what, remedy);
-    }
-    if let Some(unanswered) = daemon.and_then(|it| it.unanswered.as_ref()) {
-        let (what, remedy) = unanswered.words();
-        findings.problem("address", what, remedy);
-    }
-    if let Some(GroupReport {
-        value,
-        twin: Some(twin),
-        ..
-    }) = daemon
-    {
-        let (what, remedy) = twin_words(value, *twin);
-        findings.problem("name", what, remedy);
     }
     match &facts.candidates {
         Ok(candidates) => {
@@ -208,7 +188,7 @@ fn judge_lock(facts: &Facts, findings: &mut Findings) {
         );
     }
     let Some(leader) = facts.leader() else {
-        return judge_free(facts, &found.lock, findings);
+        return findings.ok("lock", format!("{key} is a lock, and free"));
     };
     findings.ok("lock", format!("{key} is held by {leader}"));
     if leader == facts.value && is_elsewhere(facts, node.as_ref()) {
@@ -216,58 +196,7 @@ fn judge_lock(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// Judges a lock that no session holds. Its last leader may still act.
-fn judge_free(facts: &Facts, state: &LockState, findings: &mut Findings) {
-    let key = &facts.key;
-    let daemon = facts.daemon.as_ref();
-    if let Some(occupied) = daemon.and_then(|daemon| daemon.occupied.as_ref()) {
-        return findings.problem(
-            "lock",
-            format!("nobody has led by {key}, and {occupied}"),
-            IF_OCCUPIED,
-        );
-    }
-    let wait = daemon.and_then(GroupReport::long_wait_ms);
-    let lost = facts.lost_leader();
-    if let Some(left) = wait {
-        let may_lead = match (&lost, state.list()) {
-            (Some(leader), Some(_)) => {
-                format!("; {leader} may lead on meanwhile, if other hosts vouch for it")
-            }
-            (_, _) => String::new(),
-        };
-        return findings.warning(
-            "lock",
-            format!(
-                "nobody has the lock, and this host waits until the last leader cannot have the address any more, about {} \
-                 left{may_lead}",
-                seconds(left)
-            ),
-            way_out(state),
-        );
-    }
-    match (lost, state.list()) {
-        (Some(leader), Some(_)) => {
-            let may = match facts.leader_without_session() {
-                Some(_) => "leads on",
-                None => "may lead on",
-            };
-            findings.warning(
-                "lock",
-                format!(
-                    "the session of {leader} has ended, and it {may} as long as other hosts vouch for it"
-                ),
-                bring_back(&leader),
-            );
-        }
-        (_, _) => findings.ok("lock", format!("{key} is a lock, and free")),
-    }
-}
-
 fn judge_candidates(facts: &Facts, candidates: &[Candidate], findings: &mut Findings) {
-    if let Some(mismatch) = facts.daemon.as_ref().and_then(|it| it.mismatch.as_ref()) {
-        findings.problem("candidates", mismatch, IF_MISMATCHED);
-    }
     let twins = candidates.iter().filter(|candidate| {
         candidate.value == facts.value && is_elsewhere(facts, candidate.node.as_ref())
     });
@@ -327,22 +256,9 @@ fn judge_vouching(facts: &Facts, candidates: &[Candidate], findings: &mut Findin
             "upgrade it, and take --vouch=off and --peer-watch=off from it; if its log says that hosts cannot hear one another \
              there, another program has the port: free it, or set --peer-listen to another one",
         );
-    } else if let Some(leader) = facts.unheard_leader() {
-        findings.warning(
-            "vouching",
-            format!("no other host vouches for {leader}: {cost}, and is replaced later if it dies"),
-            format!("{OPEN_THE_PORT}; vip-elector status on the leader's host says more"),
-        );
-    } else if let Some(daemon) = facts
-        .daemon
-        .as_ref()
-        .filter(|it| !it.silent_hosts.is_empty())
-    {
-        let hosts = daemon.silent_hosts.join(", ");
-        let what = format!("this host hears no heartbeats or answers from {hosts}");
-        findings.warning("vouching", what, OPEN_THE_PORT);
     } else if others.next().is_some() {
-        let what = format!("the hosts can vouch for the leader when {store} falls silent");
+        let what =
+            format!("the hosts are set up to vouch for the leader when {store} falls silent");
         findings.ok("vouching", what);
     }
 }

@@ -20,8 +20,6 @@ pub(super) struct Facts {
     pub(super) endpoints: Vec<Asked>,
     /// How many members have a vote.
     pub(super) members: Option<usize>,
-    /// The list of alarms, for which etcd needs a leader.
-    pub(super) alarms: Option<Result<Vec<String>, Failure>>,
     /// The name with which the rights were tried.
     pub(super) user: Option<String>,
     pub(super) rights: Vec<(Need, Result<(), Failure>)>,
@@ -121,23 +119,6 @@ fn judge_endpoint(
 }
 
 fn judge_members(facts: &Facts, statuses: &[&Status], findings: &mut Findings) {
-    if let Some(Err(failure)) = &facts.alarms {
-        let what = match failure.kind == FailureKind::Denied {
-            true => "etcd does not show its alarms to this user",
-            false => &failure.message,
-        };
-        findings.unknown("members", what, "run etcdctl alarm list as etcd's root");
-    }
-    let errors = statuses.iter().flat_map(|it| &it.errors);
-    let errors = errors.chain(facts.alarms.iter().flatten().flatten());
-    let errors = BTreeSet::from_iter(errors.map(|it| it.trim()));
-    for alarm in errors.into_iter().filter(|it| it.contains("alarm")) {
-        findings.problem(
-            "members",
-            format!("etcd takes no writes ({alarm}): no other host can take over"),
-            "do not stop or restart any vip-elector; after NOSPACE, compact and defragment etcd, then run etcdctl alarm disarm",
-        );
-    }
     let versions = BTreeSet::from_iter(statuses.iter().map(|it| &it.version));
     for version in versions.into_iter().filter(|it| revokes_after_stall(it)) {
         findings.warning(
@@ -147,12 +128,7 @@ fn judge_members(facts: &Facts, statuses: &[&Status], findings: &mut Findings) {
         );
     }
     match (facts.members, facts.endpoints.len()) {
-        (None, _) => {}
-        (Some(members @ ..3), _) => findings.warning(
-            "members",
-            format!("etcd has {members} of the 3 members that it needs to lose one: without it, no host can take over"),
-            "run three or five members",
-        ),
+        (None | Some(..3), _) => {}
         (Some(members), 1) => findings.warning(
             "members",
             format!("etcd has {members} members, and only one endpoint is named: without it, this host cannot take over"),

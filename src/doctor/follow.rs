@@ -45,13 +45,6 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
         };
         findings.warning("rivals", format!("{name} runs here, process {pid}"), remedy);
     }
-    if let Some(why) = facts.daemon.as_ref().and_then(|it| it.unrouted.as_ref()) {
-        findings.problem(
-            "address",
-            why,
-            "the follower tries again by itself; its log has Hetzner's answers",
-        );
-    }
     for address in &facts.addresses {
         match address {
             AddressFacts::TakenOver(vip) => findings.ok(
@@ -90,13 +83,6 @@ fn judge_leader(facts: &Facts, findings: &mut Findings) {
                 "leader",
                 "nobody leads",
                 "see patronictl list; if that shows a leader, check trigger-key",
-            );
-        }
-        Ok(Seen::Own { .. }) if matches!(facts.host.daemons[..], [(_, Ok(None))]) => {
-            return findings.warning(
-                "leader",
-                "the address is for this host, but no follower runs here to add it",
-                "start it: systemctl enable --now vip-elector-follow@NAME",
             );
         }
         Ok(Seen::Own { .. }) => "this host",
@@ -183,21 +169,16 @@ fn judge_peers(facts: &Facts, findings: &mut Findings) {
         "a move takes a lock-delay or more, connected clients are not told, and the primary loses the address if the store and a member are silent at once",
     );
     match &facts.daemon {
-        _ if is_bound == Some(true) && facts.host.daemon_has_port == Some(false) => findings.warning(
-            "followers",
-            format!("another program has UDP {listen}: {cost}"),
-            "free the port (ss -ulnp shows who has it), or set peer-listen on all hosts",
-        ),
-        Some(daemon) if !daemon.silent_hosts.is_empty() => findings.warning(
-            "followers",
-            format!("no follower answers on {}: {cost}", daemon.silent_hosts.join(", ")),
-            format!("start one there with the same ip and peer-secret-file, and let UDP {port} through, both ways"),
-        ),
-        Some(_) => findings.ok("followers", format!("none is silent on UDP {port}")),
-        None => findings.unknown(
-            "followers",
-            format!("whether UDP {port} is open between the hosts shows only while the followers run"),
-            "look again when they have run for 5 s",
-        ),
+        _ if is_bound == Some(true) && facts.host.daemon_has_port == Some(false) => findings
+            .warning(
+                "followers",
+                format!("another program has UDP {listen}: {cost}"),
+                "free the port (ss -ulnp shows who has it), or set peer-listen on all hosts",
+            ),
+        Some(daemon) if daemon.silent_hosts.is_empty() => {
+            findings.ok("followers", format!("none is silent on UDP {port}"))
+        }
+        // The verdict says what is wrong.
+        Some(_) | None => {}
     }
 }

@@ -41,9 +41,23 @@ impl Report {
         let Self {
             groups, addresses, ..
         } = self;
+        let verdicts = self
+            .findings
+            .iter()
+            .filter(|it| it.level == Level::Ok && it.about == "verdict");
+        let verdicts = match &Vec::from_iter(
+            verdicts
+                .map(|it| &it.what)
+                .filter(|it| it.starts_with("ready")),
+        )[..]
+        {
+            [] => String::new(),
+            [only] if *groups == 1 => format!("{only}\n"),
+            ready => format!("ready: {} of {groups} groups\n", ready.len()),
+        };
         if well == self.findings.len() {
             return format!(
-                "ok: no problem found in {}, {}, this host or the store\n",
+                "ok: no problem found in {}, {}, this host or the store\n{verdicts}",
                 counted(*groups, "group", "groups"),
                 counted(*addresses, "address", "addresses")
             );
@@ -53,7 +67,10 @@ impl Report {
         let bad: Vec<_> = self.findings.iter().filter(is_bad).collect();
         write_sections(&mut text, &summarized(&bad), style);
         let well = counted(well, "other check has", "other checks have");
-        let _ = writeln!(text, "\n{well} passed; --verbose shows everything");
+        let _ = writeln!(
+            text,
+            "\n{verdicts}{well} passed; --verbose shows everything"
+        );
         text
     }
 

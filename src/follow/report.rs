@@ -175,6 +175,7 @@ impl Reporter {
             },
             held: self.address.as_ref().is_some_and(|it| it.held),
             replaced: matches!(seen, Some(Seen::Other(_))),
+            chosen: seen.cloned(),
             members,
         }
     }

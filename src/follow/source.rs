@@ -25,6 +25,7 @@ use vip_store::patroni::documents::{self, Status};
 use super::cluster::{Cluster, Member, NOT_IN_V3};
 use crate::config::{Config, Follow};
 use crate::peers::own::has_address;
+use crate::status::verdict::Patroni;
 
 /// The pause after a watch that has ended, and after one that has failed.
 const WATCH_PAUSE: Duration = Duration::from_millis(5);
@@ -55,6 +56,40 @@ impl Source {
 
     pub(crate) const fn settings(&self) -> &Follow {
         &self.follow
+    }
+
+    pub(crate) const fn store(&self) -> Option<&AnyAdmin> {
+        self.store.as_ref()
+    }
+
+    /// Asks each member whether it could get the address.
+    pub(crate) async fn check_members(&self, cluster: &Cluster) -> Patroni {
+        let is_for_replicas = self.follow.is_for_replicas;
+        let (path, wanted) = if is_for_replicas {
+            (&*self.key, &*self.value)
+        } else {
+            ("/health", "200")
+        };
+        let members = cluster.members.iter().map(|member| async move {
+            let status = match Some(member.0) == cluster.name.as_ref() {
+                true => self.ask(cluster.own_api.as_ref(), path).await,
+                false => self.ask_member(cluster, member, path).await,
+            };
+            (
+                member.0.clone(),
+                status
+                    .map(|it| it.answer.status.to_string() == wanted)
+                    .map_err(|it| it.message),
+            )
+        });
+        Patroni {
+            name: cluster.name.clone().unwrap_or_default(),
+            is_paused: cluster.settings.pause,
+            is_for_replicas,
+            members: join_all(members).await.into_iter().collect(),
+            failover: cluster.times.failover + self.follow.terms.lock_delay,
+            ..Patroni::default()
+        }
     }
 
     /// Returns whether there can be members. A trigger key that is not Patroni's has none.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::remarks::why_not_here;
 use super::text::{moment, sentence};
 use super::view::{GroupView, HostRole, HostView, Lock};
+use crate::status::verdict::{Facts, judge};
 use crate::status::{GroupReport, Role as Own};
 
 /// Returns the state of a group without Consul, which does not show it for the reason `why`.
@@ -18,6 +19,10 @@ pub(super) fn view(group: &str, why: &str, daemon: Option<GroupReport>) -> Group
         group: group.to_owned(),
         addresses: Vec::new(),
         leader: leads.map(|daemon| daemon.value.clone()),
+        verdict: judge(&Facts {
+            silent_store: Some(why),
+            ..Facts::of(daemon.as_ref())
+        }),
         lock: Lock::Unknown,
         switchover: None,
         voters: leads

@@ -14,6 +14,7 @@ use super::text::one_line;
 use super::view::{GroupView, HostRole};
 use super::{Error, Operator, refuse};
 use crate::config::Group;
+use crate::status::verdict::store::before_shutdown;
 use crate::wording;
 
 /// How long it may take until a running host has followed the request, and until the next host
@@ -36,6 +37,16 @@ impl<S: Admin> Operator<'_, S> {
             }
         }
         Err(Error::Overtaken)
+    }
+
+    /// Returns a warning if the store cannot spare this host, which is often drained in order to be switched off.
+    pub(super) async fn before_shutdown(&self, host: &str) -> Option<String> {
+        let entries = self
+            .store()
+            .read_entries(self.groups.first()?.name(), PATIENCE)
+            .await
+            .ok()?;
+        before_shutdown(&self.inspector.servers().await, &entries.read, host)
     }
 
     /// Drains a host in one group, waits until it neither leads nor is a candidate, and prints who leads then.

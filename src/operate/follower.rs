@@ -9,15 +9,17 @@ use vip_core::follow::Seen;
 
 use super::layout::Layout;
 use super::status::{StatusOptions, layout, redrawn, written};
-use super::table::{past, refused_reloads};
+use super::table::{past, refused_reloads, verdict};
 use super::text::{one_line, sentence};
 use super::view::{GroupView, HostRole, HostView, Lock, Survey};
-use super::{CommandContext, Error, PACE, alone, local, write};
+use super::{CommandContext, Error, PACE, alone, local, runtime, write};
 use crate::cli::style::Colour;
 use crate::config::{Config, Group};
-use crate::daemon::store;
-use crate::follow::{Cluster, NOT_IN_V3};
+use crate::daemon::{checks, store};
+use crate::follow::{Cluster, NOT_IN_V3, Source};
+use crate::peers::own::has_address;
 use crate::runtime::RuntimeDirectory;
+use crate::status::verdict::{Facts, Patroni, State, judge};
 use crate::status::{GroupReport, Role};
 
 /// Prints the state. Returns whether Patroni has a leader and, if that is this host, whether it has the address.
@@ -26,36 +28,18 @@ pub(crate) fn show_follower(
     wanted: &StatusOptions,
     place: &CommandContext<'_>,
 ) -> Result<bool, Error> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
-    let runtime = runtime.map_err(|source| Error::Io {
-        what: "preparing the runtime",
-        source,
-    })?;
+    let runtime = runtime()?;
     let source = store::source(config)?;
     let directories = RuntimeDirectory::all(RuntimeDirectory::variable().as_deref());
     let (mut shown, mut is_well) = (String::new(), false);
     for group in config.groups.iter().cycle() {
-        let cluster = runtime.block_on(source.cluster());
-        let seen = runtime.block_on(source.read(&cluster));
-        let mut view = view(
-            group,
-            &cluster,
-            &seen,
-            local::report(&directories, group.name()),
-        );
-        if source.settings().is_for_replicas {
-            view.leader = view.leader.filter(|_| seen != Ok(Seen::Other(None)));
-            view.remarks.push(
-                "this address is for replicas: it is on the first member by name that matches"
-                    .to_owned(),
-            );
-        }
+        let view = runtime.block_on(look(&source, group, &directories));
         let waits = view
             .here()
             .is_some_and(|it| it.role == HostRole::Leader && !it.fit);
-        is_well = (view.leader.is_some() || seen == Ok(Seen::Other(None))) && !waits;
+        is_well = (view.leader.is_some() || view.lock == Lock::Held)
+            && !waits
+            && view.verdict.state != State::Down;
         let known = text(&view, place.style.into());
         let layout = layout(place, wanted.wide);
         let text = match wanted.json {
@@ -74,6 +58,63 @@ pub(crate) fn show_follower(
     }
     runtime.shutdown_background();
     Ok(is_well)
+}
+
+/// Asks Patroni, the store and this host's daemon.
+pub(super) async fn look(
+    source: &Source,
+    group: &Group,
+    directories: &[RuntimeDirectory],
+) -> GroupView {
+    let asking = async {
+        let cluster = source.cluster().await;
+        let (seen, patroni) = tokio::join!(source.read(&cluster), source.check_members(&cluster));
+        (cluster, seen, patroni)
+    };
+    let ((cluster, seen, patroni), servers) = tokio::join!(asking, checks::servers(source.store()));
+    let mut view = view(
+        group,
+        &cluster,
+        &seen,
+        local::report(directories, group.name()),
+    );
+    let has_address = view.addresses.iter().copied().any(has_address);
+    let patroni = Patroni {
+        has_address,
+        ..patroni
+    }
+    .with_choice(seen.as_ref().ok());
+    if patroni.is_for_replicas {
+        // Only the followers know whether an earlier member has been passed over.
+        let holder = view
+            .daemon
+            .as_ref()
+            .filter(|it| it.role == Role::Leader)
+            .map(|it| it.value.as_str());
+        let holder = holder
+            .or(patroni.replica(seen.as_ref().ok()))
+            .map(str::to_owned);
+        view.leader = holder.or(view.leader.filter(|_| seen != Ok(Seen::Other(None))));
+        view.remarks.push(
+            "this address is for replicas: it is on the first member by name that matches"
+                .to_owned(),
+        );
+    }
+    view.verdict = judge(&Facts {
+        leader: view.leader.as_deref(),
+        silent_store: seen.as_ref().err().map(|it| it.message.as_str()),
+        patroni: Some(&patroni),
+        servers: Some(&servers.map_err(|it| it.message)),
+        ..Facts::of(view.daemon.as_ref())
+    });
+    view.faults = view
+        .verdict
+        .reasons
+        .iter()
+        .map(ToString::to_string)
+        .collect();
+    view.remarks.extend_from_slice(&view.faults);
+    view
 }
 
 fn view(
@@ -142,11 +183,8 @@ fn view(
     let on_word = daemon.is_some_and(|it| it.on_voters_since.is_some());
     let remarks = [
         on_word.then(|| "the address stays without the store, because this host's Patroni leads, and the other members agree or have promised to wait".to_owned()),
-        daemon.and_then(|it| it.unrouted.clone()),
-        daemon.and_then(|it| it.old_holder.clone()),
         cluster.is_elsewhere().then(|| format!("Patroni has a leader, but its keys are not in the store: {NOT_IN_V3}")),
         cluster.other_name().map(|name| format!("this host's Patroni is called {name}: write that as trigger-value")),
-        daemon.and_then(|it| Some(it.conflict.as_ref()?.words(&it.group).0)),
     ];
     GroupView {
         addresses: [group.addresses(), group.unmanaged.clone()].concat(),
@@ -166,7 +204,11 @@ fn text(view: &GroupView, layout: Layout) -> String {
         (None, _) => "follows a leader that is not known".to_owned(),
     };
     let group = layout.style.paint(Colour::Bold, &one_line(&view.group));
-    let mut text = format!("{group}  {} {leader}\n\n", addresses.join(", "));
+    let mut text = format!(
+        "{group}  {} {leader}\n\n{}\n",
+        addresses.join(", "),
+        verdict(&view.verdict, layout)
+    );
     let name = |it: &HostView| one_line(&it.host) + if it.here { " (this host)" } else { "" };
     let width = view
         .hosts
@@ -183,7 +225,7 @@ fn text(view: &GroupView, layout: Layout) -> String {
             host.health
         );
     }
-    for line in view.unseen.iter().chain(&view.remarks) {
+    for line in view.remarks.iter().filter(|it| !view.faults.contains(it)) {
         let _ = write!(text, "\n  {}\n", sentence(line));
     }
     text += &view

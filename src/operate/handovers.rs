@@ -265,6 +265,7 @@ mod tests {
             index: 9,
             candidates: Vec::new(),
             witnesses: Vec::new(),
+            reports: Vec::new(),
             known: Vec::new(),
             members: Vec::new(),
             vips: Default::default(),

@@ -9,13 +9,15 @@ use futures_util::stream;
 use vip_core::election::call::Failure;
 use vip_store::admin::{Admin, Check, Freshness, GroupState, Instance, Note, Session};
 use vip_store::entries;
+use vip_store::servers::Servers;
 use vip_store::session_name::value_of;
 
 use super::data::GroupData;
 use super::local;
-use super::survey::{show_host_drains, survey};
+use super::survey::{judged, show_host_drains};
 use super::view::GroupView;
 use crate::config::Group;
+use crate::daemon::checks;
 use crate::daemon::store::ReleasedClient;
 use crate::runtime::RuntimeDirectory;
 use crate::status::GroupReport;
@@ -51,10 +53,14 @@ impl<S: Admin> Inspector<S> {
     /// # Errors
     /// When the store does not show the trigger key or the keys below it.
     pub(super) async fn look(&self, group: &Group) -> Result<GroupView, Failure> {
+        Ok(view(group, self.see_whose(group).await?, None))
+    }
+
+    async fn see_whose(&self, group: &Group) -> Result<GroupData, Failure> {
         let mut seen = self.see(group).await?;
         let locks = vec![(group.name(), &mut seen.lock)];
         self.client.mark_foreign(locks, PATIENCE).await?;
-        Ok(view(group, seen))
+        Ok(seen)
     }
 
     /// Returns the present state of several groups, and which hosts are drained in all their groups.
@@ -66,8 +72,32 @@ impl<S: Admin> Inspector<S> {
         &self,
         groups: &[Arc<Group>],
     ) -> Result<(Vec<GroupView>, HostDrains), Failure> {
+        Ok(views(groups, self.see_all(groups).await?, None))
+    }
+
+    /// Does the same, and also asks the store's servers, without which no group is ready. One that is off takes its time.
+    pub(super) async fn judge_all(
+        &self,
+        groups: &[Arc<Group>],
+    ) -> Result<(Vec<GroupView>, HostDrains), Failure> {
+        let (seen, servers) =
+            tokio::try_join!(self.see_all(groups), async { Ok(self.servers().await) })?;
+        Ok(views(groups, seen, Some(&servers)))
+    }
+
+    pub(super) async fn servers(&self) -> Result<Servers, String> {
+        self.client
+            .servers(checks::TIMEOUT)
+            .await
+            .map_err(|it| it.message)
+    }
+
+    async fn see_all(
+        &self,
+        groups: &[Arc<Group>],
+    ) -> Result<(Vec<GroupData>, HostDrains), Failure> {
         if let [group] = groups {
-            return Ok((vec![self.look(group).await?], HostDrains::default()));
+            return Ok((vec![self.see_whose(group).await?], HostDrains::default()));
         }
         let keys: Vec<&str> = groups.iter().map(|group| group.name()).collect();
         let common = async { Ok(self.common().await) };
@@ -84,10 +114,10 @@ impl<S: Admin> Inspector<S> {
             .map(|(group, seen)| (group.name(), &mut seen.lock));
         self.client.mark_foreign(locks.collect(), PATIENCE).await?;
         self.add_checks(&mut seen).await;
-        let views = seen.into_iter().map(|(group, seen)| view(group, seen));
-        let mut views: Vec<GroupView> = views.collect();
-        show_host_drains(&mut views, &host_drains);
-        Ok((views, host_drains))
+        Ok((
+            seen.into_iter().map(|(_, seen)| seen).collect(),
+            host_drains,
+        ))
     }
 
     /// Reads everything about a group.
@@ -171,9 +201,31 @@ impl<S: Admin> Inspector<S> {
     }
 }
 
-fn view(group: &Group, seen: GroupData) -> GroupView {
+fn views(
+    groups: &[Arc<Group>],
+    (seen, drains): (Vec<GroupData>, HostDrains),
+    servers: Option<&Result<Servers, String>>,
+) -> (Vec<GroupView>, HostDrains) {
+    let mut views = Vec::from_iter(
+        groups
+            .iter()
+            .zip(seen)
+            .map(|(group, seen)| view(group, seen, servers)),
+    );
+    show_host_drains(&mut views, &drains);
+    (views, drains)
+}
+
+fn view(group: &Group, seen: GroupData, servers: Option<&Result<Servers, String>>) -> GroupView {
     let (own, check_id) = (&group.trigger_value, group.session.check_id.as_deref());
-    survey(group.name(), own, check_id, seen)
+    judged(
+        group.name(),
+        own,
+        check_id,
+        seen,
+        servers,
+        group.session.ttl,
+    )
 }
 
 fn combine(state: GroupState, common: &Common, daemon: Option<GroupReport>) -> GroupData {

@@ -117,7 +117,7 @@ pub(super) fn switchover(view: &GroupView, to: Option<&str>) -> Result<(), NoSwi
 /// Whose it seems to be.
 pub(super) fn foreign_key(view: &GroupView) -> Result<(), String> {
     match view.lock == Lock::NotALock {
-        true => Err(view.faults.join("; ")),
+        true => Err(view.faults.first().cloned().unwrap_or_default()),
         false => Ok(()),
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use vip_core::election::call::Failure;
+use vip_core::election::call::{Failure, FailureKind};
 use vip_store::admin::Admin;
 
 use super::find::{Found, find};
@@ -17,6 +17,7 @@ use super::{CommandContext, Error, Operator, PACE, alone, local, pick, write};
 use crate::cli::output;
 use crate::cli::style;
 use crate::status::GroupReport;
+use crate::status::verdict::{State, Verdict};
 
 /// How long `--watch` waits between two reads. While a lock-delay is waited out, it waits for
 /// [`PACE`].
@@ -77,7 +78,7 @@ pub fn status_without_configuration(
 }
 
 impl<S: Admin> Operator<'_, S> {
-    /// Prints the state of the groups. Returns whether each has a leader.
+    /// Prints the state of the groups. Returns whether each has a leader, and none is down.
     pub(super) async fn status(&self, wanted: &StatusOptions) -> Result<bool, Error> {
         let StatusOptions {
             groups: names,
@@ -92,7 +93,7 @@ impl<S: Admin> Operator<'_, S> {
         tokio::pin!(interrupted);
         loop {
             let looked = tokio::select! {
-                looked = self.inspector.look_at_all(self.groups) => looked,
+                looked = self.inspector.judge_all(self.groups) => looked,
                 () = &mut interrupted => return Ok(led),
             };
             let ((mut groups, drains), failure) = match looked {
@@ -167,6 +168,21 @@ impl<S: Admin> Operator<'_, S> {
         }
     }
 
+    /// Returns the verdicts of the groups with these names, or of all.
+    pub(super) async fn verdicts(&self, names: &[String]) -> Result<Vec<(String, Verdict)>, Error> {
+        let looked = in_time(self.inspector.judge_all(self.groups))
+            .await
+            .flatten();
+        let (mut groups, _) = looked.unwrap_or_else(|failure| self.look_alone(&failure));
+        self.add_addresses(&mut groups);
+        let found = find(&groups, names).map_err(Error::NoSuchGroup)?;
+        groups.retain(|group| names.is_empty() || found.groups.contains(&group.group));
+        Ok(groups
+            .into_iter()
+            .map(|it| (it.group, it.verdict))
+            .collect())
+    }
+
     fn names(&self) -> Vec<&str> {
         self.groups.iter().map(|group| group.name()).collect()
     }
@@ -196,6 +212,20 @@ impl<S: Admin> Operator<'_, S> {
     }
 }
 
+/// Waits for a look, but not for so long that a monitoring system would give up.
+pub(super) async fn in_time<T>(look: impl Future<Output = T>) -> Result<T, Failure> {
+    const LIMIT: Duration = Duration::from_millis(3500);
+    tokio::time::timeout(LIMIT, look)
+        .await
+        .map_err(|_| Failure {
+            kind: FailureKind::Unavailable,
+            message: format!(
+                "{} has not answered within {LIMIT:?}",
+                crate::wording::store().name
+            ),
+        })
+}
+
 /// Returns the text to print for an update. On a terminal, it replaces the one before;
 /// elsewhere, it follows it.
 pub(super) fn redrawn(place: &CommandContext<'_>, text: &str, first: bool) -> String {
@@ -218,8 +248,7 @@ pub(super) fn layout(place: &CommandContext<'_>, wide: bool) -> Layout {
 
 fn daemons_alone(survey: &Survey, layout: Layout) -> String {
     let groups = survey.groups.iter();
-    let reports = groups.filter_map(|group| group.daemon.as_ref());
-    let shown = reports.map(|daemon| show_daemon(daemon, layout));
+    let shown = groups.filter_map(|it| Some(show_daemon(it.daemon.as_ref()?, &it.verdict, layout)));
     shown.collect::<Vec<_>>().join("\n") + &refused_reloads(&survey.groups, layout)
 }
 
@@ -234,7 +263,7 @@ pub(super) fn written(survey: &Survey, watch: bool) -> String {
 }
 
 pub(super) fn leads(view: &GroupView) -> bool {
-    view.leader.is_some()
+    view.leader.is_some() && view.verdict.state != State::Down
 }
 
 pub(super) fn pace(survey: &Survey) -> Duration {

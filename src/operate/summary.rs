@@ -1,6 +1,6 @@
 //! Pure: shows many groups on one screen: what each host does, and which groups have a problem.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use vip_store::admin::Note;
 
@@ -9,10 +9,10 @@ use super::layout::Layout;
 use super::reasons::{Quoted, Reasons};
 use super::refuse::TAKES_NO_PART;
 use super::survey::drained;
-use super::table::{aligned, refused_reloads, unseen};
-use super::text::sentence;
+use super::table::{aligned, colour, refused_reloads, unseen};
 use super::view::{GroupView, HostRole, HostView, Lock};
 use crate::cli::style::Colour;
+use crate::status::verdict::State;
 
 /// How many groups are shown one by one. If there are more, they are summarized.
 pub(crate) const FEW: usize = 8;
@@ -65,6 +65,12 @@ pub(super) fn summarize(
             problems.show()
         );
     }
+    for what in BTreeSet::from_iter(groups.iter().flat_map(|it| &it.verdict.unchecked))
+        .into_iter()
+        .take(FEW)
+    {
+        text += &format!("\n  not checked: {what}\n");
+    }
     if let Some(advice) = balance::advice(groups) {
         text += &format!("\n  {advice}\n");
     }
@@ -86,7 +92,15 @@ fn headline(groups: &[GroupView], layout: Layout) -> String {
             .style
             .paint(Colour::Red, &format!("{without} without a leader")),
     };
-    format!("{count}  {what}")
+    let states = State::ALL.into_iter().filter_map(|state| {
+        let count = groups.iter().filter(|it| it.verdict.state == state).count();
+        (count > 0).then(|| {
+            layout
+                .style
+                .paint(colour(state), &format!("{count} {}", state.name()))
+        })
+    });
+    format!("{count}  {what}; {}", Vec::from_iter(states).join(", "))
 }
 
 fn hosts(groups: &[GroupView]) -> BTreeMap<&str, HostSummary<'_>> {
@@ -146,14 +160,12 @@ fn problems<'a>(
     hosts: &BTreeMap<&str, HostSummary<'_>>,
 ) -> Reasons<'a, Quoted> {
     let mut problems = Reasons::new();
-    for group in groups.iter().filter(|group| group.lock != Lock::Unknown) {
-        for fault in group
-            .faults
-            .iter()
-            .cloned()
-            .chain(group.lack_of_successor())
-        {
-            problems.add(&group.group, Quoted(fault));
+    for group in groups {
+        for reason in &group.verdict.reasons {
+            problems.add(
+                &group.group,
+                Quoted(format!("{}: {reason}", reason.state.name())),
+            );
         }
     }
     let is_out = |name: &str| hosts.get(name).is_some_and(HostSummary::is_out);
@@ -183,13 +195,6 @@ fn problems<'a>(
                 false => TAKES_NO_PART,
             };
             problems.add(&group.group, Quoted(format!("{host}: {why}")));
-        }
-        let trouble = group.daemon.as_ref().and_then(|it| it.trouble.as_ref());
-        if let Some(trouble) = trouble {
-            problems.add(
-                &group.group,
-                Quoted(format!("this host: {}", sentence(trouble))),
-            );
         }
     }
     problems

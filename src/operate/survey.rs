@@ -2,23 +2,38 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use vip_core::election::candidate::{Candidate, GroupRead, differ};
 use vip_core::election::lock::{LockState, VACANT};
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::{ListNumber, Voters};
 use vip_store::admin::{CheckState, Note};
+use vip_store::servers::Servers;
 use vip_store::text::shell_word;
 
 use super::data::{GroupData, HostData, parts};
-use super::remarks::{faults, why_not_here};
+use super::remarks::{of_sessions, why_not_here};
 use super::text::{moment, named, one_line, sentence, since_when, with};
 use super::view::{GroupView, HostRole, HostView, Lock};
+use crate::status::verdict::{Election, Facts, State, Verdict, judge};
 use crate::status::{GroupReport, Role as Own, mistakes};
 use crate::wording;
 
 /// Combines the data about a group into one view. `own` is this host's trigger value.
 pub fn survey(group: &str, own: &str, check_id: Option<&str>, seen: GroupData) -> GroupView {
+    judged(group, own, check_id, seen, None, Duration::ZERO)
+}
+
+/// Does the same with what else the verdict needs: the store's servers, and the TTL of the sessions.
+pub(super) fn judged(
+    group: &str,
+    own: &str,
+    check_id: Option<&str>,
+    seen: GroupData,
+    servers: Option<&Result<Servers, String>>,
+    ttl: Duration,
+) -> GroupView {
     let parts = parts(group, &seen);
     let state = seen.lock.clone();
     let (lock, holder, written) = match &state {
@@ -100,12 +115,37 @@ pub fn survey(group: &str, own: &str, check_id: Option<&str>, seen: GroupData) -
         members: members.map(|member| member.value.clone()).collect(),
         remarks: Vec::new(),
         faults: Vec::new(),
+        verdict: Verdict::default(),
         unseen: unseen(&seen),
         daemon: seen.daemon.clone(),
         session: holder,
         host_drains: Arc::clone(&seen.host_drains),
     };
-    view.faults = faults(&view, &state, written.as_deref(), &parts, &seen.below);
+    let unfit = view
+        .hosts
+        .iter()
+        .filter(|it| !it.fit && (it.drained || it.role != HostRole::Missing));
+    let unfit = &unfit
+        .map(|it| (it.host.clone(), it.health.clone()))
+        .collect();
+    view.verdict = judge(&Facts {
+        leader: view.leader.as_deref(),
+        election: Some(Election {
+            lock: &state,
+            entries: &seen.below,
+            unfit,
+            ttl,
+        }),
+        servers,
+        found: &of_sessions(&view, written.as_deref(), &parts),
+        ..Facts::of(seen.daemon.as_ref())
+    });
+    let known = view
+        .verdict
+        .reasons
+        .iter()
+        .filter(|it| it.state != State::Unknown);
+    view.faults = known.map(ToString::to_string).collect();
     let here = why_not_here(&view, own);
     view.remarks = view.faults.iter().cloned().chain(here).collect();
     view

@@ -6,11 +6,10 @@ use std::net::IpAddr;
 
 use super::layout::Layout;
 use super::survey::vouching;
-use super::text::{named, one_line, seconds, sentence};
+use super::text::{one_line, seconds, sentence};
 use super::view::{GroupView, HostRole, HostView, Lock, Survey};
 use crate::cli::style::Colour;
-use crate::status::problems::keep_running;
-use crate::status::takeover::OPEN_THE_PORT;
+use crate::status::verdict::{State, Verdict, code};
 use crate::status::{GroupReport, RefusedReload, Role as Own, Transition};
 use crate::wording;
 
@@ -58,7 +57,7 @@ pub(super) fn unseen(groups: &[GroupView], layout: Layout) -> String {
 }
 
 /// Returns what this host's daemon says about a group, for the case that Consul shows nothing.
-pub(super) fn show_daemon(daemon: &GroupReport, layout: Layout) -> String {
+pub(super) fn show_daemon(daemon: &GroupReport, judged: &Verdict, layout: Layout) -> String {
     let mut text = format!(
         "{}  {}, this host, is {} since {}",
         layout.style.paint(Colour::Bold, &one_line(&daemon.group)),
@@ -67,14 +66,11 @@ pub(super) fn show_daemon(daemon: &GroupReport, layout: Layout) -> String {
         one_line(&daemon.since),
     );
     text += &addresses(daemon.addresses.iter().map(|it| it.address));
-    text.push('\n');
+    text += &format!("\n\n{}", verdict(judged, layout));
     if let Some(why) = &daemon.why {
         text += &format!("\n  it does not lead: {}\n", sentence(why));
-        if daemon.leader.is_some() {
-            text += &format!("  {}\n", sentence(&keep_running()));
-        }
     }
-    text + &standing(daemon) + &past(daemon, layout)
+    text + &past(daemon, layout)
 }
 
 /// Returns who keeps another host leading if the store is silent.
@@ -84,7 +80,7 @@ fn standing_elsewhere(view: &GroupView) -> String {
         // The table says that they vouch already.
         (Some(_), _) if view.lock == Lock::Abandoned => String::new(),
         (Some(leader), voters) => {
-            let has_next = view.candidates().next().is_some();
+            let has_next = view.verdict.replaces_leader;
             let after = view.lock_delay_ms.filter(|_| has_next).map(|delay| {
                 let when = if view.is_direct {
                     "later"
@@ -106,18 +102,48 @@ fn standing_elsewhere(view: &GroupView) -> String {
     }
 }
 
-/// Returns what follows if the store is silent while this host leads, or if this host dies.
-fn standing(daemon: &GroupReport) -> String {
-    standing_without_store(daemon) + &takeover(daemon) + &silent_hosts(daemon)
+/// Returns the verdict with each reason and its remedy.
+pub(super) fn verdict(verdict: &Verdict, layout: Layout) -> String {
+    let label = |state: State| {
+        layout
+            .style
+            .paint(colour(state), &format!("{}:", state.name()))
+    };
+    let mut text = String::new();
+    if verdict.reasons.is_empty() {
+        text += &format!("  {} {}\n", label(verdict.state), verdict.summary());
+    }
+    for reason in &verdict.reasons {
+        text += &format!(
+            "  {} {}\n    -> {}\n",
+            label(reason.state),
+            reason.what,
+            reason.remedy
+        );
+    }
+    // The table shows the hosts.
+    for note in verdict
+        .notes
+        .iter()
+        .filter(|it| it.code != code::NO_STANDBY)
+    {
+        text += &format!("  note: {note}\n");
+    }
+    for what in &verdict.unchecked {
+        text += &format!(
+            "  {} {what}\n",
+            layout.style.paint(Colour::Faint, "not checked:")
+        );
+    }
+    text
 }
 
-fn silent_hosts(daemon: &GroupReport) -> String {
-    match daemon.silent_hosts.as_slice() {
-        [] => String::new(),
-        hosts => format!(
-            "  this host hears no heartbeats or answers from {}: {OPEN_THE_PORT}\n",
-            named(hosts)
-        ),
+pub(super) const fn colour(state: State) -> Colour {
+    match state {
+        State::Ready => Colour::Green,
+        State::Unknown => Colour::Cyan,
+        State::AtRisk => Colour::Yellow,
+        State::Down => Colour::Red,
     }
 }
 
@@ -166,12 +192,8 @@ fn takeover(daemon: &GroupReport) -> String {
 fn standing_without_store(daemon: &GroupReport) -> String {
     let store = wording::store().name;
     match (&daemon.voters, &daemon.on_voters_since, &daemon.no_voters) {
-        (Some(hosts), Some(since), _) => format!(
-            "\n  {store} does not confirm the lock, and this host leads on the word of {} since {}\n  {}\n",
-            named(hosts),
-            one_line(since),
-            sentence(&keep_running())
-        ),
+        // The verdict says it.
+        (Some(_), Some(_), _) => String::new(),
         (Some(hosts), None, _) => {
             format!(
                 "\n  if {store} falls silent, it goes on: {} for it\n",
@@ -193,7 +215,11 @@ fn show_group(view: &GroupView, layout: Layout) -> String {
         headline(view, layout),
         addresses(view.addresses.iter().copied())
     );
-    text += &hosts(view, layout);
+    text += &format!(
+        "{}\n{}",
+        verdict(&view.verdict, layout),
+        hosts(view, layout)
+    );
     if let Some(to) = &view.switchover {
         let to = match to.as_str() {
             "" => "the best standby",
@@ -201,7 +227,12 @@ fn show_group(view: &GroupView, layout: Layout) -> String {
         };
         text += &format!("\n  a switchover to {to} is asked for\n");
     }
-    for (number, remark) in view.remarks.iter().enumerate() {
+    for (number, remark) in view
+        .remarks
+        .iter()
+        .filter(|it| !view.faults.contains(it))
+        .enumerate()
+    {
         let gap = if number == 0 { "\n" } else { "" };
         text += &format!("{gap}  {remark}\n");
     }
@@ -209,12 +240,10 @@ fn show_group(view: &GroupView, layout: Layout) -> String {
         text += &standing_elsewhere(view);
     }
     if let Some(daemon) = &view.daemon {
-        text += &match daemon.role == Own::Leader && view.candidates().next().is_none() {
-            true => {
-                standing_without_store(daemon) + "  if this host dies, no other one can take over\n"
-            }
-            false => standing(daemon),
-        };
+        text += &standing_without_store(daemon);
+        if view.verdict.replaces_leader || daemon.role != Own::Leader {
+            text += &takeover(daemon);
+        }
         text += &past(daemon, layout);
     }
     text + &unseen(std::slice::from_ref(view), layout)
@@ -367,13 +396,6 @@ pub(super) fn past(daemon: &GroupReport, layout: Layout) -> String {
             None => one_line(at),
         };
         text += &format!("  {at}  {from:<9} -> {to:<9} {}\n", sentence(reason));
-    }
-    if let Some(trouble) = &daemon.trouble {
-        text += &format!(
-            "\n  {} {}\n",
-            layout.style.paint(Colour::Red, "trouble:"),
-            sentence(trouble)
-        );
     }
     text
 }

@@ -9,6 +9,7 @@ use vip_core::election::session::SessionId;
 use vip_store::admin::Note;
 
 use crate::status::GroupReport;
+use crate::status::verdict::Verdict;
 
 /// The state of all groups of a configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -29,6 +30,8 @@ pub struct GroupView {
     pub addresses: Vec<IpAddr>,
     /// The trigger value of the host that holds the lock.
     pub leader: Option<String>,
+    /// Whether a failover would work.
+    pub verdict: Verdict,
     /// What the trigger key says about the lock.
     pub lock: Lock,
     /// The switchover that was requested and that the leader has not carried out yet: the trigger
@@ -161,12 +164,6 @@ impl GroupView {
         self.hosts
             .iter()
             .filter(|host| host.role == HostRole::Candidate)
-    }
-
-    /// Returns a warning if the group has a leader, and nobody could follow it.
-    pub(super) fn lack_of_successor(&self) -> Option<String> {
-        let is_alone = self.leader.is_some() && !self.candidates().any(|host| host.fit);
-        is_alone.then(|| "there is no standby".to_owned())
     }
 
     /// Returns the host that the command runs on, if it takes part.

@@ -8,10 +8,12 @@ use vip_base::calendar::rfc3339;
 use vip_base::clock;
 use vip_base::lock::lock;
 use vip_core::election::time::Timestamp;
+use vip_store::servers::Servers;
 
 #[doc(hidden)]
 pub use crate::compat::renamed::status_board::*;
 use crate::config::MetricsDetail;
+use crate::status::checks::Checks;
 use crate::status::overview::{LastSummary, Overview};
 use crate::status::snapshot::Snapshot;
 use crate::status::totals::Totals;
@@ -27,6 +29,7 @@ pub struct Board {
     /// `None` where the daemon cannot reload.
     refused_reload: Option<watch::Receiver<Option<RefusedReload>>>,
     words: HostReasons,
+    pub(crate) checks: watch::Sender<Arc<Checks>>,
     last_summary: Arc<Mutex<LastSummary>>,
 }
 
@@ -70,6 +73,7 @@ impl Board {
             groups,
             refused_reload: None,
             words: HostReasons::default(),
+            checks: watch::Sender::default(),
             last_summary: Arc::default(),
         }
     }
@@ -80,6 +84,24 @@ impl Board {
             refused_reload: Some(refused),
             ..self
         }
+    }
+
+    /// Records the store's servers, or why they are not known.
+    #[doc(hidden)]
+    pub fn hear_of_servers(&self, servers: Result<Servers, String>) {
+        self.update_checks(|it| it.servers = Some(servers));
+    }
+
+    pub(crate) fn update_checks(&self, update: impl FnOnce(&mut Checks)) {
+        self.checks.send_if_modified(|last| {
+            let mut next = Checks::clone(last);
+            update(&mut next);
+            let is_news = next != **last;
+            if is_news {
+                *last = Arc::new(next);
+            }
+            is_news
+        });
     }
 
     /// Returns the place for what other hosts say about themselves.
@@ -96,7 +118,14 @@ impl Board {
         let mut last = lock(&self.last_summary);
         Overview {
             refused_reload: self.refused_reload(),
-            ..Overview::of(groups, words.as_ref(), times, &mut last, list, open)
+            ..Overview::of(
+                groups,
+                (words.as_ref(), &self.checks.borrow()),
+                times,
+                &mut last,
+                list,
+                open,
+            )
         }
     }
 
@@ -125,7 +154,11 @@ impl Board {
         let present = groups.present.iter().filter_map(|seen| {
             let seen = seen.borrow();
             let is_wanted = only.is_none_or(|only| seen.about.group == only);
-            is_wanted.then(|| seen.clone())
+            is_wanted.then(|| {
+                let mut copy = seen.clone();
+                copy.checks = Arc::clone(&self.checks.borrow());
+                copy
+            })
         });
         View {
             started_at: self.started_at,

@@ -86,6 +86,8 @@ pub struct AddressCounters {
     pub(crate) routes: Mutex<BTreeMap<IpAddr, Result<(), String>>>,
     /// Tells the hooks that an address has been added.
     pub(crate) added: Notify,
+    /// For each address, one of its routes that is missing, as a sentence.
+    pub(crate) refused_routes: Mutex<BTreeMap<IpAddr, String>>,
 }
 
 impl AddressCounters {
@@ -108,6 +110,7 @@ impl AddressCounters {
             connections_ended,
             added: _,
             routes: _,
+            refused_routes: _,
         } = self;
         [
             announcements,

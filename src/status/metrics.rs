@@ -58,11 +58,47 @@ pub(super) fn write(seen: &View, now: Timestamp, format: Format) -> String {
         "0 if the last reload was refused, so that an earlier configuration is in force.",
     );
     page.sample(name, [], u8::from(seen.refused_reload.is_none()));
+    verdicts(&mut page, seen, now);
     match seen.metrics {
         MetricsDetail::Groups => groups::write(&mut page, &seen.groups, now),
         MetricsDetail::Summary => summary::write(&mut page, seen, now),
     }
     page.finish()
+}
+
+fn verdicts(page: &mut Page, seen: &View, now: Timestamp) {
+    let name = "vip_elector_verdict";
+    page.gauge(name, "Whether a failover would work: 0 ready, 1 at risk, 2 down, 3 unknown. Without a group, the worst of all.");
+    let states = seen
+        .groups
+        .iter()
+        .map(|it| (it.state(now), it.about.group.as_str()));
+    match seen.metrics {
+        MetricsDetail::Groups => {
+            states.for_each(|(state, group)| page.sample(name, [("group", group)], state.number()))
+        }
+        MetricsDetail::Summary => {
+            page.sample(name, [], states.max().unwrap_or_default().0.number())
+        }
+    }
+    let name = "vip_elector_certificate_expiry_timestamp_seconds";
+    page.gauge(
+        name,
+        "When a certificate of the connection to the store expires, in seconds since 1970.",
+    );
+    for it in seen
+        .groups
+        .iter()
+        .take(1)
+        .flat_map(|it| &it.checks.certificates)
+    {
+        let until = it
+            .validity
+            .until
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
+        page.sample(name, [("certificate", &*it.name)], until.as_secs());
+    }
 }
 
 fn process(page: &mut Page, started_at: SystemTime) {

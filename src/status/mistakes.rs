@@ -1,6 +1,5 @@
 //! Pure: what the log, `status` and `doctor` say about a wrong key, address, store or port on one host.
 
-use std::fmt::Display;
 use std::net::IpAddr;
 
 use vip_core::election::status::Mismatch;
@@ -17,16 +16,6 @@ pub(crate) const IF_STILL_HELD: &str = "it does once the address has been silent
 /// The same for a host that is cut off.
 pub(crate) const CUT_OFF: &str = "nobody answers this host on the network of the address";
 pub(crate) const IF_CUT_OFF: &str = "see its cable, its switch port and its VLAN";
-
-/// Returns what the network says against the store's word, each with its remedy.
-pub(crate) fn of_network(
-    old_holder: Option<impl Display>,
-    is_cut_off: bool,
-) -> impl Iterator<Item = (String, &'static str)> {
-    let held = old_holder.map(|it| (format!("{STILL_HELD}: {it}"), IF_STILL_HELD));
-    held.into_iter()
-        .chain(is_cut_off.then(|| (CUT_OFF.to_owned(), IF_CUT_OFF)))
-}
 
 /// What to do if hosts have different addresses.
 pub(crate) const IF_MISMATCHED: &str = "compare `ip` and `addresses` in the files of the hosts";

@@ -1,6 +1,6 @@
 //! Pure: what the page shows of all groups in short, and of one group in full.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -10,9 +10,11 @@ use tokio::sync::watch;
 use vip_base::calendar::rfc3339;
 use vip_core::election::time::Timestamp;
 
+use crate::status::checks::Checks;
 use crate::status::hosts::Part;
-use crate::status::problems::{Now, Problem, all_hosts, problems, why_out};
+use crate::status::problems::{Now, Problem, all_hosts, verdict, why_out};
 use crate::status::snapshot::Snapshot;
+use crate::status::verdict::{State, Verdict};
 use crate::status::words::ReasonsByHost;
 use crate::status::{Address, RefusedReload};
 
@@ -55,7 +57,9 @@ pub struct GroupLine {
     /// Who leads, and since when.
     #[serde(flatten)]
     pub lead: Lead,
-    /// The worst that is wrong. What a host's line says already is left out.
+    /// Its verdict.
+    pub state: State,
+    /// The worst that is wrong.
     pub problem: Option<Problem>,
 }
 
@@ -105,7 +109,9 @@ pub struct Details {
     pub here: String,
     /// The virtual IPs with their interfaces on this host.
     pub interfaces: Vec<Address>,
-    /// What is wrong, the worst first.
+    /// Whether a failover would work.
+    pub verdict: Verdict,
+    /// Its reasons in short, the worst first.
     pub problems: Vec<Problem>,
     /// The hosts by name.
     pub hosts: Vec<HostDetails>,
@@ -149,6 +155,7 @@ pub struct ChangeLine {
 pub(super) struct LastSummary {
     groups: Vec<watch::Receiver<Snapshot>>,
     words: Option<Arc<ReasonsByHost>>,
+    checks: Arc<Checks>,
     made_at: Option<SystemTime>,
     summary: Arc<Summary>,
     name: String,
@@ -161,7 +168,7 @@ impl LastSummary {
     fn renew(
         &mut self,
         groups: &[watch::Receiver<Snapshot>],
-        words: Option<&Arc<ReasonsByHost>>,
+        (words, checks): (Option<&Arc<ReasonsByHost>>, &Arc<Checks>),
         (at, clock): (SystemTime, Timestamp),
     ) {
         let age = self
@@ -172,6 +179,7 @@ impl LastSummary {
         };
         if age.is_some_and(|age| age < LASTS)
             && self.words.as_ref() == words
+            && Arc::ptr_eq(&self.checks, checks)
             && self.groups.len() == groups.len()
             && self.groups.iter().zip(groups).all(is_as_before)
         {
@@ -181,10 +189,18 @@ impl LastSummary {
         for group in &mut self.groups {
             group.mark_unchanged();
         }
-        self.words = words.cloned();
+        (self.words, self.checks) = (words.cloned(), Arc::clone(checks));
         self.made_at = Some(at);
         let words = words.map(Arc::as_ref);
-        self.summary = Arc::new(Summary::of(groups, Now { words, at, clock }));
+        self.summary = Arc::new(Summary::of(
+            groups,
+            Now {
+                words,
+                checks,
+                at,
+                clock,
+            },
+        ));
         let mut hasher = DefaultHasher::new();
         self.summary.hash(&mut hasher);
         self.name = format!("{:016x}", hasher.finish());
@@ -195,17 +211,22 @@ impl Overview {
     /// Describes the groups. `times` are when the daemon was started, and now, on both clocks.
     pub(super) fn of(
         groups: &[watch::Receiver<Snapshot>],
-        words: Option<&Arc<ReasonsByHost>>,
+        (words, checks): (Option<&Arc<ReasonsByHost>>, &Arc<Checks>),
         times: (SystemTime, SystemTime, Timestamp),
         last: &mut LastSummary,
         list: Option<&str>,
         open: Option<&str>,
     ) -> Self {
         let (started_at, at, clock) = times;
-        last.renew(groups, words, (at, clock));
+        last.renew(groups, (words, checks), (at, clock));
         let (name, summary) = (last.name.clone(), Arc::clone(&last.summary));
         let words = words.map(Arc::as_ref);
-        let now = Now { words, at, clock };
+        let now = Now {
+            words,
+            checks,
+            at,
+            clock,
+        };
         let is_open = |group: &Snapshot| match open {
             Some(open) => group.about.group == open,
             None => groups.len() == 1,
@@ -232,16 +253,14 @@ impl Summary {
                 count(&mut hosts, &group.borrow(), now);
             }
         }
-        // The line of such a host says it once for all groups.
-        let said: BTreeSet<&str> = hosts
-            .values()
-            .filter(|host| host.leads + host.ready + host.vouches == 0)
-            .map(|host| host.host.as_str())
-            .collect();
-        let line = |group: &Snapshot| GroupLine {
-            group: group.about.group.clone(),
-            lead: Lead::of(group),
-            problem: problems(group, now, &said).into_iter().next(),
+        let line = |group: &Snapshot| {
+            let verdict = verdict(group, now);
+            GroupLine {
+                group: group.about.group.clone(),
+                lead: Lead::of(group),
+                state: verdict.state,
+                problem: verdict.reasons.first().map(Problem::from),
+            }
         };
         Self {
             groups: groups.iter().map(|group| line(&group.borrow())).collect(),
@@ -300,7 +319,7 @@ impl Lead {
 
 impl Details {
     fn of(group: &Snapshot, now: Now<'_>) -> Self {
-        let lead = Lead::of(group);
+        let (lead, verdict) = (Lead::of(group), verdict(group, now));
         let hosts = all_hosts(group, now).into_iter().map(|one| {
             let leads = one.part == Part::Leads;
             let since = one.seen.map(|seen| (rfc3339(seen.since), seen.already));
@@ -330,7 +349,8 @@ impl Details {
             group: group.about.group.clone(),
             here: group.about.value.clone(),
             interfaces: group.addresses().collect(),
-            problems: problems(group, now, &BTreeSet::new()),
+            problems: verdict.reasons.iter().map(Problem::from).collect(),
+            verdict,
             hosts: hosts.collect(),
             changes: changes.collect(),
             lead,

@@ -6,6 +6,7 @@
 
 mod follow;
 mod report;
+mod verdict;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -22,6 +23,7 @@ use vip_core::election::session::SessionId;
 use vip_core::election::status::{LockDelay, Phase, Status, VoterSupport};
 use vip_core::election::target::VipReport;
 use vip_core::election::time::Timestamp;
+use vip_core::follow::Seen;
 use vip_store::reason::NotLeadingReason;
 
 pub(crate) use self::follow::Following;
@@ -29,7 +31,9 @@ pub(crate) use self::follow::Following;
 pub use crate::compat::renamed::status_snapshot::*;
 use crate::config::Vip;
 use crate::status::change::{self, Cause, Change};
+use crate::status::checks::Checks;
 use crate::status::counters::{AddressCounters, Counters, HookRuns, Timed};
+use crate::status::mistakes::CUT_OFF;
 use crate::status::roster::Roster;
 use crate::status::sight::ObservedHosts;
 use crate::status::takeover::{self, Obstacles, Takeover};
@@ -104,6 +108,15 @@ pub struct Snapshot {
     failed: Option<String>,
     /// Why a follower does not have the address. The reasons of an election do not fit it.
     why_not: Option<String>,
+    /// The lock and the keys below it, as they were last read.
+    lock: Option<LockState>,
+    entries: Option<Arc<GroupRead>>,
+    /// When the store had last confirmed the lock.
+    confirmed_at: Timestamp,
+    /// For a follower: whom Patroni has chosen, once that is known.
+    chosen: Option<Seen>,
+    /// The board adds them to the copies that it hands out.
+    pub(super) checks: Arc<Checks>,
 }
 
 /// The longest time that the driver's loop waits, unless hundreds of groups share the process.
@@ -119,8 +132,8 @@ pub struct EventSummary {
     /// The session that held the key, and the key's index, if the event was an answer that shows
     /// them.
     holder: Option<(SessionId, u64)>,
-    /// Whether the address was added or removed.
-    moved: bool,
+    /// Whether the address was added or removed, or something else has changed that the status does not show.
+    is_news: bool,
     /// The entries below the trigger key, if the event was an answer that shows others than before.
     entries: Option<Box<GroupRead>>,
 }
@@ -150,6 +163,11 @@ impl Snapshot {
             unanswered_since: at,
             failed: None,
             why_not: None,
+            lock: None,
+            entries: None,
+            confirmed_at: now,
+            chosen: None,
+            checks: Arc::default(),
         }
     }
 
@@ -179,6 +197,7 @@ impl Snapshot {
         self.candidates = None;
         self.ready = Arc::default();
         self.roster = Roster::default();
+        (self.lock, self.entries) = (None, None);
         self.held = false;
         if std::mem::replace(&mut self.role, role) != role {
             self.since = at;
@@ -193,9 +212,9 @@ impl Snapshot {
         match event {
             Some(Event::Completed { result, .. }) => return self.hear_answer(result),
             Some(Event::Vip(VipReport { held, .. })) => {
-                let moved = std::mem::replace(&mut self.held, *held) != *held;
+                let is_news = std::mem::replace(&mut self.held, *held) != *held;
                 return EventSummary {
-                    moved,
+                    is_news,
                     ..EventSummary::default()
                 };
             }
@@ -225,6 +244,9 @@ impl Snapshot {
         match result {
             Ok(Answer::Lock(read)) => {
                 self.sight.see_lock(&read.state);
+                if self.lock.as_ref() != Some(&read.state) {
+                    (self.lock, said.is_news) = (Some(read.state.clone()), true);
+                }
                 if let LockState::Held { by, index, .. } = &read.state {
                     said.holder = Some((by.clone(), *index));
                 }
@@ -238,6 +260,11 @@ impl Snapshot {
                 self.ready = ready.map(|one| (one.value.clone(), one.priority)).collect();
                 self.roster = Roster::of(group, &self.about.value);
                 said.entries = self.sight.news(group);
+                said.is_news = self
+                    .entries
+                    .as_ref()
+                    .is_some_and(|it| it.reports != group.reports || it.known != group.known);
+                self.entries = Some(Arc::new(GroupRead::clone(group)));
             }
             Ok(Answer::Created(_) | Answer::Found(_) | Answer::LockDelay(_) | Answer::Done) => {}
             Err(failure) => {
@@ -268,12 +295,15 @@ impl Snapshot {
         let role = role(&self.status.phase);
         let overwrites = self.status.overwritten.saturating_sub(before.overwritten);
         self.counters.overwrites += overwrites;
-        let mut news = said.moved || differ(&before, &self.status);
+        let mut news = said.is_news || differ(&before, &self.status);
         if role != self.role {
             self.change(at, role, change::why(&before, &self.status));
         }
         if self.stands_on_voters() && !stands_on_voters(&before) {
             self.on_voters_since = at;
+        }
+        if !self.stands_on_voters() {
+            self.confirmed_at = self.loop_ran_at;
         }
         if !is_unanswered(&before) {
             self.unanswered_since = at;
@@ -460,7 +490,10 @@ impl Snapshot {
     /// Returns what the other hosts should know about why this host would not lead.
     pub fn public_reason(&self) -> Option<NotLeadingReason> {
         Some(NotLeadingReason {
-            why: self.reason()?.for_other_hosts()?,
+            why: self
+                .reason()?
+                .for_other_hosts()
+                .or_else(|| self.status.cut_off.then(|| CUT_OFF.to_owned()))?,
             since: rfc3339(self.why_since),
         })
     }

@@ -1,5 +1,6 @@
 //! Pure: the line that `systemctl status` shows.
 
+use crate::status::verdict::State;
 use crate::status::{GroupReport, Role};
 
 /// The length at which the line is cut, in characters: a line that wraps is hard to read.
@@ -8,13 +9,36 @@ const MAX_LETTERS: usize = 240;
 /// Up to this number, groups are named. More are only counted.
 const MOST_NAMED: usize = 8;
 
-/// Describes the role of this host in its groups, in one line.
+/// Describes the role of this host in its groups, and the worst verdict, in one line.
 pub(super) fn line(groups: &[GroupReport]) -> String {
     let line = match groups {
         [] => "no group yet".to_owned(),
         [group] => one(group),
         groups => many(groups),
     };
+    let verdicts = || groups.iter().filter_map(|it| it.verdict.as_ref());
+    let Some(worst) = verdicts().rev().max_by_key(|it| it.state) else {
+        return cut(line);
+    };
+    let count = match groups.len() {
+        1 => String::new(),
+        _ => format!(
+            "{} ",
+            verdicts().filter(|it| it.state == worst.state).count()
+        ),
+    };
+    match worst.state {
+        State::Ready => format!("{}; {count}ready", cut(line)),
+        state @ (State::Unknown | State::AtRisk | State::Down) => format!(
+            "{}; {count}{}: {}",
+            cut(line),
+            state.name(),
+            cut(worst.summary())
+        ),
+    }
+}
+
+fn cut(line: String) -> String {
     match line.char_indices().nth(MAX_LETTERS) {
         Some((end, _)) => format!("{}…", &line[..end]),
         None => line,
@@ -92,6 +116,8 @@ mod tests {
             twin: None,
             occupied: None,
             old_holder: None,
+            verdict: None,
+            host_report: None,
             cut_off: false,
             mismatch: None,
             voters: None,

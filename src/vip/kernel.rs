@@ -7,6 +7,7 @@ use tokio::sync::watch;
 use tracing::warn;
 use vip_base::clock;
 use vip_base::error_chain::Chain;
+use vip_base::lock::lock;
 use vip_core::election::lease::{KernelLifetime, muted_lifetime};
 use vip_core::election::time::Timestamp;
 use vip_core::vip::announce::is_routine;
@@ -343,6 +344,14 @@ impl LinkKernel {
             Some(network) => self.own_routes.add(netlink, network, self.needs_route),
             None => self.own_routes.remove(netlink, self.vip.address),
         }
+        let mut refused = lock(&self.group.counters.refused_routes);
+        match self.own_routes.refused() {
+            Some(route) => refused.insert(
+                self.vip.address,
+                format!("the kernel refuses the route {route}"),
+            ),
+            None => refused.remove(&self.vip.address),
+        };
     }
 
     /// Adds a route to the network of the address while the address is held, if no other address

@@ -2,10 +2,13 @@
 //! drops some with their address or interface, and are removed when it is seen to be off.
 
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 
+use nix::sys::socket::{setsockopt, sockopt};
 use tracing::{info, warn};
-use vip_netlink::{Netlink, Route, Vip, covers};
+use vip_netlink::{Netlink, Route, Tables, Vip, covers, is_covered};
+
+use crate::config::Group;
 
 /// The routes of one address.
 #[derive(Default)]
@@ -62,6 +65,15 @@ impl OwnRoutes {
         }
     }
 
+    /// Returns a route that the kernel has refused at the last try.
+    pub(super) fn refused(&self) -> Option<&Route> {
+        let (route, _) = self
+            .routes
+            .iter()
+            .find(|(_, state)| *state == State::Refused)?;
+        Some(route)
+    }
+
     pub(super) fn remove(&mut self, netlink: &Netlink, address: IpAddr) {
         for (route, state) in self
             .routes
@@ -78,6 +90,57 @@ impl OwnRoutes {
                 Ok(()) | Err(_) => *state = State::Removed,
             }
         }
+    }
+}
+
+/// Returns why the kernel would refuse a route if this host held the addresses of its group.
+pub(crate) fn obstacle(tables: &Tables, group: &Group, route: &Route) -> Option<String> {
+    let link = match route
+        .interface
+        .as_ref()
+        .map(|name| (name, tables.link(name)))
+    {
+        Some((name, None)) => return Some(format!("there is no interface {name}")),
+        Some((name, Some(link))) if !(link.up && link.carrier) => {
+            return Some(format!("{name} is down"));
+        }
+        found => found.and_then(|(_, link)| link),
+    };
+    let is_vip = |address| group.vips.iter().any(|it| it.address == address);
+    if let Some(source) = route
+        .source
+        .filter(|it| !is_vip(*it) && tables.count(*it) == 0)
+    {
+        return Some(format!("it has no address {source}"));
+    }
+    let gateway = route.via.filter(|_| !route.is_onlink)?;
+    let direct = group
+        .routes
+        .iter()
+        .filter(|(_, it)| it.via.is_none())
+        .map(|(_, it)| it.to);
+    let mut brought = group
+        .vips
+        .iter()
+        .filter_map(|it| Vip::new(it.address, it.prefix))
+        .chain(direct);
+    let mut links = tables
+        .links()
+        .filter(|it| it.up && link.is_none_or(|link| link.index == it.index));
+    let is_near = brought.any(|it| covers(it, gateway))
+        || links.any(|it| is_covered(gateway, tables.networks(it.index)))
+        || is_on_link(gateway);
+    (!is_near).then(|| format!("{gateway} is in none of its networks"))
+}
+
+/// Returns whether a route of the host's own leads to an address without a gateway. Nothing is sent.
+fn is_on_link(address: IpAddr) -> bool {
+    match address {
+        IpAddr::V6(v6) => v6.is_unicast_link_local(),
+        IpAddr::V4(v4) => UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).is_ok_and(|socket| {
+            setsockopt(&socket, sockopt::DontRoute, &true).is_ok()
+                && socket.connect((v4, 9)).is_ok()
+        }),
     }
 }
 

@@ -15,6 +15,7 @@ use vip_core::election::lock::{LockRead, LockState};
 pub use self::group::{GroupEntries, GroupState, Note, Ownership, RegularKey, TriggerKey};
 pub(crate) use self::hosts::service_id;
 pub use self::hosts::{Check, CheckState, Instance, LIVENESS_SERVICE, READ_SESSIONS, Session};
+use crate::servers::Servers;
 
 /// How old a read may be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,6 +93,19 @@ pub trait Admin {
 
     /// Lists what the daemons of all hosts have registered about themselves, in a store that has a place for it.
     async fn list_daemons(&self, timeout: Duration) -> Result<Vec<Instance>, Failure>;
+
+    /// Lists the store's own servers, and which of them are up.
+    #[doc(hidden)]
+    async fn servers(&self, timeout: Duration) -> Result<Servers, Failure>;
+
+    /// Writes what a host adds to the verdict of each of these groups.
+    #[doc(hidden)]
+    async fn write_reports(
+        &self,
+        reports: &[(&str, &[u8])],
+        host: &str,
+        timeout: Duration,
+    ) -> Result<(), Failure>;
 
     /// Returns the store's name for this host, if it has one and shows it.
     async fn own_node(&self, timeout: Duration) -> Option<String>;
@@ -178,7 +192,7 @@ pub trait Admin {
     /// Writes in each of these groups that a host belongs to it. If that was known, it ends the host's pause after setbacks.
     async fn enrol(&self, groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure>;
 
-    /// Deletes that again. After a failure, it may be deleted in some of the groups.
+    /// Deletes that again, and the host's report. After a failure, it may be deleted in some of the groups.
     async fn retire(&self, groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure>;
 
     /// Takes the guard and the list of voters from free locks, so that hosts wait only for the lock-delay. Each group

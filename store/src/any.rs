@@ -19,6 +19,7 @@ use crate::connection::{
 };
 use crate::follow::{Key, Reader};
 use crate::reason::ListedHosts;
+use crate::servers::Servers;
 use crate::{Outcome, Store, consul, etcd};
 
 /// Something that each store has.
@@ -30,6 +31,17 @@ pub enum Any<C, E> {
 
 pub type AnyConnection = Any<consul::ConsulConnection, etcd::EtcdConnection>;
 pub type AnyAdmin = Any<consul::Client, etcd::Client>;
+
+impl AnyConnection {
+    /// Returns a client that shares the daemon's connections and credentials.
+    #[doc(hidden)]
+    pub fn admin(&self) -> AnyAdmin {
+        match self {
+            Self::Consul(it) => Any::Consul(it.client().clone()),
+            Self::Etcd(it) => Any::Etcd(etcd::Client::clone(&it.client)),
+        }
+    }
+}
 
 /// Evaluates the same expression for whichever store it is.
 macro_rules! either {
@@ -157,6 +169,8 @@ impl<C: Admin, E: Admin> Admin for Any<C, E> {
         mark_foreign(locks: Vec<(&str, &mut LockState)>, timeout: Duration) -> Result<(), Failure>;
         list_sessions(timeout: Duration) -> Result<Vec<Session>, Failure>;
         list_daemons(timeout: Duration) -> Result<Vec<Instance>, Failure>;
+        servers(timeout: Duration) -> Result<Servers, Failure>;
+        write_reports(reports: &[(&str, &[u8])], host: &str, timeout: Duration) -> Result<(), Failure>;
         own_node(timeout: Duration) -> Option<String>;
         read_check(node: &str, id: &str, timeout: Duration) -> Result<Option<Check>, Failure>;
         list_checks(node: &str, timeout: Duration) -> Result<Vec<Check>, Failure>;

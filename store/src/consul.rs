@@ -35,6 +35,7 @@ mod watches;
 mod tests {
     pub(super) mod scripted;
 }
+mod servers;
 pub mod service;
 pub mod session;
 mod tenancy;

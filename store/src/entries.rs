@@ -5,6 +5,7 @@
 //! <trigger key>/drain/<trigger value>        this host must not lead, whatever the key contains
 //! <trigger key>/hosts/<trigger value>        this host belongs to the group; has the time of the write
 //! <trigger key>/members/<trigger value>      a host that is no candidate now, as JSON; held by no session
+//! <trigger key>/reports/<trigger value>      what this host adds to the verdict, as JSON
 //! <trigger key>/switchover                   the trigger value of the host that should lead;
 //!                                            empty for the best candidate
 //! <trigger key>/witnesses/<trigger value>    a host that vouches and never leads, like a candidate
@@ -46,6 +47,10 @@ const MAX_VIPS: usize = 600;
 /// the longest names.
 const MAX_VOTERS: usize = 160 * 1024;
 
+/// The longest report of a host that is read, in bytes.
+#[doc(hidden)]
+pub const MAX_REPORT: usize = 4096;
+
 /// The longest wait that a list of voters can ask for.
 const MAX_UNLISTED_WAIT: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -83,6 +88,11 @@ pub(crate) fn known_key(trigger_key: &str, value: &str) -> String {
 /// Returns the content of that key. Consul would take a write of the same content for no change.
 pub(crate) fn describe_known() -> Vec<u8> {
     rfc3339(SystemTime::now()).into_bytes()
+}
+
+/// Returns the key of what a host adds to the verdict.
+pub(crate) fn report_key(trigger_key: &str, value: &str) -> String {
+    format!("{trigger_key}/{REPORTS}{value}")
 }
 
 /// Returns the key of the list of voters.
@@ -194,6 +204,7 @@ pub fn read(
         index,
         candidates: Vec::new(),
         witnesses: Vec::new(),
+        reports: Vec::new(),
         known: Vec::new(),
         members: Vec::new(),
         request: None,
@@ -255,6 +266,15 @@ pub fn read(
                     })
                 }),
             }
+        } else if let Some(value) = name.strip_prefix(REPORTS) {
+            // The verdict names a host whose report it lacks.
+            if is_trigger_value(value)
+                && entry.value.len() <= MAX_REPORT
+                && group.reports.len() < MAX_KNOWN
+            {
+                group.reports.push((value.to_owned(), entry.value.into()));
+            }
+            Ok(())
         } else if let Some(value) = name.strip_prefix(DRAIN) {
             trigger_value(value).map(|value| group.drained.push(value.to_owned()))
         } else {
@@ -276,6 +296,7 @@ const CANDIDATES: &str = "candidates/";
 const DRAIN: &str = "drain/";
 const HOSTS: &str = "hosts/";
 const MEMBERS: &str = "members/";
+const REPORTS: &str = "reports/";
 const SWITCHOVER: &str = "switchover";
 const VOTERS: &str = "voters";
 const WITNESSES: &str = "witnesses/";

@@ -25,6 +25,7 @@ mod owner;
 pub mod probe;
 mod raft_leader;
 mod seen;
+mod servers;
 mod transport;
 pub mod txn;
 mod watch;

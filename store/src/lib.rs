@@ -39,6 +39,8 @@ pub mod reason;
 #[doc(hidden)]
 pub mod renewal;
 pub mod secret;
+#[doc(hidden)]
+pub mod servers;
 pub mod session_name;
 pub mod text;
 #[doc(hidden)]

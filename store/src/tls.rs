@@ -3,6 +3,8 @@
 mod explain;
 pub mod identity;
 mod trust;
+#[doc(hidden)]
+pub mod validity;
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};

@@ -14,10 +14,13 @@ use vip_core::election::machine::Event;
 use vip_core::election::session::SessionId;
 use vip_core::election::status::{Holder, Phase, Status};
 use vip_core::election::target::VipReport;
+use vip_core::election::voters::{ListNumber, UNLISTED_WAIT, Voters, VotersRead};
 use vip_elector::config::{Announcing, Vip};
 use vip_elector::status::board::GroupSnapshots;
 use vip_elector::status::snapshot::{About, Snapshot};
 use vip_elector::status::takeover::Obstacles;
+
+const LIST: ListNumber = ListNumber(std::num::NonZero::<u32>::MIN);
 
 /// A group whose history is told step by step.
 pub(crate) struct Told {
@@ -71,7 +74,7 @@ impl Told {
                 value: leader.to_owned(),
                 index: 7,
                 is_marked: true,
-                list: None,
+                list: Some(LIST),
             },
         };
         let (index, created) = (7, 1);
@@ -117,16 +120,31 @@ impl Told {
             machine: None,
             addresses: None,
         };
+        let report = |host: &&str| {
+            let report = serde_json::json!({"session": host, "leads": self.snapshot.leader() == Some(*host)});
+            ((*host).to_owned(), report.to_string().into_bytes().into())
+        };
         let read = GroupRead {
             index: 1,
             candidates: ready.iter().map(candidate).collect(),
             witnesses: Vec::new(),
+            reports: ready.iter().map(report).collect(),
             known: Vec::new(),
             members: Vec::new(),
             vips: Default::default(),
             request: None,
             drained: drained.iter().map(|host| (*host).to_owned()).collect(),
-            voters: None,
+            voters: Some(VotersRead {
+                index: 1,
+                since: None,
+                voters: Voters {
+                    number: LIST,
+                    lock_delay: Duration::from_millis(850),
+                    is_direct: true,
+                    unlisted_wait: UNLISTED_WAIT,
+                    hosts: Vec::new(),
+                },
+            }),
         };
         self.hear(Answer::Group(read), |status| status.candidate = true);
         self
@@ -134,7 +152,9 @@ impl Told {
 
     /// From now on, this host is in this state of health.
     pub(crate) fn health(mut self, health: Health) -> Self {
-        self.hear(Answer::Done, |status| status.health = health);
+        self.hear(Answer::Done, |status| {
+            (status.candidate, status.health) = (health == Health::Good, health)
+        });
         self
     }
 

@@ -16,12 +16,14 @@ use vip_elector::config::MetricsDetail;
 use vip_elector::status::board::{Board, GroupSnapshots};
 use vip_elector::status::serve::serve_tcp;
 use vip_elector::status::words::HostReason;
+use vip_store::servers::{Server, Servers};
 
 use self::chrome::Browser;
 use self::groups::{Told, published};
 
 /// A daemon as far as its page can tell.
 struct Daemon {
+    board: Board,
     address: SocketAddr,
     groups: watch::Sender<GroupSnapshots>,
     listen: watch::Sender<Option<SocketAddr>>,
@@ -36,6 +38,8 @@ impl Daemon {
         let metrics = watch::channel(MetricsDetail::Groups).1;
         let started_at = SystemTime::now() - Duration::from_secs(3 * 3600);
         let board = Board::new(started_at, metrics, shown);
+        board.hear_of_servers(Ok(servers(true)));
+        let kept = board.clone();
         let said = HostReason {
             host: "web3".to_owned(),
             group: "web".to_owned(),
@@ -58,6 +62,7 @@ impl Daemon {
             std::thread::yield_now();
         }
         Self {
+            board: kept,
             address,
             groups,
             listen,
@@ -87,6 +92,43 @@ fn three_hosts(group: &str) -> Told {
         .led_by("")
         .with(&["web1", "web2"], &[])
         .led_by("web2")
+        .with(&["web1", "web2"], &[])
+}
+
+/// Three servers, of which the last may be off.
+fn servers(is_last_up: bool) -> Servers {
+    let voters = (1..=3).map(|number| Server {
+        name: format!("store{number}"),
+        addresses: vec![[198, 51, 100, number].into()],
+        is_up: Some(number < 3 || is_last_up),
+    });
+    Servers {
+        voters: voters.collect(),
+        alarms: Ok(Vec::new()),
+    }
+}
+
+#[test]
+fn it_shows_the_verdict_with_its_remedy() {
+    let daemon = Daemon::start([three_hosts("web/vip")]);
+    let mut browser = Browser::start();
+    browser.open(&daemon.page(), "document.title.startsWith('✓ web2 leads')");
+    assert!(
+        browser
+            .text("#problems li")
+            .contains("ready: if any one machine is lost, the address is served within 1.4 s")
+    );
+    daemon.board.hear_of_servers(Ok(servers(false)));
+    browser.wait("document.title.startsWith('! Consul has 3 servers, and is down on store3')");
+    let shown = browser.text("#problems li");
+    assert!(
+        shown.contains("at risk: ") && shown.contains("bring store3 back"),
+        "{shown}"
+    );
+    daemon.board.hear_of_servers(Err(EVIL.to_owned()));
+    browser.wait("document.title.startsWith('? it is not known')");
+    assert!(browser.text("#problems li").contains(EVIL));
+    assert_quiet(&browser, &daemon);
 }
 
 fn many() -> impl Iterator<Item = Told> {
@@ -137,13 +179,17 @@ fn it_says_who_leads_and_keeps_up() {
         assert!(web3.contains(what), "{what}: {web3}");
     }
     let ill = Health::Bad("the disk is full".to_owned());
-    let later = three_hosts("web/vip").after(5).led_by("").health(ill);
+    let later = three_hosts("web/vip")
+        .after(5)
+        .led_by("")
+        .with(&[], &[])
+        .health(ill);
     daemon.groups.send_replace(published([later]));
     browser.wait("document.title.startsWith('✕ Nobody leads')");
     assert!(
         browser
             .text("#problems")
-            .contains("web1: this host is not healthy: the disk is full")
+            .contains("web1 cannot lead: the disk is full")
     );
     assert_quiet(&browser, &daemon);
 }

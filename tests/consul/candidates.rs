@@ -201,6 +201,7 @@ async fn a_handover_is_one_commit() {
             drained: Vec::new(),
             voters: None,
             witnesses: Vec::new(),
+            reports: Vec::new(),
             known: Vec::new(),
             members: Vec::new(),
             vips: Default::default(),

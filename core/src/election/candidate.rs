@@ -97,6 +97,8 @@ pub struct GroupRead {
     pub voters: Option<VotersRead>,
     /// The virtual IPs that these keys name.
     pub vips: NamedVips,
+    /// The content of the keys `<trigger key>/reports/<trigger value>`, by trigger value. The election never looks at it.
+    pub reports: Vec<(String, Arc<[u8]>)>,
 }
 
 /// The virtual IPs of the hosts of a group. Earlier versions name none.

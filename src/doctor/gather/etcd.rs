@@ -42,7 +42,6 @@ pub(super) async fn look(config: &Config, client: &Client) -> Facts {
     if has_leader(&endpoints) {
         endpoints = client.statuses(TIMEOUT).await;
         facts.members = client.voting_members(patience).await.ok();
-        facts.alarms = Some(client.alarms(patience).await);
         let tries = acl::etcd::needs(config).into_iter().map(|need| async move {
             let key = format!("{}{}", need.key, if need.is_prefix { "doctor" } else { "" });
             let tried = client.try_to_write(&key, patience).await;

@@ -43,6 +43,7 @@ fn a_group_goes_to_ready_hosts_whose_priority_is_not_lower() {
         ],
         remarks: Vec::new(),
         faults: Vec::new(),
+        verdict: Default::default(),
         unseen: Vec::new(),
         daemon: None,
         session: None,

@@ -7,9 +7,9 @@ use thiserror::Error;
 use vip_core::election::lock::LockState;
 use vip_core::election::voters::{Host, Voters};
 
-use crate::operate::remarks::lost_leader;
 use crate::operate::text::{one_line, sentence};
 use crate::status::GroupReport;
+use crate::status::verdict::leader::lost_leader;
 use crate::wording;
 
 /// A long wait for a lost leader, or for a machine that has the address of a key without one.

@@ -4,6 +4,7 @@ use super::*;
 use crate::cli::style::Style;
 use crate::operate::tests::daemon;
 use crate::operate::view::GroupView;
+use crate::status::verdict::{Verdict, code};
 use crate::status::{RefusedReload, Role};
 
 fn host(name: &str, role: HostRole, health: &str) -> HostView {
@@ -41,6 +42,7 @@ fn group(number: usize) -> GroupView {
         ],
         remarks: Vec::new(),
         faults: Vec::new(),
+        verdict: Verdict::default().conclude(Some(std::time::Duration::from_secs(1))),
         unseen: Vec::new(),
         daemon: None,
         session: None,
@@ -93,7 +95,7 @@ fn each_problem_is_said_once_with_its_groups() {
     for group in &mut groups[10..17] {
         group.leader = None;
         group.hosts[0].role = HostRole::Candidate;
-        group.faults = vec!["nobody leads: the last leader was lost".to_owned()];
+        group.verdict = down("nobody leads: the last leader was lost");
     }
     for (second, group) in groups[20..22].iter_mut().enumerate() {
         let why = format!("check vip-http is critical, since 2026-11-22T12:00:0{second}Z");
@@ -106,7 +108,7 @@ fn each_problem_is_said_once_with_its_groups() {
     insta::assert_snapshot!("problems", shown(&groups));
 
     for (number, group) in groups.iter_mut().enumerate().take(100) {
-        group.faults = vec![format!("fault {}", "x".repeat(number))];
+        group.verdict = down(&format!("fault {}", "x".repeat(number)));
     }
     let many = shown(&groups);
     assert!(many.lines().count() < 60, "{many}");
@@ -151,4 +153,13 @@ fn after_a_rolling_restart_a_rebalance_is_recommended() {
         group.hosts.pop();
     }
     assert!(!shown(&groups).contains("rebalance"));
+}
+
+fn down(what: &str) -> Verdict {
+    let reasons = vec![State::Down.because(code::NO_LEADER, what, "wait")];
+    Verdict {
+        reasons,
+        ..Verdict::default()
+    }
+    .conclude(None)
 }

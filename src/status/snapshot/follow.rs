@@ -5,6 +5,7 @@ use std::time::SystemTime;
 
 use vip_core::election::status::Status;
 use vip_core::election::time::Timestamp;
+use vip_core::follow::Seen;
 
 use super::{Snapshot, differ, is_unanswered, role, stands_on_voters};
 use crate::status::Role;
@@ -22,6 +23,7 @@ pub(crate) struct Following {
     pub(crate) held: bool,
     /// Whether another host leads.
     pub(crate) replaced: bool,
+    pub(crate) chosen: Option<Seen>,
     /// The members; those whose followers answer are ready.
     pub(crate) members: BTreeMap<String, Part>,
 }
@@ -48,7 +50,7 @@ impl Snapshot {
             self.unanswered_since = at;
         }
         (self.held, self.replaced, self.loop_ran_at) = (state.held, state.replaced, now);
-        self.about.value = state.name;
+        (self.about.value, self.chosen) = (state.name, state.chosen);
         let ready = state.members.values().filter(|part| **part == Part::Ready);
         self.candidates = (!state.members.is_empty()).then(|| ready.count());
         let leader = self.leader().map(str::to_owned);

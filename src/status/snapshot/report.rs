@@ -22,8 +22,8 @@ use crate::wording;
 const CONFLICT_LASTS: Duration = Duration::from_secs(150);
 
 impl Snapshot {
-    /// Returns the group as it appears in the report.
-    pub fn report(&self, now: Timestamp) -> GroupReport {
+    /// Returns the group as it appears in the report, without what the verdict adds.
+    pub(super) fn plain_report(&self, now: Timestamp) -> GroupReport {
         let About {
             group,
             value,
@@ -103,6 +103,8 @@ impl Snapshot {
             lost: lost
                 .map(|(feature, why)| (feature_name(*feature).to_owned(), why.clone()))
                 .collect(),
+            verdict: None,
+            host_report: None,
             refused_reload: None,
         }
     }

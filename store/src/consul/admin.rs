@@ -20,6 +20,7 @@ use crate::consul::owner::patroni_siblings;
 use crate::consul::rule::Rule;
 use crate::consul::txn::GroupKeys;
 use crate::entries::{self, HOST_DRAINS};
+use crate::servers::Servers;
 
 impl Admin for Client {
     async fn read_lock(
@@ -233,6 +234,19 @@ impl Admin for Client {
 
     async fn enrol(&self, groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure> {
         Client::enrol(self, groups, host, timeout).await
+    }
+
+    async fn servers(&self, timeout: Duration) -> Result<Servers, Failure> {
+        super::servers::of(self, timeout).await
+    }
+
+    async fn write_reports(
+        &self,
+        reports: &[(&str, &[u8])],
+        host: &str,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        Client::write_reports(self, reports, host, timeout).await
     }
 
     async fn retire(&self, groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure> {

@@ -13,7 +13,8 @@ use crate::consul::lock::LOCK_FLAG;
 use crate::consul::request::Operation;
 use crate::consul::txn::{Keys, Op, Part, Write};
 use crate::entries::{
-    HOST_DRAINS, describe_known, drain_key, host_drain_key, known_key, request_key, voters_key,
+    HOST_DRAINS, describe_known, drain_key, host_drain_key, known_key, report_key, request_key,
+    voters_key,
 };
 
 const UNSHOWN: &str = "consul's answer does not show the request";
@@ -174,18 +175,40 @@ impl Client {
         done.into_iter().try_for_each(|done| done.map(drop))
     }
 
+    pub(super) async fn write_reports(
+        &self,
+        reports: &[(&str, &[u8])],
+        value: &str,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        let groups = Vec::from_iter(reports.iter().map(|(group, _)| *group));
+        let keys = Vec::from_iter(groups.iter().map(|group| report_key(group, value)));
+        let writes = keys
+            .iter()
+            .zip(reports)
+            .map(|(key, (_, report))| Op::Set(plain(key, report)));
+        let writes = Vec::from_iter(writes).into_iter();
+        let done = self
+            .order_each(&groups, writes, "write this host's report", timeout)
+            .await;
+        done.into_iter().try_for_each(|done| done.map(drop))
+    }
+
     pub(super) async fn retire(
         &self,
         keys: &[&str],
         value: &str,
         timeout: Duration,
     ) -> Result<(), Failure> {
-        let known = Vec::from_iter(keys.iter().map(|key| known_key(key, value)));
-        let deletes = known.iter().map(|key| Op::Delete(key));
-        let done = self
-            .order_each(keys, deletes, &format!("retire {value}"), timeout)
-            .await;
-        done.into_iter().try_for_each(|done| done.map(drop))
+        for name in [report_key, known_key] {
+            let names = Vec::from_iter(keys.iter().map(|key| name(key, value)));
+            let deletes = names.iter().map(|key| Op::Delete(key));
+            let done = self
+                .order_each(keys, deletes, &format!("retire {value}"), timeout)
+                .await;
+            done.into_iter().try_for_each(|done| done.map(drop))?;
+        }
+        Ok(())
     }
 
     /// Does the same as [`ask_for_switchover`](Self::ask_for_switchover) in several groups, with few

@@ -84,6 +84,7 @@ fn what_is_written_is_read_back() {
                 drained: Vec::new(),
                 voters: None,
                 witnesses: Vec::new(),
+                reports: Vec::new(),
                 known: Vec::new(),
                 members: Vec::new(),
                 vips: Default::default(),

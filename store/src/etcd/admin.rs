@@ -19,9 +19,11 @@ use crate::admin::{
     Session, TriggerKey,
 };
 use crate::entries::{
-    HOST_DRAINS, describe_known, drain_key, host_drain_key, known_key, request_key, voters_key,
+    HOST_DRAINS, describe_known, drain_key, host_drain_key, known_key, report_key, request_key,
+    voters_key,
 };
 use crate::owner::{Owner, patroni_siblings};
+use crate::servers::Servers;
 use crate::text::shell_word;
 
 impl Admin for Client {
@@ -276,8 +278,37 @@ impl Admin for Client {
         done.into_iter().try_for_each(|done| done.map(drop))
     }
 
+    async fn servers(&self, timeout: Duration) -> Result<Servers, Failure> {
+        super::servers::of(self, timeout).await
+    }
+
+    async fn write_reports(
+        &self,
+        reports: &[(&str, &[u8])],
+        host: &str,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        let write = |(group, report): &(&str, &[u8])| {
+            Txn::new(
+                Vec::new(),
+                vec![Op::put(&report_key(group, host), report.to_vec(), NO_LEASE)],
+            )
+        };
+        let done = self
+            .order_each(
+                "write this host's report",
+                reports.iter().map(write).collect(),
+                timeout,
+            )
+            .await;
+        done.into_iter().try_for_each(|done| done.map(drop))
+    }
+
     async fn retire(&self, groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure> {
-        let deletes = groups.iter().map(|group| delete(known_key(group, host)));
+        let deletes = groups
+            .iter()
+            .flat_map(|group| [report_key(group, host), known_key(group, host)])
+            .map(delete);
         let done = self
             .order_each(&format!("retire {host}"), deletes.collect(), timeout)
             .await;

@@ -24,7 +24,7 @@ use crate::reason::ListedHosts;
 /// A client, and the requests that the groups of a process share through it.
 #[derive(Clone)]
 pub struct EtcdConnection {
-    client: Arc<Client>,
+    pub(crate) client: Arc<Client>,
     hub: Hub<Client>,
     raft_leader: Arc<RaftLeader>,
 }

@@ -17,6 +17,8 @@ pub(super) struct Metrics {
     pub(super) version: String,
     pub(super) has_leader: bool,
     pub(super) is_leader: bool,
+    /// The other members to which it is connected.
+    pub(super) peers: Vec<u64>,
     /// The address that has answered.
     pub(super) from: Option<IpAddr>,
 }
@@ -42,9 +44,17 @@ impl Metrics {
             version: shorten(label("etcd_server_version{server_version=\"")?.as_bytes()),
             has_leader: after("etcd_server_has_leader ")? == "1",
             is_leader: after("etcd_server_is_leader ")? == "1",
+            peers: page.lines().filter_map(active_peer).collect(),
             from,
         })
     }
+}
+
+fn active_peer(line: &str) -> Option<u64> {
+    let labels = line
+        .strip_prefix("etcd_network_active_peers{")?
+        .strip_suffix("\"} 1")?;
+    u64::from_str_radix(labels.split_once("Remote=\"")?.1, 16).ok()
 }
 
 async fn page(member: &Member) -> Option<Response> {

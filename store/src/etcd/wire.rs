@@ -36,6 +36,7 @@ messages! {
     }
     Header {
         1 cluster: u64 = (uint64),
+        2 member: u64 = (uint64),
         3 revision: u64 = (uint64),
         4 term: u64 = (uint64),
     }
@@ -132,6 +133,7 @@ messages! {
     }
     Member {
         1 id: u64 = (uint64),
+        2 name: String = (string),
         3 peer_urls: Vec<String> = (string, repeated),
         5 is_learner: bool = (bool),
     }

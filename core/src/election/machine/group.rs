@@ -76,6 +76,7 @@ pub(super) enum Drain {
 impl Group {
     pub(super) fn update(&mut self, now: Timestamp, read: GroupRead) {
         let GroupRead {
+            reports: _,
             candidates,
             witnesses,
             request,

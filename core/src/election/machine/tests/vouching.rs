@@ -396,6 +396,7 @@ pub(super) fn listing(
             since: None,
         }),
         witnesses: Vec::new(),
+        reports: Vec::new(),
         known: Vec::new(),
         members: Vec::new(),
         vips: Default::default(),

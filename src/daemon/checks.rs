@@ -1,0 +1,241 @@
+//! Applier: finds out what a verdict needs beside the election, and keeps this host's part of it in the store.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tracing::debug;
+use vip_base::clock;
+use vip_core::election::call::{Failure, FailureKind};
+use vip_store::admin::Admin;
+use vip_store::servers::{Server, Servers};
+
+use super::certificates::Reach;
+use super::store::AdminClient;
+use crate::config::Group;
+use crate::follow::{Cluster, Source};
+use crate::peers::own::{has_address, lacks_address};
+use crate::status::board::Board;
+use crate::status::verdict::{Reason, State, code};
+use crate::vip::own_routes::obstacle;
+use crate::vip::shared_kernel::SharedKernel;
+
+/// The time between two looks at other machines, and between two at this host. After a failure, the first is as short as the second.
+const PACE: Duration = Duration::from_secs(15);
+const OWN_PACE: Duration = Duration::from_secs(2);
+
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Looks at the store's servers and at the certificates, for as long as it is polled.
+pub(super) async fn of_store(
+    board: Board,
+    store: impl Fn() -> Option<AdminClient>,
+    mut newest: watch::Receiver<Reach>,
+) {
+    let mut reach = newest.borrow_and_update().clone();
+    loop {
+        // The first requests of a new process decide whether it keeps the address.
+        sleep(OWN_PACE).await;
+        let servers = servers(store().as_ref()).await;
+        let is_silent = servers
+            .as_ref()
+            .is_err_and(|it| it.kind == FailureKind::Unavailable);
+        let mut found = reach.check(TIMEOUT).await;
+        board.update_checks(|checks| {
+            if let Ok(servers) = &servers {
+                checks.own_server = servers
+                    .voters
+                    .iter()
+                    .find(|it| is_here(it))
+                    .map(|it| it.name.clone());
+                found.reasons.extend(only_endpoint(&reach, servers));
+            }
+            (checks.certificates, checks.reasons, checks.unchecked) =
+                (found.certificates, found.reasons, found.unchecked);
+        });
+        board.hear_of_servers(servers.map_err(|it| it.message));
+        let pause = if is_silent {
+            Duration::ZERO
+        } else {
+            PACE.saturating_sub(OWN_PACE)
+        };
+        if let Ok(Ok(())) = timeout(pause, newest.changed()).await {
+            reach = newest.borrow_and_update().clone();
+        }
+    }
+}
+
+/// Asks the store for its servers. A follower may have none.
+pub(crate) async fn servers(store: Option<&AdminClient>) -> Result<Servers, Failure> {
+    let none = || Failure {
+        kind: FailureKind::Refused,
+        message: "only Patroni is asked".to_owned(),
+    };
+    store.ok_or_else(none)?.servers(TIMEOUT).await
+}
+
+fn is_here(server: &Server) -> bool {
+    // Debian gives a host's own name the address 127.0.1.1. Every host has 127.0.0.1, which a single server may name.
+    let is_own = |it: &IpAddr| {
+        if it.is_loopback() {
+            *it == Ipv4Addr::new(127, 0, 1, 1)
+        } else {
+            has_address(*it)
+        }
+    };
+    server.addresses.iter().any(is_own)
+}
+
+/// Returns a reason if this host loses the store with one other machine, although the store goes on.
+fn only_endpoint(reach: &Reach, servers: &Servers) -> Option<Reason> {
+    let ([endpoint], [_, _, ..]) = (&reach.endpoints[..], &servers.voters[..]) else {
+        return None;
+    };
+    let address = endpoint
+        .ip()
+        .filter(|it| !it.is_loopback() && lacks_address(*it))?;
+    let name = servers
+        .voters
+        .iter()
+        .find(|it| it.addresses.contains(&address))?
+        .name
+        .as_str();
+    let what = format!("it reaches the store only through {name}");
+    Some(
+        State::AtRisk
+            .because(
+                code::ONE_ENDPOINT,
+                what,
+                "name all servers in dcs-endpoints",
+            )
+            .if_lost(name),
+    )
+}
+
+/// Asks Patroni's members, for as long as it is polled.
+pub(super) async fn of_patroni(
+    board: Board,
+    sources: watch::Receiver<Arc<Source>>,
+    mut clusters: watch::Receiver<Arc<Cluster>>,
+) {
+    loop {
+        let (source, cluster) = (
+            Arc::clone(&sources.borrow()),
+            Arc::clone(&clusters.borrow_and_update()),
+        );
+        let patroni = source.check_members(&cluster).await;
+        let is_well = patroni.members.values().all(Result::is_ok)
+            && patroni
+                .members
+                .values()
+                .filter(|it| **it == Ok(true))
+                .count()
+                > 1;
+        board.update_checks(|it| it.patroni = Some(patroni));
+        let differs = |it: &Arc<Cluster>| {
+            (&it.members, it.settings, &it.leader)
+                != (&cluster.members, cluster.settings, &cluster.leader)
+        };
+        if let Ok(Err(_)) = timeout(
+            if is_well { PACE } else { OWN_PACE },
+            clusters.wait_for(differs),
+        )
+        .await
+        {
+            return;
+        }
+    }
+}
+
+/// Looks at this host, for as long as it is polled. With a store, it keeps the host's reports there up to date.
+pub(super) async fn of_host(
+    board: Board,
+    groups: watch::Receiver<Vec<Arc<Group>>>,
+    kernel: Option<Arc<SharedKernel>>,
+    store: Option<AdminClient>,
+) {
+    loop {
+        sleep(OWN_PACE).await;
+        let of_groups = groups
+            .borrow()
+            .iter()
+            .map(|it| (it, of_group(it, kernel.as_deref(), store.is_some())))
+            .filter(|(_, it)| !it.is_empty())
+            .map(|(group, it)| (group.name().to_owned(), it))
+            .collect();
+        board.update_checks(|it| it.of_groups = of_groups);
+        let Some(store) = &store else { continue };
+        for (host, reports) in reports_to_write(&board) {
+            let reports = Vec::from_iter(
+                reports
+                    .iter()
+                    .map(|(group, report)| (group.as_str(), report.as_slice())),
+            );
+            if let Err(error) = store.write_reports(&reports, &host, TIMEOUT).await {
+                debug!(error = error.message, "cannot write this host's report");
+                if error.kind != FailureKind::Unavailable {
+                    sleep(PACE).await;
+                }
+            }
+        }
+    }
+}
+
+fn of_group(group: &Group, kernel: Option<&SharedKernel>, looks_for_address: bool) -> Vec<Reason> {
+    let Some(kernel) = kernel else {
+        // It may be there all the same, if this process has a network of its own.
+        let unseen = group
+            .unmanaged
+            .iter()
+            .filter(|it| looks_for_address && lacks_address(**it));
+        let remedy =
+            "see that vip-manager runs there; in a container, give vip-elector the host's network";
+        return unseen
+            .map(|it| {
+                State::Unknown.because(
+                    code::NO_ADDRESS,
+                    format!("it leads, and {it} is not seen there"),
+                    remedy,
+                )
+            })
+            .collect();
+    };
+    let reasons = group.routes.iter().filter_map(|(_, route)| {
+        let why = kernel
+            .netlink
+            .glance(|tables| obstacle(tables, group, route))??;
+        Some(State::AtRisk.because(
+            code::ROUTE,
+            format!("it cannot add the route {route}: {why}"),
+            "correct `routes`, or the network of that host",
+        ))
+    });
+    reasons.collect()
+}
+
+/// Returns the groups and their reports, by this host's name in them.
+fn reports_to_write(board: &Board) -> BTreeMap<String, Vec<(String, Vec<u8>)>> {
+    let (mut reports, checks) = (
+        BTreeMap::<_, Vec<_>>::new(),
+        Arc::clone(&board.checks.borrow()),
+    );
+    for group in board
+        .groups()
+        .borrow()
+        .present
+        .iter()
+        .filter(|_| checks.servers.is_some())
+    {
+        let group = group.borrow();
+        if let Some(report) = group.report_to_write(clock::now(), &checks) {
+            reports
+                .entry(group.about.value.clone())
+                .or_default()
+                .push((group.about.group.clone(), report));
+        }
+    }
+    reports
+}

@@ -1,0 +1,72 @@
+//! Pure: what a daemon checks for its verdicts beside the election.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
+
+use vip_base::calendar::{rfc3339, whole_seconds};
+use vip_store::servers::Servers;
+use vip_store::tls::validity::Validity;
+
+use crate::status::verdict::{Patroni, Reason, State, code};
+
+/// A certificate is near its end in the last twelfth of its life, or its last 30 days if that is less. Whatever renews
+/// short-lived ones has done so by then.
+const LAST_PART: u32 = 12;
+const LONGEST_WARNING: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Checks {
+    pub(crate) servers: Option<Result<Servers, String>>,
+    /// The server that runs on this host.
+    pub(crate) own_server: Option<String>,
+    pub(crate) certificates: Vec<Certificate>,
+    /// What is wrong with this host's way to the store, and what could not be checked.
+    pub(crate) reasons: Vec<Reason>,
+    pub(crate) unchecked: Vec<String>,
+    /// What would keep this host from serving each group.
+    pub(crate) of_groups: BTreeMap<String, Vec<Reason>>,
+    /// For a follower: whether each member could get the address.
+    pub(crate) patroni: Option<Patroni>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Certificate {
+    /// `client`, `ca`, or the endpoint that shows it.
+    pub(crate) name: String,
+    pub(crate) validity: Validity,
+}
+
+impl Certificate {
+    /// Returns a reason if it is near its end.
+    pub(crate) fn judge(&self, now: SystemTime) -> Option<Reason> {
+        let Validity { from, until } = self.validity;
+        let warning =
+            (until.duration_since(from).unwrap_or_default() / LAST_PART).min(LONGEST_WARNING);
+        let (which, remedy) = match self.name.as_str() {
+            server if server.contains(':') => (
+                format!("the certificate of {server}"),
+                "renew it on that server",
+            ),
+            own => (
+                format!("the {own} certificate"),
+                "renew the file; if the unit loads it as a credential, run vip-elector-renew then",
+            ),
+        };
+        let ends = if until < now {
+            "has expired"
+        } else {
+            "expires"
+        };
+        // Reports would turn a time in RFC 3339 into an age.
+        let date = whole_seconds(&rfc3339(until))
+            .replace('T', " ")
+            .replace('Z', " UTC");
+        (now + warning >= until).then(|| {
+            State::AtRisk.because(
+                code::CERTIFICATE,
+                format!("{which} {ends} on {date}"),
+                remedy,
+            )
+        })
+    }
+}

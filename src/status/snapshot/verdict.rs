@@ -1,0 +1,197 @@
+//! Pure: gives the verdict its facts as a daemon has them.
+
+use std::collections::BTreeMap;
+
+use vip_base::lock::lock;
+use vip_core::election::call::FailureKind;
+use vip_core::election::status::{Feature, StoreOperation};
+use vip_core::election::time::Timestamp;
+use vip_core::election::voters::UNLISTED_WAIT;
+use vip_core::follow::Seen;
+use vip_store::entries::MAX_REPORT;
+
+use super::Snapshot;
+use crate::status::checks::Checks;
+use crate::status::verdict::State::{AtRisk, Down};
+use crate::status::verdict::store::keep_running;
+use crate::status::verdict::{self, Election, Facts, HostReport, Patroni, Reason, State, code};
+use crate::status::{GroupReport, Role};
+use crate::wording;
+
+impl Snapshot {
+    /// Returns the group as it appears in the report.
+    pub fn report(&self, now: Timestamp) -> GroupReport {
+        self.judged(now, &self.checks, BTreeMap::new())
+    }
+
+    pub(in crate::status) fn state(&self, now: Timestamp) -> State {
+        self.report(now).verdict.unwrap_or_default().state
+    }
+
+    /// Does the same as [`report`](Self::report). `unfit` says why other hosts cannot lead.
+    pub(crate) fn judged(
+        &self,
+        now: Timestamp,
+        checks: &Checks,
+        mut unfit: BTreeMap<String, String>,
+    ) -> GroupReport {
+        let mut report = self.own_report(now, checks);
+        unfit.extend(
+            self.public_reason()
+                .filter(|_| !self.status.candidate)
+                .map(|it| (report.value.clone(), it.why)),
+        );
+        let election = self.lock.as_ref().zip(self.entries.as_deref());
+        let ttl = self.about.terms.ttl();
+        let patroni = checks.patroni.as_ref().map(|it| self.patroni(it));
+        let is_chosen = matches!(self.chosen, Some(Seen::Own { .. }));
+        let trouble = self.status.trouble.as_ref().filter(|it| {
+            it.kind == FailureKind::Unavailable
+                || matches!(it.doing, StoreOperation::Reading | StoreOperation::Watching)
+        });
+        let facts = Facts {
+            leader: if is_chosen {
+                Some(&report.value)
+            } else {
+                patroni
+                    .as_ref()
+                    .and_then(|it| it.replica(self.chosen.as_ref()))
+                    .or(self.leader())
+            },
+            silent_store: trouble
+                .map(|it| &it.message)
+                .or(self.status.lost.get(&Feature::Candidates))
+                .map(String::as_str),
+            election: election.map(|(lock, entries)| Election {
+                lock,
+                entries,
+                unfit: &unfit,
+                ttl,
+            }),
+            patroni: patroni.as_ref(),
+            servers: checks.servers.as_ref(),
+            ..Facts::of(Some(&report))
+        };
+        let verdict = verdict::judge(&facts);
+        // A reader of the report must get the same value.
+        report.verdict = Some(verdict::Verdict {
+            replaces_leader: false,
+            ..verdict
+        });
+        report
+    }
+
+    fn patroni(&self, checked: &Patroni) -> Patroni {
+        let patroni = Patroni {
+            name: self.about.value.clone(),
+            ..checked.clone()
+        };
+        patroni.with_choice(self.chosen.as_ref())
+    }
+
+    /// Returns this host's report for the store, if the one there says something else.
+    pub(crate) fn report_to_write(&self, now: Timestamp, checks: &Checks) -> Option<Vec<u8>> {
+        // A leader and an entry of ours show that the key is not another program's.
+        let (entries, session) = (
+            self.leader().and(self.entries.as_deref())?,
+            self.status.session.as_ref()?,
+        );
+        entries
+            .candidates
+            .iter()
+            .chain(&entries.witnesses)
+            .find(|it| it.session == *session)?;
+        let daemon = self.own_report(now, checks);
+        let mut reasons = verdict::of_host(&daemon);
+        let mut report = daemon.host_report?;
+        // The leader hears from all standbys whether its address answers, and alone says that it is down. A silent store is over
+        // once this is written.
+        reasons.retain(|it| (report.leads || it.state != Down) && it.code != code::STORE_SILENT);
+        (report.reasons, report.address_answers) = (reasons, false);
+        loop {
+            let content = serde_json::to_vec(&report).ok()?;
+            if content.len() <= MAX_REPORT {
+                return (HostReport::stored(entries, &daemon.value) != Some(report))
+                    .then_some(content);
+            }
+            report.reasons.pop()?;
+        }
+    }
+
+    fn own_report(&self, now: Timestamp, checks: &Checks) -> GroupReport {
+        let mut report = self.plain_report(now);
+        let (host, leads) = (&report.value, self.role == Role::Leader);
+        let of_group = checks.of_groups.get(&report.group).into_iter().flatten();
+        let of_group = of_group.filter(|it| leads || it.code != code::NO_ADDRESS);
+        let mut reasons = Vec::from_iter(
+            self.of_store(now, checks)
+                .into_iter()
+                .chain(of_group.chain(&checks.reasons).cloned()),
+        );
+        if leads && !reasons.iter().any(|it| it.code == code::ROUTE) {
+            let refused = lock(&self.about.address_counters.refused_routes);
+            reasons.extend(refused.values().map(|it| {
+                AtRisk.because(
+                    code::ROUTE,
+                    it,
+                    "correct `routes`, or the network of that host",
+                )
+            }));
+        }
+        for reason in &mut reasons {
+            reason.what = format!("{host}: {}", reason.what);
+        }
+        let mut unchecked = checks.unchecked.clone();
+        if self.about.vips.is_empty() && checks.patroni.is_none() && self.status.candidate {
+            unchecked.push(
+                "whether vip-manager, or whatever follows the key, works on each host".to_owned(),
+            );
+        }
+        report.host_report = Some(HostReport {
+            session: report.session.clone().unwrap_or_default(),
+            leads,
+            server: checks.own_server.clone(),
+            beside_raft_leader: report.beside_raft_leader,
+            reasons,
+            unchecked,
+            address_answers: self.status.address_answers == Some(true),
+        });
+        report
+    }
+
+    /// Returns this daemon's own trouble with the store.
+    fn of_store(&self, now: Timestamp, checks: &Checks) -> Vec<Reason> {
+        let (store, trouble) = (wording::store(), self.status.trouble.as_ref());
+        let refusal = trouble
+            .filter(|it| matches!(it.kind, FailureKind::Denied | FailureKind::Refused))
+            .map(|it| &it.message);
+        let refusal = refusal.or(self.status.lost.get(&Feature::Candidates)).or(self.failed.as_ref()).map(|why| {
+            let remedy = format!("correct that; if the daemon's {} or certificate has been replaced, reload it, or run vip-elector-renew", store.account);
+            AtRisk.because(code::STORE_TROUBLE, why, remedy)
+        });
+        let silence = trouble
+            .filter(|it| it.kind == FailureKind::Unavailable)
+            .map(|it| &it.message);
+        let silence = match self
+            .voters()
+            .filter(|_| self.stands_on_voters() && checks.patroni.is_none())
+        {
+            Some(voters) => Some(format!(
+                "{} does not confirm the lock, and this host leads on the word of {}, with less than {} minutes left{}",
+                store.name,
+                voters.join(", "),
+                UNLISTED_WAIT
+                    .saturating_sub(now.since(self.confirmed_at))
+                    .as_secs()
+                    .div_ceil(60),
+                silence.map(|it| format!(": {it}")).unwrap_or_default()
+            )),
+            None => silence.cloned(),
+        };
+        let silence = silence.map(|what| AtRisk.because(code::STORE_SILENT, what, keep_running()));
+        let reasons = refusal.into_iter().chain(silence);
+        reasons
+            .map(|reason| reason.if_lost(self.leader()))
+            .collect()
+    }
+}

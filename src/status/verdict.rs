@@ -1,0 +1,62 @@
+//! Pure: whether the address of a group is held, and would be served after the loss of any one machine.
+//!
+//! Everything that shows a verdict gets it from `judge`. A daemon and a command differ only in where their facts come from.
+//! Nothing in the election depends on it.
+
+mod facts;
+mod host;
+pub(crate) mod leader;
+mod patroni;
+mod standbys;
+pub(crate) mod store;
+#[cfg(test)]
+mod tests;
+mod value;
+
+use vip_core::election::lock::LockState;
+
+pub use self::facts::HostReport;
+pub(crate) use self::facts::{Election, Facts, Patroni};
+pub(crate) use self::host::reasons as of_host;
+pub use self::value::{Reason, State, Verdict};
+pub(crate) use self::value::{check_line, code};
+
+/// Returns the verdict of a group.
+pub(crate) fn judge(facts: &Facts<'_>) -> Verdict {
+    let mut verdict = Verdict::default();
+    let mut takeover = None;
+    verdict
+        .reasons
+        .extend(facts.daemon.iter().flat_map(|it| host::reasons(it)));
+    verdict.reasons.extend_from_slice(facts.found);
+    verdict.unchecked.extend(
+        facts
+            .own_report()
+            .iter()
+            .flat_map(|it| it.unchecked.clone()),
+    );
+    if let Some(why) = facts.silent_store {
+        store::judge_silent(facts, why, &mut verdict);
+    } else {
+        let reports = facts.reports();
+        takeover = match (facts.patroni, facts.election, facts.leader) {
+            (Some(patroni), _, _) => patroni::judge(facts, patroni, &mut verdict),
+            (None, Some(election), Some(leader)) => {
+                if matches!(election.lock, LockState::Abandoned { .. }) {
+                    verdict.reasons.push(leader::without_session(leader));
+                }
+                standbys::judge(facts, election, leader, &reports, &mut verdict)
+            }
+            (None, Some(election), None) => {
+                verdict.reasons.push(leader::nobody(facts, election));
+                None
+            }
+            (None, None, _) => {
+                return Verdict::not_read(facts.daemon.and_then(|it| it.why.as_deref()));
+            }
+        };
+        let outlives_leader = store::judge(facts, &reports, &mut verdict);
+        takeover = takeover.filter(|_| outlives_leader);
+    }
+    verdict.conclude(takeover)
+}

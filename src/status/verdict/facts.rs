@@ -1,0 +1,191 @@
+//! Pure: what a verdict is made from.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use vip_core::election::candidate::{Candidate, GroupRead};
+use vip_core::election::lock::LockState;
+use vip_core::election::voters::Voters;
+use vip_core::follow::Seen;
+use vip_store::servers::{Server, Servers};
+
+use super::value::Reason;
+use crate::status::GroupReport;
+
+#[derive(Clone, Copy)]
+pub(crate) struct Facts<'a> {
+    pub(crate) leader: Option<&'a str>,
+    /// The report of this host's daemon, if one runs.
+    pub(crate) daemon: Option<&'a GroupReport>,
+    /// Why the store does not show the group. What is known of other hosts may be old then.
+    pub(crate) silent_store: Option<&'a str>,
+    /// `None` for a follower, and until it has been read.
+    pub(crate) election: Option<Election<'a>>,
+    pub(crate) patroni: Option<&'a Patroni>,
+    /// `None` if they have not been asked for.
+    pub(crate) servers: Option<&'a Result<Servers, String>>,
+    /// What the caller has found by means of its own.
+    pub(crate) found: &'a [Reason],
+}
+
+/// What the store holds about a group.
+#[derive(Clone, Copy)]
+pub(crate) struct Election<'a> {
+    pub(crate) lock: &'a LockState,
+    pub(crate) entries: &'a GroupRead,
+    /// Why hosts cannot lead, as far as that is known.
+    pub(crate) unfit: &'a BTreeMap<String, String>,
+    /// How long the session of a dead host may last.
+    pub(crate) ttl: Duration,
+}
+
+/// What a follower knows of Patroni's cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Patroni {
+    /// This host's name there.
+    pub(crate) name: String,
+    /// Whether some member should have the address; `None` until that is known.
+    pub(crate) has_leader: Option<bool>,
+    pub(crate) is_paused: bool,
+    pub(crate) is_for_replicas: bool,
+    /// Whether each member could get the address, or why its API does not say so.
+    pub(crate) members: BTreeMap<String, Result<bool, String>>,
+    /// How long Patroni and the next follower take to replace a leader that has died.
+    pub(crate) failover: Duration,
+    /// Whether the address is on this host, whoever has added it.
+    pub(crate) has_address: bool,
+}
+
+/// What only a host's own daemon knows. It keeps that in the store, so that all hosts come to the same verdict.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", default)]
+pub struct HostReport {
+    /// The key outlives the daemon, and counts only while this session holds the host's entry.
+    pub(crate) session: String,
+    pub(crate) leads: bool,
+    /// The server of the store that runs on this host.
+    pub(crate) server: Option<String>,
+    pub(crate) beside_raft_leader: bool,
+    pub(crate) reasons: Vec<Reason>,
+    pub(crate) unchecked: Vec<String>,
+    /// Whether the address of another leader answers this host. That is not kept in the store.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) address_answers: bool,
+}
+
+pub(super) type Reports<'a> = BTreeMap<&'a str, HostReport>;
+
+impl<'a> Facts<'a> {
+    /// Returns the facts of somebody who knows only what this host's daemon says.
+    pub(crate) fn of(daemon: Option<&'a GroupReport>) -> Self {
+        Self {
+            leader: daemon.and_then(|it| it.leader.as_deref()),
+            daemon,
+            silent_store: None,
+            election: None,
+            patroni: None,
+            servers: None,
+            found: &[],
+        }
+    }
+
+    pub(super) fn own_report(&self) -> Option<&'a HostReport> {
+        self.daemon?.host_report.as_ref()
+    }
+
+    /// Returns the present report of each host that has one.
+    pub(super) fn reports(&self) -> Reports<'a> {
+        let stored = self.election.into_iter().flat_map(|election| {
+            election.live().filter_map(move |host| {
+                let report = HostReport::stored(election.entries, &host.value)?;
+                (report.session == host.session.as_str()).then_some((host.value.as_str(), report))
+            })
+        });
+        let own = self
+            .daemon
+            .map(|it| it.value.as_str())
+            .zip(self.own_report().cloned());
+        stored.chain(own).collect()
+    }
+
+    /// Returns the server of the store that runs on a host.
+    pub(super) fn server_on(&self, host: &str, reports: &Reports<'_>) -> Option<&'a Server> {
+        let servers = self.servers?.as_ref().ok()?;
+        server_on(
+            servers,
+            host,
+            reports.get(host),
+            self.election.map(|it| it.entries),
+        )
+    }
+}
+
+/// Does the same. The host may not know it: its daemon is of an earlier version, or the server is in a container.
+pub(super) fn server_on<'a>(
+    servers: &'a Servers,
+    host: &str,
+    report: Option<&HostReport>,
+    entries: Option<&GroupRead>,
+) -> Option<&'a Server> {
+    let name = report.and_then(|it| it.server.as_deref()).unwrap_or(host);
+    let contact = entries.and_then(|entries| {
+        let held = entries
+            .candidates
+            .iter()
+            .chain(&entries.witnesses)
+            .find(|it| it.value == host);
+        held.and_then(|it| it.contact)
+            .or_else(|| Some(entries.members.iter().find(|it| it.value == host)?.contact))
+    });
+    servers.voters.iter().find(|it| {
+        it.name == name
+            || contact.is_some_and(|contact| it.addresses.contains(&contact.address.ip()))
+    })
+}
+
+impl HostReport {
+    pub(crate) fn stored(entries: &GroupRead, host: &str) -> Option<Self> {
+        let (_, content) = entries.reports.iter().find(|(name, _)| name == host)?;
+        serde_json::from_slice(content).ok()
+    }
+}
+
+impl<'a> Election<'a> {
+    /// Returns the hosts whose session holds an entry.
+    pub(super) fn live(self) -> impl Iterator<Item = &'a Candidate> + Clone {
+        self.entries
+            .candidates
+            .iter()
+            .chain(&self.entries.witnesses)
+    }
+
+    /// Returns the list of voters that guards the lock.
+    pub(super) fn list(self) -> Option<&'a Voters> {
+        let list = &self.entries.voters.as_ref()?.voters;
+        (Some(list.number) == self.lock.list()).then_some(list)
+    }
+}
+
+impl Patroni {
+    /// Adds what the newest read has shown.
+    pub(crate) fn with_choice(self, seen: Option<&Seen>) -> Self {
+        let has_leader = seen.map(|seen| match seen {
+            Seen::Other(None) if self.is_for_replicas => {
+                self.members.is_empty() || self.members.values().any(|it| *it != Ok(false))
+            }
+            Seen::Own { .. } | Seen::Other(_) => true,
+            Seen::Vacant | Seen::Unlocked { .. } => false,
+        });
+        Self { has_leader, ..self }
+    }
+
+    /// Returns the member that should have an address for replicas, if this host does not match.
+    pub(crate) fn replica(&self, seen: Option<&Seen>) -> Option<&str> {
+        let (name, _) = self
+            .members
+            .iter()
+            .find(|(name, it)| **name != self.name && **it == Ok(true))?;
+        (self.is_for_replicas && seen == Some(&Seen::Other(None))).then_some(name)
+    }
+}

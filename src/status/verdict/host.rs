@@ -1,0 +1,89 @@
+//! Pure: what a daemon's own report says against its group. Other hosts read these sentences, so each names the host.
+
+use super::value::State::{AtRisk, Down};
+use super::value::{Reason, State, code};
+use crate::status::mistakes::{CUT_OFF, IF_CUT_OFF, IF_MISMATCHED, IF_STILL_HELD, STILL_HELD};
+use crate::status::takeover::OPEN_THE_PORT;
+use crate::status::{GroupReport, Role, twin_words};
+
+pub(crate) fn reasons(daemon: &GroupReport) -> Vec<Reason> {
+    let (host, leads) = (&daemon.value, daemon.role == Role::Leader);
+    let mut reasons = Vec::new();
+    let mut add = |state: State, code, what: &str, remedy: &str| {
+        reasons.push(state.because(code, format!("{host}: {what}"), remedy))
+    };
+    if let Some(conflict) = &daemon.conflict {
+        let (what, remedy) = conflict.words(&daemon.group);
+        add(Down, code::TWO_HOLDERS, &what, &remedy);
+    }
+    if let Some(holder) = &daemon.old_holder {
+        add(
+            Down,
+            code::TWO_HOLDERS,
+            &format!("{STILL_HELD}: {holder}"),
+            IF_STILL_HELD,
+        );
+    }
+    if daemon.cut_off {
+        add(
+            if leads { Down } else { AtRisk },
+            code::CUT_OFF,
+            CUT_OFF,
+            IF_CUT_OFF,
+        );
+    }
+    if let Some(lacking) = daemon.addresses.iter().find(|it| leads && !it.held) {
+        let what = format!(
+            "it leads, but {} is not up on {}",
+            lacking.address, lacking.interface
+        );
+        add(
+            Down,
+            code::NO_ADDRESS,
+            &what,
+            "if that lasts, its log says why; vip-elector switchover moves the address",
+        );
+    }
+    if let Some(why) = &daemon.unrouted {
+        add(
+            Down,
+            code::NO_ADDRESS,
+            why,
+            "the follower tries again by itself; its log has Hetzner's answers",
+        );
+    }
+    if let Some(unanswered) = &daemon.unanswered {
+        let (what, remedy) = unanswered.words();
+        add(
+            if unanswered.silent == unanswered.asking {
+                Down
+            } else {
+                AtRisk
+            },
+            code::NO_ADDRESS,
+            &what,
+            remedy,
+        );
+    }
+    if let Some(twin) = daemon.twin {
+        let (what, remedy) = twin_words(host, twin);
+        add(AtRisk, code::SAME_NAME, &what, remedy);
+    }
+    if let Some(mismatch) = &daemon.mismatch {
+        add(AtRisk, code::OTHER_ADDRESS, mismatch, IF_MISMATCHED);
+    }
+    if !daemon.silent_hosts.is_empty() {
+        let what = format!(
+            "this host hears no heartbeats or answers from {}",
+            daemon.silent_hosts.join(", ")
+        );
+        add(AtRisk, code::CLOSED_PORT, &what, OPEN_THE_PORT);
+    }
+    match (&daemon.host_report, &daemon.trouble) {
+        (Some(report), _) => reasons.extend_from_slice(&report.reasons),
+        // The daemon is of an earlier version.
+        (None, Some(trouble)) => add(AtRisk, code::STORE_TROUBLE, trouble, "see its log"),
+        (None, None) => {}
+    }
+    reasons
+}

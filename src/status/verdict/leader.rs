@@ -1,0 +1,110 @@
+//! Pure: why nobody has the lock, and what to do about it.
+
+use vip_core::election::lock::{FORCED, LockState, VACANT};
+use vip_store::text::shorten;
+
+use super::facts::{Election, Facts};
+use super::standbys::absent;
+use super::value::State::{AtRisk, Down};
+use super::value::{Reason, code};
+use crate::status::GroupReport;
+use crate::status::mistakes::IF_OCCUPIED;
+use crate::wording;
+
+pub(super) fn without_session(leader: &str) -> Reason {
+    let (before, after) = wording::store().bring_back;
+    AtRisk.because(
+        code::STORE_SILENT,
+        format!("{leader} leads without a session"),
+        format!("if that lasts, {before} {leader} {after}; to move the address now, stop vip-elector there"),
+    )
+}
+
+/// Returns the last leader, if the lock names it, and nobody has said that its address is off.
+pub(crate) fn lost_leader(state: &LockState) -> Option<&str> {
+    let LockState::Abandoned { value, .. } = state else {
+        return None;
+    };
+    Some(value.as_str()).filter(|value| !["", VACANT, FORCED].contains(value))
+}
+
+/// Returns how to end a long wait for the last leader of a group.
+fn way_out(state: &LockState) -> String {
+    let name = lost_leader(state).map(|name| format!(" ({})", shorten(name.as_bytes())));
+    format!(
+        "if you are sure that the last leader{} is off, end the wait with `vip-elector failover --force`",
+        name.unwrap_or_default()
+    )
+}
+
+pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
+    const WAIT: &str = "a standby takes over by itself; if none does, its log says why";
+    let (daemon, state) = (facts.daemon, election.lock);
+    let down = |what: &str, remedy: &str| Down.because(code::NO_LEADER, what, remedy);
+    if let Some(occupied) = daemon.and_then(|daemon| daemon.occupied.as_ref()) {
+        return down(&format!("nobody leads: {occupied}"), IF_OCCUPIED);
+    }
+    if daemon.is_some_and(|daemon| daemon.old_holder.is_some()) {
+        return down("nobody leads by this store", WAIT);
+    }
+    let wait = daemon.and_then(GroupReport::long_wait_ms);
+    if let Some(left) = wait.filter(|_| state.holder().is_none()) {
+        let what = format!(
+            "nobody has the lock: unless a voter of the last leader frees it, this host waits until that leader cannot have \
+             the address any more, about {} s left",
+            left / 1000
+        );
+        return down(&what, &way_out(state));
+    }
+    let why = match state {
+        LockState::NotALock { found, .. } => {
+            return down(
+                "nobody leads: the trigger key cannot be used",
+                &found.message,
+            );
+        }
+        LockState::Released { .. } => "the last leader has given the lock up",
+        LockState::Abandoned { list: Some(_), .. } => {
+            let remedy = match daemon.and_then(|daemon| daemon.lock_delay_left_ms) {
+                Some(_) => WAIT,
+                None => &format!(
+                    "if all its voters are lost, hosts wait for 10 minutes; {}",
+                    way_out(state)
+                ),
+            };
+            return down(&guarded(state), remedy);
+        }
+        LockState::Abandoned { value, .. } if value == FORCED => {
+            "an operator has forced a failover, and the lock-delay runs, or has just run"
+        }
+        LockState::Abandoned { value, .. } if value == VACANT => {
+            "nobody has led yet, or the trigger key was deleted, and the lock-delay runs, or has just run"
+        }
+        LockState::Abandoned { list: None, .. } => {
+            "the last leader was lost, and its lock-delay runs, or has just run"
+        }
+        LockState::Missing => "nobody has led yet, or the last leader was lost",
+        LockState::Held { .. } => "the daemon that has the lock does not say that it leads",
+    };
+    if !election.entries.candidates.is_empty() {
+        return down(&format!("nobody leads: {why}"), WAIT);
+    }
+    let remedy = absent(election, "").next().map(|it| it.to_string());
+    down(
+        &format!("nobody leads: {why}; there is no standby"),
+        remedy
+            .as_deref()
+            .unwrap_or("start vip-elector on the hosts"),
+    )
+}
+
+/// Returns what follows from a free lock that a list of voters guards.
+fn guarded(state: &LockState) -> String {
+    let Some(leader) = lost_leader(state) else {
+        return "nobody has the lock: the trigger key was deleted or overwritten, and the last leader may go on".to_owned();
+    };
+    format!(
+        "nobody has the lock: the session of {} has ended. It may go on and take the lock again, as long as other hosts vouch for it",
+        shorten(leader.as_bytes())
+    )
+}

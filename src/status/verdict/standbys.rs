@@ -1,0 +1,217 @@
+//! Pure: whether the other hosts could replace an elected leader, and keep it while the store elects its own.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use vip_core::election::candidate::{Candidate, GroupRead, differ};
+use vip_store::text::shell_word;
+
+use super::facts::{Election, Facts, Reports};
+use super::value::State::{AtRisk, Ready};
+use super::value::{Reason, Verdict, code};
+use crate::status::mistakes::list;
+use crate::status::takeover::OPEN_THE_PORT;
+use crate::wording;
+
+/// What is allowed for taking the lock, adding the address and announcing it.
+const TAKING: Duration = Duration::from_millis(500);
+
+/// Returns how long the loss of a machine interrupts the service, if there is a standby.
+pub(super) fn judge(
+    facts: &Facts<'_>,
+    election: Election<'_>,
+    leader: &str,
+    reports: &Reports<'_>,
+    verdict: &mut Verdict,
+) -> Option<Duration> {
+    let entries = election.entries;
+    let own = entries.candidates.iter().find(|it| it.value == leader);
+    let vips = own.map_or_else(
+        || entries.vips.of_list.clone(),
+        |it| entries.vips.of(&it.session),
+    );
+    let standby = entries.candidates.iter().find(|it| {
+        it.value != leader && is_fit(election, it) && !differ(&vips, &entries.vips.of(&it.session))
+    });
+    let absent = Vec::from_iter(absent(election, leader));
+    match (standby, absent.first()) {
+        (Some(_), _) => verdict.notes.extend(absent),
+        (None, first) => {
+            let why = String::from_iter(absent.iter().map(|it| format!("; {}", it.what)));
+            let remedy = first.map_or(
+                "start vip-elector on a second host, with the same file",
+                |it| &it.remedy,
+            );
+            let what = format!("there is no standby to take over from {leader}{why}");
+            verdict.reasons.push(
+                AtRisk
+                    .because(code::NO_STANDBY, what, remedy)
+                    .if_lost(leader),
+            );
+        }
+    }
+    verdict.reasons.extend(other_addresses(entries));
+    add_reports(facts, election, leader, reports, verdict);
+    let lock_delay = own.unwrap_or(standby?).lock_delay;
+    judge_vouching(facts, election, leader, reports, verdict);
+    let list = election.list();
+    let wait = match list {
+        Some(list) if list.is_direct => list.lock_delay,
+        Some(list) => election.ttl + list.lock_delay,
+        None => election.ttl + lock_delay,
+    };
+    let is_beside_raft_leader = match reports
+        .get(leader)
+        .filter(|it| it.leads && it.server.is_some())
+    {
+        Some(report) => report.beside_raft_leader,
+        None => facts.server_on(leader, reports).is_some(),
+    };
+    // Without voters, the store's election costs the address wherever its leader was.
+    if list.is_some() && !is_beside_raft_leader {
+        return Some(wait + TAKING);
+    }
+    let store = wording::store();
+    verdict.unchecked.push(format!(
+        "{}'s timers: the time allows {} s for it to elect another raft leader",
+        store.title,
+        store.election.as_secs()
+    ));
+    Some(store.election + wait + TAKING)
+}
+
+fn is_fit(election: Election<'_>, host: &Candidate) -> bool {
+    !election.entries.drained.contains(&host.value) && !election.unfit.contains_key(&host.value)
+}
+
+/// Returns the hosts that belong to the group and could not lead, each with what would bring it back.
+pub(super) fn absent(election: Election<'_>, leader: &str) -> impl Iterator<Item = Reason> {
+    let GroupRead {
+        known,
+        members,
+        drained,
+        ..
+    } = election.entries;
+    let all = known
+        .iter()
+        .map(|it| &it.value)
+        .chain(members.iter().map(|it| &it.value));
+    let mut hosts = BTreeSet::from_iter(all.chain(drained).chain(election.unfit.keys()));
+    hosts.retain(|host| {
+        *host != leader
+            && !election
+                .live()
+                .any(|it| it.value == **host && is_fit(election, it))
+    });
+    hosts.into_iter().map(move |host| {
+        let word = shell_word(host);
+        let (what, remedy) = match election.unfit.get(host) {
+            why if drained.contains(host) || why.is_some_and(|it| it.starts_with("drained")) => {
+                ("is drained".to_owned(), format!("to end that: vip-elector resume {word}"))
+            }
+            Some(why) => (format!("cannot lead: {why}"), format!("mend that on {host}")),
+            None if members.iter().any(|it| it.value == *host) => ("cannot lead".to_owned(), "vip-elector status says why".to_owned()),
+            None => ("is missing".to_owned(), format!("start vip-elector there, or see its log; if it is gone for good: vip-elector retire {word}")),
+        };
+        Ready.because(code::NO_STANDBY, format!("{host} {what}"), remedy)
+    })
+}
+
+/// Adds what the daemons of the other hosts say. One standby with a fault is a risk: it may be the one that takes over.
+fn add_reports(
+    facts: &Facts<'_>,
+    election: Election<'_>,
+    leader: &str,
+    reports: &Reports<'_>,
+    verdict: &mut Verdict,
+) {
+    let mut unreported = Vec::new();
+    for host in BTreeSet::from_iter(election.live().map(|it| it.value.as_str()).chain([leader])) {
+        match reports.get(host) {
+            Some(_) if facts.daemon.is_some_and(|it| it.value == host) => {}
+            // What a host has said in its last role is out of date.
+            Some(report) if report.leads == (host == leader) => {
+                verdict.reasons.extend_from_slice(&report.reasons);
+                verdict.unchecked.extend_from_slice(&report.unchecked);
+            }
+            Some(_) | None => unreported.push(host),
+        }
+    }
+    if !unreported.is_empty() {
+        verdict.unchecked.push(format!(
+            "address, routes, ports and certificates on {}: there is no report from there",
+            unreported.join(", ")
+        ));
+    }
+}
+
+fn judge_vouching(
+    facts: &Facts<'_>,
+    election: Election<'_>,
+    leader: &str,
+    reports: &Reports<'_>,
+    verdict: &mut Verdict,
+) {
+    let store = wording::store().title;
+    // Where that is off, the time allows for the store's election.
+    if election.live().any(|it| it.machine.is_none()) {
+        return;
+    }
+    let (others, deaf): (Vec<_>, Vec<_>) = election.live().partition(|it| it.contact.is_some());
+    for host in deaf {
+        let what = format!("{} has no port for heartbeats", host.value);
+        verdict.reasons.push(AtRisk.because(
+            code::CLOSED_PORT,
+            what,
+            "free the port there (ss -ulnp shows who has it), or set peer-listen",
+        ));
+    }
+    if election.list().is_none()
+        && !verdict
+            .reasons
+            .iter()
+            .any(|it| it.code == code::CLOSED_PORT)
+    {
+        let what = format!(
+            "no other host vouches for {leader}: it gives the address up when {store} falls silent"
+        );
+        verdict.reasons.push(AtRisk.because(
+            code::CLOSED_PORT,
+            what,
+            format!("if that lasts, {OPEN_THE_PORT}"),
+        ));
+    }
+    // The only other host stays a voter even while it runs the raft leader, and that may come to it at any time.
+    if let [only] = Vec::from_iter(others.iter().map(|it| &it.value).filter(|it| *it != leader))[..]
+        && facts.server_on(only, reports).is_some()
+    {
+        let what = format!(
+            "if {only} is lost while it runs {store}'s raft leader, nobody vouches for {leader}, which drops the address and its connections"
+        );
+        let remedy = "run vip-elector on a third machine, as a standby or with `witness: true`";
+        verdict.reasons.push(
+            AtRisk
+                .because(code::NO_WITNESS, what, remedy)
+                .if_lost(only.as_str()),
+        );
+    }
+}
+
+/// Returns which hosts have other virtual IPs than the first one, if any have.
+fn other_addresses(entries: &GroupRead) -> Option<Reason> {
+    let mut hosts = entries
+        .candidates
+        .iter()
+        .filter(|one| one.addresses.is_some());
+    let first = hosts.next()?;
+    let others = hosts.filter(|one| one.addresses != first.addresses);
+    let name = |host: &Candidate| match &*entries.vips.of(&host.session) {
+        [] => host.value.clone(),
+        vips => format!("{} ({})", host.value, list(vips)),
+    };
+    let others = Vec::from_iter(others.map(name)).join(", ");
+    (!others.is_empty()).then(|| {
+        let what = format!("{} and {others} have different virtual IPs for this key, and do not hand over to each other", name(first));
+        AtRisk.because(code::OTHER_ADDRESS, what, "compare `ip` and `addresses` in their files")
+    })
+}

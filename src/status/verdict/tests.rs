@@ -1,0 +1,276 @@
+//! The verdict of sound and unsound sites. `cargo lab verdicts` compares it with what then happens.
+
+use std::collections::BTreeMap;
+use std::num::NonZero;
+use std::time::{Duration, UNIX_EPOCH};
+
+use serde_json::{Value, json};
+use vip_core::election::candidate::GroupRead;
+use vip_core::election::session::SessionId;
+use vip_core::election::voters::ListNumber;
+use vip_store::entries::{self, Entry};
+use vip_store::servers::{Server, Servers};
+use vip_store::tls::validity::Validity;
+
+use super::State::{AtRisk, Down, Ready, Unknown};
+use super::*;
+use crate::status::checks::Certificate;
+
+/// A site in which `a` leads, as a command on another machine sees it.
+struct Site {
+    keys: BTreeMap<String, Value>,
+    servers: Servers,
+}
+
+impl Site {
+    /// Each of the hosts `a`, `b` and `c` runs a server, `sa` and so on, on a network of its own.
+    fn sound() -> Self {
+        let list = json!({"number": 1, "lock_delay_ms": 850, "direct": true, "hosts": {}});
+        let (mut keys, mut voters) = (BTreeMap::from([("voters".to_owned(), list)]), Vec::new());
+        for (host, number) in [("a", 1), ("b", 2), ("c", 3)] {
+            let (peer, secret, machine) = (
+                format!("192.0.2.{number}:8547"),
+                "0".repeat(64),
+                format!("{number:016}"),
+            );
+            let entry = json!({"priority": 0, "lock_delay_ms": 3000, "peer": peer, "secret": secret, "machine": machine});
+            let name = format!("s{host}");
+            keys.insert(format!("candidates/{host}"), entry);
+            keys.insert(format!("hosts/{host}"), json!(""));
+            keys.insert(
+                format!("reports/{host}"),
+                json!({"session": host, "leads": host == "a", "server": name}),
+            );
+            voters.push(Server {
+                name,
+                addresses: vec![[198, 51, 100, number].into()],
+                is_up: Some(true),
+            });
+        }
+        Self {
+            keys,
+            servers: Servers {
+                voters,
+                alarms: Ok(Vec::new()),
+            },
+        }
+    }
+
+    fn stop(&mut self, host: &str) -> Value {
+        self.keys.remove(&format!("candidates/{host}")).unwrap()
+    }
+
+    fn says(&mut self, host: &str, field: &str, value: Value) {
+        self.keys.get_mut(&format!("reports/{host}")).unwrap()[field] = value;
+    }
+
+    fn entries(&self) -> GroupRead {
+        let keys = self.keys.iter().map(|(key, value)| {
+            let session = key.rsplit('/').next().map(SessionId::new);
+            (
+                format!("k/{key}"),
+                Entry {
+                    value: value.to_string().into(),
+                    session,
+                    index: 1,
+                },
+            )
+        });
+        entries::read("k", 1, keys).0
+    }
+
+    fn verdict(&self) -> Verdict {
+        let list = Some(ListNumber(NonZero::<u32>::MIN));
+        let lock = &LockState::Held {
+            by: SessionId::new("a"),
+            value: "a".to_owned(),
+            index: 1,
+            is_marked: true,
+            list,
+        };
+        judge(&Facts {
+            leader: Some("a"),
+            election: Some(Election {
+                lock,
+                entries: &self.entries(),
+                unfit: &BTreeMap::new(),
+                ttl: Duration::from_secs(10),
+            }),
+            servers: Some(&Ok(self.servers.clone())),
+            ..Facts::of(None)
+        })
+    }
+}
+
+fn after<T>(change: impl FnOnce(&mut Site) -> T) -> Verdict {
+    let mut site = Site::sound();
+    change(&mut site);
+    site.verdict()
+}
+
+#[track_caller]
+fn assert_only(verdict: &Verdict, state: State, code: &str, machine: Option<&str>) {
+    let reasons = verdict
+        .reasons
+        .iter()
+        .map(|it| (&*it.code, it.machine.as_deref(), it.remedy.is_empty()));
+    assert_eq!(
+        (verdict.state, verdict.within_ms, Vec::from_iter(reasons)),
+        (state, None, vec![(code, machine, false)])
+    );
+}
+
+#[test]
+fn the_time_of_a_sound_site_counts_the_stores_election_only_where_one_is_needed() {
+    let sound = Site::sound().verdict();
+    assert_eq!(
+        (sound.state, sound.within_ms, sound.unchecked.len()),
+        (Ready, Some(1350), 0)
+    );
+    let beside = after(|it| it.says("a", "beside-raft-leader", json!(true)));
+    assert!(beside.within_ms > Some(6000) && beside.unchecked[0].contains("timers"));
+}
+
+#[test]
+fn the_store_must_keep_its_quorum_without_any_one_machine() {
+    let off = after(|it| it.servers.voters[2].is_up = Some(false));
+    assert_only(&off, AtRisk, code::STORE_QUORUM, Some("a"));
+    assert!(!off.replaces_leader);
+    let shared =
+        after(|it| it.servers.voters[2].addresses = it.servers.voters[1].addresses.clone());
+    assert_only(&shared, AtRisk, code::STORE_QUORUM, Some("sb"));
+    assert_only(
+        &after(|it| it.servers.voters.pop()),
+        AtRisk,
+        code::STORE_QUORUM,
+        Some("a"),
+    );
+    assert_only(
+        &after(|it| it.servers.voters[2].is_up = None),
+        Unknown,
+        code::STORE_QUORUM,
+        None,
+    );
+    assert_only(
+        &after(|it| it.servers.alarms = Ok(vec!["NOSPACE".to_owned()])),
+        AtRisk,
+        code::STORE_FULL,
+        Some("a"),
+    );
+}
+
+#[test]
+fn a_drain_warns_only_if_the_store_needs_that_host() {
+    let mut site = Site::sound();
+    let warning = |site: &Site, host| {
+        store::before_shutdown(&Ok(site.servers.clone()), &site.entries(), host)
+    };
+    assert_eq!(warning(&site, "b"), None);
+    site.servers.voters[2].is_up = Some(false);
+    assert!(
+        warning(&site, "b")
+            .unwrap()
+            .ends_with("bring it back on sc first")
+    );
+    assert_eq!(warning(&site, "c"), None);
+}
+
+#[test]
+fn a_pair_needs_a_witness_if_its_standby_runs_a_server() {
+    assert_only(
+        &after(|it| it.stop("c")),
+        AtRisk,
+        code::NO_WITNESS,
+        Some("b"),
+    );
+    let apart = after(|it| (it.stop("c"), it.says("b", "server", Value::Null)));
+    assert_eq!(
+        (apart.state, &*apart.notes[0].what),
+        (Ready, "c is missing")
+    );
+    let mut site = Site::sound();
+    let entry = site.stop("c");
+    site.keys.insert("witnesses/c".to_owned(), entry);
+    assert_eq!(site.verdict().state, Ready);
+    site.stop("b");
+    assert_only(&site.verdict(), AtRisk, code::NO_STANDBY, Some("a"));
+}
+
+#[test]
+fn a_report_counts_only_for_the_session_and_the_role_that_it_was_written_in() {
+    let reasons =
+        json!([{"state": "down", "code": "two-holders", "what": "a\u{1b}[2J\nb", "remedy": "r"}]);
+    let down = after(|it| it.says("a", "reasons", reasons.clone()));
+    assert_only(&down, Down, code::TWO_HOLDERS, None);
+    assert!(!down.summary().contains(char::is_control));
+    for (field, value) in [
+        ("session", json!("old")),
+        ("leads", json!(false)),
+        ("server", json!(7)),
+    ] {
+        let old = after(|it| {
+            (
+                it.says("a", "reasons", reasons.clone()),
+                it.says("a", field, value),
+            )
+        });
+        assert!(
+            old.reasons.is_empty() && old.unchecked[0].contains(" on a: "),
+            "{old:?}"
+        );
+    }
+}
+
+#[test]
+fn nothing_is_ready_without_facts() {
+    assert_eq!(judge(&Facts::of(None)).state, Unknown);
+    assert_only(
+        &judge(&Facts {
+            silent_store: Some("refused"),
+            ..Facts::of(None)
+        }),
+        Unknown,
+        code::STORE_SILENT,
+        None,
+    );
+    assert_eq!(check_line(&[]).1, 3);
+}
+
+#[test]
+fn the_line_of_a_check_is_about_the_worst_group() {
+    let all = [
+        ("x".to_owned(), Site::sound().verdict()),
+        ("y|z".to_owned(), after(|it| it.stop("c"))),
+    ];
+    assert_eq!(
+        check_line(&all[..1]),
+        (
+            "READY: x: if any one machine is lost, the address is served within 1.4 s".to_owned(),
+            0
+        )
+    );
+    let (line, status) = check_line(&all);
+    assert!(
+        status == 1 && line.starts_with("AT RISK: 1 of 2 groups: y/z: if b is lost"),
+        "{line}"
+    );
+}
+
+#[test]
+fn a_certificate_is_near_its_end_by_the_measure_of_its_own_life() {
+    let hour = |number: u64| UNIX_EPOCH + Duration::from_secs(number * 3600);
+    let warns = |life, left| {
+        let validity = Validity {
+            from: hour(0),
+            until: hour(life),
+        };
+        Certificate {
+            name: "client".to_owned(),
+            validity,
+        }
+        .judge(hour(life - left))
+        .is_some()
+    };
+    assert!(!warns(24, 3) && warns(24, 1) && warns(24, 0));
+    assert!(!warns(3650 * 24, 31 * 24) && warns(365 * 24, 29 * 24));
+}

@@ -1,0 +1,259 @@
+//! Pure: a verdict, and how it is written.
+
+use std::cmp::Reverse;
+use std::fmt;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use vip_store::text::{cut, printable};
+
+/// The longest sentence, in characters. Sentences quote the store, checks and other hosts.
+const MAX_SENTENCE: usize = 600;
+
+/// The kinds of reasons. Programs read these words, so they stay.
+pub(crate) mod code {
+    pub(crate) const CERTIFICATE: &str = "certificate";
+    pub(crate) const CLOSED_PORT: &str = "closed-port";
+    pub(crate) const CUT_OFF: &str = "cut-off";
+    pub(crate) const KEY_OVERWRITTEN: &str = "key-overwritten";
+    pub(crate) const NO_ADDRESS: &str = "no-address";
+    pub(crate) const NO_FOLLOWER: &str = "no-follower";
+    pub(crate) const NO_LEADER: &str = "no-leader";
+    pub(crate) const NO_STANDBY: &str = "no-standby";
+    pub(crate) const NO_WITNESS: &str = "no-witness";
+    pub(crate) const NOT_CHECKED: &str = "not-checked";
+    pub(crate) const ONE_ENDPOINT: &str = "one-endpoint";
+    pub(crate) const OTHER_ADDRESS: &str = "other-address";
+    pub(crate) const PATRONI_PAUSED: &str = "patroni-paused";
+    pub(crate) const PATRONI_PORT: &str = "patroni-port";
+    pub(crate) const ROUTE: &str = "route";
+    pub(crate) const SAME_NAME: &str = "same-name";
+    pub(crate) const STORE_FULL: &str = "store-full";
+    pub(crate) const STORE_QUORUM: &str = "store-quorum";
+    pub(crate) const STORE_SILENT: &str = "store-silent";
+    pub(crate) const STORE_TROUBLE: &str = "store-trouble";
+    pub(crate) const TWO_HOLDERS: &str = "two-holders";
+}
+
+/// Whether a failover would work. The worse one is greater.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+#[serde(rename_all = "kebab-case")]
+pub enum State {
+    /// The address is held, and is served again in time after the loss of any one machine.
+    Ready,
+    /// Something that decides this could not be found out.
+    #[default]
+    Unknown,
+    /// The address is held, but some loss would not be survived, or soon will not.
+    AtRisk,
+    /// No host serves the address, or two do.
+    Down,
+}
+
+/// Why a group is not ready.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Reason {
+    /// What follows from it.
+    pub state: State,
+    /// Its kind, for programs.
+    pub code: String,
+    /// What is wrong, as a sentence.
+    pub what: String,
+    /// What to do about it.
+    pub remedy: String,
+    /// A host, or a server of the store, whose loss would not be survived.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub machine: Option<String>,
+}
+
+/// The verdict of one group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", default)]
+#[non_exhaustive]
+pub struct Verdict {
+    /// The worst state of the reasons.
+    pub state: State,
+    /// If it is ready: for how long the loss of one machine interrupts the service at most, in milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub within_ms: Option<u64>,
+    /// The worst first.
+    pub reasons: Vec<Reason>,
+    /// What is out of order, but can be spared at present.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<Reason>,
+    /// What the verdict does not cover.
+    pub unchecked: Vec<String>,
+    /// Whether another host would take over from the leader's.
+    #[serde(skip)]
+    pub(crate) replaces_leader: bool,
+}
+
+impl State {
+    pub(crate) const ALL: [Self; 4] = [Self::Ready, Self::AtRisk, Self::Down, Self::Unknown];
+
+    /// Returns the number by which monitoring plugins say it.
+    pub(crate) const fn number(self) -> u8 {
+        match self {
+            Self::Ready => 0,
+            Self::AtRisk => 1,
+            Self::Down => 2,
+            Self::Unknown => 3,
+        }
+    }
+
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Ready => "ready",
+            Self::AtRisk => "at risk",
+            Self::Down => "down",
+            Self::Unknown => "unknown",
+        }
+    }
+
+    pub(crate) fn because(
+        self,
+        code: &str,
+        what: impl AsRef<str>,
+        remedy: impl AsRef<str>,
+    ) -> Reason {
+        Reason {
+            state: self,
+            code: line(code),
+            what: line(what.as_ref()),
+            remedy: line(remedy.as_ref()),
+            machine: None,
+        }
+    }
+}
+
+impl Reason {
+    pub(crate) fn if_lost<'a>(self, machine: impl Into<Option<&'a str>>) -> Self {
+        Self {
+            machine: machine.into().map(line),
+            ..self
+        }
+    }
+
+    /// Returns it in lines of bounded length, whoever has written it.
+    fn bounded(&self) -> Self {
+        Self {
+            machine: self.machine.as_deref().map(line),
+            ..self.state.because(&self.code, &self.what, &self.remedy)
+        }
+    }
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}; {}", self.what, self.remedy)
+    }
+}
+
+impl Verdict {
+    pub(crate) fn unknown(what: impl AsRef<str>, remedy: impl AsRef<str>) -> Self {
+        Self {
+            reasons: vec![State::Unknown.because(code::NOT_CHECKED, what, remedy)],
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn not_read(why: Option<&str>) -> Self {
+        let why = why.map(|it| format!(": {it}")).unwrap_or_default();
+        Self::unknown(
+            format!("this daemon has not read who takes part{why}"),
+            "if that lasts, see its log and vip-elector doctor",
+        )
+    }
+
+    /// Derives the state from the reasons. `takeover` is how long one takes, if it would work: nothing is ready without it.
+    pub(crate) fn conclude(self, takeover: Option<Duration>) -> Self {
+        let mut reasons = distinct(self.reasons.iter().map(Reason::bounded));
+        reasons.sort_by_key(|it| Reverse(it.state));
+        let state = reasons
+            .first()
+            .map(|it| it.state)
+            .or(takeover.and(Some(State::Ready)))
+            .unwrap_or_default();
+        Self {
+            state,
+            within_ms: takeover
+                .filter(|_| state == State::Ready)
+                .and_then(|it| it.as_millis().try_into().ok()),
+            reasons,
+            notes: distinct(self.notes.iter().map(Reason::bounded)),
+            unchecked: distinct(self.unchecked.iter().map(|it| line(it))),
+            replaces_leader: takeover.is_some() && state != State::Down,
+        }
+    }
+
+    /// Returns the worst reason, or else what is promised.
+    pub(crate) fn summary(&self) -> String {
+        match (
+            self.reasons.first(),
+            self.within_ms.map(|it| it.div_ceil(100)),
+        ) {
+            (Some(reason), _) => reason.what.clone(),
+            (None, Some(tenths)) => format!(
+                "if any one machine is lost, the address is served within {}.{} s",
+                tenths / 10,
+                tenths % 10
+            ),
+            (None, None) => "nothing was checked".to_owned(),
+        }
+    }
+}
+
+/// Returns the line and the exit status of a monitoring plugin for these groups.
+pub(crate) fn check_line(all: &[(String, Verdict)]) -> (String, u8) {
+    let Some((group, worst)) = all
+        .iter()
+        .rev()
+        .max_by_key(|(_, it)| (it.state, it.within_ms))
+    else {
+        return (
+            "UNKNOWN: there is no group".to_owned(),
+            State::Unknown.number(),
+        );
+    };
+    let subject = match (
+        all.iter().filter(|(_, it)| it.state == worst.state).count(),
+        all.len(),
+    ) {
+        (_, 1) if group.is_empty() => String::new(),
+        (_, 1) => format!("{group}: "),
+        (_, all) if worst.state == State::Ready => format!("{all} groups: "),
+        (some, all) => format!("{some} of {all} groups: {group}: "),
+    };
+    let what = match &worst.reasons[..] {
+        [] if worst.unchecked.is_empty() => worst.summary(),
+        [] => format!(
+            "{} (not checked: {})",
+            worst.summary(),
+            worst.unchecked.join("; ")
+        ),
+        [only] => only.to_string(),
+        [first, more @ ..] => format!("{first} (and {} more: vip-elector status)", more.len()),
+    };
+    // What follows a bar would be taken for performance data.
+    let text = format!("{}: {subject}{what}", worst.state.name().to_uppercase()).replace('|', "/");
+    (printable(&text), worst.state.number())
+}
+
+fn distinct<T: PartialEq>(all: impl Iterator<Item = T>) -> Vec<T> {
+    all.fold(Vec::new(), |mut distinct, it| {
+        if !distinct.contains(&it) {
+            distinct.push(it);
+        }
+        distinct
+    })
+}
+
+fn line(text: &str) -> String {
+    cut(
+        &printable(&Vec::from_iter(text.split_whitespace()).join(" ")),
+        MAX_SENTENCE,
+    )
+}

@@ -1,0 +1,69 @@
+//! Driver: finds out which of Consul's servers are up: raft says who votes, and the agent's gossip who lives.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use vip_core::election::call::Failure;
+
+use super::client::Client;
+use super::request::{Operation, Request};
+use crate::deadline::Deadline;
+use crate::servers::{MAX_SERVERS, Server, Servers};
+use crate::text::shorten;
+
+/// The `Status` of a member that lives.
+const ALIVE: u8 = 1;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Member {
+    name: String,
+    addr: IpAddr,
+    status: u8,
+    tags: BTreeMap<String, String>,
+}
+
+pub(super) async fn of(client: &Client, timeout: Duration) -> Result<Servers, Failure> {
+    let deadline = Deadline::within(timeout);
+    let request = |path| {
+        Request::get(
+            Operation::ReadChecks,
+            path,
+            "ask for the servers".to_owned(),
+        )
+    };
+    let peers: Vec<SocketAddr> = read(client, request("status/peers"), deadline).await?;
+    // This needs only the right to read nodes. Agents before 1.16 ignore the filter.
+    let members = request("agent/members").query("filter", r#"Tags["role"] == "consul""#);
+    let members: Vec<Member> = read(client, members, deadline).await.unwrap_or_default();
+    let voters = peers.iter().take(MAX_SERVERS).map(|peer| {
+        let port = peer.port().to_string();
+        let there = members
+            .iter()
+            .filter(|it| it.addr == peer.ip() && it.tags.get("port") == Some(&port));
+        // A server that was replaced stays listed for days.
+        let member = there.max_by_key(|it| it.status == ALIVE);
+        Server {
+            name: member.map_or_else(|| peer.to_string(), |it| shorten(it.name.as_bytes())),
+            addresses: vec![peer.ip()],
+            is_up: member.map(|it| it.status == ALIVE),
+        }
+    });
+    Ok(Servers {
+        voters: voters.collect(),
+        alarms: Ok(Vec::new()),
+    })
+}
+
+async fn read<T: DeserializeOwned>(
+    client: &Client,
+    mut request: Request,
+    deadline: Deadline,
+) -> Result<T, Failure> {
+    // A slow answer must not turn the election away from this agent.
+    request.waits = true;
+    client.send(&request, deadline).await?.json()
+}

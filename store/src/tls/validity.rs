@@ -1,0 +1,89 @@
+//! Driver: from when to when the certificates of a connection are valid.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use openssl::asn1::{Asn1Time, Asn1TimeRef};
+use openssl::x509::X509;
+use reqwest::tls::TlsInfo;
+
+use super::{Certificates, connecting_to, with_server_name};
+use crate::access::{Endpoint, Tls};
+use crate::names::NamedHost;
+use crate::pool;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Validity {
+    pub until: SystemTime,
+    pub from: SystemTime,
+}
+
+impl Validity {
+    /// Returns that of the client certificate, or of the one in its chain that ends first.
+    pub fn of_client(tls: &Tls) -> Option<Self> {
+        all_in(&tls.identity.as_ref()?.certificate).min()
+    }
+
+    /// Returns that of the CA that ends last: a bundle keeps the old one beside the new one.
+    pub fn of_ca(tls: &Tls) -> Option<Self> {
+        tls.roots
+            .iter()
+            .flat_map(|it| all_in(it))
+            .max()
+            .filter(|_| tls.verify)
+    }
+
+    /// Returns that of the certificate which a server shows now. A connection that is open may outlive it, so this makes
+    /// another one. It sends no token or password.
+    ///
+    /// # Errors
+    /// Says what is wrong, if the cause lies in TLS.
+    pub async fn of_server(
+        endpoint: &Endpoint,
+        tls: &Tls,
+        certificates: &Certificates,
+        timeout: Duration,
+    ) -> Result<Option<Self>, String> {
+        let Endpoint::Http(url) = endpoint else {
+            return Ok(None);
+        };
+        let base = with_server_name(url, tls)?;
+        let builder = pool::builder(Some(certificates))
+            .tls_info(true)
+            .timeout(timeout);
+        let builder = match url.domain() {
+            Some(name) => builder.dns_resolver(NamedHost::of(name)),
+            None => connecting_to(endpoint.ip(), &base, builder),
+        };
+        match async { builder.build()?.head(base).send().await }.await {
+            Ok(answer) => {
+                let shown = answer
+                    .extensions()
+                    .get()
+                    .and_then(TlsInfo::peer_certificate);
+                Ok(shown.and_then(|it| Self::of(&X509::from_der(it).ok()?)))
+            }
+            Err(error) if error.is_connect() => certificates.explain(&error).map_or(Ok(None), Err),
+            Err(_) => Ok(None),
+        }
+    }
+
+    fn of(certificate: &X509) -> Option<Self> {
+        Some(Self {
+            until: time(certificate.not_after())?,
+            from: time(certificate.not_before()).unwrap_or(UNIX_EPOCH),
+        })
+    }
+}
+
+fn all_in(pem: &[u8]) -> impl Iterator<Item = Validity> + use<> {
+    X509::stack_from_pem(pem)
+        .into_iter()
+        .flatten()
+        .filter_map(|it| Validity::of(&it))
+}
+
+fn time(time: &Asn1TimeRef) -> Option<SystemTime> {
+    let since = Asn1Time::from_unix(0).ok()?.diff(time).ok()?;
+    let seconds = i64::from(since.days) * 86_400 + i64::from(since.secs);
+    Some(UNIX_EPOCH + Duration::from_secs(seconds.try_into().ok()?))
+}
