@@ -5,6 +5,29 @@ rule_files:
 evaluation_interval: 15s
 
 tests:
+  # A failover is no alert. A verdict that lasts is, also as a summary.
+  - interval: 15s
+    input_series:
+      - { series: 'vip_elector_verdict{instance="web1",group="vip"}', values: '0 2 1x30' }
+      - { series: 'vip_elector_verdict{instance="web2"}', values: '0x20 2x10' }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: VipElectorDown }
+      - { eval_time: 4m, alertname: VipElectorNotReady }
+      - eval_time: 7m
+        alertname: VipElectorNotReady
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: web1, group: vip }
+            exp_annotations:
+              summary: "a failover of vip may not work, says web1"
+              description: "`vip-elector status` there has the reason and the remedy."
+      - eval_time: 7m
+        alertname: VipElectorDown
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: web2 }
+            exp_annotations:
+              summary: "a group is down, says web2"
+              description: "`vip-elector status` there has the reason and the remedy."
+
   # A handover that two scrapes show as two leaders is none.
   - interval: 15s
     input_series:

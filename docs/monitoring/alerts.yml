@@ -13,6 +13,24 @@
 groups:
   - name: vip-elector
     rules:
+      - alert: VipElectorDown
+        expr: vip_elector_verdict == 2
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ or $labels.group `a group` }} is down, says {{ $labels.instance }}"
+          description: "`vip-elector status` there has the reason and the remedy."
+
+      - alert: VipElectorNotReady
+        expr: vip_elector_verdict > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "a failover of {{ or $labels.group `a group` }} may not work, says {{ $labels.instance }}"
+          description: "`vip-elector status` there has the reason and the remedy."
+
       # Two scrapes of one handover may show the old leader and the new one, hence the wait.
       - alert: VipElectorTwoLeaders
         expr: sum by (group) (vip_elector_leader) > 1

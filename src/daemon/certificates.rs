@@ -7,8 +7,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 use vip_store::access::{Endpoint, StoreKind, Tls};
 use vip_store::renewal::Reread;
-use vip_store::tls::validity::Validity;
 use vip_store::tls::{Certificates, Server};
+use vip_store::validity::Validity;
 
 use crate::config::Config;
 use crate::status::checks::{Certificate, Checks};

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use vip_base::calendar::{rfc3339, whole_seconds};
 use vip_store::servers::Servers;
-use vip_store::tls::validity::Validity;
+use vip_store::validity::Validity;
 
 use crate::status::verdict::{Patroni, Reason, State, code};
 

@@ -52,9 +52,24 @@ pub(crate) fn judge(facts: &Facts<'_>) -> Verdict {
                 None
             }
             (None, None, _) => {
-                return Verdict::not_read(facts.daemon.and_then(|it| it.why.as_deref()));
+                let why = facts
+                    .daemon
+                    .and_then(|it| it.why.as_deref())
+                    .unwrap_or("it has just started");
+                verdict.doubt(
+                    code::NOT_CHECKED,
+                    &format!("this daemon has not read who takes part: {why}"),
+                    "if that lasts, see its log and vip-elector doctor",
+                );
+                return verdict.conclude(None);
             }
         };
+        if takeover.is_none()
+            && verdict.reasons.iter().any(|it| it.state == State::Unknown)
+            && facts.patroni.is_some()
+        {
+            return verdict.conclude(None);
+        }
         let outlives_leader = store::judge(facts, &reports, &mut verdict);
         takeover = takeover.filter(|_| outlives_leader);
     }

@@ -45,6 +45,8 @@ pub mod session_name;
 pub mod text;
 #[doc(hidden)]
 pub mod tls;
+#[doc(hidden)]
+pub mod validity;
 mod writer;
 
 use std::future::Future;

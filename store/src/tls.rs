@@ -3,8 +3,6 @@
 mod explain;
 pub mod identity;
 mod trust;
-#[doc(hidden)]
-pub mod validity;
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -108,7 +106,7 @@ impl Certificates {
         self.files.renew();
     }
 
-    fn explain(&self, error: &reqwest::Error) -> Option<String> {
+    pub(crate) fn explain(&self, error: &reqwest::Error) -> Option<String> {
         let has_certificate = self.files.has_certs();
         self.server.explain(
             &innermost(error),

@@ -266,6 +266,7 @@ fn every_library_has_one_home() {
             "store/src/patroni.rs",
             "store/src/pool.rs",
             "store/src/tls.rs",
+            "store/src/validity.rs",
             "src/health/url.rs",
         ],
     );

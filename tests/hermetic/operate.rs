@@ -288,9 +288,9 @@ fn many_groups_are_listed_and_searched() {
         let mut lines = words.filter(|words| words.first() == Some(&group));
         lines.next().unwrap_or_default().join(" ")
     };
-    assert_eq!(line("vip/7"), "vip/7 192.0.2.7 web1 -");
+    assert_eq!(line("vip/7"), "vip/7 192.0.2.7 web1 - ready");
     assert!(
-        line("vip/1").starts_with("vip/1 192.0.2.1 - - nobody leads"),
+        line("vip/1").starts_with("vip/1 192.0.2.1 - - down: nobody leads"),
         "{text}"
     );
 

@@ -241,7 +241,10 @@ async fn the_status_line_follows_the_groups_once_a_second_at_most() {
     seats.send_modify(|seats| seats.present.push(seen));
     tokio::time::sleep(Duration::from_millis(1100)).await;
     let said = manager.hears().unwrap();
-    assert_eq!(said, "STATUS=joining service/c, service/two");
+    assert!(
+        said.starts_with("STATUS=joining service/c, service/two; 2 unknown: "),
+        "{said}"
+    );
     drop(one);
     seats.send_modify(|seats| drop(seats.present.remove(0)));
     tokio::time::sleep(Duration::from_millis(1100)).await;

@@ -4,7 +4,7 @@ use vip_core::election::candidate::GroupRead;
 use vip_store::servers::{Server, Servers};
 
 use super::facts::{Facts, HostReport, Reports, server_on};
-use super::value::State::{AtRisk, Down, Ready, Unknown};
+use super::value::State::{AtRisk, Ready, Unknown};
 use super::value::{Verdict, code};
 use crate::status::Role;
 use crate::wording;
@@ -24,17 +24,11 @@ pub(super) fn judge_silent(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) 
     let is_held = facts.daemon.is_some_and(|it| it.role == Role::Leader)
         || facts.own_report().is_some_and(|it| it.address_answers);
     if !is_held {
-        // A risk would say that the address is held.
-        for reason in verdict.reasons.iter_mut().filter(|it| it.state != Down) {
-            reason.state = Unknown;
-        }
         let what = format!("it is not known whether a host has the address: {why}");
         let remedy = format!(
             "see that this host reaches {store}, and that most of its servers run; do not stop any vip-elector meanwhile"
         );
-        verdict
-            .reasons
-            .insert(0, Unknown.because(code::STORE_SILENT, what, remedy));
+        verdict.doubt(code::STORE_SILENT, &what, &remedy);
     } else if !verdict
         .reasons
         .iter()

@@ -10,7 +10,7 @@ use vip_core::election::session::SessionId;
 use vip_core::election::voters::ListNumber;
 use vip_store::entries::{self, Entry};
 use vip_store::servers::{Server, Servers};
-use vip_store::tls::validity::Validity;
+use vip_store::validity::Validity;
 
 use super::State::{AtRisk, Down, Ready, Unknown};
 use super::*;

@@ -160,12 +160,18 @@ impl Verdict {
         }
     }
 
-    pub(super) fn not_read(why: Option<&str>) -> Self {
-        let why = why.map(|it| format!(": {it}")).unwrap_or_default();
-        Self::unknown(
-            format!("this daemon has not read who takes part{why}"),
-            "if that lasts, see its log and vip-elector doctor",
-        )
+    /// Adds why it is not known whether the address is held. No risk remains one, because that would say that it is.
+    pub(super) fn doubt(&mut self, code: &str, what: &str, remedy: &str) {
+        for reason in self
+            .reasons
+            .iter_mut()
+            .filter(|it| it.state == State::AtRisk)
+        {
+            reason.state = State::Unknown;
+        }
+        self.reasons.retain(|it| it.code != code);
+        self.reasons
+            .insert(0, State::Unknown.because(code, what, remedy));
     }
 
     /// Derives the state from the reasons. `takeover` is how long one takes, if it would work: nothing is ready without it.

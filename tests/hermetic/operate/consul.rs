@@ -89,6 +89,10 @@ impl Content {
             None if path == "/v1/txn" => self.transact(body)?,
             None if path == "/v1/session/list" => json!(self.sessions),
             None if path == "/v1/health/service/vip-elector" => json!(self.services),
+            None if path == "/v1/status/peers" => {
+                json!([1, 2, 3].map(|it| format!("198.51.100.{it}:8300")))
+            }
+            None if path == "/v1/agent/members" => json!([1, 2, 3].map(server)),
             None => json!([]),
         })
     }
@@ -181,4 +185,8 @@ fn respond(request: &Request, content: &Content, log: &Mutex<Log>) -> Answer {
         }
     };
     Answer::Text(response(status, &["X-Consul-Index: 7"], &body))
+}
+
+fn server(number: u8) -> Value {
+    json!({"Name": format!("s{number}"), "Addr": format!("198.51.100.{number}"), "Status": 1, "Tags": {"port": "8300"}})
 }

@@ -16,6 +16,7 @@ use vip_elector::status::counters::Conflict;
 use vip_elector::status::http::{Response, parse};
 use vip_elector::status::serve::respond;
 use vip_elector::status::words::HostReason;
+use vip_store::servers::{Server, Servers};
 
 use super::*;
 
@@ -26,7 +27,17 @@ fn board(groups: impl IntoIterator<Item = Snapshot>) -> Board {
         gone: Arc::default(),
     };
     let metrics = watch::channel(MetricsDetail::Groups).1;
-    Board::new(begin(), metrics, watch::channel(groups).1)
+    let board = Board::new(begin(), metrics, watch::channel(groups).1);
+    let voters = ["s1", "s2", "s3"].map(|name| Server {
+        name: name.to_owned(),
+        addresses: Vec::new(),
+        is_up: Some(true),
+    });
+    board.hear_of_servers(Ok(Servers {
+        voters: voters.into(),
+        alarms: Ok(Vec::new()),
+    }));
+    board
 }
 
 fn get(board: &Board, path: &str, accept: &str) -> Response {
@@ -147,8 +158,8 @@ fn a_group_is_told_with_all_its_hosts() {
     let parts: Vec<_> = parts.map(|host| host["part"].as_str().unwrap()).collect();
     assert_eq!(parts, ["leads", "ready", "out", "drained"]);
     assert_eq!(
-        words(&group["problems"]),
-        ["web3 cannot lead: the disk is full"]
+        words(&group["verdict"]["notes"]),
+        ["web3 cannot lead: the disk is full", "web4 is drained"]
     );
 }
 
@@ -156,7 +167,10 @@ fn a_group_is_told_with_all_its_hosts() {
 fn what_is_wrong_is_said() {
     let alone = board([led("a", &["web1"], &[])]);
     let problems = &overview(&alone, "")["group"]["problems"];
-    assert_eq!(words(problems), ["no other host could take over"]);
+    assert_eq!(
+        words(problems),
+        ["there is no standby to take over from web1"]
+    );
     let taken = led("a", &["web1", "web2"], &[]);
     let counters = Arc::clone(&taken.about.address_counters);
     *counters.last_conflict.lock().unwrap() = Some(Conflict {
@@ -199,27 +213,29 @@ fn what_is_wrong_is_said() {
     let mut alone = deaf.clone();
     then(&mut alone, |status| status.holder = None);
     let deaf = overview(&board([deaf]), "");
-    let why = "web1 gets no answer from Consul, so this may be out of date";
+    let why = "it is not known whether a host has the address: no answer";
     assert!(words(&deaf["group"]["problems"])[0].starts_with(why));
     let alone = &overview(&board([alone]), "")["group"];
     assert_eq!(
         (&alone["old"], &alone["leader"]),
         (&true.into(), &Value::Null)
     );
-    assert_eq!(alone["problems"][0]["level"], "down");
-    let why = "Consul does not answer, and no leader is known";
+    assert_eq!(alone["verdict"]["state"], "unknown");
     assert!(words(&alone["problems"])[0].starts_with(why));
     let mut free = standby("a");
     hears(
         &mut free,
         Answer::Lock(lock(LockState::Released { index: 7 })),
     );
-    then(&mut free, |status| status.holder = None);
+    hears(&mut free, Answer::Group(entries(&[], &[])));
+    then(&mut free, |status| {
+        (status.holder, status.candidate) = (None, false)
+    });
     let free = overview(&board([free]), "");
     let problem = &free["group"]["problems"][0];
     assert_eq!(problem["level"], "down");
-    let why = "web1: this host is not healthy: http://127.0.0.1/ answers 500";
-    assert_eq!(problem["what"], why);
+    let why = "web1 cannot lead: http://127.0.0.1/ answers 500; mend that on web1";
+    assert_eq!(free["group"]["verdict"]["reasons"][0]["remedy"], why);
 }
 
 fn lock(state: LockState) -> LockRead {
@@ -296,7 +312,7 @@ fn a_thousand_groups_are_sent_once_and_then_only_what_is_open() {
     );
     assert_eq!(
         groups[7]["problem"]["what"],
-        "no other host could take over"
+        "there is no standby to take over from web1; web3 is drained"
     );
     let hosts = first["summary"]["hosts"].as_array().unwrap();
     assert_eq!(

@@ -6,10 +6,10 @@ use openssl::asn1::{Asn1Time, Asn1TimeRef};
 use openssl::x509::X509;
 use reqwest::tls::TlsInfo;
 
-use super::{Certificates, connecting_to, with_server_name};
 use crate::access::{Endpoint, Tls};
 use crate::names::NamedHost;
 use crate::pool;
+use crate::tls::{Certificates, connecting_to, with_server_name};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Validity {
