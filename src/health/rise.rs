@@ -9,6 +9,8 @@ pub(super) struct HealthCounter {
     rise: u32,
     health: Health,
     against: u32,
+    /// The reason of the last failure.
+    last: String,
 }
 
 impl HealthCounter {
@@ -19,11 +21,20 @@ impl HealthCounter {
             rise,
             health,
             against: 0,
+            last: String::new(),
         }
     }
 
     /// Counts one answer, where an error contains the reason, and returns the health after it.
     pub(super) fn take(&mut self, answer: Result<(), String>) -> &Health {
+        if let Err(reason) = &answer
+            && *reason != self.last
+        {
+            self.last.clone_from(reason);
+            if let Health::Bad(shown) = &mut self.health {
+                shown.clone_from(reason);
+            }
+        }
         let needed = match (&self.health, &answer) {
             (Health::Good, Ok(())) | (Health::Bad(_) | Health::Drained, Err(_)) => {
                 self.against = 0;
@@ -114,6 +125,7 @@ mod tests {
         assert_eq!(counter.take(failed("b")), &Health::Good);
         let twice = Health::Bad("c, 2 times in a row".to_owned());
         assert_eq!(counter.take(failed("c")), &twice);
-        assert_eq!(counter.take(failed("d")), &twice);
+        assert_eq!(counter.take(failed("c")), &twice);
+        assert_eq!(counter.take(failed("d")), &Health::Bad("d".to_owned()));
     }
 }

@@ -1,5 +1,20 @@
 //! Pure: what a host that cannot lead tells the others through the store.
 
+use std::time::Duration;
+
+/// How long the words of a reason stay in the store at least. A check may print something new at each run.
+const REWORDED_AFTER: Duration = Duration::from_secs(10);
+
+/// Returns whether the present reason has to replace the one that was written `age` ago.
+pub(crate) fn is_due(
+    written: Option<&NotLeadingReason>,
+    age: Duration,
+    present: Option<&NotLeadingReason>,
+) -> bool {
+    written.map(|it| &it.since) != present.map(|it| &it.since)
+        || written != present && age >= REWORDED_AFTER
+}
+
 /// Why a host would not lead, as it tells the other hosts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NotLeadingReason {

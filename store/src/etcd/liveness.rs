@@ -20,7 +20,7 @@ use super::txn::{LeaseId, Op, Txn};
 use crate::admin::{Instance, LIVENESS_SERVICE};
 use crate::connection::BindingSettings;
 use crate::deadline::Deadline;
-use crate::reason::NotLeadingReason;
+use crate::reason::{self, NotLeadingReason};
 use crate::text::{cut, printable};
 
 /// The prefix of the keys in which daemons say how they are. The trigger key and the trigger value follow.
@@ -42,6 +42,8 @@ pub(super) struct Liveness {
     pub(super) reason_sources: Mutex<Vec<ReasonSource>>,
     /// The lease of the key, and what was last written.
     written: Mutex<Option<(LeaseId, Record)>>,
+    /// The reason in that record, and when it was written.
+    said: Mutex<(Option<NotLeadingReason>, Instant)>,
 }
 
 #[derive(Clone, Deserialize, Serialize)]
@@ -64,6 +66,7 @@ impl Liveness {
             sessions: Mutex::default(),
             reason_sources: Mutex::new(vec![Arc::clone(reason)]),
             written: Mutex::default(),
+            said: Mutex::new((None, Instant::now())),
         })
     }
 
@@ -123,7 +126,7 @@ impl Liveness {
         self.write(client, lease, leads, deadline).await
     }
 
-    /// Writes the key, if `leads` is given or the host has another reason not to lead. A new wording alone is none.
+    /// Writes the key, if `leads` is given or the host has another reason not to lead.
     async fn write(
         &self,
         client: &Client,
@@ -135,13 +138,14 @@ impl Liveness {
             .iter()
             .find_map(|reason| reason());
         let (why, since) = reason
+            .clone()
             .map(|it| (cut(&it.why, MAX_REASON), it.since))
             .unzip();
         let last = lock(&self.written).clone().map(|(_, record)| record);
+        let (said, at) = lock(&self.said).clone();
         if leads.is_none()
-            && last
-                .as_ref()
-                .is_some_and(|last| last.not_leading_since == since)
+            && last.is_some()
+            && !reason::is_due(said.as_ref(), at.elapsed(), reason.as_ref())
         {
             return Ok(());
         }
@@ -164,6 +168,7 @@ impl Liveness {
             .transact_alone((&doing, &txn), deadline.left())
             .await?;
         *lock(&self.written) = Some((lease, record));
+        *lock(&self.said) = (reason, Instant::now());
         Ok(())
     }
 

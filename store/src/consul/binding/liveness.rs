@@ -19,6 +19,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use reqwest::header::HeaderValue;
+use tokio::time::Instant;
 use vip_base::calendar::rfc3339;
 use vip_base::lock::lock;
 use vip_core::election::call::{Failure, FailureKind};
@@ -29,7 +30,7 @@ use crate::consul::client::Client;
 use crate::consul::error;
 use crate::consul::service::{LEADER, NewService};
 use crate::deadline::Deadline;
-use crate::reason::NotLeadingReason;
+use crate::reason::{self, NotLeadingReason};
 
 const NOTES: &str = "passing while this host's vip-elector runs and hears from Consul";
 
@@ -52,13 +53,11 @@ pub(super) struct Liveness {
 }
 
 /// What was last registered with the agent, except for whether we lead.
-#[derive(PartialEq)]
 struct Registered {
     /// The token of the registration.
     token: Option<HeaderValue>,
-    /// Since when we would not lead. The text of the reason is left out, so that a new wording
-    /// alone does not cause another registration.
-    since: Option<String>,
+    reason: Option<NotLeadingReason>,
+    at: Instant,
 }
 
 /// Returns why this host would not lead, if there is a reason.
@@ -229,7 +228,12 @@ impl Liveness {
     /// Nothing depends on it: if it fails, the next call may do it. Ends before the deadline.
     pub(super) async fn update_service(&self, deadline: Deadline) {
         let Some(agent) = self.agent() else { return };
-        if *self.registered() != Some(self.to_register(&agent, self.reason().as_ref())) {
+        let present = self.reason();
+        let is_due = self.registered().as_ref().is_none_or(|it| {
+            it.token != agent.token()
+                || reason::is_due(it.reason.as_ref(), it.at.elapsed(), present.as_ref())
+        });
+        if is_due {
             self.register_again(&agent, deadline).await;
         }
     }
@@ -356,7 +360,8 @@ impl Liveness {
     fn to_register(&self, agent: &Client, word: Option<&NotLeadingReason>) -> Registered {
         Registered {
             token: agent.token(),
-            since: word.map(|word| word.since.clone()),
+            reason: word.cloned(),
+            at: Instant::now(),
         }
     }
 
