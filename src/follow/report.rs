@@ -261,6 +261,8 @@ impl Reporter {
             }
             (false, false)
                 if logged.why != *reason
+                    // That is logged once where it is found out. Its words may change at each try.
+                    && *cause != Cause::Unhealthy
                     && status.trouble.is_none()
                     && status.phase == Phase::Standby =>
             {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
+use vip_core::election::health::Health;
 use vip_core::election::status::Status;
 use vip_core::election::time::Timestamp;
 
@@ -34,9 +35,12 @@ impl Snapshot {
         let why_not = (role != Role::Leader).then(|| state.why.1.clone());
         let is_news =
             differ(&before, &self.status) || state.held != self.held || why_not != self.why_not;
-        if why_not != self.why_not {
-            (self.why_not, self.why_since) = (why_not, at);
+        let is_still_unhealthy =
+            state.why.0 == Cause::Unhealthy && matches!(before.health, Health::Bad(_));
+        if why_not != self.why_not && !is_still_unhealthy {
+            self.why_since = at;
         }
+        self.why_not = why_not;
         if role != self.role {
             self.term = (role == Role::Leader).then_some(state.term);
             self.change(at, role, state.why);
