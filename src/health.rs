@@ -21,6 +21,7 @@ mod polled;
 mod probe;
 mod rise;
 mod store_checks;
+pub(crate) mod trial;
 mod unit;
 mod url;
 

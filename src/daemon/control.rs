@@ -15,7 +15,9 @@ use tracing::warn;
 use super::reload::ReloadRequest;
 use crate::config::Texts;
 use crate::runtime::RuntimeDirectory;
-use crate::runtime::control::{self, ControlPath, FILES, RELOAD};
+use crate::runtime::control::{
+    self, ControlPath, DONE, FILES, RELOAD, RELOAD_AND_WARN, RELOAD_BY_FORCE,
+};
 use crate::runtime::disk::Disk;
 
 /// How many connections are served at once. Others wait in the kernel.
@@ -90,11 +92,19 @@ async fn answer(
     let mut reader = BufReader::new((&mut stream).take(MAX_REQUEST));
     timeout(PATIENCE, reader.read_line(&mut request)).await??;
     match request.as_str() {
-        RELOAD => {
+        RELOAD | RELOAD_AND_WARN | RELOAD_BY_FORCE => {
             let (tell, told) = oneshot::channel();
-            reloads.send(tell).await.map_err(io::Error::other)?;
-            let why = told.await.map_err(io::Error::other)?.err();
-            send(stream, &[why.unwrap_or_default().join("\n").as_bytes()]).await
+            let is_forced = request == RELOAD_BY_FORCE;
+            reloads
+                .send(ReloadRequest { is_forced, tell })
+                .await
+                .map_err(io::Error::other)?;
+            let answer = match told.await.map_err(io::Error::other)? {
+                Ok(_) if request == RELOAD => String::new(),
+                Ok(warnings) => format!("{DONE}{}", warnings.join("\n")),
+                Err(why) => why.join("\n"),
+            };
+            send(stream, &[answer.as_bytes()]).await
         }
         FILES => {
             let directory = std::env::current_dir().unwrap_or_default();

@@ -16,18 +16,27 @@ use vip_base::calendar::rfc3339;
 use vip_base::error_chain::Chain;
 
 use super::descriptors::OpenFiles;
+use super::reload_guard;
 use super::store::AccessError;
 use crate::config::{Config, Group, HealthTls, Hooks, MetricsDetail, Texts};
 use crate::health;
 use crate::logging::{Logging, TRANSITION};
 use crate::status::RefusedReload;
+use crate::status::board::Board;
 use crate::systemd::{Notification, Systemd};
 
 /// Reads the configuration again, from where it was read at the start. May block.
 pub type Reread = Arc<dyn Fn() -> Result<Config, Box<dyn Error + Send + Sync>> + Send + Sync>;
 
-/// Asks for a reload, and is told the reasons if that is refused.
-pub(super) type ReloadRequest = oneshot::Sender<Result<(), Vec<String>>>;
+/// The warnings of a reload that is done, or the reasons why it was refused.
+type Outcome = Result<Vec<String>, Vec<String>>;
+
+/// Asks for a reload.
+pub(super) struct ReloadRequest {
+    /// Whether a new health check may fail.
+    pub(super) is_forced: bool,
+    pub(super) tell: oneshot::Sender<Outcome>,
+}
 
 /// The settings in force, for the tasks that follow them.
 pub(super) struct Settings {
@@ -78,6 +87,7 @@ pub(super) struct Reloading<A> {
     pub(super) prepare: fn(&Config) -> Result<A, AccessError>,
     pub(super) replace: Box<dyn Fn(A) + Send + Sync>,
     pub(super) settings: Settings,
+    pub(super) board: Board,
     pub(super) logging: Logging,
     pub(super) systemd: Systemd,
     /// The last reload, if it was refused.
@@ -103,8 +113,9 @@ impl<A: Send + 'static> Reloading<A> {
             let (reread, prepare) = (Arc::clone(&self.reread), self.prepare);
             // On another thread, because a disk may be slow and a lease cannot wait.
             let reading = tokio::task::spawn_blocking(move || read(&reread, prepare));
+            let is_forced = request.as_ref().is_some_and(|it| it.is_forced);
             let outcome = match reading.await {
-                Ok(Ok((config, access))) => self.put_into_force(config, access),
+                Ok(Ok((config, access))) => self.put_into_force(config, access, is_forced).await,
                 Ok(Err(refused)) => Err(refused.lines()),
                 Err(error) => Err(vec![format!("reading the configuration failed: {error}")]),
             };
@@ -113,12 +124,12 @@ impl<A: Send + 'static> Reloading<A> {
             }
             self.systemd.tell(&Notification::Ready);
             if let Some(request) = request {
-                let _ = request.send(outcome);
+                let _ = request.tell.send(outcome);
             }
         }
     }
 
-    fn put_into_force(&mut self, config: Config, access: A) -> Result<(), Vec<String>> {
+    async fn put_into_force(&mut self, config: Config, access: A, is_forced: bool) -> Outcome {
         let changes = self.in_force.restart_for(&config);
         if !changes.is_empty() {
             let changes = changes.into_iter();
@@ -128,16 +139,21 @@ impl<A: Send + 'static> Reloading<A> {
         if let Err(too_few) = OpenFiles::of(&config).check() {
             return Err(vec![too_few.to_string()]);
         }
+        let failing =
+            reload_guard::try_checks(&self.in_force, &config, &self.board, is_forced).await?;
         self.logging.change(&config.log);
         (self.replace)(access);
         self.settings.replace(&config);
         for warning in &config.warnings {
             warn!("{warning}");
         }
+        for warning in &failing {
+            warn!(target: TRANSITION, "{warning}");
+        }
         self.in_force = config;
         self.refused.send_replace(None);
         info!("the configuration was reloaded");
-        Ok(())
+        Ok(failing)
     }
 
     /// Says in the log and in the status why nothing was reloaded.

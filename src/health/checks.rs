@@ -75,6 +75,21 @@ pub async fn look_for_maintenance(
     Ok(judge::checks(&read.await?.checks, &wanted))
 }
 
+/// Asks Consul once for this host's health by the state of one check.
+pub(super) async fn look_at(id: &str, client: &Client) -> Result<Health, Failure> {
+    let wanted = Wanted {
+        check_id: Some(id.to_owned()),
+        mode: CheckMode::Watch,
+    };
+    let mut check = client.check(id, None, CALL_TIMEOUT).await?;
+    if check.is_none() {
+        // Only the catalog has some checks, like `serfHealth`.
+        let node = own_node(&wanted, client, &Report::default()).await?;
+        check = client.check(id, Some(&node), CALL_TIMEOUT).await?;
+    }
+    Ok(judge::checks(check.as_slice(), &wanted))
+}
+
 impl StoreChecks for ConsulConnection {
     async fn follow_catalog(&self, group: &str, wanted: &Wanted, report: &Report) {
         follow(group, wanted, self.client(), report).await;

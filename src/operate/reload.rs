@@ -19,9 +19,9 @@ use super::text::sentence;
 use super::{Error, PACE};
 use crate::cli::Cli;
 use crate::config::process_environment;
-use crate::runtime::control::RELOAD;
+use crate::runtime::control::{DONE, RELOAD, RELOAD_AND_WARN, RELOAD_BY_FORCE};
 
-/// How long a daemon may take to read its files. systemd waits for 90 s by default.
+/// How long a daemon may take to read its files and try its checks. systemd waits for 90 s by default.
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// The process that is to reload, if there is one.
@@ -29,6 +29,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 pub struct Reload {
     named: Option<u32>,
     found: Option<u32>,
+    is_forced: bool,
 }
 
 impl Reload {
@@ -41,7 +42,11 @@ impl Reload {
         loop {
             let found = find(cli)?;
             if found.is_some() || began.elapsed() > PATIENCE {
-                return Ok(Self { named, found });
+                return Ok(Self {
+                    named,
+                    found,
+                    is_forced: cli.flags.force,
+                });
             }
             sleep(PACE);
         }
@@ -63,7 +68,7 @@ impl Reload {
             }));
         };
         match Control::of(pid) {
-            Some(control) => by_request(&control),
+            Some(control) => by_request(&control, self.is_forced),
             None => by_signal(pid),
         }
     }
@@ -92,8 +97,18 @@ fn find(cli: &Cli) -> Result<Option<u32>, SettingsError> {
     }
 }
 
-fn by_request(control: &Control) -> Result<String, Error> {
-    let why = control.ask(RELOAD, LIMIT).map_err(|error| {
+fn by_request(control: &Control, is_forced: bool) -> Result<String, Error> {
+    let request = if is_forced {
+        RELOAD_BY_FORCE
+    } else {
+        RELOAD_AND_WARN
+    };
+    let answer = match control.ask(request, LIMIT) {
+        // A daemon of an earlier version, which tries no check.
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => control.ask(RELOAD, LIMIT),
+        answer => answer,
+    };
+    let answer = answer.map_err(|error| {
         let what = match error.kind() == ErrorKind::WouldBlock {
             true => format!("has not answered for {} s", LIMIT.as_secs()),
             false => format!("has given no answer ({error})"),
@@ -103,10 +118,13 @@ fn by_request(control: &Control) -> Result<String, Error> {
             control.pid
         ))
     })?;
-    match why.is_empty() {
-        true => Ok("the new configuration is in force\n".to_owned()),
-        false => Err(refused(&String::from_utf8_lossy(&why))),
+    let answer = String::from_utf8_lossy(&answer);
+    if !answer.is_empty() && !answer.starts_with(DONE) {
+        return Err(refused(&answer));
     }
+    let warnings = answer.trim_start_matches(DONE).lines();
+    let warnings = String::from_iter(warnings.map(|it| format!("WARNING: {}\n", sentence(it))));
+    Ok(format!("the new configuration is in force\n{warnings}"))
 }
 
 /// Reloads a daemon that has no control socket. Its status may show a refusal, but does not show a success.

@@ -15,6 +15,16 @@ use super::RuntimeDirectory;
 /// Asks for a reload. The answer has a line for each reason why it was refused, and is empty if it is done.
 pub(crate) const RELOAD: &str = "reload\n";
 
+/// The same, but the answer to a reload that is done is [`DONE`] and a line for each warning. Earlier versions close the
+/// connection instead.
+pub(crate) const RELOAD_AND_WARN: &str = "reload warn\n";
+
+/// The same, and a health check that fails is no reason to refuse.
+pub(crate) const RELOAD_BY_FORCE: &str = "reload force\n";
+
+/// No reason begins like this.
+pub(crate) const DONE: &str = "\0";
+
 /// Asks for the files in force. The answer is the daemon's working directory, NUL, and the files.
 pub(crate) const FILES: &str = "files\n";
 

@@ -156,7 +156,9 @@ fn refused(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let sick = "vip-elector: {health-command: exit 1, health-interval: 50ms}\n";
     fs::write(&file, format!("{good}{sick}"))?;
     let mark = daemon.log.len();
-    hang_up(&daemon, "was reloaded")?;
+    hang_up(&daemon, "the new health check fails")?;
+    let forced = host.command(DAEMON).args(["reload", "--force"]).output()?;
+    assert!(forced.status.success(), "{forced:?}");
     daemon
         .log
         .wait_for("WARN this host is not healthy", mark, LIMIT)?;

@@ -1,0 +1,80 @@
+//! Applier: keeps a reload from taking an address down with a health check that fails.
+//!
+//! Such a check comes into force only where another host leads. A standby is not enough: it may be given the same file in
+//! the same moment. So the leader is left with a check that passes, in whatever order the hosts are reloaded.
+
+use std::collections::BTreeSet;
+
+use tokio::task::spawn_blocking;
+use vip_base::error_chain::Chain;
+use vip_core::election::health::Health;
+
+use super::store;
+use crate::config::Config;
+use crate::health::trial;
+use crate::status::Role;
+use crate::status::board::Board;
+use crate::status::snapshot::Snapshot;
+
+/// Tries the checks that have changed. Returns a warning for each that fails, or the reasons to refuse the reload.
+pub(super) async fn try_checks(
+    old: &Config,
+    new: &Config,
+    board: &Board,
+    is_forced: bool,
+) -> Result<Vec<String>, Vec<String>> {
+    let (probe, checks) = tokio::join!(trial::try_probe(old, new), failing_check_ids(old, new));
+    let (checks, groups): (Vec<_>, Vec<_>) = checks.into_iter().unzip();
+    let groups = BTreeSet::from_iter(groups.into_iter().flatten());
+    // Only now, because this host may have begun to lead during the try.
+    let needed = Vec::from_iter(board.groups().borrow().present.iter().filter_map(|seen| {
+        let seen = seen.borrow();
+        let fails = probe.is_some() || groups.contains(seen.about.group.as_str());
+        (fails && needs_this_host(&seen)).then(|| seen.about.group.clone())
+    }));
+    let failures = probe.into_iter().chain(checks);
+    let Some((first, others)) = needed.split_first().filter(|_| !is_forced) else {
+        let warning = |why| {
+            format!("the new health check fails, so this host cannot lead until it passes: {why}")
+        };
+        return Ok(failures.map(warning).collect());
+    };
+    let more = match others.len() {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    let advice = format!(
+        "no other host leads {first}{more}, so that could take the address down; if the check is right, let another host \
+         lead first, or run `vip-elector reload --force`"
+    );
+    let failures = failures.map(|why| format!("the new health check fails: {why}"));
+    Err(failures.chain([advice]).collect())
+}
+
+/// Returns whether this host leads, or could do so while no other does.
+fn needs_this_host(seen: &Snapshot) -> bool {
+    let is_unfit = matches!(seen.status.health, Health::Bad(_) | Health::Drained)
+        || seen.public_reason().is_some();
+    let another_leads = seen.leader().is_some_and(|it| it != seen.about.value);
+    seen.role == Role::Leader || !(another_leads || is_unfit || seen.failed().is_some())
+}
+
+/// Returns why each new check of Consul fails, and the groups that would get it.
+async fn failing_check_ids<'a>(old: &Config, new: &'a Config) -> Vec<(String, BTreeSet<&'a str>)> {
+    let (ids, groups): (Vec<_>, Vec<_>) = trial::new_check_ids(old, new).into_iter().unzip();
+    if ids.is_empty() {
+        return Vec::new();
+    }
+    // With the new token, and on another thread, because it may read the system's trust store.
+    let config = new.clone();
+    let client =
+        spawn_blocking(move || store::client(&config).map_err(|it| Chain(&it).to_string()));
+    let failures = match client.await.unwrap_or_else(|error| Err(error.to_string())) {
+        Ok(client) => trial::try_check_ids(&ids, &client).await,
+        Err(why) => vec![Some(why); ids.len()],
+    };
+    let failures = failures.into_iter().zip(groups);
+    failures
+        .filter_map(|(why, groups)| Some((why?, groups)))
+        .collect()
+}

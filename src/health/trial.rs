@@ -1,0 +1,89 @@
+//! Applier: tries the checks that a reload would add or change, beside those in force.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use vip_core::election::health::Health;
+use vip_store::any::{Any, AnyAdmin};
+
+use super::parts::Parts;
+use super::probe::{Ask, ProbeResult, too_late};
+use super::{checks, url};
+use crate::config::{Config, Probe, ProbeTarget};
+
+/// A check's own timeout may be an hour, but who has asked for the reload waits for a minute.
+const LIMIT: Duration = Duration::from_secs(20);
+
+/// How many checks Consul is asked for at the same time.
+const AT_ONCE: usize = 16;
+
+/// Tries the parts of the probe that are new, and returns why one fails. Cancel safe.
+pub(crate) async fn try_probe(old: &Config, new: &Config) -> Option<String> {
+    let probe = new.probe.as_ref()?;
+    let (was, is) = (&old.health_tls.tls, &new.health_tls.tls);
+    let has_new_trust = (was.verify, &was.roots) != (is.verify, &is.roots);
+    let known = old.probe.as_ref().filter(|it| it.timeout <= probe.timeout);
+    // The others are left alone: a command may not bear to run twice at a time.
+    let changed = probe.what.parts().iter().filter(|part| {
+        known.is_none_or(|it| !it.what.parts().contains(part))
+            || has_new_trust && matches!(part, ProbeTarget::Url(_))
+    });
+    let changed = Probe {
+        what: ProbeTarget::All(changed.cloned().collect()),
+        timeout: probe.timeout.min(LIMIT),
+        ..*probe
+    };
+    let tls = url::fixed(new.health_tls.clone());
+    match Parts::of(&changed, &tls).ask().await {
+        ProbeResult::Answered(answer) => answer.err(),
+        ProbeResult::NotAsked(why) => Some(why),
+    }
+}
+
+/// Returns the IDs of Consul's checks that are new to some groups, each with the names of these.
+pub(crate) fn new_check_ids<'a>(
+    old: &Config,
+    new: &'a Config,
+) -> BTreeMap<&'a str, BTreeSet<&'a str>> {
+    let known = BTreeSet::from_iter(
+        old.groups
+            .iter()
+            .map(|it| (it.name(), &it.session.check_id)),
+    );
+    let mut ids = BTreeMap::<_, BTreeSet<_>>::new();
+    for group in &new.groups {
+        if let Some(id) = &group.session.check_id
+            && !known.contains(&(group.name(), &group.session.check_id))
+        {
+            ids.entry(id.as_str()).or_default().insert(group.name());
+        }
+    }
+    ids
+}
+
+/// Returns for each of these checks why it is not seen passing, if that is so. Cancel safe.
+pub(crate) async fn try_check_ids(ids: &[&str], store: &AnyAdmin) -> Vec<Option<String>> {
+    let Any::Consul(client) = store else {
+        return vec![None; ids.len()];
+    };
+    let turns = &Semaphore::new(AT_ONCE);
+    join_all(ids.iter().map(|id| async move {
+        let asking = async {
+            let _turn = turns.acquire().await;
+            checks::look_at(id, client).await
+        };
+        match timeout(LIMIT, asking).await {
+            Ok(Ok(Health::Bad(why))) => Some(why),
+            Ok(Ok(_)) => None,
+            Ok(Err(failure)) => Some(failure.message),
+            Err(_) => Some(format!(
+                "check '{id}' is not known: consul {}",
+                too_late(LIMIT)
+            )),
+        }
+    }))
+    .await
+}

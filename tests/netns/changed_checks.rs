@@ -1,0 +1,219 @@
+//! Tests of a health check that a reload changes, and of one whose reason changes.
+
+use std::collections::BTreeSet;
+use std::error::Error;
+use std::fs;
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use libtest_mimic::{Failed, Trial};
+use nix::sys::signal::Signal;
+use vip_lab::cluster::{Cluster, Host, Program, Setup, Store};
+use vip_lab::time::until;
+
+use crate::DAEMON;
+use crate::alone::{self, LIMIT, ends_with, lead, shown, until_up};
+use crate::takeover::until_all_stand;
+
+type Outcome = Result<(), Box<dyn Error>>;
+
+const FAILS: &str = "the new health check fails";
+
+/// It prints something new at each run.
+const CHATTY: &str = "--health-command=! grep . {directory}/ill || { echo $(cat {directory}/ill) $(date +%s%N); false; }";
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let pair = |store| {
+        let program = Program::manager(DAEMON).args([
+            CHATTY,
+            "--health-interval=300ms",
+            "--health-timeout=10s",
+            "--lock-delay=6s",
+        ]);
+        Setup::new().store(store).hosts(2).daemon(program)
+    };
+    let mut trials = vec![
+        Trial::test("a_changed_check_of_any_kind_is_tried_first", || {
+            alone::run(every_kind)
+        }),
+        Trial::test("a_changed_check_that_hangs_holds_up_no_stop", || {
+            alone::run(hangs)
+        }),
+        Trial::test(
+            "a_changed_check_that_all_hosts_get_leaves_the_address_up",
+            move || pair(Store::Consul).run(everywhere).map_err(Failed::from),
+        ),
+    ];
+    trials.extend([Store::Consul, Store::Etcd].map(|store| {
+        let name = format!(
+            "a_changed_check_result_reaches_other_hosts_on_{}",
+            store.name()
+        );
+        Trial::test(name, move || {
+            pair(store).run(present_reason).map_err(Failed::from)
+        })
+    }));
+    trials
+}
+
+fn configure(host: &Host, options: &str) -> Outcome {
+    let file = host.directory().join("vip-manager.yml");
+    let text = fs::read_to_string(&file)?;
+    let kept = text.split("vip-elector:").next().unwrap_or_default();
+    Ok(fs::write(
+        file,
+        format!("{kept}vip-elector: {{{options}}}\n"),
+    )?)
+}
+
+/// Returns whether a command has succeeded, and all that it has printed.
+fn ask(host: &Host, words: &[&str]) -> Result<(bool, String), String> {
+    let output = host
+        .command(DAEMON)
+        .args(words)
+        .output()
+        .map_err(|it| it.to_string())?;
+    let said = [output.stdout, output.stderr].concat();
+    Ok((
+        output.status.success(),
+        String::from_utf8_lossy(&said).into_owned(),
+    ))
+}
+
+fn every_kind(_: &Cluster, host: &Host) -> Outcome {
+    configure(host, "health-command: sleep 0.2, health-timeout: 10s")?;
+    let daemon = lead(host, &["--lock-delay=6s"])?;
+    host.agent().put(
+        "/v1/agent/check/register",
+        r#"{"Name": "down", "TTL": "1h"}"#,
+    )?;
+    for (options, reason) in [
+        ("health-port: 1", "health-port"),
+        ("health-url: 'http://127.0.0.1:1/'", "health-url"),
+        ("health-command: exit 3", "health-command"),
+        (
+            "health-command: sleep 0.2, health-timeout: 10ms",
+            "within 10ms",
+        ),
+        ("health-unit: missing", "health-unit"),
+        ("health-interface: missing0", "health-interface"),
+        ("check-id: missing", "check 'missing'"),
+        ("check-id: down", "check 'down' is critical"),
+    ] {
+        configure(host, options)?;
+        let (is_done, said) = ask(host, &["reload"])?;
+        assert!(
+            !is_done
+                && [FAILS, reason, "--force"]
+                    .iter()
+                    .all(|it| said.contains(it)),
+            "{options}: {said}"
+        );
+    }
+    assert!(!shown(host)?.is_empty());
+    for options in ["health-port: 8500", "check-id: serfHealth"] {
+        configure(host, options)?;
+        assert_eq!(
+            ask(host, &["reload"])?,
+            (true, "the new configuration is in force\n".to_owned())
+        );
+    }
+    // By force; and then there is nothing left to lose.
+    for (options, words) in [
+        ("health-port: 1", &["reload", "--force"][..]),
+        ("health-port: 2", &["reload"]),
+    ] {
+        configure(host, options)?;
+        let (is_done, said) = ask(host, words)?;
+        assert!(is_done && said.contains(FAILS), "{said}");
+        daemon.log.wait_for("this host is not healthy", 0, LIMIT)?;
+        until_up(host, false)?;
+    }
+    Ok(())
+}
+
+fn hangs(_: &Cluster, host: &Host) -> Outcome {
+    let mut daemon = lead(host, &["--lock-delay=6s"])?;
+    let begun = host.directory().join("begun");
+    configure(
+        host,
+        &format!(
+            "health-command: 'touch {}; sleep 60', health-timeout: 1h",
+            begun.display()
+        ),
+    )?;
+    let (is_done, said) = ask(host, &["reload"])?;
+    assert!(!is_done && said.contains("within 20s"), "{said}");
+    assert!(!daemon.log.tail(100).contains("LOCK LOST"));
+
+    fs::remove_file(&begun)?;
+    daemon.process.signal(Signal::SIGHUP)?;
+    until("another try", LIMIT, || {
+        fs::metadata(&begun).map_err(|it| it.to_string())
+    })?;
+    let since = Instant::now();
+    daemon.process.signal(Signal::SIGTERM)?;
+    ends_with(&mut daemon, 0)?;
+    assert!(since.elapsed() < Duration::from_secs(10));
+    Ok(())
+}
+
+fn everywhere(cluster: &mut Cluster, leader: &str) -> Outcome {
+    until_all_stand(cluster, leader)?;
+    let (since, mut reloads) = (Instant::now(), Vec::new());
+    for host in cluster.hosts() {
+        configure(host, "health-port: 1")?;
+        reloads.push(
+            host.command(DAEMON)
+                .arg("reload")
+                .stdout(Stdio::piped())
+                .stderr(Stdio::piped())
+                .spawn()?,
+        );
+    }
+    for (host, reload) in cluster.hosts().iter().zip(reloads) {
+        let output = reload.wait_with_output()?;
+        assert_eq!(output.status.success(), host.name() != leader, "{output:?}");
+        assert!(format!("{output:?}").contains(FAILS), "{output:?}");
+        host.log().wait_for(FAILS, 0, LIMIT)?;
+    }
+    for host in cluster.others(leader) {
+        host.log().wait_for("this host is not healthy", 0, LIMIT)?;
+    }
+    assert_eq!(cluster.removals(since..Instant::now())?, 0);
+    Ok(())
+}
+
+fn present_reason(cluster: &mut Cluster, leader: &str) -> Outcome {
+    let ill = cluster.others(leader).next().ok_or("no standby")?;
+    let (leader, mut wordings) = (cluster.host(leader)?, BTreeSet::new());
+    let since = Instant::now();
+    for reason in ["first", "second"] {
+        // The check must never find the file empty.
+        fs::write(ill.directory().join("new"), format!("@{reason}"))?;
+        fs::rename(ill.directory().join("new"), ill.directory().join("ill"))?;
+        for host in [ill, leader] {
+            until("the present reason", 2 * LIMIT, || {
+                std::thread::sleep(Duration::from_millis(300));
+                let (_, said) = ask(host, &["status", "--json"])?;
+                if let Some((_, words)) = said
+                    .split_once("\"@")
+                    .filter(|_| host.name() == leader.name())
+                {
+                    wordings.extend(words.lines().next().map(str::to_owned));
+                }
+                said.contains(&format!("@{reason}"))
+                    .then_some(())
+                    .ok_or(said)
+            })?;
+        }
+    }
+    // The store gets new words only every 10 s.
+    assert!(
+        (2..=2 + since.elapsed().as_secs() / 10).contains(&(wordings.len() as u64)),
+        "{wordings:?}"
+    );
+    assert!(since.elapsed() >= Duration::from_secs(10));
+    assert!(!ill.log().tail(100).contains("@second"));
+    Ok(())
+}
