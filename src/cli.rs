@@ -391,7 +391,7 @@ pub struct Flags {
     #[arg(long, help_heading = "Operation")]
     pub list: bool,
 
-    /// For drain and switchover: do not ask. For failover: the last leader is off
+    /// For drain and switchover: do not ask. For failover: the last leader is off. For reload: a new health check may fail
     #[arg(long, help_heading = "Operation")]
     pub force: bool,
 
@@ -613,8 +613,13 @@ fn misplaced(cli: &Cli) -> Option<String> {
     if flags.list && !is(Command::Status) {
         return Some("--list belongs to status".to_owned());
     }
-    if flags.force && !is(Command::Drain) && !is(Command::Switchover) && !is(Command::Failover) {
-        return Some("--force belongs to drain, switchover and failover".to_owned());
+    if flags.force
+        && !is(Command::Drain)
+        && !is(Command::Switchover)
+        && !is(Command::Failover)
+        && !is(Command::Reload)
+    {
+        return Some("--force belongs to drain, switchover, failover and reload".to_owned());
     }
     if flags.unless_last && !is(Command::Drain) {
         return Some("--unless-last belongs to drain".to_owned());

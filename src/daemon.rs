@@ -13,6 +13,7 @@ mod ownership;
 mod peer_network;
 mod plan;
 mod reload;
+mod reload_guard;
 mod reservations;
 mod services;
 mod shutdown;

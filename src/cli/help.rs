@@ -169,7 +169,7 @@ const fn page(command: super::Command) -> (&'static str, &'static str, &'static 
         Of::Reload => (
             " [PROCESS]",
             "A reload applies everything or nothing. systemctl reload does the same.",
-            &["daemon"],
+            &["force", "daemon"],
         ),
         Of::Follow => (
             "",

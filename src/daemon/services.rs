@@ -90,7 +90,7 @@ impl Services {
         tasks.spawn(self.systemd.clone().feed(self.board.clone()));
         tasks.spawn(serve::serve_tcp(
             self.settings.listen.subscribe(),
-            self.board,
+            self.board.clone(),
         ));
         let reloading = Reloading {
             reread: self.reread,
@@ -98,6 +98,7 @@ impl Services {
             prepare,
             replace: Box::new(replace),
             settings: self.settings,
+            board: self.board,
             logging: self.logging,
             systemd: self.systemd,
             refused: self.refused,

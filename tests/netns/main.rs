@@ -11,6 +11,7 @@ mod answers;
 mod balancer;
 mod bypass;
 mod certificates;
+mod changed_checks;
 mod checks;
 mod claims;
 mod clients;
@@ -79,6 +80,7 @@ fn main() -> ExitCode {
         .chain(bypass::trials())
         .chain(members::trials())
         .chain(checks::trials())
+        .chain(changed_checks::trials())
         .chain(answers::trials())
         .chain(unanswered::trials())
         .chain(switch::trials())
