@@ -364,12 +364,19 @@ fn load_up_to(
     });
     let is_routed = follow.as_ref().is_some_and(|it| !it.terms.is_managed);
 
+    // A witness has the file of the other hosts, but not their service.
+    let is_witness = manage_vip && !has_address;
+
     let groups = groups
         .into_iter()
         .map(|group| group.finish(manage_vip, long_times, &process, &mut lines))
         .map(|group| {
             group
                 .map(|it| if is_routed { it.routed() } else { it })
+                .map(|mut it| {
+                    it.session.check_id.take_if(|_| is_witness);
+                    it
+                })
                 .map(Arc::new)
         });
     let groups = groups.collect::<Option<Vec<_>>>().map(|mut groups| {
@@ -422,7 +429,7 @@ fn load_up_to(
             manage_vip: manage_vip && !is_routed,
             kernel_lease,
             address_options,
-            probe: probe.map(|probe| probe.value),
+            probe: probe.filter(|_| !is_witness).map(|probe| probe.value),
             hooks,
             keeps_privileges,
             peers,
@@ -521,6 +528,12 @@ impl Config {
             && !has_check
             && self.follow.is_none()
             && !self.address_options.is_witness
+    }
+
+    /// Returns the files of keys, certificates, tokens and passwords that the groups' files name, each with its option.
+    /// Flags and variables are left out, because those of a command need not be those of the service.
+    pub(crate) fn named_files(&self) -> Vec<(&'static str, PathBuf)> {
+        self.lines.files_of_keys()
     }
 
     /// Returns the check that all groups share; `None` if there is no such check.

@@ -51,7 +51,7 @@ fn consul(layers: &ConfigLayers<'_>, findings: &mut Findings, lines: &mut Lines)
     for endpoint in &endpoints {
         lines.add(ADDR.name, Some(endpoint), endpoint::show);
     }
-    let (token, token_file) = token(layers, findings);
+    let (token, token_file) = token(layers, findings, lines);
     lines.add(TOKEN.name, token.as_ref(), |_| MASK.to_owned());
     let http_auth = http_auth(layers, findings, lines);
     lines.add("http-auth", http_auth.as_ref(), |_| MASK.to_owned());
@@ -121,6 +121,7 @@ fn switch(
 fn token(
     layers: &ConfigLayers<'_>,
     findings: &mut Findings,
+    lines: &mut Lines,
 ) -> (Option<Sourced<SecretString>>, Option<PathBuf>) {
     if !layers.reads_secrets {
         return (None, None);
@@ -131,6 +132,7 @@ fn token(
             (secret(&token, TOKEN.name, fits, findings), None)
         }
         Some(Source::File(file)) => {
+            lines.add_file(TOKEN_FILE.name, &file);
             let token = secret_file(layers, &file, TOKEN_FILE.name, secret::parse, findings);
             (token, Some(PathBuf::from(file.value)))
         }

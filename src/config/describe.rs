@@ -1,6 +1,7 @@
 //! Pure: describes the configuration for the operator: one value per line, with its origin.
 
 use std::fmt;
+use std::path::PathBuf;
 
 use super::options::OwnOption;
 use super::origin::{Origin, Sourced, Written};
@@ -86,6 +87,15 @@ impl Lines {
         let of = |option: &OwnOption| self.files.iter().find(|(name, ..)| *name == option.name);
         let (name, path, origin) = options.iter().find_map(of)?.clone();
         Some((name, Written::new(path, origin)))
+    }
+
+    /// Returns the files that keys of a configuration file name, each with its option.
+    pub(super) fn files_of_keys(&self) -> Vec<(&'static str, PathBuf)> {
+        let files = self
+            .files
+            .iter()
+            .filter(|(.., origin)| matches!(origin, Origin::Key { .. }));
+        files.map(|(name, path, _)| (*name, path.into())).collect()
     }
 
     pub(super) fn remove(&mut self, name: &str) {

@@ -205,6 +205,7 @@ fn secret(
     lines: &mut Lines,
 ) -> Option<SecretString> {
     let file = layers.in_files(&PEER_SECRET_FILE, findings)?;
+    lines.add_file(PEER_SECRET_FILE.name, &file);
     lines.add(PEER_SECRET_FILE.name, Some(&file), Clone::clone);
     let bytes = (layers.sources.read)(Path::new(&file.value)).map_err(Fault::Unreadable);
     let secret = bytes.and_then(|bytes| match str::from_utf8(&bytes).map(str::trim) {

@@ -193,6 +193,16 @@ impl Problems {
             .any(|problem| matches!(problem.kind, Fault::NoFile))
     }
 
+    /// Returns whether a setting was refused that only a follower has.
+    pub(crate) fn suggest_a_follower(&self) -> bool {
+        self.0.iter().any(|it| {
+            matches!(
+                (&it.kind, it.value.as_deref()),
+                (Fault::OfFollower, _) | (Fault::DcsType, Some("patroni"))
+            )
+        })
+    }
+
     /// Returns whether some problem exists only because this user may not read a file.
     pub fn lack_permission(&self) -> bool {
         let is_refused = |problem: &Problem| {

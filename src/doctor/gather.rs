@@ -9,6 +9,8 @@ mod etcd;
 pub(super) mod follow;
 pub(super) mod health;
 mod host;
+pub(super) mod open_store;
+pub(super) mod service;
 mod speed;
 
 use std::time::Duration;
@@ -123,7 +125,11 @@ pub(super) async fn look(config: &Config, store: &AdminClient, host_name: &str) 
         });
         let lost_leader = facts.lost_leader();
         let mut addresses = Vec::new();
-        for vip in &group.vips {
+        for vip in group
+            .vips
+            .iter()
+            .filter(|_| !config.address_options.is_witness)
+        {
             addresses.push(
                 address::look(
                     netlink,

@@ -99,7 +99,7 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
                 .and_then(|(_, error)| error.split_once("; "))
             {
                 Some((_, advice)) => advice.to_owned(),
-                None => remedy(what),
+                None => remedy(what, why),
             },
         ),
     }
@@ -114,7 +114,7 @@ pub(super) fn judge_lack(findings: &mut Findings) {
     );
 }
 
-fn remedy(what: &ProbeTarget) -> String {
+fn remedy(what: &ProbeTarget, why: &str) -> String {
     let option = what.option();
     match what {
         ProbeTarget::Url(_)
@@ -122,6 +122,9 @@ fn remedy(what: &ProbeTarget) -> String {
         | ProbeTarget::LocalPort(_)
         | ProbeTarget::All(_) => {
             format!("start what should answer there, or correct --{option}")
+        }
+        ProbeTarget::Unit(unit) if why.ends_with("(activating)") => {
+            format!("it is starting; if that does not end, see `systemctl status {unit}`")
         }
         ProbeTarget::Unit(unit) => format!(
             "systemctl start {unit}, and see `systemctl status {unit}`; or correct --{option}"

@@ -13,7 +13,7 @@ pub(super) type Facts = Result<Ownership, Failure>;
 pub(super) fn judge(key: &str, facts: &Facts, findings: &mut Findings) {
     match facts {
         Ok(Ownership::Ours) => {}
-        Ok(Ownership::Foreign { whose, instead }) => findings.problem("lock", whose, *instead),
+        Ok(Ownership::Foreign { whose, instead }) => findings.problem("lock", whose, format!("if this is a follower's file, add --follow to this command; {instead}")),
         Ok(Ownership::Hidden { rights }) => findings.unknown(
             "lock",
             format!(

@@ -241,10 +241,10 @@ fn log_failure(restricted: Result<(), Error>) {
 /// What a user may do with files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FileRights {
-    user: u32,
-    group: u32,
-    groups: Vec<u32>,
-    reads_all: bool,
+    pub(crate) user: u32,
+    pub(crate) group: u32,
+    pub(crate) groups: Vec<u32>,
+    pub(crate) reads_all: bool,
 }
 
 impl FileRights {
@@ -278,7 +278,7 @@ impl FileRights {
     }
 
     /// Does something with these rights. Only root may do that for another user; root itself keeps its
-    /// own. Call this before a thread is started.
+    /// own. Call this while no other thread works, or has given capabilities up.
     ///
     /// # Errors
     ///

@@ -224,3 +224,20 @@ fn what_cannot_be_started_is_said() {
         assert!(said.contains(expected), "{}: {said}", output.status);
     }
 }
+
+#[test]
+fn a_followers_file_needs_its_flag() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("pg.yml");
+    fs::write(&file, "dcs-type: patroni\n").unwrap();
+    let output = Command::new(env!("CARGO_BIN_EXE_vip-elector"))
+        .args(["doctor", "--config"])
+        .arg(file)
+        .output()
+        .unwrap();
+    assert_eq!(output.status.code(), Some(64));
+    assert!(
+        String::from_utf8_lossy(&output.stderr).contains("add --follow"),
+        "{output:?}"
+    );
+}

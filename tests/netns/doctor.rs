@@ -8,13 +8,14 @@ use std::process::Command;
 use libtest_mimic::Trial;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
-use vip_lab::cluster::{Cluster, Host, Setup};
+use vip_lab::cluster::{Cluster, Host, Setup, Store};
 
 use crate::DAEMON;
 use crate::alone::{Test, command, ends_with, lead, run, run_on, shown};
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let tests: [(&str, Test); 3] = [
+    let tests: [(&str, Test); 4] = [
+        ("the_doctor_judges_a_witness_as_one", witness),
         (
             "the_doctor_finds_what_is_wrong_and_changes_nothing",
             examined,
@@ -37,7 +38,100 @@ pub(crate) fn trials() -> Vec<Trial> {
             )
         },
     ));
+    let everywhere = Setup::new().consul(json!({ "client_addr": "0.0.0.0" }));
+    let stores: [(&str, Setup, Test); 3] = [
+        ("consul_on_loopback", Setup::new(), |_, host| {
+            is_open(host, None)
+        }),
+        ("consul", everywhere, |_, host| is_open(host, Some(":8500"))),
+        ("etcd", Setup::new().store(Store::Etcd), open_etcd),
+    ];
+    trials.extend(stores.map(|(name, setup, test)| {
+        Trial::test(
+            format!("the_doctor_sees_who_may_write_to_{name}"),
+            move || run_on(setup, test),
+        )
+    }));
     trials
+}
+
+fn doctor_of_file(host: &Host) -> Result<Found, Box<dyn Error>> {
+    let file = host.directory().join("vip-manager.yml");
+    run_doctor(
+        host.command(DAEMON)
+            .args(["doctor", "--json", "--manage-vip", "--config"])
+            .arg(file),
+    )
+}
+
+fn is_open(host: &Host, at: Option<&str>) -> Result<(), Box<dyn Error>> {
+    let (_, found) = doctor_of_file(host)?;
+    match at {
+        Some(at) => has(&found, "warning", "access", at),
+        None => assert!(found.iter().all(|it| it["about"] != "access"), "{found:#?}"),
+    }
+    Ok(())
+}
+
+fn open_etcd(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
+    let (file, own) = (
+        host.directory().join("vip-manager.yml"),
+        format!("{}:2379", host.store_address()),
+    );
+    let text = fs::read_to_string(&file)?.replace(&own, "127.0.0.1:2379");
+    for endpoint in [&own, "localhost:2379", "127.0.0.1:2379"] {
+        fs::write(&file, text.replace("127.0.0.1:2379", endpoint))?;
+        is_open(host, Some(&own))?;
+    }
+    for words in ["user add root:secret", "auth enable"] {
+        let output = host
+            .command(vip_lab::parts::etcdctl()?)
+            .args(words.split(' '))
+            .output()?;
+        assert!(output.status.success(), "{output:?}");
+    }
+    let password = host.directory().join("password");
+    fs::write(&password, "secret")?;
+    fs::write(
+        &file,
+        format!(
+            "{text}vip-elector: {{etcd-user: root, etcd-password-file: {}}}\n",
+            password.display()
+        ),
+    )?;
+    has(&doctor_of_file(host)?.1, "ok", "user", "may read and write");
+    is_open(host, None)
+}
+
+fn witness(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
+    let file = host.directory().join("vip-manager.yml");
+    let text = fs::read_to_string(&file)?.replace("eth0", "missing0");
+    fs::write(
+        file,
+        format!("{text}vip-elector: {{witness: true, health-port: 1, check-id: missing}}\n"),
+    )?;
+    let (_, found) = doctor(host)?;
+    let subjects = [
+        "health",
+        "check",
+        "interface",
+        "network",
+        "address",
+        "rivals",
+    ];
+    assert!(
+        found
+            .iter()
+            .all(|it| subjects.iter().all(|subject| it["about"] != *subject)),
+        "{found:#?}"
+    );
+    has(&found, "ok", "witness", "vouches");
+    let daemon = crate::alone::start(host, &["--manage-vip"])?;
+    daemon
+        .log
+        .wait_for("session created", 0, crate::alone::LIMIT)?;
+    assert!(!daemon.log.tail(100).contains("not healthy"));
+    Ok(())
 }
 
 fn unbound(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {

@@ -93,12 +93,27 @@ fn secrets_of_a_group(site: &Site) -> Outcome {
                    etcd-key-file: @key.pem";
     prepare_etcd(site, file, &options.replace('@', "/etc/vip-elector/etcd-"))?;
     site.systemctl(&["daemon-reload"])?;
+    let doctor = |flags: &str| {
+        site.run(&[
+            "sh",
+            "-c",
+            &format!("vip-elector doctor --verbose {flags} 2>&1 || true"),
+        ])
+    };
+    let (closed, disabled) = (
+        "user cannot read /etc/vip-elector/etcd-key.pem",
+        format!("{unit} is not enabled"),
+    );
+    let said = doctor("")?;
+    assert!(said.contains(closed) && said.contains(&disabled), "{said}");
     site.systemctl(&["start", "--no-block", "etcd", unit])?;
     site.wait_for_status(unit, "cannot be read")?;
-    // Root can read the files, so only systemd knows that something is wrong.
     until("a problem of the service", Duration::from_secs(30), || {
         let said = failing(site, "vip-elector doctor").map_err(|error| error.to_string())?;
-        said.contains("problem  service").then_some(()).ok_or(said)
+        said.lines()
+            .any(|it| it.starts_with("problem  service") && it.contains("could not start"))
+            .then_some(())
+            .ok_or(said)
     })?;
 
     site.install(
@@ -108,12 +123,32 @@ fn secrets_of_a_group(site: &Site) -> Outcome {
     let script = "groupadd --system vip-secrets; cd /etc/vip-elector; chgrp vip-secrets etcd-*; chmod 640 etcd-*";
     site.run(&["sh", "-ec", script])?;
     site.systemctl(&["daemon-reload"])?;
-    site.systemctl(&["restart", unit])?;
+    site.systemctl(&["stop", unit])?;
+    let said = doctor("")?;
+    assert!(!said.contains("user can"), "{said}");
+    site.systemctl(&["start", unit])?;
     site.wait_for_address(VIP, true)?;
     site.run(&["sed", "-i", "s/first/second/", file])?;
     for command in ["check-config", "reload", "status"] {
         site.run(&["vip-elector", command])?;
     }
+    let said = doctor("")?;
+    assert!(
+        said.contains(&disabled) && !said.contains("user can"),
+        "{said}"
+    );
+    site.systemctl(&["enable", unit])?;
+    site.run(&["chmod", "600", "/etc/vip-elector/etcd-key.pem"])?;
+    let said = doctor(&format!("--config={file}"))?;
+    assert!(
+        said.contains(closed) && said.contains("service is enabled"),
+        "{said}"
+    );
+    let said = doctor("")?;
+    assert!(
+        said.contains("service's user cannot read") && said.contains("etcd-key.pem"),
+        "{said}"
+    );
     Ok(())
 }
 

@@ -101,3 +101,10 @@ fn a_daemon_that_is_not_healthy_is_heard_without_a_probe() {
     };
     assert_alone(&bad(&ill), Level::Problem, "health", "what it says");
 }
+
+#[test]
+fn a_unit_that_is_starting_need_not_be_started() {
+    let unit = ProbeTarget::Unit("db.service".to_owned());
+    assert!(remedy(&unit, "does not run").contains("systemctl start"));
+    assert!(!remedy(&unit, "does not run (activating)").contains("systemctl start"));
+}

@@ -1,0 +1,187 @@
+//! Applier: finds the unit that uses this configuration, and opens its files with the rights of its user.
+
+use std::ffi::CString;
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{self, Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use nix::unistd::{Group, Uid, User, getgrouplist};
+
+use crate::cli::FOLLOWER_FILES;
+use crate::config::Config;
+use crate::doctor::host;
+use crate::doctor::service::{Facts, Obstacle};
+use crate::process::privileges::FileRights;
+
+const PROPERTIES: &str = "--property=Id,MainPID,ActiveState,UnitFileState,WantedBy,ExecStart,User,Group,DynamicUser,\
+     SupplementaryGroups,AmbientCapabilities,ProtectHome,PrivateTmp";
+
+/// Stands for a dynamic user, who owns no file: the last ID that systemd gives to one.
+const DYNAMIC_ID: u32 = 65_519;
+
+/// Collects the facts. Call this while the process still has its capabilities.
+pub(in crate::doctor) fn look(config: &Config, host: &host::Facts) -> Facts {
+    let daemon = host.daemons.iter().find_map(|(_, it)| *it.as_ref().ok()?);
+    let unit = find_unit(config, daemon);
+    let known = unit.as_ref().ok().and_then(Option::as_ref);
+    let mut files = config.named_files();
+    let rights = match daemon {
+        Some(pid) => FileRights::of(pid).ok(),
+        None => {
+            // For a running daemon, these are among the facts about the host.
+            files.extend(config.groups.iter().map(|it| ("config", it.file.clone())));
+            known.and_then(Unit::rights)
+        }
+    };
+    let try_all = || {
+        let closed = files.iter().filter_map(|(option, file)| {
+            let obstacle = match fs::File::open(file) {
+                Err(error) if error.kind() == ErrorKind::PermissionDenied => Obstacle::Permissions,
+                _ if known.is_some_and(|it| it.hides(file)) => Obstacle::Sandbox,
+                _ => return None,
+            };
+            Some((*option, file.display().to_string(), obstacle))
+        });
+        closed.collect()
+    };
+    let own = Uid::effective();
+    let closed_files = match rights {
+        _ if files.is_empty() || daemon.is_none() && known.is_none() => Some(Vec::new()),
+        // In a unit's sandbox, an attempt to change the user may end the process.
+        Some(rights) if own.is_root() || rights.user().0 == own.as_raw() => {
+            rights.during(try_all).ok()
+        }
+        Some(_) | None => None,
+    };
+    Facts {
+        unit: unit.map(|unit| unit.map(|it| (it.get("Id").to_owned(), it.is_enabled()))),
+        closed_files,
+    }
+}
+
+/// Returns the unit of the running daemon, or else the one that would read this configuration.
+fn find_unit(config: &Config, daemon: Option<u32>) -> Result<Option<Unit>, String> {
+    if !Path::new("/run/systemd/system").exists() {
+        return Ok(None);
+    }
+    if let Some(pid) = daemon {
+        let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
+        let Some(name) = groups
+            .split(['/', '\n'])
+            .rfind(|it| it.ends_with(".service"))
+        else {
+            return Ok(None);
+        };
+        // A daemon that was started by hand may be in the unit of a terminal.
+        return Ok(show(&[name])?
+            .pop()
+            .filter(|it| it.get("MainPID") == pid.to_string()));
+    }
+    let named = config
+        .directory
+        .as_ref()
+        .or(config.groups.first().map(|it| &it.file));
+    let Some(path) = named.and_then(|it| path::absolute(it).ok()) else {
+        return Ok(None);
+    };
+    // A pattern finds no unit that is neither started nor enabled.
+    let kind = if path.starts_with(FOLLOWER_FILES) {
+        "-follow"
+    } else {
+        ""
+    };
+    let instance = format!(
+        "vip-elector{kind}@{}.service",
+        path.file_stem().unwrap_or(path.as_os_str()).display()
+    );
+    let units = show(&[
+        "vip-elector.service",
+        "vip-elector@*.service",
+        "vip-elector-follow@*.service",
+        &instance,
+    ])?;
+    let units = units.into_iter().filter(|it| it.reads(&path));
+    Ok(units.max_by_key(|it| (it.get("ActiveState") != "inactive", it.is_enabled())))
+}
+
+fn show(names: &[&str]) -> Result<Vec<Unit>, String> {
+    // A systemd that hangs must not keep anybody waiting.
+    let output = Command::new("timeout")
+        .args(["2", "systemctl", "show", PROPERTIES, "--"])
+        .args(names)
+        .stdin(Stdio::null())
+        .output()
+        .map_err(|error| format!("systemctl cannot be started: {error}"))?;
+    if output.stdout.is_empty() {
+        return Err("systemd does not answer".to_owned());
+    }
+    let text = String::from_utf8_lossy(&output.stdout);
+    Ok(text.split("\n\n").map(|it| Unit(it.to_owned())).collect())
+}
+
+/// The properties of a unit, one on each line.
+struct Unit(String);
+
+impl Unit {
+    fn get(&self, name: &str) -> &str {
+        let mut lines = self.0.lines();
+        lines
+            .find_map(|it| it.strip_prefix(name)?.strip_prefix('='))
+            .unwrap_or_default()
+    }
+
+    fn reads(&self, path: &Path) -> bool {
+        self.get("ExecStart")
+            .split([' ', '='])
+            .any(|word| Path::new(word) == path)
+    }
+
+    fn is_enabled(&self) -> bool {
+        match self.get("UnitFileState") {
+            "enabled" => true,
+            "indirect" | "static" | "generated" => !self.get("WantedBy").is_empty(),
+            _ => false,
+        }
+    }
+
+    fn hides(&self, file: &Path) -> bool {
+        let file = fs::canonicalize(file).unwrap_or_else(|_| PathBuf::from(file));
+        let is_in = |folders: &[&str]| folders.iter().any(|it| file.starts_with(it));
+        self.get("ProtectHome") == "yes" && is_in(&["/home", "/root", "/run/user"])
+            || self.get("PrivateTmp") == "yes" && is_in(&["/tmp", "/var/tmp"])
+    }
+
+    /// Returns the rights that its next process would have; `None` if its user is not known.
+    fn rights(&self) -> Option<FileRights> {
+        let name = self.get("User");
+        let account = name.parse().map_or_else(
+            |_| User::from_name(name),
+            |id| User::from_uid(Uid::from_raw(id)),
+        );
+        let (user, group, others) = match account.ok().flatten() {
+            Some(it) => {
+                let others = getgrouplist(&CString::new(it.name).ok()?, it.gid).ok()?;
+                (it.uid.as_raw(), it.gid.as_raw(), others)
+            }
+            None if self.get("DynamicUser") == "yes" => (DYNAMIC_ID, DYNAMIC_ID, Vec::new()),
+            None if name.is_empty() => (0, 0, Vec::new()),
+            None => return None,
+        };
+        let id = |name: &str| {
+            name.parse()
+                .ok()
+                .or_else(|| Some(Group::from_name(name).ok()??.gid.as_raw()))
+        };
+        let named = self
+            .get("SupplementaryGroups")
+            .split_whitespace()
+            .filter_map(id);
+        Some(FileRights {
+            user,
+            group: id(self.get("Group")).unwrap_or(group),
+            groups: named.chain(others.iter().map(|it| it.as_raw())).collect(),
+            reads_all: self.get("AmbientCapabilities").contains("cap_dac_"),
+        })
+    }
+}

@@ -1,0 +1,20 @@
+//! Pure: warns of a store that anybody on the network may write to.
+
+use vip_store::access::StoreKind;
+
+use super::report::Findings;
+
+/// Adds a finding if there are addresses at which the store takes writes without any credentials.
+pub(super) fn judge(store: StoreKind, open_at: &[String], findings: &mut Findings) {
+    if open_at.is_empty() {
+        return;
+    }
+    findings.warning(
+        "access",
+        format!("anybody who reaches {} may write to {}, and so move the address or take it down", open_at.join(" or "), store.name()),
+        match store {
+            StoreKind::Consul => "turn on ACLs with default_policy = \"deny\", and let requests without a token write nothing; or set client_addr to 127.0.0.1",
+            StoreKind::Etcd => "give each client a user, then run etcdctl auth enable; or ask for certificates with --client-cert-auth",
+        },
+    );
+}

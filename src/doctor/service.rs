@@ -1,0 +1,58 @@
+//! Pure: judges whether the service would start again: after a reboot, and with the files that it has to read.
+
+use vip_store::text::shell_word;
+
+use super::AS_ROOT;
+use super::report::Findings;
+
+/// What is known about the service that uses this configuration.
+pub(super) struct Facts {
+    /// Its unit, if it has one, and whether that starts at a boot; or why systemd has not said that.
+    pub(super) unit: Result<Option<(String, bool)>, String>,
+    /// The files that it cannot read, each with its option; `None` if this user cannot try that.
+    pub(super) closed_files: Option<Vec<(&'static str, String, Obstacle)>>,
+}
+
+/// What keeps a service from a file.
+pub(super) enum Obstacle {
+    Permissions,
+    Sandbox,
+}
+
+/// Adds the findings that follow from the facts.
+pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
+    match &facts.unit {
+        Ok(None) => {}
+        Ok(Some((unit, true))) => findings.ok("service", format!("{unit} is enabled")),
+        Ok(Some((unit, false))) => findings.warning(
+            "service",
+            format!("{unit} is not enabled: it would not start after a reboot"),
+            format!("systemctl enable {}", shell_word(unit)),
+        ),
+        Err(why) => findings.unknown(
+            "service",
+            format!("whether its unit is enabled is not to be seen: {why}"),
+            AS_ROOT,
+        ),
+    }
+    let Some(files) = &facts.closed_files else {
+        return findings.unknown(
+            "service",
+            "whether its user can read its files is not to be seen",
+            AS_ROOT,
+        );
+    };
+    for (option, file, obstacle) in files {
+        findings.problem(
+            "service",
+            format!("the service's user cannot read {file} ({option}): a reload fails, and so does its next start"),
+            match obstacle {
+                Obstacle::Permissions => format!(
+                    "see `namei -l {}`; let it read a secret by a group, with the drop-in secrets.conf, or by LoadCredential=",
+                    shell_word(file)
+                ),
+                Obstacle::Sandbox => "its unit hides that folder: move the file to /etc/vip-elector".to_owned(),
+            },
+        );
+    }
+}
