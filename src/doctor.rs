@@ -17,10 +17,13 @@ mod follow;
 mod gather;
 pub mod health;
 pub mod host;
+mod open_store;
 mod owner;
 mod repeats;
 pub mod report;
+mod service;
 mod speed;
+mod witness;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -98,6 +101,7 @@ pub(crate) fn run_with(
         .build()
         .map_err(Error::Runtime)?;
     let client = store?;
+    let open_at = runtime.block_on(gather::open_store::look(config));
     if let Some(source) = Source::of(config, client.clone()) {
         let facts = runtime.block_on(gather::follow::look(config, &source));
         runtime.shutdown_background();
@@ -106,6 +110,8 @@ pub(crate) fn run_with(
         judge_loading(config, facts.daemon.as_ref(), &mut findings);
         judge_endpoints(config, &mut findings);
         follow::judge(&facts, &mut findings);
+        open_store::judge(config.store, &open_at, &mut findings);
+        service::judge(&gather::service::look(config, &facts.host), &mut findings);
         let health = gather::health::look(config, &facts.host, user).map_err(Error::Runtime)?;
         if config.probe.is_some() {
             health::judge(&health, &mut findings);
@@ -119,6 +125,7 @@ pub(crate) fn run_with(
     }
     let facts = runtime.block_on(gather::look(config, &client, host_name));
     runtime.shutdown_background();
+    let service = gather::service::look(config, &facts.host);
     let health = gather::health::look(config, &facts.host, user).map_err(Error::Runtime)?;
     let groups = config.groups.iter();
     let ttls: BTreeSet<_> = groups.clone().map(|group| group.session.ttl).collect();
@@ -147,7 +154,12 @@ pub(crate) fn run_with(
         health::judge_lack(&mut shared);
     }
     host::judge(&facts.host, &mut shared);
+    open_store::judge(config.store, &open_at, &mut shared);
+    service::judge(&service, &mut shared);
     let mut findings = shared.done();
+    if config.address_options.is_witness {
+        findings = witness::judge(findings);
+    }
     for ((group, addresses), whose) in facts.groups.iter().zip(&facts.owners) {
         let mut own = Findings::of(Some(&group.key));
         owner::judge(&group.key, whose, &mut own);

@@ -19,7 +19,8 @@ pub(super) fn run(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
         config,
         mistakes,
         store,
-    } = target::find(&settings, Purpose::Examine, host_name)?.map_err(advise)?;
+    } = target::find(&settings, Purpose::Examine, host_name)?
+        .map_err(|it| advise(it, &settings))?;
     let mut report = doctor::run_with(
         store,
         &config,
@@ -44,15 +45,22 @@ pub(super) fn run(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
     })
 }
 
-/// Adds a hint if the user may not read the configuration. Until it can be read, nobody can say what else is wrong with it.
-fn advise(problems: Problems) -> anyhow::Error {
-    let lacks_permission = problems.lack_permission();
-    let error = anyhow::Error::from(problems);
-    match lacks_permission {
-        true => error.context(format!(
+/// Adds a hint if the configuration is a follower's, or may not be read. Until it can be read, nobody can say what else is
+/// wrong with it.
+fn advise(problems: Problems, settings: &Settings) -> anyhow::Error {
+    let hint = match problems.lack_permission() {
+        true if settings.has_daemon() => {
+            "the service's user cannot read a file, so a reload fails, and so does its next start"
+                .to_owned()
+        }
+        true => format!(
             "this user may not look at this host's configuration; {}",
             doctor::AS_ROOT
-        )),
-        false => error,
-    }
+        ),
+        false if problems.suggest_a_follower() => {
+            "this seems to be a follower's file, so add --follow".to_owned()
+        }
+        false => return problems.into(),
+    };
+    anyhow::Error::from(problems).context(hint)
 }

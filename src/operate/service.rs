@@ -120,6 +120,9 @@ fn why(about: &str) -> Option<String> {
             ))
         }
         None if property(about, "ActiveState") == Some("active") => None,
+        None if property(about, "ActiveState") == Some("activating") => Some(format!(
+            "{unit} is starting; if that does not end, see `systemctl status {unit}`"
+        )),
         // The package has this unit for everybody.
         None if unit == UNITS[0] && !Path::new("/etc/vip-manager.yml").exists() => None,
         None => Some(format!("{unit} is not started: systemctl start {unit}")),
@@ -186,5 +189,7 @@ mod tests {
         assert_eq!(why(&stopped.replace("inactive", "active")), None);
         assert_eq!(why(&FAILED.replace("=loaded", "=not-found")), None);
         assert_eq!(why(""), None);
+        let starting = why(&stopped.replace("inactive", "activating")).unwrap();
+        assert!(starting.contains("is starting"), "{starting}");
     }
 }
