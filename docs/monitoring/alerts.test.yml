@@ -144,7 +144,7 @@ tests:
           - exp_labels: { severity: warning, job: vip-elector, instance: "web1:8548" }
             exp_annotations:
               summary: "vip-elector on web1:8548 does not answer"
-              description: "Whether it runs says `systemctl status vip-elector`; whether it answers, `curl -i web1:8548/livez`."
+              description: "Whether it runs says `systemctl status 'vip-elector*'`; whether it answers, `curl -i web1:8548/livez`."
 
   # Consul refuses on one host, and is not there for another.
   - interval: 15s

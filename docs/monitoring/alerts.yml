@@ -97,7 +97,7 @@ groups:
           severity: warning
         annotations:
           summary: "vip-elector on {{ $labels.instance }} does not answer"
-          description: "Whether it runs says `systemctl status vip-elector`; whether it answers, `curl -i {{ $labels.instance }}/livez`."
+          description: "Whether it runs says `systemctl status 'vip-elector*'`; whether it answers, `curl -i {{ $labels.instance }}/livez`."
 
       - alert: VipElectorGroupFailed
         expr: vip_elector_role{role="stopped"} == 1
