@@ -236,3 +236,94 @@ fn the_commands_of_the_lab_are_there() {
     assert!(calls > 20, "{calls}");
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
+
+/// The sections whose readers run `vip-elector.service`. All others have an instance of a template.
+const WITH_THE_PLAIN_UNIT: [&str; 5] = [
+    "With vip-elector alone",
+    "Beside vip-manager",
+    "Groups spread over the hosts",
+    "Replace vip-manager without an outage",
+    "Many groups",
+];
+
+fn texts_below(path: PathBuf) -> Vec<(PathBuf, String)> {
+    match fs::read_dir(&path) {
+        Ok(entries) => entries
+            .flat_map(|it| texts_below(it.unwrap().path()))
+            .collect(),
+        Err(_) => vec![(path.clone(), fs::read_to_string(path).unwrap())],
+    }
+}
+
+/// Returns our units in the commands of a text, which may go on in the next line.
+fn units_in_commands(text: &str) -> Vec<String> {
+    let text = text.replace("\\-", "-").replace("\\\n", " ");
+    let commands = ["systemctl", "journalctl"]
+        .iter()
+        .flat_map(|it| text.match_indices(it));
+    let words = commands.flat_map(|(at, _)| {
+        let ends = if text[..at].trim_end_matches("sudo ").ends_with('`') {
+            "`"
+        } else {
+            "`\n#|;&\","
+        };
+        text[at..]
+            .split(|it| ends.contains(it))
+            .next()
+            .unwrap()
+            .split([' ', '\n', '=', '\''])
+    });
+    words
+        .filter(|it| it.starts_with("vip-elector"))
+        .map(|it| {
+            it.trim_end_matches('.')
+                .trim_end_matches(".service")
+                .to_owned()
+        })
+        .collect()
+}
+
+#[test]
+fn every_command_of_systemd_names_a_unit_that_its_reader_has() {
+    let others = [
+        "docs/monitoring",
+        "packaging/vip-elector.8",
+        "packaging/vip.yml",
+        "systemd/vip-elector.service.d",
+        "src",
+        "store/src",
+    ];
+    let others = others
+        .into_iter()
+        .flat_map(|it| texts_below(root().join(it)));
+    let (mut seen, mut wrong) = (0, Vec::new());
+    for (path, text) in pages().into_iter().chain(others) {
+        // These are read on electors and on followers, whatever their names.
+        let is_for_all = path
+            .strip_prefix(root())
+            .unwrap()
+            .to_string_lossy()
+            .starts_with("docs/monitoring");
+        for section in text.split("\n## ") {
+            let heading = section.lines().next().unwrap_or_default();
+            for unit in units_in_commands(section) {
+                let is_there = match unit.split_once('@') {
+                    _ if unit == "vip-elector*" => true,
+                    _ if is_for_all => false,
+                    Some((_, "")) => false,
+                    Some(("vip-elector", _)) => !path.ends_with("patroni.md"),
+                    Some((template, _)) => {
+                        root().join(format!("systemd/{template}@.service")).exists()
+                    }
+                    None if unit == "vip-elector" => WITH_THE_PLAIN_UNIT.contains(&heading),
+                    None => root().join("systemd").join(&unit).exists(),
+                };
+                seen += 1;
+                if !is_there {
+                    wrong.push(format!("{}, {heading}: {unit}", path.display()));
+                }
+            }
+        }
+    }
+    assert!(seen > 40 && wrong.is_empty(), "of {seen}: {wrong:#?}");
+}
