@@ -17,11 +17,14 @@ mod follow;
 mod gather;
 pub mod health;
 pub mod host;
+mod open_store;
 mod owner;
 mod repeats;
 pub mod report;
+mod service;
 mod speed;
 pub(crate) mod verdict;
+mod witness;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -103,6 +106,7 @@ pub(crate) fn run_with(
         .build()
         .map_err(Error::Runtime)?;
     let client = store?;
+    let open_at = runtime.block_on(gather::open_store::look(config));
     if let Some(source) = Source::of(config, client.clone()) {
         let facts = runtime.block_on(gather::follow::look(config, &source));
         runtime.shutdown_background();
@@ -114,6 +118,8 @@ pub(crate) fn run_with(
         for verdict in verdicts(config).values() {
             verdict::judge(verdict, false, &mut findings);
         }
+        open_store::judge(config.store, &open_at, &mut findings);
+        service::judge(&gather::service::look(config, &facts.host), &mut findings);
         let health = gather::health::look(config, &facts.host, user).map_err(Error::Runtime)?;
         if config.probe.is_some() {
             health::judge(&health, &mut findings);
@@ -134,6 +140,8 @@ pub(crate) fn run_with(
             .certificates
     });
     runtime.shutdown_background();
+    // Before the health checks, for which capabilities are given up.
+    let (service, verdicts) = (gather::service::look(config, &facts.host), verdicts(config));
     let health = gather::health::look(config, &facts.host, user).map_err(Error::Runtime)?;
     let groups = config.groups.iter();
     let ttls: BTreeSet<_> = groups.clone().map(|group| group.session.ttl).collect();
@@ -169,7 +177,12 @@ pub(crate) fn run_with(
     {
         verdict::add(&reason, &mut shared);
     }
-    let (mut findings, verdicts) = (shared.done(), verdicts(config));
+    open_store::judge(config.store, &open_at, &mut shared);
+    service::judge(&service, &mut shared);
+    let mut findings = shared.done();
+    if config.address_options.is_witness {
+        findings = witness::judge(findings);
+    }
     for ((group, addresses), whose) in facts.groups.iter().zip(&facts.owners) {
         let mut own = Findings::of(Some(&group.key));
         owner::judge(&group.key, whose, &mut own);

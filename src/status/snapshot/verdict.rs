@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use vip_base::lock::lock;
 use vip_core::election::call::FailureKind;
+use vip_core::election::lock::LockState;
 use vip_core::election::status::{Feature, StoreOperation};
 use vip_core::election::time::Timestamp;
 use vip_core::election::voters::UNLISTED_WAIT;
@@ -57,6 +58,7 @@ impl Snapshot {
                     .as_ref()
                     .and_then(|it| it.replica(self.chosen.as_ref()))
                     .or(self.leader())
+                    .or(self.other_holder())
             },
             silent_store: trouble
                 .map(|it| &it.message)
@@ -79,6 +81,14 @@ impl Snapshot {
             ..verdict
         });
         report
+    }
+
+    /// Returns another host that had the lock at the last read. A standby names no leader while it makes sure of that.
+    fn other_holder(&self) -> Option<&str> {
+        let Some(LockState::Held { value, .. }) = &self.lock else {
+            return None;
+        };
+        (*value != self.about.value).then_some(value)
     }
 
     fn patroni(&self, checked: &Patroni) -> Patroni {

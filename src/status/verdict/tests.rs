@@ -222,6 +222,16 @@ fn a_report_counts_only_for_the_session_and_the_role_that_it_was_written_in() {
 }
 
 #[test]
+fn a_leader_that_nobody_vouches_for_is_at_risk() {
+    assert_only(
+        &after(|it| it.keys.remove("voters")),
+        AtRisk,
+        code::CLOSED_PORT,
+        None,
+    );
+}
+
+#[test]
 fn nothing_is_ready_without_facts() {
     assert_eq!(judge(&Facts::of(None)).state, Unknown);
     assert_only(
