@@ -391,6 +391,10 @@ pub struct Flags {
     #[arg(long, help_heading = "Operation")]
     pub list: bool,
 
+    /// For status: print one line, and exit with 0 ready, 1 at risk, 2 down, 3 unknown
+    #[arg(long, conflicts_with_all = ["json", "watch", "list", "open"], help_heading = "Operation")]
+    pub check: bool,
+
     /// For drain and switchover: do not ask. For failover: the last leader is off
     #[arg(long, help_heading = "Operation")]
     pub force: bool,
@@ -609,6 +613,9 @@ fn misplaced(cli: &Cli) -> Option<String> {
     }
     if flags.watch && !is(Command::Status) {
         return Some("--watch belongs to status".to_owned());
+    }
+    if flags.check && !is(Command::Status) {
+        return Some("--check belongs to status".to_owned());
     }
     if flags.list && !is(Command::Status) {
         return Some("--list belongs to status".to_owned());

@@ -112,6 +112,7 @@ const fn page(command: super::Command) -> (&'static str, &'static str, &'static 
                 "daemon",
                 "json",
                 "list",
+                "check",
                 "watch",
                 "wide",
                 "open",
