@@ -45,7 +45,7 @@ pub struct Cli {
     #[arg(index = 1, value_enum, value_name = "COMMAND", hide = true)]
     pub command: Option<Command>,
     /// What the command is about: the host of switchover, drain, resume or retire, by its trigger value, or the
-    /// groups of status or failover
+    /// groups of status, history or failover
     #[arg(index = 2, value_name = "NAME", hide = true)]
     pub names: Vec<String>,
     /// The flags, wherever they stood.
@@ -86,7 +86,7 @@ impl Cli {
     /// Returns the groups that were named behind the command.
     pub fn groups(&self) -> &[String] {
         match self.command {
-            Some(Command::Status | Command::Failover) => &self.names,
+            Some(Command::Status | Command::History | Command::Failover) => &self.names,
             Some(Command::Switchover) => self.names.get(1..).unwrap_or_default(),
             Some(
                 Command::Drain
@@ -375,7 +375,7 @@ pub struct Flags {
     #[arg(long, value_name = "HOST", help_heading = "Operation")]
     pub to: Option<String>,
 
-    /// For status and doctor: print JSON
+    /// For status, history and doctor: print JSON
     #[arg(long, help_heading = "Operation")]
     pub json: bool,
 
@@ -403,7 +403,7 @@ pub struct Flags {
     #[arg(long, conflicts_with = "force", help_heading = "Operation")]
     pub unless_last: bool,
 
-    /// For status: show times instead of ages
+    /// For status and history: show times instead of ages
     #[arg(long, help_heading = "Operation")]
     pub wide: bool,
 
@@ -605,8 +605,8 @@ fn misplaced(cli: &Cli) -> Option<String> {
     if flags.to.is_some() && !names.is_empty() {
         return Some("switchover HOST and --to say the same: leave one out".to_owned());
     }
-    if flags.json && !is(Command::Status) && !is(Command::Doctor) {
-        return Some("--json belongs to status and doctor".to_owned());
+    if flags.json && !is(Command::Status) && !is(Command::History) && !is(Command::Doctor) {
+        return Some("--json belongs to status, history and doctor".to_owned());
     }
     if flags.verbose && !is(Command::Doctor) && !cli.follows() {
         return Some("--verbose belongs to doctor and follow".to_owned());
@@ -626,8 +626,8 @@ fn misplaced(cli: &Cli) -> Option<String> {
     if flags.unless_last && !is(Command::Drain) {
         return Some("--unless-last belongs to drain".to_owned());
     }
-    if flags.wide && !is(Command::Status) {
-        return Some("--wide belongs to status".to_owned());
+    if flags.wide && !is(Command::Status) && !is(Command::History) {
+        return Some("--wide belongs to status and history".to_owned());
     }
     if flags.daemon.is_some() && !command.is_some_and(Command::follows_a_daemon) {
         return Some("--daemon belongs to the commands that ask a running daemon".to_owned());

@@ -37,15 +37,21 @@ pub fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         Some(Command::AclPolicy) => print(&check::acl_policy(cli, &host_name)?),
         Some(Command::Reload) => print(&Reload::find(cli)?.run()?),
         Some(Command::Doctor) => examine::run(cli, &host_name),
-        Some(Command::Status) if !(cli.flags.json || cli.flags.watch || cli.flags.open) => {
+        Some(Command::Status | Command::History)
+            if !(cli.flags.json || cli.flags.watch || cli.flags.open) =>
+        {
             operator::run_for_each(cli, &host_name)
         }
         Some(Command::Drain | Command::Resume | Command::Retire) => {
             operator::run_for_each(cli, &host_name)
         }
-        Some(Command::Status | Command::Switchover | Command::Failover | Command::Rebalance) => {
-            operator::run(cli, &host_name)
-        }
+        Some(
+            Command::Status
+            | Command::History
+            | Command::Switchover
+            | Command::Failover
+            | Command::Rebalance,
+        ) => operator::run(cli, &host_name),
     }
 }
 

@@ -16,14 +16,14 @@ _vip_elector() {
     fi
     for word in "${COMP_WORDS[@]:1:COMP_CWORD-1}"; do
         case "$word" in
-            status|switchover|failover|drain|resume|retire) command="$word" ;;
+            status|history|switchover|failover|drain|resume|retire) command="$word" ;;
         esac
     done
     case "$command $prev" in
         *" --to"|"switchover switchover"|"drain drain"|"resume resume"|"retire retire") names=hosts ;;
         *" --daemon"|*" --trigger-key"|"status status") names=groups ;;
-        "failover --force"|"failover "[!-]*) names=groups ;;
-        "status --json"|"status --list"|"status --watch"|"status --wide"|"status "[!-]*|"switchover "[!-]*) names=groups ;;
+        "history --json"|"history --wide"|"history "[!-]*|"failover --force"|"failover "[!-]*) names=groups ;;
+        "status --check"|"status --json"|"status --list"|"status --watch"|"status --wide"|"status "[!-]*|"switchover "[!-]*) names=groups ;;
     esac
     if [[ -z "$names" || "$cur" == -* ]]; then
         _vip__elector "$1" "$cur" "$prev"

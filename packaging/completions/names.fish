@@ -1,6 +1,6 @@
 # The names of hosts and groups, which the running daemon knows.
 complete -c vip-elector -n '__fish_seen_subcommand_from switchover drain resume retire' -f -a '(vip-elector --complete hosts 2>/dev/null)'
-complete -c vip-elector -n '__fish_seen_subcommand_from status switchover failover' -f -a '(vip-elector --complete groups 2>/dev/null)'
+complete -c vip-elector -n '__fish_seen_subcommand_from status history switchover failover' -f -a '(vip-elector --complete groups 2>/dev/null)'
 complete -c vip-elector -l to -x -a '(vip-elector --complete hosts 2>/dev/null)'
 complete -c vip-elector -l daemon -x -a '(vip-elector --complete groups 2>/dev/null)'
 complete -c vip-elector -l trigger-key -x -a '(vip-elector --complete groups 2>/dev/null)'

@@ -13,9 +13,9 @@ _vip-elector_groups() {
 }
 
 _vip-elector_names() {
-    local -i place=${words[(i)(status|switchover|failover|drain|resume|retire)]}
+    local -i place=${words[(i)(status|history|switchover|failover|drain|resume|retire)]}
     case ${words[place]} in
-        status|failover) _vip-elector_groups ;;
+        status|history|failover) _vip-elector_groups ;;
         switchover) (( CURRENT == place + 1 )) && _vip-elector_hosts || _vip-elector_groups ;;
         drain|resume|retire) _vip-elector_hosts ;;
     esac

@@ -8,6 +8,8 @@ use clap::ValueEnum;
 pub enum Command {
     /// Show who leads and who could, in all groups or GROUP; exits with 0 if each is led
     Status,
+    /// Show the last moves of the address and their causes, in all groups or GROUP
+    History,
     /// Move the address to HOST, or to the best standby; of all groups, or GROUP
     Switchover,
     /// With --force: end the long wait for a lost leader that you know to be off
@@ -43,6 +45,7 @@ impl Command {
     pub(super) const fn follows_a_daemon(self) -> bool {
         match self {
             Self::Status
+            | Self::History
             | Self::Switchover
             | Self::Failover
             | Self::Drain
@@ -58,7 +61,7 @@ impl Command {
     /// How many hosts, groups or processes may be named behind it.
     pub(super) const fn max_names(self) -> usize {
         match self {
-            Self::Status | Self::Switchover | Self::Failover => usize::MAX,
+            Self::Status | Self::History | Self::Switchover | Self::Failover => usize::MAX,
             Self::Drain | Self::Resume | Self::Retire | Self::Reload => 1,
             Self::Rebalance | Self::CheckConfig | Self::AclPolicy | Self::Doctor | Self::Follow => {
                 0

@@ -118,6 +118,11 @@ const fn page(command: super::Command) -> (&'static str, &'static str, &'static 
                 "open",
             ],
         ),
+        Of::History => (
+            " [GROUP...]",
+            "The store keeps the last 50 moves. A follower shows those that it has seen since it was started.",
+            &["config", "trigger_key", "daemon", "json", "wide"],
+        ),
         Of::Switchover => (
             " [HOST [GROUP...]]",
             "The leader takes the address off and hands over. The command waits for that, up to 15 s.",
@@ -191,7 +196,7 @@ fn common(command: Command) -> Command {
     let heading = Styles::styled();
     let heading = heading.get_header();
     let template = format!(
-        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{heading}Commands:{heading:#}\n{}\n\
+        "{{about-with-newline}}{{usage-heading}} {{usage}}\n\n{heading}Commands:{heading:#}\n{}\n\
          {{all-args}}{{after-help}}\n",
         commands()
     );

@@ -1,4 +1,4 @@
-//! `status`, `switchover`, `failover`, `drain`, `resume`, `retire` and `rebalance`: turns their flags into an order for [`operate`].
+//! `status`, `history`, `switchover`, `failover`, `drain`, `resume`, `retire` and `rebalance`: turns their flags into an order for [`operate`].
 
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
@@ -18,7 +18,9 @@ pub(super) fn run(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
 pub(super) fn run_for_each(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
     let mut each = Settings::of_each(&typed::arguments(), cli)?;
     // A follower takes no orders.
-    each.retain(|it| cli.command == Some(Command::Status) || !it.cli.follows());
+    each.retain(|it| {
+        matches!(cli.command, Some(Command::Status | Command::History)) || !it.cli.follows()
+    });
     if each.is_empty() {
         return run(cli, host_name);
     }
@@ -63,7 +65,14 @@ fn carry_out(settings: &Settings, host_name: &str) -> anyhow::Result<ExitCode> {
         has_daemon: settings.has_daemon(),
         who: &format!("{}@{host_name}", user.as_deref().unwrap_or("root")),
     };
+    let is_history = cli.command == Some(Command::History);
     let well = match (found, &order) {
+        (Ok(target), OperatorCommand::Status(wanted)) if is_history => {
+            if let Some(mistakes) = &target.mistakes {
+                let _ = writeln!(io::stderr(), "vip-elector: {mistakes}");
+            }
+            operate::show_history(&target.config, wanted, &place)?
+        }
         (Ok(Target { config, .. }), OperatorCommand::Status(wanted)) if cli.follows() => {
             operate::show_follower(&config, wanted, &place)?
         }
@@ -76,7 +85,9 @@ fn carry_out(settings: &Settings, host_name: &str) -> anyhow::Result<ExitCode> {
             _,
         ) => operate::run_with(store, &config, mistakes.as_ref(), &order, &place)?,
         // A daemon of an earlier version does not say which files it has in force.
-        (Err(problems), OperatorCommand::Status(wanted)) if settings.has_daemon() => {
+        (Err(problems), OperatorCommand::Status(wanted))
+            if settings.has_daemon() && !is_history =>
+        {
             let why = format!(
                 "the configuration of the running daemon cannot be read again:\n{problems}"
             );
@@ -113,6 +124,7 @@ fn order(cli: &Cli) -> OperatorCommand {
         Some(Command::Rebalance) => OperatorCommand::Rebalance,
         Some(
             Command::Status
+            | Command::History
             | Command::CheckConfig
             | Command::AclPolicy
             | Command::Doctor

@@ -20,6 +20,7 @@ mod error;
 mod exchange;
 mod follow;
 pub mod head_start;
+mod history;
 pub mod kv;
 pub mod lock;
 mod orders;

@@ -3,6 +3,7 @@
 //! ```text
 //! <trigger key>/candidates/<trigger value>   a candidate, as JSON; held by its host's session
 //! <trigger key>/drain/<trigger value>        this host must not lead, whatever the key contains
+//! <trigger key>/history                      the last moves; see `history.rs`
 //! <trigger key>/hosts/<trigger value>        this host belongs to the group; has the time of the write
 //! <trigger key>/members/<trigger value>      a host that is no candidate now, as JSON; held by no session
 //! <trigger key>/switchover                   the trigger value of the host that should lead;

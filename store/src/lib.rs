@@ -28,6 +28,8 @@ pub mod etcd;
 mod folder;
 #[doc(hidden)]
 pub mod follow;
+#[doc(hidden)]
+pub mod history;
 pub mod hub;
 pub mod names;
 mod owner;

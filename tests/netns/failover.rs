@@ -119,7 +119,7 @@ fn replaced(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
         answer.at - began > Duration::from_secs(3),
         "the lock-delay still holds"
     );
-    Ok(())
+    crate::history::moved(cluster, Some(leader), &answer.by, "forced").map(drop)
 }
 
 fn rebooted(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {

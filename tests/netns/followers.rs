@@ -233,7 +233,8 @@ fn death(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
     cluster.crash("web1")?;
     sleep(Duration::from_secs(SHORT_TTL));
     patroni.end("web1")?;
-    moves_early(cluster, patroni)
+    moves_early(cluster, patroni)?;
+    crate::history::moved(cluster, Some("web1"), "web2", "Patroni").map(drop)
 }
 
 /// web2's promises outlast this test, so only the word of web1's follower can end its wait.

@@ -27,6 +27,7 @@ mod follower_peers;
 mod followers;
 mod groups;
 mod hetzner;
+mod history;
 mod hooks;
 mod managed;
 mod many;
@@ -103,6 +104,7 @@ fn main() -> ExitCode {
         .chain(roster::trials())
         .chain(routes::trials())
         .chain(ports::trials())
+        .chain(history::trials())
         .chain(hooks::trials())
         .chain(hetzner::trials())
         .chain(moved_store::trials())

@@ -43,7 +43,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 }
 
 /// Returns what a command prints on a host, with single spaces: as an error if it fails.
-fn run(cluster: &Cluster, host: &str, words: &[&str]) -> Result<String, String> {
+pub(crate) fn run(cluster: &Cluster, host: &str, words: &[&str]) -> Result<String, String> {
     let host = cluster.host(host).map_err(|error| error.to_string())?;
     let output = host
         .command(DAEMON)

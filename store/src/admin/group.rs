@@ -8,6 +8,7 @@ use vip_core::election::lock::LockState;
 use vip_core::election::session::SessionId;
 
 use crate::entries::{self, Entry, HOST_DRAINS, is_trigger_value};
+use crate::history::{self, History, Move};
 
 /// The lock of a group and its entries.
 #[derive(Clone, Debug)]
@@ -72,6 +73,8 @@ pub struct GroupEntries {
     pub led_since: Option<String>,
     /// The note of each drain, by trigger value. A drain without a readable note still counts in `read`.
     pub notes: BTreeMap<String, Note>,
+    /// The newest move on record.
+    pub last_move: Option<Move>,
 }
 
 /// Who has drained a host, and when.
@@ -95,11 +98,13 @@ impl GroupEntries {
         let mut since = each(&keys, &entries::witness_key(group, ""), time);
         since.extend(each(&keys, &candidates, time));
         let list = each(&keys, &entries::voters_key(group), time);
+        let history = each(&keys, &history::key(group), History::parse).remove("");
         Self {
             registered,
             since,
             led_since: list.into_values().next(),
             notes: each(&keys, &entries::drain_key(group, ""), Note::parse),
+            last_move: history.and_then(|mut it| it.moves.pop()),
             read: entries::read(group, index, keys).0,
         }
     }

@@ -41,7 +41,7 @@ impl Reader for Client {
     }
 }
 
-fn named((name, entry): (String, Entry)) -> Key {
+pub(super) fn named((name, entry): (String, Entry)) -> Key {
     Key {
         name,
         value: entry.value.unwrap_or_default(),

@@ -260,7 +260,7 @@ impl Client {
 
     /// Carries out one operation for each of the trigger keys. One that fails does not keep Consul from
     /// carrying out the others.
-    async fn order_each<'a>(
+    pub(super) async fn order_each<'a>(
         &self,
         keys: &[&'a str],
         operations: impl Iterator<Item = Op<'a>>,
@@ -298,7 +298,7 @@ impl Client {
     }
 }
 
-fn plain<'a>(key: &'a str, value: &'a [u8]) -> Write<'a> {
+pub(super) fn plain<'a>(key: &'a str, value: &'a [u8]) -> Write<'a> {
     Write {
         key,
         value,

@@ -40,6 +40,10 @@ impl EtcdConnection {
             raft_leader: Arc::default(),
         }
     }
+
+    pub(crate) fn client(&self) -> &Client {
+        &self.client
+    }
 }
 
 impl Connection for EtcdConnection {

@@ -40,7 +40,7 @@ impl Reader for Client {
     }
 }
 
-fn named(key: KeyValue) -> Key {
+pub(super) fn named(key: KeyValue) -> Key {
     Key {
         name: key.key,
         value: key.value,

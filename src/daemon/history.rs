@@ -1,0 +1,154 @@
+//! Applier: writes the moves of this host into the store when they are over, logs them, and reads histories for the page.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+use tracing::{debug, info};
+use vip_base::lock::lock;
+use vip_core::election::call::FailureKind;
+use vip_core::sharing::OPERATIONS;
+use vip_store::history::{Event, Move};
+
+use super::store::AdminClient;
+use crate::history::Histories;
+use crate::logging::TRANSITION;
+
+/// For how long nothing must have moved before a write, and how much longer for each group: many move in batches.
+const QUIET: Duration = Duration::from_millis(500);
+const QUIET_FOR_EACH_GROUP: Duration = Duration::from_millis(2);
+
+/// After how many such times the write is made anyway, because some group keeps moving.
+const MOST_WAITS: u32 = 10;
+
+/// The pause while the store is silent, and between two reads for the page.
+const PAUSE: Duration = Duration::from_secs(5);
+
+/// How long the end of the process waits for the last write.
+const LAST_WRITE: Duration = Duration::from_secs(1);
+
+pub(super) struct HistoryWriter {
+    pub(super) histories: Arc<Histories>,
+    pub(super) store: AdminClient,
+    /// How many groups are configured.
+    pub(super) groups: AtomicUsize,
+}
+
+impl HistoryWriter {
+    /// Runs for as long as it is polled.
+    pub(super) async fn run(self: Arc<Self>) {
+        tokio::join!(self.keep_writing(), self.serve_page());
+    }
+
+    /// Writes why this host has stopped leading, after its groups have ended.
+    pub(super) async fn finish(&self) {
+        let write = async { while self.write(&mut Vec::new()).await == Some(Duration::ZERO) {} };
+        let _ = timeout(LAST_WRITE, write).await;
+    }
+
+    async fn keep_writing(&self) {
+        let news = &self.histories.has_news;
+        loop {
+            news.notified().await;
+            let groups = u32::try_from(self.groups.load(Ordering::Relaxed)).unwrap_or_default();
+            let quiet = QUIET + QUIET_FOR_EACH_GROUP * groups;
+            let until_quiet = async { while timeout(quiet, news.notified()).await.is_ok() {} };
+            let _ = timeout(quiet * MOST_WAITS, until_quiet).await;
+            let mut moves = Vec::new();
+            let again = self.write(&mut moves).await;
+            if moves.iter().any(|(_, it)| it.cause.is_none()) {
+                // The last leader writes its reason at about the same time.
+                sleep(quiet * 2).await;
+                self.read_again(&mut moves).await;
+            }
+            for (group, it) in moves {
+                info!(target: TRANSITION, group, from = it.from, cause = it.why(), "this host took the lead");
+            }
+            if let Some(pause) = again {
+                sleep(pause).await;
+                news.notify_one();
+            }
+        }
+    }
+
+    /// Writes what is unwritten, and adds the moves to this host to `moves`. Returns when to try again. Cancel safe.
+    async fn write(&self, moves: &mut Vec<(String, Move)>) -> Option<Duration> {
+        let unwritten = lock(&self.histories.unwritten).clone();
+        let all = Vec::from_iter(
+            unwritten
+                .iter()
+                .map(|((group, host), events)| (&**group, &**host, &**events)),
+        );
+        let (mut again, mut refusal) = (None, None);
+        for some in all.chunks(OPERATIONS) {
+            let results = self
+                .store
+                .add_to_histories(some, self.groups.load(Ordering::Relaxed))
+                .await;
+            for (&(group, host, events), result) in some.iter().zip(results) {
+                match result {
+                    Ok(history) => {
+                        let own = events.iter().filter_map(|it| history.move_of(host, it));
+                        moves.extend(own.map(|it| (group.to_owned(), it.clone())));
+                        self.forget(group, host, events);
+                    }
+                    Err(failure) if failure.kind == FailureKind::Changed => {
+                        again = Some(Duration::ZERO)
+                    }
+                    Err(failure) if failure.kind == FailureKind::Unavailable => {
+                        // The election says what is wrong with the store.
+                        debug!(error = failure.message, "the history is written later");
+                        return Some(PAUSE);
+                    }
+                    Err(failure) => refusal = Some(failure.message),
+                }
+            }
+        }
+        if let Some(error) = refusal {
+            info!(
+                error,
+                "a move is not in the history yet; it is tried again with the next one"
+            );
+        }
+        again
+    }
+
+    fn forget(&self, group: &str, host: &str, written: &[Event]) {
+        let (mut unwritten, key) = (
+            lock(&self.histories.unwritten),
+            (group.to_owned(), host.to_owned()),
+        );
+        let events = unwritten.remove(&key).unwrap_or_default();
+        let rest = events.strip_prefix(written).unwrap_or(&events);
+        if !rest.is_empty() {
+            unwritten.insert(key, rest.to_vec());
+        }
+    }
+
+    async fn read_again(&self, moves: &mut [(String, Move)]) {
+        let groups = Vec::from_iter(moves.iter().map(|(group, _)| &**group));
+        let histories = self.store.read_histories(&groups).await.unwrap_or_default();
+        for ((_, own), history) in moves.iter_mut().zip(histories) {
+            let mut read = history.unwrap_or_default().moves.into_iter();
+            if let Some(read) = read.find(|it| (&it.at, &it.to) == (&own.at, &own.to)) {
+                *own = read;
+            }
+        }
+    }
+
+    async fn serve_page(&self) {
+        loop {
+            self.histories.is_wanted.notified().await;
+            let wanted = std::mem::take(&mut *lock(&self.histories.wanted));
+            let groups = Vec::from_iter(wanted.iter().map(String::as_str));
+            if let Ok(read) = self.store.read_histories(&groups).await {
+                let each = wanted.into_iter().zip(read);
+                *lock(&self.histories.read) = each
+                    .filter_map(|(group, it)| Some((group, it?.moves)))
+                    .collect();
+            }
+            sleep(PAUSE).await;
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! Finds the moves and their causes in what one group sees anyway.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use vip_base::calendar::rfc3339;
+use vip_core::election::call::FailureKind;
+use vip_core::election::health::Health;
+use vip_core::election::lock::{FORCED, LEAVING, LockState, VACANT};
+use vip_core::election::status::{Ending, Phase, Status};
+use vip_store::history::{Event, MOVES, Move, Sign};
+
+use super::Histories;
+use crate::wording;
+
+/// Consul does not say which check has ended a session. One that is found failing so soon afterwards is named.
+const SOON: Duration = Duration::from_secs(5);
+
+/// What one group remembers from one move to the next.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct MoveObserver {
+    /// Where an elector's events go. A follower has none.
+    histories: Option<Arc<Histories>>,
+    /// The last leader, and when it was first seen.
+    leader: Option<(String, SystemTime)>,
+    sign: Sign,
+    /// Whether this host leads, and the address is not up yet.
+    is_beginning: bool,
+    /// When the store has taken the lock from this host, until a failing check is found.
+    lost_at: Option<SystemTime>,
+    /// What a follower has seen, newest last.
+    pub(crate) followed: Vec<Move>,
+}
+
+impl MoveObserver {
+    pub(crate) fn report_to(&mut self, histories: &Arc<Histories>) {
+        self.histories = Some(Arc::clone(histories));
+    }
+
+    /// Returns the moves for the page, newest last; `None` until they have been read.
+    pub(crate) fn all(&self, group: &str) -> Option<Vec<Move>> {
+        match &self.histories {
+            Some(histories) => histories.ask(group),
+            None => Some(self.followed.clone()),
+        }
+    }
+
+    /// Notes the state of the lock, before the election knows it.
+    pub(crate) fn see_lock(&mut self, state: &LockState) {
+        self.sign = self.sign.max(match state {
+            LockState::Held { .. } | LockState::NotALock { .. } => Sign::None,
+            LockState::Released { .. } => Sign::Released,
+            LockState::Missing => Sign::Lost,
+            LockState::Abandoned { value, .. } if value == FORCED => Sign::Forced,
+            LockState::Abandoned { value, .. } => {
+                // The key may have said so for long, so any move on record counts more.
+                self.see_leader(value, SystemTime::UNIX_EPOCH);
+                Sign::Lost
+            }
+        });
+    }
+
+    fn see_leader(&mut self, value: &str, at: SystemTime) {
+        let name = value.strip_suffix(LEAVING).unwrap_or(value);
+        if !["", VACANT].contains(&name)
+            && self.leader.as_ref().is_none_or(|(last, _)| last != name)
+        {
+            self.leader = Some((name.to_owned(), at));
+        }
+    }
+
+    /// Notes a step of the election. `is_up` says that the address is up, or is vip-manager's business.
+    pub(crate) fn see_step(
+        &mut self,
+        (group, host): (&str, &str),
+        at: SystemTime,
+        before: &Status,
+        after: &Status,
+        is_up: bool,
+    ) {
+        let Some(histories) = self.histories.clone() else {
+            return;
+        };
+        let note = |event| histories.note(group, host, event);
+        let [led, leads] = [before, after].map(|it| matches!(it.phase, Phase::Leading(_)));
+        if before.phase == Phase::Adopting && (leads || after.phase == Phase::Standby) {
+            self.sign = self.sign.max(Sign::Adopted);
+        }
+        if let Some(holder) = after
+            .holder
+            .as_ref()
+            .filter(|_| after.holder != before.holder)
+        {
+            self.see_leader(&holder.value, at);
+            self.sign = Sign::None;
+        }
+        if after.deposed.is_some() {
+            self.sign = self.sign.max(Sign::Silent);
+        }
+        self.is_beginning |= leads && !led;
+        // A leader that could not add the address is on record, too: its successor names it.
+        if self.is_beginning && (is_up || !leads) {
+            (self.is_beginning, self.lost_at) = (false, None);
+            let (after, sign) = (self.leader.replace((host.to_owned(), at)), self.sign);
+            note(Event::Began { at, after, sign });
+        }
+        if led && !leads {
+            self.sign = Sign::None;
+            let is_lost = matches!(
+                after.ending,
+                Some(Ending::SessionGone | Ending::KeyDeleted | Ending::Unlocked)
+            );
+            self.lost_at = is_lost.then_some(at);
+            after
+                .ending
+                .iter()
+                .filter_map(|it| ended(host, it))
+                .for_each(note);
+        }
+        if self.lost_at.is_some_and(|lost| at < lost + SOON)
+            && let Some(check) = failing_check(after)
+        {
+            self.lost_at = None;
+            note(Event::Ended(format!("{host} then found: {check}")));
+        }
+    }
+
+    /// Notes whom a follower takes for the leader. The first one that it sees may have led for long.
+    pub(crate) fn follow(&mut self, at: SystemTime, leader: Option<&str>) {
+        let Some(to) = leader else { return };
+        if let Some((from, _)) = self.leader.take_if(|(last, _)| last != to) {
+            if self.followed.len() == MOVES {
+                self.followed.remove(0);
+            }
+            self.followed.push(Move {
+                at: rfc3339(at),
+                from: Some(from),
+                to: to.to_owned(),
+                cause: Some("the roles in Patroni have changed".to_owned()),
+            });
+        }
+        self.leader.get_or_insert_with(|| (to.to_owned(), at));
+    }
+}
+
+/// Returns what only the host knows that has stopped leading.
+fn ended(host: &str, ending: &Ending) -> Option<Event> {
+    let store = wording::store().name;
+    Some(Event::Ended(match ending {
+        Ending::Drained => return Some(Event::Drained),
+        Ending::TakenBy(_) | Ending::KeyDeleted | Ending::Unlocked => return None,
+        Ending::SessionGone => format!("{store} ended the session of {host}"),
+        Ending::LeaseExpired => format!("{host} could not confirm its lock in time"),
+        Ending::Blocked(why) => format!(
+            "{host} could not hold the address: {}",
+            wording::of_core(why)
+        ),
+        Ending::Unhealthy(why) => format!("{host} was not healthy: {why}"),
+        Ending::Switchover(_) => "a switchover was asked for".to_owned(),
+        Ending::Preempted(by) => format!("{by} has a higher priority"),
+        Ending::Unanswered(_) => format!("the address answered no standby while {host} had it"),
+        Ending::Stopping => {
+            format!("vip-elector on {host} was stopped, or a reload changed the group")
+        }
+    }))
+}
+
+fn failing_check(status: &Status) -> Option<&str> {
+    if let Health::Bad(why) = &status.health {
+        return Some(why);
+    }
+    let trouble = status.trouble.as_ref()?;
+    matches!(
+        trouble.kind,
+        FailureKind::CheckCritical | FailureKind::CheckMissing
+    )
+    .then_some(&trouble.message)
+}

@@ -1,0 +1,54 @@
+//! Driver: the requests for the histories of groups.
+
+use std::time::Duration;
+
+use vip_core::election::call::Failure;
+
+use crate::consul::client::Client;
+use crate::consul::follow::named;
+use crate::consul::orders::plain;
+use crate::consul::txn::{KeyLookup, Op};
+use crate::follow::{Key, Reader};
+
+impl Client {
+    /// Reads as many keys as a transaction has room for.
+    pub(crate) async fn read_keys(
+        &self,
+        keys: &[String],
+        timeout: Duration,
+    ) -> Vec<Result<Option<Key>, Failure>> {
+        let names = Vec::from_iter(keys.iter().map(String::as_str));
+        let found = match self.read_together(&names, timeout).await {
+            Ok(found) => found,
+            Err(failure) => return vec![Err(failure); keys.len()],
+        };
+        let mut results = Vec::new();
+        for (key, found) in keys.iter().zip(found) {
+            results.push(match found {
+                KeyLookup::Key(entry) => Ok(Some(named((key.clone(), entry)))),
+                KeyLookup::Missing => Ok(None),
+                // A request for this key alone is told which right is missing.
+                KeyLookup::Hidden => self.read_key(key, timeout).await,
+            });
+        }
+        results
+    }
+
+    /// Writes the key of each group if it still has its index.
+    pub(crate) async fn replace_histories(
+        &self,
+        writes: &[(&str, Key)],
+        timeout: Duration,
+    ) -> Vec<Result<(), Failure>> {
+        let groups = Vec::from_iter(writes.iter().map(|(group, _)| *group));
+        let writes = Vec::from_iter(
+            writes
+                .iter()
+                .map(|(_, key)| Op::Cas(plain(&key.name, &key.value), key.index)),
+        );
+        let done = self
+            .order_each(&groups, writes.into_iter(), "write the history", timeout)
+            .await;
+        done.into_iter().map(|done| done.map(drop)).collect()
+    }
+}

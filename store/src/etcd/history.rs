@@ -1,0 +1,56 @@
+//! Driver: the requests for the histories of groups.
+
+use std::time::Duration;
+
+use vip_core::election::call::{Failure, FailureKind};
+
+use super::client::Client;
+use super::error::failure;
+use super::follow::named;
+use super::keys::Read;
+use super::seen::Keys;
+use super::txn::{Compare, NO_LEASE, Op, Txn};
+use crate::follow::Key;
+
+impl Client {
+    pub(crate) async fn read_keys(
+        &self,
+        keys: &[String],
+        timeout: Duration,
+    ) -> Vec<Result<Option<Key>, Failure>> {
+        let keys = Vec::from_iter(keys.iter().cloned().map(Keys::One));
+        let found = self.read_each(&keys, Read::Linearizable, timeout).await;
+        found
+            .into_iter()
+            .map(|it| Ok(it?.keys.pop().map(named)))
+            .collect()
+    }
+
+    /// Writes the key of each group if it still has its index.
+    pub(crate) async fn replace_histories(
+        &self,
+        writes: &[(&str, Key)],
+        timeout: Duration,
+    ) -> Vec<Result<(), Failure>> {
+        let doing = "write the history";
+        let txns = Vec::from_iter(writes.iter().map(|(_, key)| {
+            let unchanged = Compare::ChangedAt(key.name.clone(), key.index);
+            Txn::new(
+                vec![unchanged],
+                vec![Op::put(&key.name, &*key.value, NO_LEASE)],
+            )
+        }));
+        let parts = Vec::from_iter(txns.iter().map(|txn| (doing, txn)));
+        let changed = || {
+            failure(
+                FailureKind::Changed,
+                doing,
+                "another host has written it meanwhile",
+            )
+        };
+        let done = self.transact_each(&parts, timeout).await;
+        done.into_iter()
+            .map(|it| it?.map(drop).ok_or_else(changed))
+            .collect()
+    }
+}

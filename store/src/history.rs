@@ -1,0 +1,283 @@
+//! Pure: the last moves of a group, as the key `<trigger key>/history` has them. No election depends on it.
+//!
+//! A new leader adds the move with what it has seen. The old one adds why it has stopped leading, before or after that.
+
+mod access;
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use serde::{Deserialize, Serialize};
+use vip_base::calendar::{self, rfc3339};
+
+use crate::text::{cut, printable};
+
+/// How many moves of a group are kept.
+pub const MOVES: usize = 50;
+
+/// The longest history that is read or written, in bytes.
+const MAX_BYTES: usize = 16 * 1024;
+
+/// How many bytes the groups of a process share. Each change of a lock makes Consul send them all to every host.
+const SHARED_BYTES: usize = 64 * 1024;
+
+/// The longest name or cause, in characters.
+const MAX_TEXT: usize = 400;
+
+const NO_REASON: &str = "not known: the last leader has left no reason";
+
+/// A host has begun to lead.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Move {
+    /// When, in RFC 3339 by the clock of that host.
+    pub at: String,
+    /// The leader before, if one is known. It is the same host if nobody has led in between.
+    pub from: Option<String>,
+    pub to: String,
+    /// Why, as a sentence, if that is known.
+    pub cause: Option<String>,
+}
+
+impl Move {
+    /// Returns the cause for people.
+    pub fn why(&self) -> &str {
+        self.cause.as_deref().unwrap_or(NO_REASON)
+    }
+}
+
+/// What a host has to add to a history.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Event {
+    Began {
+        at: SystemTime,
+        /// The last leader that the host has seen, and when it first saw it.
+        after: Option<(String, SystemTime)>,
+        sign: Sign,
+    },
+    /// The host has stopped leading, for this reason.
+    Ended(String),
+    /// The same, by a drain. Only the drain's key says whose it is.
+    Drained,
+}
+
+/// What a new leader has seen of the end of the last one. A later variant says more than an earlier one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Sign {
+    #[default]
+    None,
+    /// The session of this host's previous process had the lock.
+    Adopted,
+    Released,
+    /// The lock was free, and nobody had released it.
+    Lost,
+    Silent,
+    Forced,
+}
+
+impl Sign {
+    fn cause(self, from: Option<&str>) -> Option<String> {
+        Some(match (self, from) {
+            (Self::Forced, _) => "forced by `vip-elector failover --force`".to_owned(),
+            (Self::None | Self::Lost, None) => "first leader on record".to_owned(),
+            (Self::Silent, Some(from)) => format!("{from} fell silent"),
+            (Self::Lost, Some(from)) => format!("{from} lost the lock without a handover"),
+            (Self::None | Self::Adopted | Self::Released | Self::Silent, _) => return None,
+        })
+    }
+}
+
+/// The content of the key.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct History {
+    /// Newest last.
+    pub moves: Vec<Move>,
+    /// A leader whose successor has not written yet, and why it has stopped leading.
+    ended: Option<(String, Option<String>)>,
+}
+
+/// Names and causes repeat, so a move has the milliseconds since 1970, and the places of from, to and cause in `texts`.
+#[derive(Default, Serialize, Deserialize)]
+struct Wire {
+    texts: Vec<String>,
+    moves: Vec<(u64, Option<usize>, usize, Option<usize>)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    ended: Option<(String, Option<String>)>,
+}
+
+/// Returns the key of a group's history. On etcd, a name between `holder` and `lock` would be read with each proof.
+pub fn key(trigger_key: &str) -> String {
+    format!("{trigger_key}/history")
+}
+
+impl History {
+    /// Returns `None` if this is no history.
+    pub(crate) fn parse(content: &[u8]) -> Option<Self> {
+        let content = Some(content).filter(|it| it.len() <= MAX_BYTES)?;
+        let wire: Wire = serde_json::from_slice(content).ok()?;
+        let text = |place: usize| wire.texts.get(place).map(|it| line(it));
+        let newest = wire
+            .moves
+            .iter()
+            .skip(wire.moves.len().saturating_sub(MOVES));
+        let moves = newest.map(|&(at, from, to, cause)| {
+            Some(Move {
+                at: rfc3339(UNIX_EPOCH.checked_add(Duration::from_millis(at))?),
+                from: from.and_then(text),
+                to: text(to)?,
+                cause: cause.and_then(text),
+            })
+        });
+        Some(Self {
+            moves: moves.collect::<Option<_>>()?,
+            ended: wire
+                .ended
+                .map(|(host, why)| (line(&host), why.as_deref().map(line))),
+        })
+    }
+
+    /// Returns the newest moves that one of so many groups has room for, and always the last one.
+    fn to_bytes(&self, groups: usize) -> Vec<u8> {
+        let room = MAX_BYTES.min(SHARED_BYTES / groups.max(1));
+        let mut wire = Wire {
+            ended: self.ended.clone(),
+            ..Wire::default()
+        };
+        // Strings and numbers always serialise.
+        let mut fitting = serde_json::to_vec(&wire).unwrap_or_default();
+        for one in self.moves.iter().rev().take(MOVES) {
+            let mut place = |text: &String| {
+                wire.texts
+                    .iter()
+                    .position(|it| it == text)
+                    .unwrap_or_else(|| {
+                        wire.texts.push(text.clone());
+                        wire.texts.len() - 1
+                    })
+            };
+            let at = milliseconds(&one.at).unwrap_or_default();
+            let (from, to) = (one.from.as_ref().map(&mut place), place(&one.to));
+            let cause = one.cause.as_ref().map(place);
+            wire.moves.insert(0, (at, from, to, cause));
+            let longer = serde_json::to_vec(&wire).unwrap_or_default();
+            if longer.len() > room && wire.moves.len() > 1 {
+                break;
+            }
+            fitting = longer;
+        }
+        fitting
+    }
+
+    /// Returns the move that this event of a host has led to.
+    pub fn move_of(&self, host: &str, event: &Event) -> Option<&Move> {
+        let Event::Began { at, .. } = event else {
+            return None;
+        };
+        let at = rfc3339(*at);
+        self.moves.iter().find(|it| it.to == host && it.at == at)
+    }
+
+    /// Adds the events of a host, oldest first. `drainer` is who has drained it.
+    fn add(&mut self, host: &str, events: &[Event], drainer: Option<&str>) {
+        // A write that was not answered may have been carried out.
+        let written = events
+            .iter()
+            .rposition(|it| self.move_of(host, it).is_some());
+        let mut events = events
+            .iter()
+            .skip(written.map_or(0, |it| it + 1))
+            .peekable();
+        while let Some(event) = events.next() {
+            match (event, drainer) {
+                (Event::Began { at, after, sign }, _) => {
+                    let at = rfc3339(*at);
+                    let successor = events.peek().and_then(|_| self.successor(host, &at));
+                    let place = successor.unwrap_or(self.moves.len());
+                    self.begin(place, host, at, after.as_ref(), *sign);
+                }
+                (Event::Ended(why), _) => self.end(host, why),
+                (Event::Drained, Some(by)) => {
+                    self.end(host, &format!("{host} was drained by {by}"))
+                }
+                (Event::Drained, None) => self.end(host, &format!("{host} was drained")),
+            }
+        }
+    }
+
+    /// Returns the place of the first move that was written before the host could write that it has led from `at` on.
+    fn successor(&self, host: &str, at: &str) -> Option<usize> {
+        let moves = self.moves.iter().enumerate().rev();
+        let later = moves.take_while(|(_, it)| it.to != host && *it.at > *at);
+        later.last().map(|(place, _)| place)
+    }
+
+    fn begin(
+        &mut self,
+        place: usize,
+        host: &str,
+        at: String,
+        after: Option<&(String, SystemTime)>,
+        sign: Sign,
+    ) {
+        let last = self.moves[..place].last();
+        if sign == Sign::Adopted && last.is_none_or(|it| it.to == host) {
+            return;
+        }
+        // Earlier versions write no moves, and a host that was cut off has missed some. So the newer knowledge counts.
+        let seen = after.filter(|(_, since)| last.is_none_or(|it| it.at <= rfc3339(*since)));
+        let from = seen
+            .map(|(name, _)| name)
+            .or(last.map(|it| &it.to))
+            .map(|it| line(it));
+        let mut cause = sign.cause(from.as_deref());
+        if let Some((leader, Some(why))) = self.ended.take_if(|_| place == self.moves.len())
+            && Some(&leader) == from.as_ref()
+        {
+            extend(&mut cause, &why);
+        }
+        let to = host.to_owned();
+        self.moves.insert(
+            place,
+            Move {
+                at,
+                from,
+                to,
+                cause,
+            },
+        );
+    }
+
+    fn end(&mut self, host: &str, why: &str) {
+        let since = self.moves.iter_mut().rev().take_while(|it| it.to != host);
+        let cause = match since.filter(|it| it.from.as_deref() == Some(host)).last() {
+            Some(next) => &mut next.cause,
+            None => {
+                self.ended.take_if(|(leader, _)| leader != host);
+                &mut self.ended.get_or_insert((host.to_owned(), None)).1
+            }
+        };
+        extend(cause, why);
+    }
+}
+
+fn extend(cause: &mut Option<String>, more: &str) {
+    *cause = Some(match cause.take() {
+        Some(known) if known.contains(&line(more)) => known,
+        Some(known) => line(&format!("{known}; {more}")),
+        None => line(more),
+    });
+}
+
+fn milliseconds(at: &str) -> Option<u64> {
+    let seconds = calendar::parse(at)?
+        .duration_since(UNIX_EPOCH)
+        .ok()?
+        .as_secs();
+    let (_, fraction) = at.strip_suffix('Z')?.split_once('.')?;
+    Some(seconds * 1000 + fraction.parse::<u64>().ok()?)
+}
+
+fn line(text: &str) -> String {
+    cut(&printable(text), MAX_TEXT)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,119 @@
+//! Driver: reads and writes the histories of many groups with few requests, in either store.
+
+use std::time::Duration;
+
+use vip_core::election::call::Failure;
+use vip_core::sharing::OPERATIONS;
+
+use super::{Event, History, key};
+use crate::admin::Note;
+use crate::any::{AnyAdmin, AnyConnection};
+use crate::entries::{drain_key, host_drain_key};
+use crate::follow::Key;
+
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+impl AnyConnection {
+    /// Returns the client of the connection, which follows its reloads.
+    pub fn admin(&self) -> AnyAdmin {
+        match self {
+            Self::Consul(it) => AnyAdmin::Consul(it.client().clone()),
+            Self::Etcd(it) => AnyAdmin::Etcd(it.client().clone()),
+        }
+    }
+}
+
+impl AnyAdmin {
+    /// Returns the history of each group; `None` where the key has something else.
+    pub async fn read_histories(&self, groups: &[&str]) -> Result<Vec<Option<History>>, Failure> {
+        let mut all = Vec::new();
+        for some in groups.chunks(OPERATIONS) {
+            for found in self.look_up(some.iter().map(|it| key(it)).collect()).await {
+                all.push(found?.map_or(Some(History::default()), |it| History::parse(&it.value)));
+            }
+        }
+        Ok(all)
+    }
+
+    /// Adds a host's events to each of up to [`OPERATIONS`] groups, of a process with so many `groups`. Each of `news` is
+    /// a trigger key, a trigger value and the events. A result is `Changed` if another host has written meanwhile.
+    pub async fn add_to_histories(
+        &self,
+        news: &[(&str, &str, &[Event])],
+        groups: usize,
+    ) -> Vec<Result<History, Failure>> {
+        let drainers = self.drainers(news).await;
+        let found = self
+            .look_up(news.iter().map(|(group, ..)| key(group)).collect())
+            .await;
+        let (mut results, mut places, mut writes) = (Vec::new(), Vec::new(), Vec::new());
+        for (place, (&(group, host, events), found)) in news.iter().zip(found).enumerate() {
+            results.push(found.map(|found| {
+                let before = found
+                    .as_ref()
+                    .and_then(|it| History::parse(&it.value))
+                    .unwrap_or_default();
+                let mut history = before.clone();
+                history.add(host, events, drainers.get(place).and_then(Option::as_deref));
+                if history != before {
+                    let (value, index) = (history.to_bytes(groups), found.map_or(0, |it| it.index));
+                    places.push(place);
+                    writes.push((
+                        group,
+                        Key {
+                            name: key(group),
+                            value,
+                            index,
+                        },
+                    ));
+                }
+                history
+            }));
+        }
+        let written = match self {
+            Self::Consul(it) => it.replace_histories(&writes, TIMEOUT).await,
+            Self::Etcd(it) => it.replace_histories(&writes, TIMEOUT).await,
+        };
+        for (place, written) in places.into_iter().zip(written) {
+            if let Err(failure) = written {
+                results[place] = Err(failure);
+            }
+        }
+        results
+    }
+
+    /// Returns who has drained each host, if any was drained.
+    async fn drainers(&self, news: &[(&str, &str, &[Event])]) -> Vec<Option<String>> {
+        let Some((_, drained, _)) = news
+            .iter()
+            .find(|(.., events)| events.contains(&Event::Drained))
+        else {
+            return Vec::new();
+        };
+        let by = |found: Result<Option<Key>, Failure>| {
+            let note: Note = serde_json::from_slice(&found.ok()??.value).ok()?;
+            Some(note.by).filter(|it| !it.is_empty())
+        };
+        let everywhere = self
+            .look_up(vec![host_drain_key(drained)])
+            .await
+            .pop()
+            .and_then(by);
+        let keys = news
+            .iter()
+            .map(|(group, host, _)| drain_key(group, host))
+            .collect();
+        let each = self.look_up(keys).await.into_iter().zip(news);
+        each.map(|(found, (_, host, _))| {
+            by(found).or(everywhere.clone().filter(|_| host == drained))
+        })
+        .collect()
+    }
+
+    async fn look_up(&self, keys: Vec<String>) -> Vec<Result<Option<Key>, Failure>> {
+        match self {
+            Self::Consul(it) => it.read_keys(&keys, TIMEOUT).await,
+            Self::Etcd(it) => it.read_keys(&keys, TIMEOUT).await,
+        }
+    }
+}

@@ -1,0 +1,102 @@
+use super::*;
+
+fn time(second: u64) -> SystemTime {
+    UNIX_EPOCH + Duration::from_millis(1_800_000_000_123 + 1000 * second)
+}
+
+fn began(second: u64, after: Option<&str>, sign: Sign) -> Event {
+    let after = after.map(|it| (it.to_owned(), time(second - 1)));
+    Event::Began {
+        at: time(second),
+        after,
+        sign,
+    }
+}
+
+fn ended(why: &str) -> Event {
+    Event::Ended(why.to_owned())
+}
+
+/// Returns the moves that follow the first leader `a`. Each write is made twice, as after an answer that was lost.
+fn after(writes: &[(&str, &[Event])]) -> Vec<String> {
+    let mut history = History::default();
+    history.add("a", &[began(1, None, Sign::Lost)], None);
+    for (host, events) in writes.iter().flat_map(|it| [it, it]) {
+        history.add(host, events, None);
+        history = History::parse(&history.to_bytes(1)).unwrap();
+    }
+    let said = |it: &Move| {
+        format!(
+            "{}>{} {}",
+            it.from.as_ref().unwrap(),
+            it.to,
+            it.cause.as_deref().unwrap_or("?")
+        )
+    };
+    history.moves[1..].iter().map(said).collect()
+}
+
+#[test]
+fn either_leader_may_write_first() {
+    let (old, new) = ([ended("ill")], [began(5, Some("a"), Sign::None)]);
+    assert_eq!(after(&[("a", &old), ("b", &new)]), ["a>b ill"]);
+    assert_eq!(after(&[("b", &new), ("a", &old)]), ["a>b ill"]);
+}
+
+#[test]
+fn a_reason_is_not_given_to_another_move() {
+    let back = [ended("ill"), began(5, Some("old"), Sign::None)];
+    let next = [began(9, Some("a"), Sign::Silent)];
+    assert_eq!(
+        after(&[("a", &back), ("b", &next)]),
+        ["old>a ?", "a>b a fell silent"]
+    );
+}
+
+#[test]
+fn a_move_that_is_written_late_takes_its_place() {
+    let late = [began(5, Some("a"), Sign::None), ended("cut off")];
+    let next = [began(9, Some("b"), Sign::Silent)];
+    assert_eq!(
+        after(&[("c", &next), ("b", &late)]),
+        ["a>b ?", "b>c b fell silent; cut off"]
+    );
+}
+
+#[test]
+fn an_adoption_is_a_move_only_if_the_lock_came_during_the_restart() {
+    let adopted = [began(5, None, Sign::Adopted)];
+    assert_eq!(after(&[("a", &adopted), ("b", &adopted)]), ["a>b ?"]);
+}
+
+#[test]
+fn many_groups_keep_fewer_moves_and_always_the_last() {
+    let mut history = History::default();
+    for (second, host) in (1..80).zip(["a", "b"].iter().cycle()) {
+        history.add(
+            host,
+            &[began(second, None, Sign::None), Event::Drained],
+            Some("root@a"),
+        );
+    }
+    for (groups, kept) in [(1, 50), (40, 50), (1000, 1)] {
+        let read = History::parse(&history.to_bytes(groups)).unwrap();
+        assert_eq!(read.moves, history.moves[79 - kept..]);
+    }
+    for second in 80..140 {
+        let long = ended(&format!("{second}{}", "語".repeat(9000)));
+        history.add("a", &[long, began(second, None, Sign::None)], None);
+    }
+    assert!(History::parse(&history.to_bytes(1)).is_some());
+}
+
+#[test]
+fn what_is_read_is_checked() {
+    for garbage in ["", "[", r#"{"texts":[],"moves":[[1,null,7,null]]}"#] {
+        assert_eq!(History::parse(garbage.as_bytes()), None);
+    }
+    let odd = br#"{"texts":["a\u001b\nb"],"moves":[[18446744073709551615,0,0,0]]}"#;
+    let history = History::parse(odd).unwrap();
+    assert_eq!(history.moves[0].to, "a  b");
+    assert!(History::parse(&history.to_bytes(1)).is_some());
+}

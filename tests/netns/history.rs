@@ -1,0 +1,186 @@
+//! Tests that every host can say why the address has moved.
+
+use std::error::Error;
+use std::thread::sleep;
+use std::time::Duration;
+
+use libtest_mimic::Trial;
+use serde_json::Value;
+use vip_lab::cluster::{Cluster, Program, Setup, Store};
+use vip_lab::time::until;
+
+use crate::DAEMON;
+use crate::pauses::until_direct;
+use crate::roster::run;
+
+type Tried<T = ()> = Result<T, Box<dyn Error>>;
+type Test = fn(&mut Cluster, &str) -> Tried;
+
+const LIMIT: Duration = Duration::from_secs(30);
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let two = |store, flags: &[&str]| {
+        let program = Program::manager(DAEMON).args(flags.iter().copied());
+        Setup::new()
+            .hosts(2)
+            .servers(1)
+            .store(store)
+            .store_apart()
+            .daemon(program)
+    };
+    let sick = ["--health-command=test ! -e {directory}/sick"];
+    let patient = two(Store::Consul, &["--peer-interval=300ms", "--lock-delay=6s"]);
+    let tests: [(&str, Setup, Test); 6] = [
+        (
+            "the_history_names_each_cause",
+            two(Store::Consul, &sick),
+            causes,
+        ),
+        (
+            "on_etcd_the_history_names_each_cause",
+            two(Store::Etcd, &sick),
+            causes,
+        ),
+        (
+            "the_history_replaces_garbage_and_outlasts_all_hosts",
+            two(Store::Consul, &[]),
+            outlasts,
+        ),
+        (
+            "on_etcd_the_history_replaces_garbage_and_outlasts_all_hosts",
+            two(Store::Etcd, &[]),
+            outlasts,
+        ),
+        (
+            "the_history_names_a_check_of_consul",
+            two(Store::Consul, &[]),
+            consul_check,
+        ),
+        (
+            "the_history_has_no_move_for_an_adoption",
+            patient.supervised(Duration::from_millis(200)),
+            adoption,
+        ),
+    ];
+    tests
+        .map(|(name, setup, test)| Trial::test(name, move || Ok(setup.run(test)?)))
+        .into()
+}
+
+fn other(cluster: &Cluster, leader: &str) -> Tried<String> {
+    Ok(cluster
+        .others(leader)
+        .next()
+        .ok_or("one host")?
+        .name()
+        .to_owned())
+}
+
+fn ready(cluster: &Cluster) -> Tried {
+    until("every host to be a standby", LIMIT, || cluster.ready())?;
+    Ok(())
+}
+
+/// Waits until this is the last move, and returns all.
+pub(crate) fn moved(
+    cluster: &Cluster,
+    from: Option<&str>,
+    to: &str,
+    cause: &str,
+) -> Tried<Vec<Value>> {
+    Ok(until(cause, LIMIT, || {
+        let said = run(cluster, to, &["history", "--json"])?;
+        let json: Value = serde_json::from_str(&said).map_err(|_| said.clone())?;
+        let is_it = |it: &Value| {
+            it["from"].as_str() == from && it["to"] == to && it["cause"].to_string().contains(cause)
+        };
+        let moves = json["groups"][0]["moves"].as_array();
+        moves
+            .filter(|all| all.last().is_some_and(is_it))
+            .cloned()
+            .ok_or(said)
+    })?)
+}
+
+fn causes(cluster: &mut Cluster, a: &str) -> Tried {
+    let b = &other(cluster, a)?;
+    moved(cluster, None, a, "first leader")?;
+
+    let sick = cluster.host(a)?.directory().join("sick");
+    std::fs::write(&sick, "")?;
+    moved(cluster, Some(a), b, "test ! -e")?;
+    let unhealthy = format!("{a} was not healthy");
+    cluster.host(b)?.log().wait_for(&unhealthy, 0, LIMIT)?;
+    std::fs::remove_file(sick)?;
+    ready(cluster)?;
+    for words in [
+        &["status"][..],
+        &["status", "--json"],
+        &["history", "--wide"],
+    ] {
+        let said = run(cluster, b, words)?;
+        assert!(said.contains(&unhealthy), "{said}");
+    }
+
+    run(cluster, a, &["switchover", a])?;
+    moved(cluster, Some(b), a, "switchover")?;
+    ready(cluster)?;
+
+    run(cluster, a, &["drain"])?;
+    moved(cluster, Some(a), b, &format!("{a} was drained by "))?;
+    run(cluster, a, &["resume"])?;
+    ready(cluster)?;
+
+    cluster.stop_daemon(b)?;
+    moved(cluster, Some(b), a, &format!("on {b} was stopped"))?;
+    cluster.start_daemon(b)?;
+    ready(cluster)?;
+
+    until_direct(cluster)?;
+    cluster.crash(a)?;
+    moved(cluster, Some(a), b, &format!("{a} fell silent")).map(drop)
+}
+
+fn outlasts(cluster: &mut Cluster, a: &str) -> Tried {
+    let b = &other(cluster, a)?;
+    moved(cluster, None, a, "first leader")?;
+    let key = format!("{}/history", cluster.key());
+    cluster.host(a)?.store_client().write(&key, "garbage")?;
+    let said = run(cluster, b, &["history"]);
+    assert!(
+        said.as_ref()
+            .is_err_and(|it| it.contains("holds no history")),
+        "{said:?}"
+    );
+    run(cluster, a, &["switchover", b])?;
+    let before = moved(cluster, Some(a), b, "switchover")?;
+
+    cluster.stop_daemon(a)?;
+    cluster.stop_daemon(b)?;
+    cluster.start_daemon(a)?;
+    assert!(moved(cluster, Some(b), a, "was stopped")?.starts_with(&before));
+    Ok(())
+}
+
+fn consul_check(cluster: &mut Cluster, a: &str) -> Tried {
+    cluster.fail_check(a)?;
+    moved(
+        cluster,
+        Some(a),
+        &other(cluster, a)?,
+        vip_lab::cluster::CHECK_ID,
+    )
+    .map(drop)
+}
+
+fn adoption(cluster: &mut Cluster, a: &str) -> Tried {
+    let before = moved(cluster, None, a, "first leader")?;
+    let log = cluster.host(a)?.log().clone();
+    let mark = log.len();
+    cluster.kill_supervised_daemon(a)?;
+    log.wait_for("LOCK ACQUIRED", mark, LIMIT)?;
+    // A move is written after half a second.
+    sleep(Duration::from_secs(3));
+    assert_eq!(moved(cluster, None, a, "first leader")?, before);
+    Ok(())
+}
