@@ -8,6 +8,7 @@ mod enrol;
 mod follow;
 mod group_runtime;
 mod groups;
+mod history;
 mod host;
 mod ownership;
 mod peer_network;
@@ -24,6 +25,7 @@ mod threads;
 mod words;
 
 use std::io;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
 use nix::sys::signal::{SigSet, Signal as Number};
@@ -221,6 +223,12 @@ async fn supervise(
     if let Some(presence) = presence.clone() {
         beside.spawn(presence.answer());
     }
+    let history = Arc::new(history::HistoryWriter {
+        histories: Arc::default(),
+        store: store.admin(),
+        groups: config.groups.len().into(),
+    });
+    let writing = beside.spawn(Arc::clone(&history).run());
     let common = ProcessContext {
         config: config.clone(),
         directory,
@@ -235,6 +243,7 @@ async fn supervise(
         health,
         checks: checks.clone(),
         hooks: settings.hooks.subscribe(),
+        histories: Arc::clone(&history.histories),
         reservations: AddressReservations::new(),
         presence,
         socket: StatusSocket::new(board.clone()),
@@ -291,6 +300,7 @@ async fn supervise(
             }
             Ok(()) = newest.changed(), if !is_stopping => {
                 let wanted = newest.borrow_and_update().clone();
+                history.groups.store(wanted.len(), Ordering::Relaxed);
                 ended = groups.take(&wanted).await;
             }
             order = shutdown.next_order() => match order {
@@ -302,7 +312,14 @@ async fn supervise(
             shutdown.begin(groups.stop());
         }
     }
-    shutdown.finish(clients, groups.finish_hooks()).await;
+    writing.abort();
+    let last_write = async {
+        // After an error, the key may be another program's.
+        if ended.is_ok() {
+            history.finish().await;
+        }
+    };
+    tokio::join!(shutdown.finish(clients, groups.finish_hooks()), last_write);
     ended
 }
 

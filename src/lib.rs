@@ -14,6 +14,7 @@ pub mod doctor;
 pub mod driver;
 mod follow;
 pub mod health;
+mod history;
 pub mod hooks;
 pub mod logging;
 pub mod operate;

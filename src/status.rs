@@ -32,6 +32,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use vip_core::election::lease::MAX_LOCK_DELAY;
+use vip_store::history::Move;
 
 /// How many transitions of a group are reported; older ones are forgotten.
 pub const TRANSITIONS: usize = 16;
@@ -168,6 +169,9 @@ pub struct GroupReport {
     pub unrouted: Option<String>,
     /// The latest changes of the role, newest last; at most [`TRANSITIONS`].
     pub transitions: Vec<Transition>,
+    /// The moves that a follower has seen, newest last. Those of an election are in the store.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub moves: Vec<Move>,
     /// What currently goes wrong between this host and Consul.
     pub trouble: Option<String>,
     /// Optional features that do not work at present, by name, each with the reason.

@@ -23,6 +23,7 @@ use super::store::StoreConnection;
 use super::{Error, setup};
 use crate::config::{Config, Group, Hooks};
 use crate::health::GroupChecks;
+use crate::history::Histories;
 use crate::logging::code;
 use crate::peers::wire::group_id;
 use crate::runtime::RuntimeDirectory;
@@ -60,6 +61,7 @@ pub(super) struct ProcessContext {
     pub(super) health: watch::Receiver<Health>,
     pub(super) checks: GroupChecks,
     pub(super) hooks: watch::Receiver<Hooks>,
+    pub(super) histories: Arc<Histories>,
     pub(super) reservations: AddressReservations,
     /// `None` if this process cannot lock anything against other processes of this host.
     pub(super) presence: Option<Arc<HostLocks>>,
@@ -108,8 +110,10 @@ impl ProcessContext {
             None => (plan, PreviousSession::Nothing),
         };
         let (group, terms) = (&plan.group, plan.terms);
-        snapshot_tx
-            .send_if_modified(|seen| std::mem::replace(&mut seen.about.terms, terms) != terms);
+        snapshot_tx.send_if_modified(|seen| {
+            seen.moves.report_to(&self.histories);
+            std::mem::replace(&mut seen.about.terms, terms) != terms
+        });
         let peers = self.peer_network.of(group, secret, &plan.pacing).await;
         let contact = match &peers {
             Some(peers) => peers.contact(),

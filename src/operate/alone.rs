@@ -20,6 +20,7 @@ pub(super) fn view(group: &str, why: &str, daemon: Option<GroupReport>) -> Group
         leader: leads.map(|daemon| daemon.value.clone()),
         lock: Lock::Unknown,
         switchover: None,
+        last_move: None,
         voters: leads
             .and_then(|daemon| daemon.voters.clone())
             .unwrap_or_default(),

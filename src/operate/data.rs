@@ -7,6 +7,7 @@ use vip_core::election::candidate::{Candidate, GroupRead};
 use vip_core::election::lock::LockState;
 use vip_core::election::session::SessionId;
 use vip_store::admin::{Check, Instance, Note, Session};
+use vip_store::history::Move;
 use vip_store::reason::NotLeadingReason;
 use vip_store::session_name::value_of;
 
@@ -23,6 +24,8 @@ pub struct GroupData {
     pub since: BTreeMap<String, String>,
     /// Since when the leader leads that has written the list of voters.
     pub led_since: Option<String>,
+    /// The newest move on record.
+    pub last_move: Option<Move>,
     /// The note of each drain, by trigger value.
     pub notes: BTreeMap<String, Note>,
     /// The note of each drain that holds for all groups of a host, by trigger value.

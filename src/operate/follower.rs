@@ -12,7 +12,7 @@ use super::status::{StatusOptions, layout, redrawn, written};
 use super::table::{past, refused_reloads};
 use super::text::{one_line, sentence};
 use super::view::{GroupView, HostRole, HostView, Lock, Survey};
-use super::{CommandContext, Error, PACE, alone, local, write};
+use super::{CommandContext, Error, PACE, alone, last_move, local, write};
 use crate::cli::style::Colour;
 use crate::config::{Config, Group};
 use crate::daemon::store;
@@ -150,6 +150,10 @@ fn view(
     ];
     GroupView {
         addresses: [group.addresses(), group.unmanaged.clone()].concat(),
+        last_move: last_move::of(
+            daemon.and_then(|it| it.moves.last().cloned()),
+            view.leader.as_deref(),
+        ),
         hosts: hosts.collect(),
         remarks: remarks.into_iter().flatten().collect(),
         unseen: Vec::from_iter(seen.as_ref().err().map(|it| it.message.clone())),
@@ -183,6 +187,7 @@ fn text(view: &GroupView, layout: Layout) -> String {
             host.health
         );
     }
+    text += &last_move::text(view.last_move.as_ref());
     for line in view.unseen.iter().chain(&view.remarks) {
         let _ = write!(text, "\n  {}\n", sentence(line));
     }

@@ -184,6 +184,7 @@ fn combine(state: GroupState, common: &Common, daemon: Option<GroupReport>) -> G
         since: entries.since,
         led_since: entries.led_since,
         notes: entries.notes,
+        last_move: entries.last_move,
         host_drains: Arc::clone(&common.host_drains),
         sessions: common.sessions.clone(),
         services: common.services.clone(),

@@ -11,6 +11,7 @@ use vip_store::admin::{CheckState, Note};
 use vip_store::text::shell_word;
 
 use super::data::{GroupData, HostData, parts};
+use super::last_move;
 use super::remarks::{faults, why_not_here};
 use super::text::{moment, named, one_line, sentence, since_when, with};
 use super::view::{GroupView, HostRole, HostView, Lock};
@@ -95,6 +96,7 @@ pub fn survey(group: &str, own: &str, check_id: Option<&str>, seen: GroupData) -
         voters,
         lock_delay_ms: lock_delay.and_then(|delay| delay.as_millis().try_into().ok()),
         is_direct: list.is_some_and(|list| list.is_direct),
+        last_move: last_move::of(seen.last_move.clone(), leader.as_deref()),
         leader,
         hosts,
         members: members.map(|member| member.value.clone()).collect(),

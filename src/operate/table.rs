@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use super::last_move;
 use super::layout::Layout;
 use super::survey::vouching;
 use super::text::{named, one_line, seconds, sentence};
@@ -194,6 +195,7 @@ fn show_group(view: &GroupView, layout: Layout) -> String {
         addresses(view.addresses.iter().copied())
     );
     text += &hosts(view, layout);
+    text += &last_move::text(view.last_move.as_ref());
     if let Some(to) = &view.switchover {
         let to = match to.as_str() {
             "" => "the best standby",

@@ -108,6 +108,7 @@ fn usual() -> GroupData {
         },
         since: BTreeMap::from([("web2".to_owned(), "2026-11-22T11:00:00Z".to_owned())]),
         led_since: None,
+        last_move: None,
         host_drains: Arc::default(),
         notes: BTreeMap::from([(
             "web3".to_owned(),
@@ -168,6 +169,7 @@ pub(super) fn daemon(value: &str, role: Own, why: Option<&str>) -> GroupReport {
         conflict: None,
         unanswered: None,
         unrouted: None,
+        moves: Vec::new(),
         transitions: vec![
             Transition {
                 at: "2026-11-22T12:00:00.000Z".to_owned(),

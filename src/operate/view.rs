@@ -7,6 +7,7 @@ use std::sync::Arc;
 use serde::Serialize;
 use vip_core::election::session::SessionId;
 use vip_store::admin::Note;
+use vip_store::history::Move;
 
 use crate::status::GroupReport;
 
@@ -43,6 +44,9 @@ pub struct GroupView {
     /// Whether that wait begins with the leader's death, and not when they have noticed it.
     #[serde(rename = "direct", skip_serializing_if = "std::ops::Not::not")]
     pub is_direct: bool,
+    /// The move that has made the present or the last leader, if it is on record.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_move: Option<Move>,
     /// The hosts of the group, sorted by trigger value.
     pub hosts: Vec<HostView>,
     /// The hosts that are no candidates, and can vouch all the same.

@@ -9,6 +9,7 @@ use serde::{Serialize, Serializer};
 use tokio::sync::watch;
 use vip_base::calendar::rfc3339;
 use vip_core::election::time::Timestamp;
+use vip_store::history::Move;
 
 use crate::status::hosts::Part;
 use crate::status::problems::{Now, Problem, all_hosts, problems, why_out};
@@ -111,6 +112,8 @@ pub struct Details {
     pub hosts: Vec<HostDetails>,
     /// What this daemon has seen since it was started, newest last.
     pub changes: Vec<ChangeLine>,
+    /// The last moves, newest last; `None` until they have been read.
+    pub moves: Option<Vec<Move>>,
 }
 
 /// A host in a group.
@@ -333,6 +336,7 @@ impl Details {
             problems: problems(group, now, &BTreeSet::new()),
             hosts: hosts.collect(),
             changes: changes.collect(),
+            moves: group.moves.all(&group.about.group),
             lead,
         }
     }

@@ -28,6 +28,7 @@ pub(crate) use self::follow::Following;
 #[doc(hidden)]
 pub use crate::compat::renamed::status_snapshot::*;
 use crate::config::Vip;
+use crate::history::MoveObserver;
 use crate::status::change::{self, Cause, Change};
 use crate::status::counters::{AddressCounters, Counters, HookRuns, Timed};
 use crate::status::roster::Roster;
@@ -79,6 +80,7 @@ pub struct Snapshot {
     /// The candidates that are not drained, each with its priority.
     pub ready: Arc<[(String, i32)]>,
     pub(crate) roster: Roster,
+    pub(crate) moves: MoveObserver,
     /// What was seen of each host of the group.
     pub sight: ObservedHosts,
     /// Whether the kernel has confirmed that at least one of the addresses is up and was added by
@@ -139,6 +141,7 @@ impl Snapshot {
             ready: Arc::default(),
             roster: Roster::default(),
             sight: ObservedHosts::default(),
+            moves: MoveObserver::default(),
             held: false,
             replaced: false,
             transitions: VecDeque::new(),
@@ -225,6 +228,7 @@ impl Snapshot {
         match result {
             Ok(Answer::Lock(read)) => {
                 self.sight.see_lock(&read.state);
+                self.moves.see_lock(&read.state);
                 if let LockState::Held { by, index, .. } = &read.state {
                     said.holder = Some((by.clone(), *index));
                 }
@@ -266,6 +270,11 @@ impl Snapshot {
     ) -> bool {
         let before = std::mem::replace(&mut self.status, status);
         let role = role(&self.status.phase);
+        let (own, is_up) = (
+            (&*self.about.group, &*self.about.value),
+            self.held || self.about.vips.is_empty(),
+        );
+        self.moves.see_step(own, at, &before, &self.status, is_up);
         let overwrites = self.status.overwritten.saturating_sub(before.overwritten);
         self.counters.overwrites += overwrites;
         let mut news = said.moved || differ(&before, &self.status);

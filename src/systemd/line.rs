@@ -115,6 +115,7 @@ mod tests {
             conflict: None,
             unanswered: None,
             unrouted: None,
+            moves: Vec::new(),
             transitions: Vec::new(),
             trouble: None,
             lost: std::collections::BTreeMap::new(),

@@ -29,6 +29,7 @@ fn a_group_goes_to_ready_hosts_whose_priority_is_not_lower() {
         leader: Some("web1".to_owned()),
         lock: Lock::Held,
         switchover: None,
+        last_move: None,
         voters: Vec::new(),
         members: Vec::new(),
         lock_delay_ms: None,

@@ -30,6 +30,7 @@ fn group(number: usize) -> GroupView {
         leader: Some(leader.to_owned()),
         lock: Lock::Held,
         switchover: None,
+        last_move: None,
         voters: Vec::new(),
         members: Vec::new(),
         lock_delay_ms: None,

@@ -52,6 +52,7 @@ impl Snapshot {
         let ready = state.members.values().filter(|part| **part == Part::Ready);
         self.candidates = (!state.members.is_empty()).then(|| ready.count());
         let leader = self.leader().map(str::to_owned);
+        self.moves.follow(at, leader.as_deref());
         self.sight.follow(at, leader.as_deref(), &state.members);
         is_news
     }

@@ -94,6 +94,7 @@ impl Snapshot {
             conflict: self.conflict(now),
             unanswered: self.unanswered(),
             unrouted: self.unrouted(),
+            moves: self.moves.followed.clone(),
             transitions: self.transitions.iter().map(Change::report).collect(),
             trouble: self
                 .status
