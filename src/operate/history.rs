@@ -7,7 +7,7 @@ use super::layout::Layout;
 use super::status::{StatusOptions, layout};
 use super::table::aligned;
 use super::text::{one_line, sentence};
-use super::{CommandContext, Error, local, pick, write};
+use super::{CommandContext, Error, local, pick, runtime, write};
 use crate::cli::style::Colour;
 use crate::config::Config;
 use crate::daemon::store;
@@ -58,13 +58,7 @@ pub(crate) fn show_history(
 }
 
 fn stored(config: &Config, groups: &[&str]) -> Result<Vec<Option<Vec<Move>>>, Error> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
-    let runtime = runtime.map_err(|source| Error::Io {
-        what: "preparing the runtime",
-        source,
-    })?;
+    let runtime = runtime()?;
     let read = runtime.block_on(store::client(config)?.read_histories(groups));
     // Does not wait for name lookups that are still running.
     runtime.shutdown_background();

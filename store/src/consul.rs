@@ -36,6 +36,7 @@ mod watches;
 mod tests {
     pub(super) mod scripted;
 }
+mod servers;
 pub mod service;
 pub mod session;
 mod tenancy;

@@ -7,21 +7,11 @@ use vip_core::sharing::OPERATIONS;
 
 use super::{Event, History, key};
 use crate::admin::Note;
-use crate::any::{AnyAdmin, AnyConnection};
+use crate::any::AnyAdmin;
 use crate::entries::{drain_key, host_drain_key};
 use crate::follow::Key;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
-
-impl AnyConnection {
-    /// Returns the client of the connection, which follows its reloads.
-    pub fn admin(&self) -> AnyAdmin {
-        match self {
-            Self::Consul(it) => AnyAdmin::Consul(it.client().clone()),
-            Self::Etcd(it) => AnyAdmin::Etcd(it.client().clone()),
-        }
-    }
-}
 
 impl AnyAdmin {
     /// Returns the history of each group; `None` where the key has something else.
