@@ -281,6 +281,7 @@ pub(crate) fn verdicts(
     let verdicts = if let Some((source, group)) =
         Source::of(config, client.clone()).zip(config.groups.first())
     {
+        pick::named(&[group.name()], names).map_err(Error::NoSuchGroup)?;
         let looked = runtime.block_on(status::in_time(follower::look(
             &source,
             group,

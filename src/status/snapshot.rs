@@ -174,6 +174,12 @@ impl Snapshot {
         }
     }
 
+    /// Sets the moves that the page shows of a group without a store, for its tests.
+    #[doc(hidden)]
+    pub fn show_moves(&mut self, moves: Vec<vip_store::history::Move>) {
+        self.moves.followed = moves;
+    }
+
     /// Records that this daemon takes no part in the group any more, and why.
     pub fn fail(&mut self, why: String, at: SystemTime) {
         self.leave(Role::Stopped, at);

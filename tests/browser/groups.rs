@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use tokio::sync::watch;
+use vip_base::calendar::rfc3339;
 use vip_base::clock;
 use vip_core::election::call::{Answer, OpId};
 use vip_core::election::candidate::{Candidate, GroupRead};
@@ -19,6 +20,7 @@ use vip_elector::config::{Announcing, Vip};
 use vip_elector::status::board::GroupSnapshots;
 use vip_elector::status::snapshot::{About, Snapshot};
 use vip_elector::status::takeover::Obstacles;
+use vip_store::history::Move;
 
 const LIST: ListNumber = ListNumber(std::num::NonZero::<u32>::MIN);
 
@@ -56,6 +58,18 @@ impl Told {
             at,
             own: "web1",
         }
+    }
+
+    /// These moves are on record: how many minutes before now, from, to, and why.
+    pub(crate) fn moved(mut self, moves: &[(u64, &str, &str, &str)]) -> Self {
+        let moves = moves.iter().map(|&(minutes, from, to, cause)| Move {
+            at: rfc3339(self.at - Duration::from_secs(60 * minutes)),
+            from: Some(from.to_owned()),
+            to: to.to_owned(),
+            cause: Some(cause.to_owned()),
+        });
+        self.snapshot.show_moves(moves.collect());
+        self
     }
 
     /// Lets time pass.

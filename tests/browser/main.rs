@@ -93,6 +93,15 @@ fn three_hosts(group: &str) -> Told {
         .with(&["web1", "web2"], &[])
         .led_by("web2")
         .with(&["web1", "web2"], &[])
+        .moved(&[
+            (66, "web1", "web3", "a switchover was asked for"),
+            (
+                0,
+                "web3",
+                "web2",
+                "web3 was not healthy: http://127.0.0.1/health answered 500",
+            ),
+        ])
 }
 
 /// Three servers, of which the last may be off.
@@ -128,6 +137,23 @@ fn it_shows_the_verdict_with_its_remedy() {
     daemon.board.hear_of_servers(Err(EVIL.to_owned()));
     browser.wait("document.title.startsWith('? it is not known')");
     assert!(browser.text("#problems li").contains(EVIL));
+    assert_quiet(&browser, &daemon);
+}
+
+#[test]
+fn it_shows_the_newest_move_first_and_as_text() {
+    let moves = [(9, "web1", "web3", "earlier"), (0, "web3", "web2", EVIL)];
+    let daemon = Daemon::start([three_hosts("web/vip").moved(&moves)]);
+    let mut browser = Browser::start();
+    browser.open(
+        &daemon.page(),
+        "document.querySelectorAll('#moves li').length === 2",
+    );
+    let shown = browser.text("#moves li");
+    assert!(
+        shown.starts_with(&format!("web3 → web2: {EVIL}")),
+        "{shown}"
+    );
     assert_quiet(&browser, &daemon);
 }
 
@@ -262,7 +288,7 @@ fn it_has_a_picture() {
     let one = Daemon::start([three_hosts("network/sakura-internal/vip/lock")]);
     let mut browser = Browser::start();
     browser.open(&one.page(), "document.querySelector('#hosts li')");
-    let picture = browser.picture(1000, 640, "light");
+    let picture = browser.picture(1000, 780, "light");
     assert!(picture.starts_with(b"\x89PNG"));
     let Some(directory) = std::env::var_os("VIP_PICTURES") else {
         return;
@@ -271,8 +297,8 @@ fn it_has_a_picture() {
     for (daemon, sign, name) in [(one, "#hosts li", "page"), (all, "#rows tr", "groups")] {
         browser.open(&daemon.page(), &format!("document.querySelector({sign:?})"));
         for (kind, width, height, scheme) in [
-            ("", 1000, 640, "light"),
-            ("-dark", 1000, 640, "dark"),
+            ("", 1000, 780, "light"),
+            ("-dark", 1000, 780, "dark"),
             ("-phone", 390, 844, "light"),
         ] {
             let picture = browser.picture(width, height, scheme);
