@@ -6,6 +6,7 @@
 mod check;
 mod examine;
 mod key_alone;
+mod monitor;
 mod operator;
 mod serve;
 mod target;
@@ -15,6 +16,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 
+pub use self::monitor::refuse_check;
 pub use self::serve::tell_systemd;
 use crate::cli::{self, Cli, Command, output};
 use crate::config::Problems;
@@ -26,11 +28,10 @@ use crate::process::privileges;
 /// # Errors
 /// Why the command has failed, or the daemon has not started. A daemon that has started logs its errors.
 pub fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
-    privileges::conceal_memory()?;
-    if !cli.is_daemon() {
-        crate::daemon::unblock_hangup()?;
+    if cli.flags.check {
+        return Ok(monitor::run(cli));
     }
-    let host_name = typed::host_name()?;
+    let host_name = prepare(cli)?;
     match cli.command {
         None | Some(Command::Follow) => serve::run(cli, host_name),
         Some(Command::CheckConfig) => print(&check::description(cli, &host_name)?),
@@ -53,6 +54,15 @@ pub fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
             | Command::Rebalance,
         ) => operator::run(cli, &host_name),
     }
+}
+
+/// Prepares the process, and returns the name of its host.
+fn prepare(cli: &Cli) -> anyhow::Result<String> {
+    privileges::conceal_memory()?;
+    if !cli.is_daemon() {
+        crate::daemon::unblock_hangup()?;
+    }
+    typed::host_name()
 }
 
 /// Returns the exit status for an error of [`run`].

@@ -23,6 +23,11 @@ fn main() -> ExitCode {
     let cli = match cli::parse(arguments) {
         Ok(cli) => cli,
         Err(error) => {
+            if error.use_stderr()
+                && let Some(status) = commands::refuse_check(&error.to_string())
+            {
+                return status;
+            }
             let _ = error.print();
             if error.use_stderr() {
                 commands::tell_systemd(&error.to_string());

@@ -18,6 +18,7 @@ mod hooks;
 mod hostile;
 mod http;
 mod lines;
+mod monitor;
 mod operate;
 mod peers;
 mod released;

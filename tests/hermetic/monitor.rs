@@ -1,0 +1,52 @@
+//! Tests that `status --check` answers a monitoring system, whatever goes wrong.
+
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+fn is_unknown(words: &[&str], why: &str) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_vip-elector"));
+    let output = command
+        .env_clear()
+        .args(["status", "--check"])
+        .args(words)
+        .output()
+        .unwrap();
+    let said = String::from_utf8(output.stdout).unwrap();
+    assert!(
+        said.starts_with("UNKNOWN: ") && said.contains(why),
+        "{said}"
+    );
+    assert_eq!(
+        (said.lines().count(), output.status.code()),
+        (1, Some(3)),
+        "{said}"
+    );
+}
+
+#[test]
+fn any_failure_is_one_line_and_status_3() {
+    is_unknown(&["--json"], "--json");
+    is_unknown(&["--no-such-flag"], "--no-such-flag");
+    is_unknown(&["--config=/no/such.yml"], "/no/such.yml");
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let store = format!("--dcs-endpoints=http://{}", silent.local_addr().unwrap());
+    let follower = [
+        "--follow",
+        "--ip=192.0.2.1",
+        "--netmask=24",
+        "--interface=lo",
+        "--trigger-key=/pg/leader",
+    ];
+    is_unknown(&[&follower[..], &[&store, "stranger"]].concat(), "stranger");
+}
+
+#[test]
+fn a_file_that_hangs_is_unknown_in_time() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("vip.yml");
+    nix::unistd::mkfifo(&file, nix::sys::stat::Mode::S_IRWXU).unwrap();
+    let began = Instant::now();
+    is_unknown(&["--config", file.to_str().unwrap()], "within 4.5s");
+    // A busy machine takes seconds to start the program.
+    assert!(began.elapsed() < Duration::from_secs(10));
+}
