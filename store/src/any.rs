@@ -1,5 +1,7 @@
 //! Driver: the store that is chosen at run time. Each call is passed on to it.
 
+mod history;
+
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::net::{IpAddr, SocketAddr};

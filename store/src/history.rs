@@ -2,8 +2,6 @@
 //!
 //! A new leader adds the move with what it has seen. The old one adds why it has stopped leading, before or after that.
 
-mod access;
-
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
@@ -135,7 +133,7 @@ impl History {
     }
 
     /// Returns the newest moves that one of so many groups has room for, and always the last one.
-    fn to_bytes(&self, groups: usize) -> Vec<u8> {
+    pub(crate) fn to_bytes(&self, groups: usize) -> Vec<u8> {
         let room = MAX_BYTES.min(SHARED_BYTES / groups.max(1));
         let mut wire = Wire {
             ended: self.ended.clone(),
@@ -176,7 +174,7 @@ impl History {
     }
 
     /// Adds the events of a host, oldest first. `drainer` is who has drained it.
-    fn add(&mut self, host: &str, events: &[Event], drainer: Option<&str>) {
+    pub(crate) fn add(&mut self, host: &str, events: &[Event], drainer: Option<&str>) {
         // A write that was not answered may have been carried out.
         let written = events
             .iter()

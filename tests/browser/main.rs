@@ -94,7 +94,12 @@ fn three_hosts(group: &str) -> Told {
         .led_by("web2")
         .with(&["web1", "web2"], &[])
         .moved(&[
-            (66, "web1", "web3", "a switchover was asked for"),
+            (
+                66,
+                "web1",
+                "web3",
+                "vip-elector on web1 was stopped, or a reload changed the group",
+            ),
             (
                 0,
                 "web3",
@@ -288,7 +293,7 @@ fn it_has_a_picture() {
     let one = Daemon::start([three_hosts("network/sakura-internal/vip/lock")]);
     let mut browser = Browser::start();
     browser.open(&one.page(), "document.querySelector('#hosts li')");
-    let picture = browser.picture(1000, 780, "light");
+    let picture = browser.picture(1000, 820, "light");
     assert!(picture.starts_with(b"\x89PNG"));
     let Some(directory) = std::env::var_os("VIP_PICTURES") else {
         return;
@@ -297,8 +302,8 @@ fn it_has_a_picture() {
     for (daemon, sign, name) in [(one, "#hosts li", "page"), (all, "#rows tr", "groups")] {
         browser.open(&daemon.page(), &format!("document.querySelector({sign:?})"));
         for (kind, width, height, scheme) in [
-            ("", 1000, 780, "light"),
-            ("-dark", 1000, 780, "dark"),
+            ("", 1000, 820, "light"),
+            ("-dark", 1000, 820, "dark"),
             ("-phone", 390, 844, "light"),
         ] {
             let picture = browser.picture(width, height, scheme);

@@ -5,11 +5,11 @@ use std::time::Duration;
 use vip_core::election::call::Failure;
 use vip_core::sharing::OPERATIONS;
 
-use super::{Event, History, key};
+use super::AnyAdmin;
 use crate::admin::Note;
-use crate::any::AnyAdmin;
 use crate::entries::{drain_key, host_drain_key};
 use crate::follow::Key;
+use crate::history::{Event, History, key};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 
