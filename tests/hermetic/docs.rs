@@ -107,6 +107,7 @@ fn every_option_has_its_line() {
         "verbose",
         "watch",
         "list",
+        "check",
         "wide",
         "force",
         "unless-last",
