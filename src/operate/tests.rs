@@ -14,6 +14,7 @@ use vip_store::admin::{Check, CheckState, Instance, Session};
 use vip_store::consul::kv::{Entry, KeyRead};
 use vip_store::consul::lock::LOCK_FLAG;
 use vip_store::reason::NotLeadingReason;
+use vip_store::servers::{Server, Servers};
 
 use super::status::{WATCH_PACE, leads, pace};
 use super::*;
@@ -194,7 +195,23 @@ pub(super) fn daemon(value: &str, role: Own, why: Option<&str>) -> GroupReport {
 }
 
 fn seen(own: &str, seen: GroupData) -> GroupView {
-    survey(KEY, own, Some("vip-http"), seen)
+    let voters = ["s1", "s2", "s3"].map(|name| Server {
+        name: name.to_owned(),
+        addresses: Vec::new(),
+        is_up: Some(true),
+    });
+    let servers = Ok(Servers {
+        voters: voters.into(),
+        alarms: Ok(Vec::new()),
+    });
+    survey::judged(
+        KEY,
+        own,
+        Some("vip-http"),
+        seen,
+        Some(&servers),
+        Duration::from_secs(10),
+    )
 }
 
 fn shown(own: &str, from: GroupData) -> String {
@@ -255,12 +272,20 @@ fn the_daemon_is_heard_while_consul_is_away() {
     let leader = daemon("web1", Own::Leader, None);
     insta::assert_snapshot!(
         "daemon_leads",
-        table::show_daemon(&leader, Style::Plain.into())
+        table::show_daemon(
+            &leader,
+            &alone::view(KEY, "no answer", Some(leader.clone())).verdict,
+            Style::Plain.into()
+        )
     );
     let standby = daemon("web2", Own::Standby, Some("consul does not answer"));
     insta::assert_snapshot!(
         "daemon_stands_by",
-        table::show_daemon(&standby, Style::Plain.into())
+        table::show_daemon(
+            &standby,
+            &alone::view(KEY, "no answer", Some(standby.clone())).verdict,
+            Style::Plain.into()
+        )
     );
 }
 

@@ -149,33 +149,6 @@ fn what_is_wrong_and_how_much() {
         ),
         (
             Facts {
-                peers: Some(2),
-                ..good()
-            },
-            warning,
-            "servers",
-            "2 server(s)",
-        ),
-        (
-            Facts {
-                well: Some(2),
-                ..good()
-            },
-            warning,
-            "servers",
-            "only 2 of consul's 3 servers are healthy",
-        ),
-        (
-            Facts {
-                peers: None,
-                ..good()
-            },
-            Level::Unknown,
-            "servers",
-            "did not say",
-        ),
-        (
-            Facts {
                 token: Err(failure(FailureKind::Denied, "ACL not found")),
                 ..good()
             },

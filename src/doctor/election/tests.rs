@@ -133,6 +133,13 @@ fn lost(daemon: Option<GroupReport>) -> Facts {
 fn only(facts: &Facts) -> (Level, String) {
     let mut findings = Findings::default();
     judge(facts, &mut findings);
+    for reason in facts
+        .daemon
+        .iter()
+        .flat_map(crate::status::verdict::of_host)
+    {
+        crate::doctor::verdict::add(&reason, &mut findings);
+    }
     let mut found = findings.done();
     found.retain(|finding| finding.level != Level::Ok);
     let [finding] = <[Finding; 1]>::try_from(found).expect("one finding");
@@ -167,24 +174,16 @@ fn a_drained_host_is_told_how_to_end_that() {
 }
 
 #[test]
-fn a_leader_without_a_session_is_named_with_what_to_do() {
-    let daemon = standby();
+fn a_leader_without_a_session_is_known_where_it_is_vouched_for() {
     let vouching = GroupReport {
         leader: Some("web2".to_owned()),
-        ..daemon.clone()
+        ..standby()
     };
     let vouching = lost(Some(vouching));
     assert_eq!(vouching.leader_without_session().as_deref(), Some("web2"));
-    insta::assert_debug_snapshot!("vouches", only(&vouching));
     let elsewhere = lost(None);
     assert_eq!(elsewhere.leader_without_session(), None);
     assert_eq!(elsewhere.lost_leader().as_deref(), Some("web2"));
-    insta::assert_debug_snapshot!("elsewhere", only(&elsewhere));
-    let waiting = GroupReport {
-        lock_delay_left_ms: Some(561_200),
-        ..daemon
-    };
-    insta::assert_debug_snapshot!("waits", only(&lost(Some(waiting))));
 }
 
 #[test]
@@ -213,7 +212,7 @@ fn what_keeps_the_hosts_from_vouching_is_said() {
 }
 
 #[test]
-fn a_leader_that_nobody_hears_is_warned_of_on_each_host() {
+fn a_leader_that_nobody_hears_is_looked_at_again_on_each_host() {
     let both = [("web1", Some("n1")), ("web2", Some("n2"))];
     let guarded = guard_flags(ListNumber(NonZero::new(7).expect("not zero")));
     let leader = |no_voters: Option<&str>| GroupReport {
@@ -240,19 +239,12 @@ fn a_leader_that_nobody_hears_is_warned_of_on_each_host() {
             daemon,
             ..facts(Some((flags, name, Some(node))), &both)
         };
-        if is_unheard {
-            let (level, said) = only(&led);
-            assert_eq!(level, Level::Warning);
-            assert!(said.contains(&format!("vouches for {name}")), "{said}");
-            assert!(said.contains("let UDP 8547"), "{said}");
-        } else {
-            assert_eq!(bad(&led), [], "{led:?}");
-        }
+        assert_eq!(led.unheard_leader().as_deref(), is_unheard.then_some(name));
         let alone = Facts {
             candidates: facts(None, &both[..1]).candidates,
             ..led
         };
-        assert_eq!(bad(&alone), [], "there is nobody to hear it");
+        assert_eq!(alone.unheard_leader(), None, "there is nobody to hear it");
     }
 }
 

@@ -10,7 +10,7 @@ use vip_core::election::session::SessionId;
 use vip_core::election::voters::ListNumber;
 use vip_store::entries::{self, Entry};
 use vip_store::servers::{Server, Servers};
-use vip_store::tls::validity::Validity;
+use vip_store::validity::Validity;
 
 use super::State::{AtRisk, Down, Ready, Unknown};
 use super::*;
@@ -219,6 +219,16 @@ fn a_report_counts_only_for_the_session_and_the_role_that_it_was_written_in() {
             "{old:?}"
         );
     }
+}
+
+#[test]
+fn a_leader_that_nobody_vouches_for_is_at_risk() {
+    assert_only(
+        &after(|it| it.keys.remove("voters")),
+        AtRisk,
+        code::CLOSED_PORT,
+        None,
+    );
 }
 
 #[test]
