@@ -23,7 +23,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         let program = Program::manager(DAEMON).args(flags.iter().copied());
         Setup::new()
             .hosts(2)
-            .servers(1)
+            .servers(2)
             .store(store)
             .store_apart()
             .daemon(program)
@@ -137,7 +137,7 @@ fn causes(cluster: &mut Cluster, a: &str) -> Tried {
     ready(cluster)?;
 
     until_direct(cluster)?;
-    cluster.crash(a)?;
+    cluster.kill_daemon(a)?;
     moved(cluster, Some(a), b, &format!("{a} fell silent")).map(drop)
 }
 
