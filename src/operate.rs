@@ -20,8 +20,10 @@ mod find;
 mod follower;
 mod handover_timer;
 mod handovers;
+mod history;
 mod in_force;
 mod inspect;
+mod last_move;
 mod layout;
 mod list;
 mod local;
@@ -60,6 +62,7 @@ pub use self::consent::Consent;
 pub use self::daemon_files::configuration_in_force;
 pub use self::data::GroupData;
 pub(crate) use self::follower::show_follower;
+pub(crate) use self::history::show_history;
 use self::in_force::GroupsInForce;
 pub use self::inspect::Inspector;
 pub use self::layout::Layout;
@@ -278,6 +281,7 @@ pub(crate) fn verdicts(
     let verdicts = if let Some((source, group)) =
         Source::of(config, client.clone()).zip(config.groups.first())
     {
+        pick::named(&[group.name()], names).map_err(Error::NoSuchGroup)?;
         let looked = runtime.block_on(status::in_time(follower::look(
             &source,
             group,

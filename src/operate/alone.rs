@@ -25,6 +25,7 @@ pub(super) fn view(group: &str, why: &str, daemon: Option<GroupReport>) -> Group
         }),
         lock: Lock::Unknown,
         switchover: None,
+        last_move: None,
         voters: leads
             .and_then(|daemon| daemon.voters.clone())
             .unwrap_or_default(),

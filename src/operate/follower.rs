@@ -12,7 +12,7 @@ use super::status::{StatusOptions, layout, redrawn, written};
 use super::table::{past, refused_reloads, verdict};
 use super::text::{one_line, sentence};
 use super::view::{GroupView, HostRole, HostView, Lock, Survey};
-use super::{CommandContext, Error, PACE, alone, local, runtime, write};
+use super::{CommandContext, Error, PACE, alone, last_move, local, runtime, write};
 use crate::cli::style::Colour;
 use crate::config::{Config, Group};
 use crate::daemon::{checks, store};
@@ -188,6 +188,10 @@ fn view(
     ];
     GroupView {
         addresses: [group.addresses(), group.unmanaged.clone()].concat(),
+        last_move: last_move::of(
+            daemon.and_then(|it| it.moves.last().cloned()),
+            view.leader.as_deref(),
+        ),
         hosts: hosts.collect(),
         remarks: remarks.into_iter().flatten().collect(),
         unseen: Vec::from_iter(seen.as_ref().err().map(|it| it.message.clone())),
@@ -225,6 +229,7 @@ fn text(view: &GroupView, layout: Layout) -> String {
             host.health
         );
     }
+    text += &last_move::text(view.last_move.as_ref());
     for line in view.remarks.iter().filter(|it| !view.faults.contains(it)) {
         let _ = write!(text, "\n  {}\n", sentence(line));
     }

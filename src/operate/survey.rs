@@ -13,6 +13,7 @@ use vip_store::servers::Servers;
 use vip_store::text::shell_word;
 
 use super::data::{GroupData, HostData, parts};
+use super::last_move;
 use super::remarks::{of_sessions, why_not_here};
 use super::text::{moment, named, one_line, sentence, since_when, with};
 use super::view::{GroupView, HostRole, HostView, Lock};
@@ -110,6 +111,7 @@ pub(super) fn judged(
         voters,
         lock_delay_ms: lock_delay.and_then(|delay| delay.as_millis().try_into().ok()),
         is_direct: list.is_some_and(|list| list.is_direct),
+        last_move: last_move::of(seen.last_move.clone(), leader.as_deref()),
         leader,
         hosts,
         members: members.map(|member| member.value.clone()).collect(),

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use super::last_move;
 use super::layout::Layout;
 use super::survey::vouching;
 use super::text::{one_line, seconds, sentence};
@@ -220,6 +221,7 @@ fn show_group(view: &GroupView, layout: Layout) -> String {
         verdict(&view.verdict, layout),
         hosts(view, layout)
     );
+    text += &last_move::text(view.last_move.as_ref());
     if let Some(to) = &view.switchover {
         let to = match to.as_str() {
             "" => "the best standby",

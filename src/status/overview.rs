@@ -9,6 +9,7 @@ use serde::{Serialize, Serializer};
 use tokio::sync::watch;
 use vip_base::calendar::rfc3339;
 use vip_core::election::time::Timestamp;
+use vip_store::history::Move;
 
 use crate::status::checks::Checks;
 use crate::status::hosts::Part;
@@ -117,6 +118,8 @@ pub struct Details {
     pub hosts: Vec<HostDetails>,
     /// What this daemon has seen since it was started, newest last.
     pub changes: Vec<ChangeLine>,
+    /// The last moves, newest last; `None` until they have been read.
+    pub moves: Option<Vec<Move>>,
 }
 
 /// A host in a group.
@@ -353,6 +356,7 @@ impl Details {
             verdict,
             hosts: hosts.collect(),
             changes: changes.collect(),
+            moves: group.moves.all(&group.about.group),
             lead,
         }
     }

@@ -30,6 +30,7 @@ pub(crate) use self::follow::Following;
 #[doc(hidden)]
 pub use crate::compat::renamed::status_snapshot::*;
 use crate::config::Vip;
+use crate::history::MoveObserver;
 use crate::status::change::{self, Cause, Change};
 use crate::status::checks::Checks;
 use crate::status::counters::{AddressCounters, Counters, HookRuns, Timed};
@@ -83,6 +84,7 @@ pub struct Snapshot {
     /// The candidates that are not drained, each with its priority.
     pub ready: Arc<[(String, i32)]>,
     pub(crate) roster: Roster,
+    pub(crate) moves: MoveObserver,
     /// What was seen of each host of the group.
     pub sight: ObservedHosts,
     /// Whether the kernel has confirmed that at least one of the addresses is up and was added by
@@ -152,6 +154,7 @@ impl Snapshot {
             ready: Arc::default(),
             roster: Roster::default(),
             sight: ObservedHosts::default(),
+            moves: MoveObserver::default(),
             held: false,
             replaced: false,
             transitions: VecDeque::new(),
@@ -169,6 +172,12 @@ impl Snapshot {
             chosen: None,
             checks: Arc::default(),
         }
+    }
+
+    /// Sets the moves that the page shows of a group without a store, for its tests.
+    #[doc(hidden)]
+    pub fn show_moves(&mut self, moves: Vec<vip_store::history::Move>) {
+        self.moves.followed = moves;
     }
 
     /// Records that this daemon takes no part in the group any more, and why.
@@ -244,6 +253,7 @@ impl Snapshot {
         match result {
             Ok(Answer::Lock(read)) => {
                 self.sight.see_lock(&read.state);
+                self.moves.see_lock(&read.state);
                 if self.lock.as_ref() != Some(&read.state) {
                     (self.lock, said.is_news) = (Some(read.state.clone()), true);
                 }
@@ -293,6 +303,11 @@ impl Snapshot {
     ) -> bool {
         let before = std::mem::replace(&mut self.status, status);
         let role = role(&self.status.phase);
+        let (own, is_up) = (
+            (&*self.about.group, &*self.about.value),
+            self.held || self.about.vips.is_empty(),
+        );
+        self.moves.see_step(own, at, &before, &self.status, is_up);
         let overwrites = self.status.overwritten.saturating_sub(before.overwritten);
         self.counters.overwrites += overwrites;
         let mut news = said.is_news || differ(&before, &self.status);
