@@ -386,7 +386,8 @@ fn a_twin_is_named_by_a_leader_and_by_a_standby() {
         });
         let shown = shown("web1", GroupData { daemon, ..usual() });
         assert_eq!(shown.contains("web1 (this host)"), role == Own::Leader);
-        let expected = "two hosts use the name web1: this one, and the one at 192.0.2.9:8547; stop";
+        let expected =
+            "two hosts use the name web1: this one, and the one at 192.0.2.9:8547\n    -> stop";
         assert!(shown.contains(expected), "{shown}");
     }
 }
@@ -431,7 +432,7 @@ fn an_address_that_does_not_answer_is_said_by_the_leader_and_by_a_standby() {
             ..daemon(host, role, None)
         });
         let view = seen(host, group);
-        let is_said = view.remarks.iter().any(|it| it.starts_with(expected));
+        let is_said = view.remarks.iter().any(|it| it.contains(expected));
         assert!(is_said, "{:?}", view.remarks);
     }
 }

@@ -65,15 +65,6 @@ fn what_is_well_takes_a_few_lines() {
 }
 
 #[test]
-fn it_is_said_when_the_other_hosts_are_gone() {
-    let mut groups = groups();
-    for group in &mut groups {
-        group.hosts.truncate(1);
-    }
-    assert!(shown(&groups).contains("there is no standby"));
-}
-
-#[test]
 fn a_host_that_is_out_is_one_line_and_not_a_problem_of_each_group() {
     let mut groups = groups();
     let drained = "drained by ada@desk since 2026-11-22T12:00:00Z";

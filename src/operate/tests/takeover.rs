@@ -71,8 +71,11 @@ fn how_soon_a_dead_leader_is_replaced() {
     let mut last = group.clone();
     last.below.candidates.clear();
     last.daemon = Some(leader(false, 3000, None));
-    let nobody = "  if this host dies, no other one can take over\n";
-    assert!(lines("web1", &last).ends_with(nobody));
+    let last = shown("web1", last);
+    assert!(
+        last.contains("at risk: there is no standby") && !last.contains("takes over"),
+        "{last}"
+    );
     let all = [
         elsewhere,
         quick,

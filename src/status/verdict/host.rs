@@ -1,5 +1,7 @@
 //! Pure: what a daemon's own report says against its group. Other hosts read these sentences, so each names the host.
 
+use vip_base::calendar::whole_seconds;
+
 use super::value::State::{AtRisk, Down};
 use super::value::{Reason, State, code};
 use crate::status::mistakes::{CUT_OFF, IF_CUT_OFF, IF_MISMATCHED, IF_STILL_HELD, STILL_HELD};
@@ -54,6 +56,7 @@ pub(crate) fn reasons(daemon: &GroupReport) -> Vec<Reason> {
     }
     if let Some(unanswered) = &daemon.unanswered {
         let (what, remedy) = unanswered.words();
+        let what = format!("{what}, since {}", whole_seconds(&unanswered.since));
         add(
             if unanswered.silent == unanswered.asking {
                 Down
