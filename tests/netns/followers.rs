@@ -4,6 +4,7 @@
 
 mod site;
 mod stand_in;
+mod verdicts;
 
 use std::error::Error;
 use std::thread::sleep;
@@ -61,7 +62,22 @@ pub(crate) fn trials() -> Vec<Trial> {
     };
     let (mut paused, mut nameless) = (with_ttl(SHORT_TTL), replicas);
     (paused.patroni.is_paused, nameless.patroni.is_nameless) = (true, true);
-    let tests: [(&str, Site, Test); 19] = [
+    let tests: [(&str, Site, Test); 22] = [
+        (
+            "are_at_risk_while_that_of_the_replica_is_gone",
+            pair,
+            verdicts::replica_gone,
+        ),
+        (
+            "are_at_risk_while_the_port_of_patroni_is_closed",
+            pair,
+            verdicts::closed_port,
+        ),
+        (
+            "are_down_while_that_of_the_primary_is_gone",
+            pair,
+            verdicts::primary_gone,
+        ),
         (
             "go_on_without_a_wait_after_a_short_lease_has_run_out",
             with_ttl(SHORT_TTL),

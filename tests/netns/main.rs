@@ -52,6 +52,7 @@ mod takeover;
 mod tokens;
 mod unanswered;
 mod unmarked;
+mod verdicts;
 
 use std::process::ExitCode;
 
@@ -69,6 +70,7 @@ fn main() -> ExitCode {
         .into_iter()
         .chain(follow::trials())
         .chain(followers::trials())
+        .chain(verdicts::trials())
         .chain(many::trials())
         .chain(adoption::trials())
         .chain(etcd::trials())

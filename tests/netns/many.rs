@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
 use nix::sys::signal::Signal;
-use vip_lab::chaos::{self, Fault, Kind, Target};
+use vip_lab::chaos::{self, Fault, Kind, Target, Verdicts};
 use vip_lab::cluster::{Cluster, Group, LOCAL_URL, Program, SETTLE_LIMIT, Setup, Store, Trouble};
 use vip_lab::exodus::{self, Ending};
 use vip_lab::observer::AddressEvent;
@@ -138,7 +138,7 @@ fn borne(store: Store) -> Result<(), Box<dyn Error>> {
                 after: 0,
                 pace: 100,
             };
-            let outcome = chaos::run(cluster, &[fault], &leader, |_, _| {})?;
+            let outcome = chaos::run(cluster, &[fault], &leader, Verdicts::Unread, |_, _| {})?;
             if !outcome.is_good() {
                 return Err(format!("{kind}: {outcome:?}").into());
             }

@@ -14,5 +14,5 @@ pub use deck::{Deck, Fault, Target};
 pub use deed::{FaultAction, LockChange};
 pub use kind::Kind;
 pub use record::{Done, Record, Series};
-pub use round::{Outcome, RETURN_LIMIT, run};
+pub use round::{Outcome, RETURN_LIMIT, Verdicts, run};
 pub use tally::{Cost, Row, tally};

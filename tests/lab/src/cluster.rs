@@ -264,8 +264,12 @@ impl Cluster {
     /// be a second fault at the same time.
     pub fn wait_for_store(&self, limit: Duration) -> Result<(), Timeout> {
         let names: Vec<&str> = self.hosts.iter().map(Host::name).collect();
+        let with_store = match self.store {
+            Store::Consul => &self.hosts[..],
+            Store::Etcd => &self.hosts[..self.servers],
+        };
         until(&format!("{} to be whole", self.store.name()), limit, || {
-            self.hosts
+            with_store
                 .iter()
                 .try_for_each(|host| host.store_client().is_whole(&names, self.servers))
         })

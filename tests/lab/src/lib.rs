@@ -19,6 +19,7 @@ pub mod exodus;
 pub mod machine;
 pub mod process;
 pub mod scene;
+pub mod verdict;
 
 pub mod observer;
 pub mod usage;

@@ -16,6 +16,7 @@ mod simulate;
 mod soak;
 mod svg;
 mod table;
+mod verdicts;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -66,6 +67,9 @@ enum Command {
     /// Let the store fall silent, restart and forget the leader, and print for how long clients got no
     /// answer; fail if the address ever left a leader that is well (about four minutes)
     Silence(silence::Arguments),
+    /// Put a site into sound and unsound states, read the verdict, and take a machine away; fail if a
+    /// verdict is wrong, or clients wait for longer than it said (about 15 minutes)
+    Verdicts(verdicts::Arguments),
     /// Run elections as fast as possible, and fail if anything grows with their number: memory,
     /// open files, threads, sessions, services, keys, or the log of an election
     #[command(after_help = soak::HELP)]
@@ -89,6 +93,7 @@ fn main() -> ExitCode {
         Command::Chaos(arguments) => chaos(&arguments),
         Command::Mixed(arguments) => mixed(&arguments),
         Command::Silence(arguments) => silence(&arguments),
+        Command::Verdicts(arguments) => verdicts(&arguments),
         Command::Soak(arguments) => soak(&arguments),
         Command::Fleet(arguments) => fleet(&arguments),
         Command::Pictures(arguments) => pictures(&arguments).map(|()| true),
@@ -136,6 +141,10 @@ fn mixed(arguments: &mixed::Arguments) -> anyhow::Result<bool> {
 fn silence(arguments: &silence::Arguments) -> anyhow::Result<bool> {
     let (_, daemon) = prepare(arguments.daemon(), arguments.store)?;
     silence::run(arguments, &daemon)
+}
+
+fn verdicts(arguments: &verdicts::Arguments) -> anyhow::Result<bool> {
+    verdicts::run(arguments, &daemon(arguments.daemon.clone())?)
 }
 
 fn soak(arguments: &soak::Arguments) -> anyhow::Result<bool> {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use vip_lab::chaos::{self, Fault, Kind, Outcome, Target};
+use vip_lab::chaos::{self, Fault, Kind, Outcome, Target, Verdicts};
 use vip_lab::cluster::{Cluster, LOCAL_URL, Program, SETTLE_LIMIT, Setup};
 use vip_lab::time::until;
 
@@ -246,11 +246,17 @@ impl Fleet {
             pace: 100,
         };
         let screen = self.screen;
-        let outcome = chaos::run(&mut self.cluster, &[fault], leader, |faults, leader| {
-            for (kind, host) in faults {
-                screen.fault(&format!("{kind}: {host}, while {leader} leads"));
-            }
-        })?;
+        let outcome = chaos::run(
+            &mut self.cluster,
+            &[fault],
+            leader,
+            Verdicts::Unread,
+            |faults, leader| {
+                for (kind, host) in faults {
+                    screen.fault(&format!("{kind}: {host}, while {leader} leads"));
+                }
+            },
+        )?;
         self.rows.push(self.row(kind, &outcome));
         for said in outcome.impossible.iter().map(|(_, reason)| reason) {
             self.fail(said);

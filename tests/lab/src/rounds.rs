@@ -10,7 +10,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, bail};
 use sha2::{Digest, Sha256};
-use vip_lab::chaos::{self, Deck, Kind, Outcome, Record, Series, tally};
+use vip_lab::chaos::{self, Deck, Kind, Outcome, Record, Series, Verdicts, tally};
 use vip_lab::clock::Clock;
 use vip_lab::cluster::{Cluster, LOCAL_URL, Program, SETTLE_LIMIT, Setup, Store};
 use vip_lab::drill::CLIENTS;
@@ -55,6 +55,9 @@ pub(super) struct Arguments {
     /// Use the same network for the store and clients, instead of one for each
     #[arg(long)]
     one_network: bool,
+    /// Do not read the verdict before each single fault: for a --daemon that has none
+    #[arg(long, requires = "daemon")]
+    no_verdict: bool,
     /// Append each round to this file, continue where it ends, and print the table of all its
     /// rounds with this build of the daemon on this store. With --minutes=0 nothing else is done
     #[arg(long, value_name = "FILE")]
@@ -135,7 +138,13 @@ pub(super) fn run(
     let screen = Screen::new();
     let (series, first) = arguments.begin(daemon, &results)?;
     let time = Duration::from_secs(60 * arguments.minutes);
-    let well = time.is_zero() || run_series(daemon, screen, &series, first, time, &mut results)?;
+    let verdicts = if arguments.no_verdict {
+        Verdicts::Unread
+    } else {
+        Verdicts::Checked
+    };
+    let well =
+        time.is_zero() || run_series(daemon, screen, &series, first, time, verdicts, &mut results)?;
     let (records, elsewhere): (Vec<Record>, Vec<Record>) = results
         .of(&series.build)
         .into_iter()
@@ -187,6 +196,7 @@ fn run_series(
     series: &Series,
     first: usize,
     time: Duration,
+    verdicts: Verdicts,
     results: &mut Results,
 ) -> anyhow::Result<bool> {
     let Series {
@@ -210,7 +220,15 @@ fn run_series(
         cluster.ask_for_all(host.name());
     }
     let (start, before) = (Instant::now(), results.all().len());
-    let ended = rounds(&mut cluster, screen, series, first, start + time, results);
+    let ended = rounds(
+        &mut cluster,
+        screen,
+        series,
+        first,
+        start + time,
+        verdicts,
+        results,
+    );
     let breaches = cluster.breaches(start..Instant::now())?;
     for (address, time) in &breaches {
         screen.bad(&format!(
@@ -285,6 +303,7 @@ fn rounds(
     series: &Series,
     first: usize,
     end: Instant,
+    verdicts: Verdicts,
     results: &mut Results,
 ) -> anyhow::Result<()> {
     let mut leader = cluster.settle(SETTLE_LIMIT)?;
@@ -309,7 +328,7 @@ fn rounds(
                 cluster.group()
             ));
         }
-        let outcome = chaos::run(cluster, &faults, &leader, |faults, leader| {
+        let outcome = chaos::run(cluster, &faults, &leader, verdicts, |faults, leader| {
             screen.fault(&format!("{round}: {}", describe(faults, leader)));
         });
         let outcome = match outcome {
@@ -342,6 +361,14 @@ fn report(screen: Screen, outcome: &Outcome) {
     }
     for said in &outcome.refused {
         screen.plain(&format!("an operator was told: {said}"));
+    }
+    if let Some(wrong) = &outcome.wrong_verdict {
+        screen.bad(wrong);
+    } else if let Some(promised) = outcome.promised {
+        screen.note(&format!(
+            "the verdict was ready within {}",
+            milliseconds(promised)
+        ));
     }
     if outcome.moved {
         screen.bad("an address left its host, which had nothing to give it up for");

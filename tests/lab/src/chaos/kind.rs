@@ -217,6 +217,14 @@ impl Kind {
         self.victim() != Victim::Everybody
     }
 
+    /// Returns whether it is the loss of one whole machine, which a verdict gives a time for.
+    pub(super) fn is_loss_of_machine(self) -> bool {
+        matches!(
+            self,
+            Self::Crash | Self::Partition | Self::PartitionOfBothLeaders
+        )
+    }
+
     /// Returns which hosts it can affect.
     pub(super) fn victim(self) -> Victim {
         match self {

@@ -157,6 +157,8 @@ mod tests {
             store_silent: Duration::ZERO,
             overlap: Duration::ZERO,
             address_overlap: Duration::from_micros(3),
+            promised: None,
+            wrong_verdict: None,
             moved: false,
             stayed: false,
             damage: Vec::new(),

@@ -8,8 +8,9 @@ use super::deed::{FaultAction, LockChange};
 use super::kind::Kind;
 use crate::cluster::{Cluster, Error, Host, SETTLE_LIMIT};
 use crate::drill::CLIENTS;
-use crate::observer::measure::Span;
+use crate::observer::measure::{self, Span};
 use crate::time::{Timeout, until};
+use crate::verdict::{self, Cost, Expected};
 
 /// How long after the last fault is healed a host must answer at the latest. A session may live
 /// twice its TTL of 10 s, and as long again if Consul has changed its Raft leader; then comes the
@@ -20,6 +21,15 @@ pub const RETURN_LIMIT: Duration = Duration::from_secs(60);
 /// lost its service, and to repair that. Most need seconds, but a Consul agent whose network has
 /// lost many packets may answer nothing for more than a minute.
 const READY_LIMIT: Duration = Duration::from_secs(150);
+
+/// Whether a round with a single fault checks the verdict on the selected group.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Verdicts {
+    /// It has to be `ready` before the fault, and its time has to hold if a machine is lost.
+    Checked,
+    /// It is not read: older versions have none.
+    Unread,
+}
 
 /// The result of a round.
 #[derive(Debug)]
@@ -36,6 +46,10 @@ pub struct Outcome {
     pub outage: Duration,
     /// The limit of that time: the sum of what the faults may cost.
     pub limit: Duration,
+    /// The time that the verdict gave, if the only fault was the loss of a machine.
+    pub promised: Option<Duration>,
+    /// What was wrong with the verdict.
+    pub wrong_verdict: Option<String>,
     /// How many clients that had a connection were not connected to the leader when the cluster was
     /// healthy again. No round fails because of them.
     pub hanging: usize,
@@ -72,6 +86,7 @@ impl Outcome {
     /// - a host answered in time, and always while the leader was healthy,
     /// - the address stayed on its host if no fault could keep that host from leading,
     /// - no address stayed on a dead service,
+    /// - the verdict was right,
     /// - no daemon died by itself,
     /// - hosts kept their own addresses,
     /// - the cluster was healthy at the end, and
@@ -81,6 +96,7 @@ impl Outcome {
         self.overlap.is_zero()
             && self.unavailable.is_zero()
             && self.outage <= self.limit
+            && self.wrong_verdict.is_none()
             && !self.moved
             && !self.stayed
             && self.deaths == 0
@@ -97,6 +113,7 @@ pub fn run(
     cluster: &mut Cluster,
     faults: &[Fault],
     leader: &str,
+    verdicts: Verdicts,
     tell: impl FnOnce(&[(Kind, String)], &str),
 ) -> Result<Outcome, Error> {
     let both = |fault: &Fault| fault.kind == Kind::PartitionOfBothLeaders;
@@ -110,6 +127,14 @@ pub fn run(
         .map(|fault| (fault.kind, name(cluster, fault.target, &leader)))
         .collect();
     let clients = cluster.connect_clients(CLIENTS, &leader)?;
+    let is_checked = verdicts == Verdicts::Checked && faults.len() == 1;
+    let readings = is_checked.then(|| verdict::wait_for(cluster, Expected::Ready));
+    let is_loss = faults.iter().all(|fault| fault.kind.is_loss_of_machine());
+    let promised = readings
+        .as_deref()
+        .and_then(verdict::promise)
+        .filter(|_| is_loss);
+    let not_ready = readings.and_then(|readings| Expected::Ready.check(&readings).err());
     tell(&named, &leader);
     cluster.watch_store()?;
     let (start, restarts) = (Instant::now(), restarts(cluster));
@@ -128,6 +153,10 @@ pub fn run(
     let calm = done.hurt.is_empty() && silent.is_empty();
     let moved = calm && cluster.has_lost_an_address(window.clone())?;
     let outage = cluster.outage(window.clone());
+    let cost = Cost {
+        outage: measure::longest(&cluster.probe().silences(window.clone())),
+        is_served: settled.is_ok(),
+    };
     let (overlap, address_overlap) = (cluster.breach(window.clone())?, cluster.overlap(window)?);
     let took = start.elapsed();
     Ok(Outcome {
@@ -144,6 +173,8 @@ pub fn run(
         deaths: self::restarts(cluster).saturating_sub(restarts + done.strikes),
         outage,
         limit: faults.iter().map(|fault| fault.kind.limit()).sum(),
+        promised,
+        wrong_verdict: not_ready.or_else(|| cost.check(promised?).err()),
         overlap,
         address_overlap,
         settled,

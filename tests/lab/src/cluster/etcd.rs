@@ -119,6 +119,13 @@ impl Member {
         self.call(TIMEOUT, "/v3/lease/revoke", &request).map(drop)
     }
 
+    /// Raises the alarm of a member whose database has reached its quota.
+    pub(super) fn run_out_of_space(&self) -> Result<(), Error> {
+        let alarm = json!({ "action": "ACTIVATE", "memberID": self.leader()?, "alarm": "NOSPACE" });
+        self.call(TIMEOUT, "/v3/maintenance/alarm", &alarm)
+            .map(drop)
+    }
+
     /// Returns the key of the last holder, with only its name as the value.
     pub(super) fn last_holder(&self, key: &str) -> Result<Option<Key>, Error> {
         let name = |text: String| {

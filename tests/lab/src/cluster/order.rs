@@ -1,9 +1,10 @@
 //! Applier: commands of the daemon's program, which operators run on a host.
 
+use std::process::ExitStatus;
 use std::time::Duration;
 
 use super::program::MANY_GROUPS;
-use super::{Cluster, Error};
+use super::{Cluster, Error, Host};
 use crate::process::{Log, Process};
 
 /// The file in a host's directory with the output of all commands that ran there.
@@ -18,6 +19,20 @@ pub(super) struct OperatorCommand {
     words: String,
     process: Process,
     log: Log,
+}
+
+impl Host {
+    /// Runs the daemon's program with only these arguments, so that it takes the running daemon's settings.
+    /// Returns how it has ended, and all that it has printed.
+    pub fn output(&self, words: &[&str]) -> Result<(ExitStatus, String), Error> {
+        let log = Log::default();
+        let mut process = self
+            .daemon()
+            .run_aside(words.iter().copied(), &log, COMMAND_LOG)?;
+        let status = process.wait(LIMIT)?;
+        let text = log.read(|lines| lines.iter().map(|it| format!("{}\n", it.text)).collect());
+        Ok((status, text))
+    }
 }
 
 impl Cluster {

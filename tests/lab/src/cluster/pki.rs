@@ -1,4 +1,4 @@
-//! Applier: a certificate authority for the agents of one cluster, and their certificates, made by
+//! Applier: a certificate authority for the store of one cluster, and their certificates, made by
 //! `consul tls`.
 
 use std::io;
@@ -6,6 +6,8 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value, json};
+
+use super::Program;
 
 /// The file with the authority's certificate, in the cluster's directory.
 pub const CA: &str = "consul-agent-ca.pem";
@@ -22,15 +24,7 @@ pub fn make(consul: &Path, directory: &Path) -> io::Result<()> {
         &["cert", "create", "-server"],
         &["cert", "create", "-client"],
     ] {
-        let output = Command::new(consul)
-            .arg("tls")
-            .args(arguments)
-            .current_dir(directory)
-            .output()?;
-        if !output.status.success() {
-            let reason = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-            return Err(io::Error::other(reason));
-        }
+        run(Command::new(consul).arg("tls").args(arguments), directory)?;
     }
     Ok(())
 }
@@ -52,4 +46,50 @@ pub(super) fn configuration(host: &Path, port: u16) -> Value {
     configuration["ports"] = json!({ "https": port });
     configuration["verify_incoming"] = false.into();
     configuration
+}
+
+/// Makes an etcd member speak TLS as well, at this port of 127.0.0.1. Clients need no certificate.
+pub(super) fn encrypt_member(mut member: Program, port: u16) -> Program {
+    for argument in &mut member.arguments {
+        if argument.starts_with("--listen-client-urls=") {
+            *argument = format!("{argument},https://127.0.0.1:{port}");
+        }
+    }
+    member.args([
+        "--cert-file={directory}/../dc1-server-consul-0.pem",
+        "--key-file={directory}/../dc1-server-consul-0-key.pem",
+    ])
+}
+
+/// Has the authority in `directory` sign a client's certificate. `dates` are flags of `openssl ca`: `consul tls`
+/// cannot make one that is old. Returns the paths of the certificate and its key.
+pub(crate) fn client(directory: &Path, dates: &str) -> io::Result<[String; 2]> {
+    let settings = "[it]\ndatabase=index\nnew_certs_dir=.\nrand_serial=yes\npolicy=any\nx509_extensions=client\n\
+                    [any]\ncommonName=supplied\n[client]\nextendedKeyUsage=clientAuth\n";
+    std::fs::write(directory.join("ca.conf"), settings)?;
+    std::fs::write(directory.join("index"), "")?;
+    let key = "dc1-client-consul-0-key.pem";
+    for arguments in [
+        format!("req -new -key {key} -subj /CN=client -out request"),
+        format!(
+            "ca -batch -notext -config ca.conf -name it -md sha256 -cert {CA} \
+             -keyfile consul-agent-ca-key.pem -in request -out client.pem {dates}"
+        ),
+    ] {
+        run(
+            Command::new("openssl").args(arguments.split(' ')),
+            directory,
+        )?;
+    }
+    Ok(["client.pem", key].map(|file| directory.join(file).display().to_string()))
+}
+
+fn run(command: &mut Command, directory: &Path) -> io::Result<()> {
+    let output = command.current_dir(directory).output()?;
+    if output.status.success() {
+        return Ok(());
+    }
+    Err(io::Error::other(
+        String::from_utf8_lossy(&output.stderr).trim(),
+    ))
 }

@@ -61,13 +61,15 @@ impl Program {
         self
     }
 
-    /// Makes the program use TLS to reach the agent, in a cluster with [`Setup::tls`](super::Setup::tls).
+    /// Makes the program use TLS to reach its agent or member, in a cluster with [`Setup::tls`](super::Setup::tls).
     pub fn encrypted(mut self) -> Self {
         let address = format!("https://127.0.0.1:{TLS_PORT}");
         for argument in &mut self.arguments {
             *argument = argument.replace(&agent_address(), &address);
         }
-        self.env("CONSUL_CACERT", format!("{{directory}}/../{}", pki::CA))
+        let authority = format!("{{directory}}/../{}", pki::CA);
+        self.env("CONSUL_CACERT", &authority)
+            .env("ETCDCTL_CACERT", authority)
     }
 
     /// Returns the daemon as an elector beside a vip-manager: it does not change any address
@@ -104,7 +106,7 @@ impl Program {
 }
 
 /// Returns what an argument becomes on the host's store. etcd has no checks, and its endpoints
-/// stand in the configuration file, unless they are those of the proxy.
+/// stand in the configuration file, unless they are those of the proxy or of TLS.
 fn for_store(argument: String, place: &Place) -> Option<String> {
     match place.store() {
         Store::Consul => Some(argument),
@@ -117,7 +119,7 @@ fn for_store(argument: String, place: &Place) -> Option<String> {
                 .collect();
             Some(format!("--etcd-endpoints={}", urls.join(",")))
         }
-        Store::Etcd => Some(argument),
+        Store::Etcd => Some(argument.replace("--addr=https:", "--etcd-endpoints=https:")),
     }
 }
 

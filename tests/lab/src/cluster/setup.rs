@@ -86,8 +86,8 @@ impl Setup {
         self
     }
 
-    /// Sets how many hosts run a Consul server, from the first one on. The others run a client agent.
-    /// Without this, all of up to five hosts run a server, and three of more.
+    /// Sets how many hosts run a server, from the first one on. On Consul, the others run a client agent.
+    /// Without this, all hosts run a server, but only three of more than five on Consul.
     pub fn servers(mut self, number: u8) -> Self {
         self.servers = Some(number);
         self
@@ -153,7 +153,7 @@ impl Setup {
         self
     }
 
-    /// Makes the agents speak TLS as well, with a CA and a certificate for this cluster: see
+    /// Makes the store speak TLS as well, with a CA and a certificate for this cluster: see
     /// [`Program::encrypted`].
     pub fn tls(mut self) -> Self {
         self.encrypts = true;
@@ -182,9 +182,8 @@ impl Setup {
     /// Builds the cluster, and waits until the store is whole and the daemons run. It does not wait
     /// for a leader: [`Cluster::settle`] does that.
     pub fn start(&self) -> Result<Cluster, Error> {
-        let is_for_consul = self.encrypts || self.servers.is_some() || self.consul != json!({});
-        if is_for_consul && self.store != Store::Consul {
-            let reason = format!("TLS, client agents or their settings on {}", self.store);
+        if self.consul != json!({}) && self.store != Store::Consul {
+            let reason = format!("Consul's settings on {}", self.store);
             return Err(Error::Impossible(reason));
         }
         let server = self.store.program()?;
@@ -193,7 +192,7 @@ impl Setup {
             .tempdir_in("/run")
             .map_err(|cause| failed("make a directory for", "the cluster", cause))?;
         if self.encrypts {
-            pki::make(&server, directory.path())
+            pki::make(&Store::Consul.program()?, directory.path())
                 .map_err(|cause| failed("make certificates for", "the cluster", cause))?;
         }
         let switches = Switches::new(self.layout)?;
@@ -265,7 +264,7 @@ impl Setup {
         let directory = directory.join(&name);
         let (server, endpoints, configuration) = match self.store {
             Store::Consul => (
-                Program::new(server).args(["agent", "-config-file={directory}/consul.json"]),
+                Some(Program::new(server).args(["agent", "-config-file={directory}/consul.json"])),
                 vec![SocketAddr::from((Ipv4Addr::LOCALHOST, AGENT_PORT))],
                 Some((
                     "consul.json",
@@ -291,25 +290,35 @@ impl Setup {
             std::fs::write(directory.join(file), content)
                 .map_err(|cause| failed("write a configuration for", &name, cause))?;
         }
-        let programs = [Some(server), self.daemon.clone(), self.companion.clone()];
+        let programs = [server, self.daemon.clone(), self.companion.clone()];
         Host::new(place, cables, programs)
     }
 
-    /// Returns a host's etcd member, and the endpoints of all members from that one on.
-    fn member(&self, server: &Path, number: u8) -> (Program, Vec<SocketAddr>) {
-        let numbers = (number..=self.hosts).chain(1..number);
+    /// Returns a host's etcd member, if it has one, and the endpoints of all members from that one on.
+    fn member(&self, server: &Path, number: u8) -> (Option<Program>, Vec<SocketAddr>) {
+        let servers = self.number_of_servers();
+        let numbers = (number..=self.hosts)
+            .chain(1..number)
+            .filter(|it| *it <= servers);
         let members: Vec<_> = numbers
             .map(|it| (name(it), self.layout.store(it)))
             .collect();
         let endpoints = members
             .iter()
             .map(|(_, address)| (*address, etcd::PORT).into());
-        let program = etcd::program(server, self.layout.store(number), &members);
-        (program, endpoints.collect())
+        let mut program = etcd::program(server, self.layout.store(number), &members);
+        if self.encrypts {
+            program = pki::encrypt_member(program, TLS_PORT);
+        }
+        ((number <= servers).then_some(program), endpoints.collect())
     }
 
     fn number_of_servers(&self) -> u8 {
-        let usual = if self.hosts <= 5 { self.hosts } else { 3 };
+        let usual = if self.hosts <= 5 || self.store == Store::Etcd {
+            self.hosts
+        } else {
+            3
+        };
         self.servers.map_or(usual, |number| number.min(self.hosts))
     }
 

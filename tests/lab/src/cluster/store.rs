@@ -152,6 +152,14 @@ impl StoreClient {
         }
     }
 
+    /// Makes the store refuse whatever needs space.
+    pub(super) fn fill(&self) -> Result<(), Error> {
+        match &self.0 {
+            Client::Consul(_) => Err(Error::Impossible("Consul has no quota".to_owned())),
+            Client::Etcd(member) => member.run_out_of_space(),
+        }
+    }
+
     /// Ends a session.
     pub(super) fn destroy(&self, session: &str) -> Result<(), Error> {
         match &self.0 {

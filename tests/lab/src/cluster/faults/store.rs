@@ -38,6 +38,11 @@ impl Cluster {
         self.host(host)?.store().start()
     }
 
+    /// Makes etcd refuse whatever needs space, as it does when its database is full.
+    pub fn fill_store(&mut self) -> Result<(), Error> {
+        self.ask(StoreClient::fill)
+    }
+
     /// Sends a signal to every server.
     pub fn signal_every_store(&mut self, signal: Signal) -> Result<(), Error> {
         self.hosts()

@@ -1,0 +1,173 @@
+//! Applier: gives the hosts of a cluster their roles, and starts their daemons.
+
+use std::error::Error;
+use std::fs::File;
+use std::io::Write;
+use std::time::{Duration, Instant};
+
+use crate::chain;
+use crate::cluster::{Cluster, Host, Program, Store, pki};
+use crate::time::until;
+
+pub(super) type Done<T = ()> = Result<T, Box<dyn Error>>;
+
+/// How long a host may take to get into its role.
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// Which machines there are. Three of them run the store's servers.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Shape {
+    /// Three hosts that can lead.
+    Three,
+    /// Two hosts, and a witness as the third machine.
+    Witnessed,
+    /// Two hosts, and a third machine without a daemon.
+    Pair,
+    /// Two hosts without a server. The third machine is the raft leader among three others.
+    Apart,
+}
+
+/// One of a site's machines.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Role {
+    Leader,
+    Standby,
+    Third,
+}
+
+/// A cluster whose hosts have roles.
+pub(super) struct Site<'a> {
+    pub(super) cluster: &'a mut Cluster,
+    pub(super) leader: String,
+    pub(super) standby: String,
+    pub(super) third: String,
+    /// What the hosts are going to run.
+    pub(super) program: Program,
+}
+
+impl<'a> Site<'a> {
+    /// Chooses the roles so that the store's raft leader has `raft`. Consul cannot be told whom to elect.
+    pub(super) fn cast(cluster: &'a mut Cluster, raft: Role, program: Program) -> Done<Self> {
+        let elected = cluster.raft_leader()?;
+        let others: Vec<&str> = cluster.others(&elected).map(Host::name).collect();
+        // If there are hosts without a server, they are the last ones.
+        let [one, other] = others
+            .last_chunk()
+            .ok_or("too few hosts")?
+            .map(str::to_owned);
+        let (leader, standby, third) = match raft {
+            Role::Leader => (elected, one, other),
+            Role::Standby => (one, elected, other),
+            Role::Third => (one, other, elected),
+        };
+        Ok(Self {
+            cluster,
+            leader,
+            standby,
+            third,
+            program,
+        })
+    }
+
+    pub(super) fn name(&self, role: Role) -> &str {
+        match role {
+            Role::Leader => &self.leader,
+            Role::Standby => &self.standby,
+            Role::Third => &self.third,
+        }
+    }
+
+    /// Starts the leader's daemon and, when it has the address, the others.
+    pub(super) fn start(&mut self, shape: Shape) -> Done {
+        self.start_daemon(Role::Leader, None)?;
+        self.cluster.wait_for_answers(Instant::now(), LIMIT)?;
+        self.start_daemon(Role::Standby, None)?;
+        match shape {
+            Shape::Three => {
+                self.start_daemon(Role::Third, None)?;
+                self.wait_for_candidate(&self.third)?;
+            }
+            Shape::Witnessed => self.start_daemon(Role::Third, Some("--witness"))?,
+            Shape::Pair | Shape::Apart => {}
+        }
+        self.wait_for_candidate(&self.standby)
+    }
+
+    /// Adds flags for all daemons.
+    pub(super) fn flags(&mut self, flags: &[&str]) -> Done {
+        self.program = self.program.clone().args(flags.iter().copied());
+        Ok(())
+    }
+
+    /// Runs an operator's command on a host.
+    pub(super) fn command(&self, host: &str, words: &[&str]) -> Done {
+        match self.cluster.host(host)?.output(words)? {
+            (status, _) if status.success() => Ok(()),
+            (status, said) => Err(format!("{words:?} on {host}: {status}: {said}").into()),
+        }
+    }
+
+    pub(super) fn ip(&self, host: &str, command: &str) -> Done {
+        let words = Vec::from_iter(command.split(' '));
+        self.cluster.host(host)?.namespace().ip(&words)?;
+        Ok(())
+    }
+
+    /// Lets the leader and the standby change places.
+    pub(super) fn switch_over(&mut self) -> Done {
+        self.command(&self.leader, &["switchover", &self.standby])?;
+        std::mem::swap(&mut self.leader, &mut self.standby);
+        Ok(())
+    }
+
+    /// Gives the address a route without which the client gets no answer. Its gateway is in 10.99.0.0/24.
+    pub(super) fn need_route(&mut self) -> Done {
+        self.cluster
+            .client()
+            .ip(&["address", "add", "10.99.0.100/24", "dev", "eth0"])?;
+        for (number, host) in [(1, &self.leader), (2, &self.standby)] {
+            self.ip(host, &format!("address add 10.99.0.{number}/24 dev eth0"))?;
+            self.ip(host, "route add blackhole 10.77.0.100 metric 100")?;
+            let file = self
+                .cluster
+                .host(host)?
+                .directory()
+                .join(self.cluster.group().file());
+            let mut file = File::options().append(true).open(file)?;
+            writeln!(
+                file,
+                "vip-elector:\n  routes: [10.77.0.100 via 10.99.0.100]"
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Gives all daemons a client certificate for the store, with these flags of `openssl ca` for its dates.
+    pub(super) fn use_certificate(&mut self, dates: &str) -> Done {
+        let directory = self.cluster.hosts()[0].directory().join("..");
+        let [certificate, key] = pki::client(&directory, dates)?;
+        let flags = match self.cluster.store() {
+            Store::Consul => ["--client-cert", "--client-key"],
+            Store::Etcd => ["--etcd-cert-file", "--etcd-key-file"],
+        };
+        self.program = self.program.clone().encrypted();
+        self.flags(&[flags[0], &certificate, flags[1], &key])
+    }
+
+    fn start_daemon(&mut self, role: Role, flag: Option<&str>) -> Done {
+        let host = self.name(role).to_owned();
+        self.cluster
+            .install_daemon(&host, self.program.clone().args(flag))?;
+        Ok(self.cluster.start_daemon(&host)?)
+    }
+
+    fn wait_for_candidate(&self, host: &str) -> Done {
+        let store = self.cluster.hosts()[0].store_client();
+        let key = format!("{}/candidates/{host}", self.cluster.key());
+        until(&format!("{host} to stand by"), LIMIT, || {
+            let entry = store.key(&key).map_err(|error| chain(&error))?;
+            entry.ok_or_else(|| "it has no entry".to_owned())
+        })?;
+        Ok(())
+    }
+}

@@ -1,0 +1,183 @@
+//! Driver: puts a site into one state, reads the verdict, takes a machine away, and measures what that costs.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use super::judge::verdicts;
+use super::site::{Done, Shape, Site};
+use super::{Cost, Expected, Reading, State, promise, reading};
+use crate::cluster::{Cluster, LOCAL_URL, Program, Setup, Store};
+use crate::observer::measure::NOTICED;
+use crate::parts;
+
+/// The time between two questions of the client. Several sites share the machine.
+const PROBE_INTERVAL: Duration = Duration::from_millis(20);
+
+/// How long the daemons run before anything changes: the hosts vouch for the leader by then.
+const CALM: Duration = Duration::from_secs(4);
+
+/// For how long a verdict has to stay. Each daemon looks at the store's members again within this time.
+const STEADY: Duration = Duration::from_secs(15);
+
+/// For how long clients have to be served after a loss. A lease may run out seconds after it.
+const SERVED: Duration = Duration::from_secs(5);
+
+/// For how long an outage is watched beyond the promised time.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// What was said in a state, and what happened then.
+#[derive(Debug)]
+pub struct Outcome {
+    /// The verdicts before the loss.
+    pub readings: Vec<Reading>,
+    /// How long after the change all hosts gave the expected verdict, if they did.
+    pub noticed: Option<Duration>,
+    /// Which machine was lost, and what that cost. A site that is down loses none.
+    pub loss: Option<(String, Cost)>,
+    /// What was wrong.
+    pub mistakes: Vec<String>,
+}
+
+impl State {
+    /// Describes the cluster. It may fetch programs, so the first call must come before the sandbox.
+    pub fn setup(&self, store: Store) -> Result<Setup, parts::Error> {
+        store.program()?;
+        // It makes the certificates for both stores.
+        parts::consul()?;
+        let mut setup = Setup::new()
+            .store(store)
+            .without_roll_call()
+            .probe_every(PROBE_INTERVAL);
+        if self.shape == Shape::Apart {
+            setup = setup.hosts(5).servers(3);
+        }
+        if self.has_vip_manager {
+            let path = match store {
+                Store::Consul => parts::vip_manager()?,
+                Store::Etcd => parts::vip_manager2()?,
+            };
+            setup = setup.companion(Program::new(path).args(["--config={config}"]));
+        }
+        Ok((self.setup)(setup))
+    }
+
+    /// Tries `daemon` in this state, on a new cluster of [`setup`](Self::setup).
+    ///
+    /// # Errors
+    /// If the site cannot be put into the state. A wrong verdict is part of the outcome.
+    pub fn play(&self, cluster: &mut Cluster, daemon: &Path) -> Done<Outcome> {
+        let program = match self.has_vip_manager {
+            true => Program::elector(daemon),
+            false => Program::manager(daemon),
+        };
+        let program = program.args([format!("--health-url={LOCAL_URL}")]);
+        let mut site = Site::cast(cluster, self.raft, program)?;
+        let raft = site.name(self.raft).to_owned();
+        (self.prepare)(&mut site)?;
+        site.start(self.shape)?;
+        sleep(CALM);
+        (self.change)(&mut site)?;
+
+        let changed = Instant::now();
+        let mut readings = reading::wait_for(site.cluster, self.expected);
+        let noticed = self
+            .expected
+            .check(&readings)
+            .is_ok()
+            .then(|| changed.elapsed());
+        if noticed.is_some() && !self.is_hurried {
+            readings = reading::watch(site.cluster, self.expected, STEADY);
+        }
+        let mut mistakes = Vec::from_iter(self.expected.check(&readings).err());
+        self.confirm(&site, &raft)?;
+        if let Expected::Down(_) = self.expected {
+            return Ok(Outcome {
+                readings,
+                noticed,
+                loss: None,
+                mistakes,
+            });
+        }
+
+        let victim = self
+            .expected
+            .machine(&readings)
+            .unwrap_or(site.name(self.loses))
+            .to_owned();
+        let promised = promise(&readings);
+        let cost = lose(
+            site.cluster,
+            &victim,
+            promised.unwrap_or_default() + PATIENCE,
+        )?;
+        mistakes.extend(promised.and_then(|time| cost.check(time).err()));
+        let overlap = site.cluster.breach(changed..Instant::now())?;
+        if !overlap.is_zero() {
+            mistakes.push(format!("two hosts answered for {overlap:?}"));
+        }
+        let loss = Some((describe(&site, &victim, &raft), cost));
+        Ok(Outcome {
+            readings,
+            noticed,
+            loss,
+            mistakes,
+        })
+    }
+
+    /// Checks with the observers that the site is in this state.
+    fn confirm(&self, site: &Site<'_>, raft: &str) -> Done {
+        let holders = site.cluster.addresses().holders(site.cluster.vip());
+        let is_as_meant = match self.expected {
+            Expected::Down(_) => holders.len() != 1,
+            Expected::Ready | Expected::AtRisk(_) => holders == [site.leader.as_str().into()],
+        };
+        if !is_as_meant {
+            return Err(format!("{} led, and the address is on {holders:?}", site.leader).into());
+        }
+        // A silent store names nobody.
+        match site.cluster.raft_leader() {
+            Ok(now) if now != raft => Err(format!("the raft leader has moved to {now}").into()),
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+}
+
+impl Outcome {
+    /// Returns every state and every reason that anybody gave, on one line.
+    pub fn said(&self) -> String {
+        let join = |words: BTreeSet<&str>| Vec::from_iter(words).join(", ");
+        let states = join(verdicts(&self.readings).map(|it| &*it.state).collect());
+        let reasons = verdicts(&self.readings).flat_map(|it| &it.reasons);
+        match join(reasons.map(|it| &*it.code).collect()).as_str() {
+            "" => states,
+            codes => format!("{states}: {codes}"),
+        }
+    }
+}
+
+/// Cuts a machine's power, and watches until clients are served for good, or have not been for `limit`.
+fn lose(cluster: &mut Cluster, machine: &str, limit: Duration) -> Done<Cost> {
+    let start = Instant::now();
+    cluster.crash(machine)?;
+    sleep(SERVED);
+    loop {
+        let now = Instant::now();
+        let is_served = cluster.outage(now - SERVED..now) < NOTICED;
+        if is_served || now > start + limit + SERVED {
+            let outage = cluster.outage(start..now);
+            return Ok(Cost { outage, is_served });
+        }
+        sleep(Duration::from_secs(1));
+    }
+}
+
+fn describe(site: &Site<'_>, machine: &str, raft: &str) -> String {
+    let role = match machine {
+        it if it == site.leader => "leader",
+        it if it == site.standby => "standby",
+        _ => "third",
+    };
+    format!("{role}{}", if machine == raft { " + raft" } else { "" })
+}

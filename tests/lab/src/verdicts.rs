@@ -1,0 +1,209 @@
+//! Driver: `cargo lab verdicts`: tries each state in a process and a sandbox of its own, and prints a table.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use anyhow::{Context, ensure};
+use serde::{Deserialize, Serialize};
+use vip_lab::cluster::Store;
+use vip_lab::verdict::{Outcome, STATES, State, promise};
+use vip_lab::{chain, sandbox};
+
+use crate::logs;
+use crate::screen::Screen;
+use crate::table::{align, milliseconds};
+
+const HEADINGS: [&str; 8] = [
+    "state",
+    "store",
+    "verdict",
+    "lost",
+    "said after",
+    "promised",
+    "outage",
+    "",
+];
+
+/// The arguments of `cargo lab verdicts`.
+#[derive(clap::Args, Debug)]
+pub(super) struct Arguments {
+    /// The states to try; a wrong name lists them all [default: all]
+    #[arg(value_name = "STATE", value_parser = State::named)]
+    states: Vec<State>,
+    /// The stores to run on
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "consul,etcd")]
+    store: Vec<Store>,
+    /// How many sites run at the same time; one core bears two
+    #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..))]
+    jobs: u8,
+    /// Run this program instead of building the daemon
+    #[arg(long, value_name = "PATH")]
+    pub(super) daemon: Option<PathBuf>,
+    /// Try the first state in this process, and print its row as JSON
+    #[arg(long, hide = true)]
+    row: bool,
+}
+
+/// The result of one state on one store.
+#[derive(Debug, Default, Deserialize, Serialize)]
+struct Row {
+    cells: [String; 5],
+    mistakes: Vec<String>,
+}
+
+/// Returns whether every verdict was right, and every promised time was kept.
+pub(super) fn run(arguments: &Arguments, daemon: &Path) -> anyhow::Result<bool> {
+    let (screen, cases) = (Screen::new(), arguments.cases());
+    ensure!(
+        !cases.is_empty(),
+        "this store cannot be in any of these states; leave out --store"
+    );
+    if arguments.row {
+        screen.plain(&serde_json::to_string(&try_here(cases[0], daemon)?)?);
+        return Ok(true);
+    }
+    screen.note(&format!(
+        "{} sites, {} at a time",
+        cases.len(),
+        arguments.jobs
+    ));
+    let (next, rows) = (AtomicUsize::new(0), vec![OnceLock::new(); cases.len()]);
+    let failed = AtomicUsize::new(0);
+    let work = || {
+        while let Some((case, place)) = cases
+            .iter()
+            .zip(&rows)
+            .nth(next.fetch_add(1, Ordering::Relaxed))
+        {
+            let row = try_apart(*case, daemon).unwrap_or_else(|it| Row::failed(format!("{it:#}")));
+            failed.fetch_add(usize::from(!row.mistakes.is_empty()), Ordering::Relaxed);
+            place.get_or_init(|| row.report(*case, screen));
+        }
+    };
+    std::thread::scope(|scope| {
+        for _ in 0..arguments.jobs {
+            scope.spawn(work);
+        }
+    });
+    let mut table = vec![HEADINGS.map(str::to_owned)];
+    table.extend(rows.into_iter().filter_map(OnceLock::into_inner));
+    screen.table(&align(&table, 4));
+    let failed = failed.into_inner();
+    screen.verdict(
+        failed == 0,
+        &format!("{} sites, {failed} failed", cases.len()),
+    );
+    Ok(failed == 0)
+}
+
+impl Arguments {
+    fn cases(&self) -> Vec<(State, Store)> {
+        let states = if self.states.is_empty() {
+            STATES
+        } else {
+            &self.states
+        };
+        let all = states
+            .iter()
+            .flat_map(|state| self.store.iter().map(|store| (*state, *store)));
+        all.filter(|(state, store)| state.only.is_none_or(|only| only == *store))
+            .collect()
+    }
+}
+
+impl Row {
+    fn new(outcome: Outcome) -> Self {
+        let loss = outcome.loss.as_ref();
+        let cells = [
+            Some(outcome.said()),
+            loss.map(|(machine, _)| machine.clone()),
+            outcome
+                .noticed
+                .map(|it| format!("{:.1} s", it.as_secs_f64())),
+            promise(&outcome.readings).map(milliseconds),
+            loss.map(|(_, cost)| cost.to_string()),
+        ];
+        Self {
+            cells: cells.map(|cell| cell.unwrap_or_else(|| "-".to_owned())),
+            mistakes: outcome.mistakes,
+        }
+    }
+
+    fn failed(why: String) -> Self {
+        Self {
+            mistakes: vec![why],
+            ..Self::default()
+        }
+    }
+
+    /// Prints the result, and returns its line of the table.
+    fn report(self, (state, store): (State, Store), screen: Screen) -> [String; 8] {
+        let [said, lost, noticed, promised, outage] = self.cells;
+        let line = format!(
+            "{} on {store}: {said}; promised {promised}, outage {outage}",
+            state.name
+        );
+        let result = if self.mistakes.is_empty() {
+            screen.good(&line);
+            "ok"
+        } else {
+            screen.bad(&format!("{line}\n{}", self.mistakes.join("\n")));
+            "FAILED"
+        };
+        [
+            state.name.to_owned(),
+            store.to_string(),
+            said,
+            lost,
+            noticed,
+            promised,
+            outage,
+            result.to_owned(),
+        ]
+    }
+}
+
+fn try_apart((state, store): (State, Store), daemon: &Path) -> anyhow::Result<Row> {
+    // This path stays valid if the program is built again meanwhile.
+    let output = Command::new("/proc/self/exe")
+        .args([
+            "verdicts",
+            "--row",
+            state.name,
+            "--store",
+            store.name(),
+            "--daemon",
+        ])
+        .arg(daemon)
+        .stderr(Stdio::inherit())
+        .output()
+        .context("cannot start a process for the site")?;
+    ensure!(
+        output.status.success(),
+        "the site's process ended with {}",
+        output.status
+    );
+    serde_json::from_slice(&output.stdout).context("cannot read the site's result")
+}
+
+fn try_here((state, store): (State, Store), daemon: &Path) -> anyhow::Result<Row> {
+    let setup = state.setup(store)?;
+    sandbox::enter()?;
+    let mut cluster = setup.start().context("the cluster did not start")?;
+    let mut row = match state.play(&mut cluster, daemon) {
+        Ok(outcome) => Row::new(outcome),
+        Err(error) => Row::failed(format!("cannot try this state: {}", chain(error.as_ref()))),
+    };
+    if !row.mistakes.is_empty() {
+        let kept = logs::keep(
+            &cluster,
+            &format!("verdicts/{}-{}", state.name, store.name()),
+        );
+        let kept = kept.context("the logs could not be kept")?;
+        row.mistakes
+            .push(format!("what every program said: {}", kept.display()));
+    }
+    Ok(row)
+}

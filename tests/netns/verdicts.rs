@@ -1,0 +1,40 @@
+//! Tests of the verdict against what clients see when a machine is then lost. `cargo lab verdicts` has all states.
+
+use libtest_mimic::{Failed, Trial};
+use vip_lab::cluster::Store;
+use vip_lab::verdict::State;
+
+use crate::DAEMON;
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let tests = [
+        (
+            "the_verdict_ready_is_followed_by_a_takeover_in_its_time",
+            "witness",
+            Store::Consul,
+        ),
+        (
+            "the_verdict_is_at_risk_while_the_third_machine_is_off",
+            "third-machine-off",
+            Store::Etcd,
+        ),
+        (
+            "the_verdict_is_down_while_no_host_is_healthy",
+            "no-healthy-host",
+            Store::Etcd,
+        ),
+    ];
+    tests
+        .map(|(name, state, store)| Trial::test(name, move || run(state, store)))
+        .into()
+}
+
+fn run(state: &str, store: Store) -> Result<(), Failed> {
+    let state = State::named(state)?;
+    Ok(state.setup(store)?.run_unsettled(|cluster| {
+        match &state.play(cluster, DAEMON.as_ref())?.mistakes[..] {
+            [] => Ok(()),
+            mistakes => Err(mistakes.join("\n").into()),
+        }
+    })?)
+}
