@@ -129,7 +129,7 @@ impl Told {
             value: (*host).to_owned(),
             session: SessionId::new(*host),
             priority: 0,
-            lock_delay: Duration::ZERO,
+            lock_delay: Duration::from_secs(3),
             contact: None,
             machine: None,
             addresses: None,

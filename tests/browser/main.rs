@@ -130,7 +130,7 @@ fn it_shows_the_verdict_with_its_remedy() {
     assert!(
         browser
             .text("#problems li")
-            .contains("ready: if any one machine is lost, the address is served within 1.4 s")
+            .contains("ready: if any one machine is lost, the address is served within 5 s")
     );
     daemon.board.hear_of_servers(Ok(servers(false)));
     browser.wait("document.title.startsWith('! Consul has 3 servers, and is down on store3')");

@@ -16,6 +16,9 @@ use crate::wording;
 /// What is allowed for taking the lock, adding the address and announcing it.
 const TAKING: Duration = Duration::from_millis(500);
 
+/// What is allowed for noticing that frequent heartbeats have ended.
+const NOTICING: Duration = Duration::from_millis(1500);
+
 /// Returns how long the loss of a machine interrupts the service, if there is a standby.
 pub(super) fn judge(
     facts: &Facts<'_>,
@@ -56,7 +59,8 @@ pub(super) fn judge(
     judge_vouching(facts, election, leader, reports, verdict);
     let list = election.list();
     let wait = match list {
-        Some(list) if list.is_direct => list.lock_delay,
+        // One late answer of a voter brings the long lock-delay back, so the short one is never promised.
+        Some(list) if list.is_direct => NOTICING + lock_delay.max(list.lock_delay),
         Some(list) => election.ttl + list.lock_delay,
         None => election.ttl + lock_delay,
     };

@@ -125,7 +125,7 @@ fn the_time_of_a_sound_site_counts_the_stores_election_only_where_one_is_needed(
     let sound = Site::sound().verdict();
     assert_eq!(
         (sound.state, sound.within_ms, sound.unchecked.len()),
-        (Ready, Some(1350), 0)
+        (Ready, Some(5000), 0)
     );
     let beside = after(|it| it.says("a", "beside-raft-leader", json!(true)));
     assert!(beside.within_ms > Some(6000) && beside.unchecked[0].contains("timers"));
@@ -255,7 +255,7 @@ fn the_line_of_a_check_is_about_the_worst_group() {
     assert_eq!(
         check_line(&all[..1]),
         (
-            "READY: x: if any one machine is lost, the address is served within 1.4 s".to_owned(),
+            "READY: x: if any one machine is lost, the address is served within 5.0 s".to_owned(),
             0
         )
     );
