@@ -23,7 +23,6 @@ pub(crate) fn trials() -> Vec<Trial> {
         let program = Program::manager(DAEMON).args(flags.iter().copied());
         Setup::new()
             .hosts(2)
-            .servers(2)
             .store(store)
             .store_apart()
             .daemon(program)
