@@ -148,7 +148,7 @@ impl State {
         match (path, leads) {
             ("/config", _) => (200, self.config()),
             ("/cluster", _) => (200, self.cluster()),
-            ("/leader", true) | ("/replica", false) => (200, status),
+            ("/leader", true) | ("/replica", false) | ("/health", _) => (200, status),
             (_, _) => (503, status),
         }
     }

@@ -96,8 +96,22 @@ pub const STATES: &[State] = &[
         ..THREE
     },
     State {
-        name: "one-of-three-drained",
-        change: |site| site.command(&site.standby, &["drain"]),
+        name: "without-vouching",
+        prepare: |site| site.flags(&["--vouch=off"]),
+        loses: Third,
+        ..THREE
+    },
+    State {
+        name: "without-heartbeats",
+        raft: Leader,
+        prepare: |site| site.flags(&["--peer-watch=off"]),
+        ..THREE
+    },
+    // The other two hosts run no server.
+    State {
+        name: "spare-drained",
+        setup: |setup| setup.hosts(5).servers(3),
+        change: |site| site.command(&site.third, &["drain"]),
         ..THREE
     },
     State {
@@ -155,6 +169,21 @@ pub const STATES: &[State] = &[
         expected: AtRisk(&["no-witness"]),
         ..WITNESSED
     },
+    // The only standby that is left has to vouch, although it runs the raft leader.
+    State {
+        name: "one-of-three-unhealthy",
+        change: |site| Ok(site.cluster.fail_local_health(&site.standby)?),
+        loses: Third,
+        expected: AtRisk(&["no-witness"]),
+        ..THREE
+    },
+    State {
+        name: "one-of-three-drained",
+        loses: Third,
+        change: |site| site.command(&site.standby, &["drain"]),
+        expected: AtRisk(&["no-witness"]),
+        ..THREE
+    },
     State {
         name: "third-machine-off",
         shape: Shape::Pair,
@@ -163,10 +192,11 @@ pub const STATES: &[State] = &[
         expected: AtRisk(&["store-quorum"]),
         ..THREE
     },
+    // On Consul, that host sees no more than that its agent is gone.
     State {
         name: "server-stopped",
         change: |site| Ok(site.cluster.kill_store(&site.standby)?),
-        expected: AtRisk(&["store-quorum", "store-trouble"]),
+        expected: AtRisk(&["store-quorum", "store-silent"]),
         ..THREE
     },
     State {
@@ -185,7 +215,7 @@ pub const STATES: &[State] = &[
             let member = site.cluster.host(&site.leader)?.store_address();
             site.flags(&[&format!("--etcd-endpoints=http://{member}:2379")])
         },
-        expected: AtRisk(&["store-quorum", "store-trouble"]),
+        expected: AtRisk(&["one-endpoint"]),
         ..THREE
     },
     NO_STANDBY,
@@ -209,8 +239,10 @@ pub const STATES: &[State] = &[
         name: "standby-without-route",
         prepare: |site| site.need_route(),
         change: |site| site.ip(&site.standby, "address delete 10.99.0.2/24 dev eth0"),
-        ..NO_STANDBY
+        expected: AtRisk(&["route"]),
+        ..WITNESSED
     },
+    // On etcd, the proxy can only reset the connections, which is silence for that host.
     State {
         name: "standby-locked-out",
         prepare: |site| {
@@ -218,7 +250,7 @@ pub const STATES: &[State] = &[
             Ok(())
         },
         change: |site| Ok(site.cluster.trouble(&site.standby, Trouble::Refused(403))?),
-        expected: AtRisk(&["no-standby", "store-trouble"]),
+        expected: AtRisk(&["no-standby", "store-trouble", "store-silent"]),
         ..WITNESSED
     },
     State {
