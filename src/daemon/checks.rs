@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use tracing::debug;
 use vip_base::clock;
 use vip_core::election::call::{Failure, FailureKind};
 use vip_store::admin::Admin;
@@ -45,6 +44,7 @@ pub(super) async fn of_store(
             .is_err_and(|it| it.kind == FailureKind::Unavailable);
         let mut found = reach.check(TIMEOUT).await;
         board.update_checks(|checks| {
+            checks.at = time_of_day();
             if let Ok(servers) = &servers {
                 checks.own_server = servers
                     .voters
@@ -75,6 +75,11 @@ pub(crate) async fn servers(store: Option<&AdminClient>) -> Result<Servers, Fail
         message: "only Patroni is asked".to_owned(),
     };
     store.ok_or_else(none)?.servers(TIMEOUT).await
+}
+
+/// Returns the time as reports have it.
+pub(crate) fn time_of_day() -> u64 {
+    UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()
 }
 
 fn is_here(server: &Server) -> bool {
@@ -168,18 +173,21 @@ pub(super) async fn of_host(
             .collect();
         board.update_checks(|it| it.of_groups = of_groups);
         let Some(store) = &store else { continue };
+        let mut refusal = None;
         for (host, reports) in reports_to_write(&board) {
             let reports = Vec::from_iter(
                 reports
                     .iter()
                     .map(|(group, report)| (group.as_str(), report.as_slice())),
             );
-            if let Err(error) = store.write_reports(&reports, &host, TIMEOUT).await {
-                debug!(error = error.message, "cannot write this host's report");
-                if error.kind != FailureKind::Unavailable {
-                    sleep(PACE).await;
-                }
-            }
+            let failure = store.write_reports(&reports, &host, TIMEOUT).await.err();
+            refusal = refusal.or(failure
+                .filter(|it| it.kind != FailureKind::Unavailable)
+                .map(|it| it.message));
+        }
+        board.update_checks(|it| it.refusal.clone_from(&refusal));
+        if refusal.is_some() {
+            sleep(PACE).await;
         }
     }
 }

@@ -139,7 +139,7 @@ impl<A: Send + 'static> Reloading<A> {
         if let Err(too_few) = OpenFiles::of(&config).check() {
             return Err(vec![too_few.to_string()]);
         }
-        let failing =
+        let (failing, handover) =
             reload_guard::try_checks(&self.in_force, &config, &self.board, is_forced).await?;
         self.logging.change(&config.log);
         (self.replace)(access);
@@ -153,6 +153,8 @@ impl<A: Send + 'static> Reloading<A> {
         self.in_force = config;
         self.refused.send_replace(None);
         info!("the configuration was reloaded");
+        // The standby may be reloaded next, and must know by then that it is the last one.
+        tokio::time::sleep(handover).await;
         Ok(failing)
     }
 

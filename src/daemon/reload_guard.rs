@@ -24,13 +24,14 @@ const TO_LEAVE: Duration = Duration::from_secs(2);
 /// The command waits little longer for its answer.
 const LONGEST_RELOAD: Duration = Duration::from_secs(25);
 
-/// Tries the checks that have changed. Returns a warning for each that fails, or the reasons to refuse the reload.
+/// Tries the checks that have changed. Returns a warning for each that fails and how soon this host will have handed over,
+/// or the reasons to refuse the reload.
 pub(super) async fn try_checks(
     old: &Config,
     new: &Config,
     board: &Board,
     is_forced: bool,
-) -> Result<Vec<String>, Vec<String>> {
+) -> Result<(Vec<String>, Duration), Vec<String>> {
     let began = Instant::now();
     let (probe, checks) = tokio::join!(trial::try_probe(old, new), failing_check_ids(old, new));
     let (checks, groups): (Vec<_>, Vec<_>) = checks.into_iter().unzip();
@@ -61,7 +62,10 @@ pub(super) async fn try_checks(
         let warning = |why| {
             format!("the new health check fails, so this host cannot lead until it passes: {why}")
         };
-        return Ok(failures.map(warning).collect());
+        return Ok((
+            failures.map(warning).collect(),
+            if waits { to_fall } else { Duration::ZERO },
+        ));
     };
     let more = match others.len() {
         0 => String::new(),

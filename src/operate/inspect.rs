@@ -224,7 +224,7 @@ fn view(group: &Group, seen: GroupData, servers: Option<&Result<Servers, String>
         check_id,
         seen,
         servers,
-        group.session.ttl,
+        (group.session.ttl, checks::time_of_day()),
     )
 }
 

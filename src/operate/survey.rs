@@ -23,17 +23,17 @@ use crate::wording;
 
 /// Combines the data about a group into one view. `own` is this host's trigger value.
 pub fn survey(group: &str, own: &str, check_id: Option<&str>, seen: GroupData) -> GroupView {
-    judged(group, own, check_id, seen, None, Duration::ZERO)
+    judged(group, own, check_id, seen, None, (Duration::ZERO, 0))
 }
 
-/// Does the same with what else the verdict needs: the store's servers, and the TTL of the sessions.
+/// Does the same with what else the verdict needs: the store's servers, the TTL of the sessions, and the time.
 pub(super) fn judged(
     group: &str,
     own: &str,
     check_id: Option<&str>,
     seen: GroupData,
     servers: Option<&Result<Servers, String>>,
-    ttl: Duration,
+    (ttl, at): (Duration, u64),
 ) -> GroupView {
     let parts = parts(group, &seen);
     let state = seen.lock.clone();
@@ -137,6 +137,7 @@ pub(super) fn judged(
             entries: &seen.below,
             unfit,
             ttl,
+            at,
         }),
         servers,
         found: &of_sessions(&view, written.as_deref(), &parts),

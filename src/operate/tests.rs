@@ -210,7 +210,7 @@ fn seen(own: &str, seen: GroupData) -> GroupView {
         Some("vip-http"),
         seen,
         Some(&servers),
-        Duration::from_secs(10),
+        (Duration::from_secs(10), 0),
     )
 }
 

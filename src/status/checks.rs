@@ -16,6 +16,10 @@ const LONGEST_WARNING: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Checks {
+    /// When the store was last looked at, in seconds since 1970.
+    pub(crate) at: u64,
+    /// Why it has refused this host's report.
+    pub(crate) refusal: Option<String>,
     pub(crate) servers: Option<Result<Servers, String>>,
     /// The server that runs on this host.
     pub(crate) own_server: Option<String>,

@@ -156,7 +156,11 @@ async fn printed_policy_is_enough() {
     }
     assert_eq!(get(&agent, &root, "session/list"), json!([]));
     let mut keys: Vec<String> = serde_json::from_value(get(&agent, &root, "kv/?keys")).unwrap();
-    keys.retain(|key| !key.starts_with(&format!("{KEY}/hosts/")));
+    keys.retain(|key| {
+        !["hosts/", "reports/", "history"]
+            .iter()
+            .any(|it| key.starts_with(&format!("{KEY}/{it}")))
+    });
     assert_eq!(keys, [KEY]);
     let services = get(&agent, &root, "agent/services");
     assert_eq!(services[format!("vip-elector/{KEY}/host2")], Value::Null);

@@ -151,7 +151,7 @@ async fn consul() {
     let found = Found::by(&site(&agent));
     found.has("ok", "consul", "the raft leader is");
     found.has("ok", "token", "no ACL");
-    found.has("warning", "servers", "1 server(s)");
+    found.has("warning", "servers", "has only one server");
     found.has("ok", "agent", "node n1, consul 1.");
     found.has("ok", "lock", "is not there yet");
     found.has("warning", "rivals", "nobody moves the address");

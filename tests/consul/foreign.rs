@@ -182,7 +182,11 @@ async fn crowd() {
 fn assert_given_back(agent: &Agent) {
     let mut left: Vec<Value> = serde_json::from_str(&tree(agent, KEY)).unwrap();
     // A leader has written these while the key was ours. Patroni ignores them.
-    left.retain(|key| !key["Key"].as_str().unwrap().contains("/hosts/"));
+    left.retain(|key| {
+        !["/hosts/", "/reports/", "/history"]
+            .iter()
+            .any(|it| key["Key"].as_str().unwrap().contains(it))
+    });
     let is_free = |key: &Value| key["Session"].is_null() && key["Value"].is_null();
     assert!(matches!(&left[..], [key] if is_free(key)), "{left:?}");
 }

@@ -87,7 +87,10 @@ fn operators_see_the_group_and_move_its_leader() {
     assert!(!said.to_lowercase().contains("consul"), "{said}");
     let keys = member.ctl(&["get", "--keys-only", "--prefix", ""]);
     let left = ["holder", "hosts/web1", "hosts/web2"].map(|name| format!("{KEY}/{name}"));
-    assert_eq!(Vec::from_iter(keys.split_whitespace()), left);
+    let keys = keys
+        .split_whitespace()
+        .filter(|it| !it.contains("/reports/") && !it.ends_with("/history"));
+    assert_eq!(Vec::from_iter(keys), left);
     assert_eq!(member.value(&left[0]), r#"{"value":""}"#);
 }
 

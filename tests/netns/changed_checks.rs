@@ -193,7 +193,11 @@ fn on_the_leader(cluster: &mut Cluster, leader: &str) -> Outcome {
     configure(cluster.host(leader)?, "health-port: 1")?;
     let (is_done, said) = ask(cluster.host(leader)?, &["reload"])?;
     assert!(is_done && said.contains(FAILS), "{said}");
-    until_up(cluster.others(leader).next().ok_or("no standby")?, true)?;
+    let next = cluster.others(leader).next().ok_or("no standby")?;
+    configure(next, "health-port: 1")?;
+    let (is_done, said) = ask(next, &["reload"])?;
+    assert!(!is_done, "{said}");
+    until_up(next, true)?;
     Ok(())
 }
 

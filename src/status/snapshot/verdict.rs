@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use vip_base::lock::lock;
 use vip_core::election::call::FailureKind;
 use vip_core::election::lock::LockState;
-use vip_core::election::status::{Feature, StoreOperation};
+use vip_core::election::status::{Feature, StoreOperation, StoreProblem};
 use vip_core::election::time::Timestamp;
 use vip_core::election::voters::UNLISTED_WAIT;
 use vip_core::follow::Seen;
 use vip_store::entries::MAX_REPORT;
+use vip_store::etcd::probe::WRONG_PASSWORD;
 
 use super::Snapshot;
 use crate::status::checks::Checks;
@@ -69,6 +70,7 @@ impl Snapshot {
                 entries,
                 unfit: &unfit,
                 ttl,
+                at: checks.at,
             }),
             patroni: patroni.as_ref(),
             servers: checks.servers.as_ref(),
@@ -99,7 +101,7 @@ impl Snapshot {
         patroni.with_choice(self.chosen.as_ref())
     }
 
-    /// Returns this host's report for the store, if the one there says something else.
+    /// Returns this host's report for the store, if the one there says something else or is due.
     pub(crate) fn report_to_write(&self, now: Timestamp, checks: &Checks) -> Option<Vec<u8>> {
         // A leader and an entry of ours show that the key is not another program's.
         let (entries, session) = (
@@ -118,11 +120,21 @@ impl Snapshot {
         // once this is written.
         reasons.retain(|it| (report.leads || it.state != Down) && it.code != code::STORE_SILENT);
         (report.reasons, report.address_answers) = (reasons, false);
+        report.at = Some(checks.at);
         loop {
             let content = serde_json::to_vec(&report).ok()?;
             if content.len() <= MAX_REPORT {
-                return (HostReport::stored(entries, &daemon.value) != Some(report))
-                    .then_some(content);
+                let stored = HostReport::stored(entries, &daemon.value).unwrap_or_default();
+                let is_due = stored
+                    .at
+                    .is_none_or(|at| at.abs_diff(checks.at) >= HostReport::RENEWED);
+                return (is_due
+                    || report
+                        != HostReport {
+                            at: report.at,
+                            ..stored
+                        })
+                .then_some(content);
             }
             report.reasons.pop()?;
         }
@@ -159,6 +171,7 @@ impl Snapshot {
         }
         report.host_report = Some(HostReport {
             session: report.session.clone().unwrap_or_default(),
+            at: None,
             leads,
             server: checks.own_server.clone(),
             beside_raft_leader: report.beside_raft_leader,
@@ -172,15 +185,13 @@ impl Snapshot {
     /// Returns this daemon's own trouble with the store.
     fn of_store(&self, now: Timestamp, checks: &Checks) -> Vec<Reason> {
         let (store, trouble) = (wording::store(), self.status.trouble.as_ref());
-        let refusal = trouble
-            .filter(|it| matches!(it.kind, FailureKind::Denied | FailureKind::Refused))
-            .map(|it| &it.message);
-        let refusal = refusal.or(self.status.lost.get(&Feature::Candidates)).or(self.failed.as_ref()).map(|why| {
+        let refusal = trouble.filter(|it| is_refusal(it)).map(|it| &it.message);
+        let refusal = refusal.or(self.status.lost.get(&Feature::Candidates)).or(self.failed.as_ref()).or(checks.refusal.as_ref()).map(|why| {
             let remedy = format!("correct that; if the daemon's {} or certificate has been replaced, reload it, or run vip-elector-renew", store.account);
             AtRisk.because(code::STORE_TROUBLE, why, remedy)
         });
         let silence = trouble
-            .filter(|it| it.kind == FailureKind::Unavailable)
+            .filter(|it| it.kind == FailureKind::Unavailable && !is_refusal(it))
             .map(|it| &it.message);
         let silence = match self
             .voters()
@@ -204,4 +215,12 @@ impl Snapshot {
             .map(|reason| reason.if_lost(self.leader()))
             .collect()
     }
+}
+
+/// The election takes a login or a handshake that fails for silence, and tries again.
+fn is_refusal(trouble: &StoreProblem) -> bool {
+    matches!(trouble.kind, FailureKind::Denied | FailureKind::Refused)
+        || [WRONG_PASSWORD, "TLS: "]
+            .iter()
+            .any(|it| trouble.message.contains(it))
 }

@@ -38,6 +38,8 @@ pub(crate) struct Election<'a> {
     pub(crate) unfit: &'a BTreeMap<String, String>,
     /// How long the session of a dead host may last.
     pub(crate) ttl: Duration,
+    /// The time in seconds since 1970.
+    pub(crate) at: u64,
 }
 
 /// What a follower knows of Patroni's cluster.
@@ -63,6 +65,10 @@ pub(crate) struct Patroni {
 pub struct HostReport {
     /// The key outlives the daemon, and counts only while this session holds the host's entry.
     pub(crate) session: String,
+    /// When it was written, in seconds since 1970. A daemon that is locked out of the store may keep its session, and can show
+    /// that only by no longer writing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) at: Option<u64>,
     pub(crate) leads: bool,
     /// The server of the store that runs on this host.
     pub(crate) server: Option<String>,
@@ -145,6 +151,10 @@ pub(super) fn server_on<'a>(
 }
 
 impl HostReport {
+    /// After how many seconds a report is written again, and after how many it is too old.
+    pub(crate) const RENEWED: u64 = 60;
+    pub(super) const OUTDATED: u64 = 150;
+
     pub(crate) fn stored(entries: &GroupRead, host: &str) -> Option<Self> {
         let (_, content) = entries.reports.iter().find(|(name, _)| name == host)?;
         serde_json::from_slice(content).ok()

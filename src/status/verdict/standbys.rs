@@ -6,8 +6,8 @@ use std::time::Duration;
 use vip_core::election::candidate::{Candidate, GroupRead, differ};
 use vip_store::text::shell_word;
 
-use super::facts::{Election, Facts, Reports};
-use super::value::State::{AtRisk, Ready};
+use super::facts::{Election, Facts, HostReport, Reports};
+use super::value::State::{AtRisk, Ready, Unknown};
 use super::value::{Reason, Verdict, code};
 use crate::status::mistakes::list;
 use crate::status::takeover::OPEN_THE_PORT;
@@ -133,6 +133,18 @@ fn add_reports(
     for host in BTreeSet::from_iter(election.live().map(|it| it.value.as_str()).chain([leader])) {
         match reports.get(host) {
             Some(_) if facts.daemon.is_some_and(|it| it.value == host) => {}
+            Some(HostReport { at: Some(at), .. })
+                if election.at.saturating_sub(*at) > HostReport::OUTDATED =>
+            {
+                let what = format!(
+                    "{host} has written nothing to the store for minutes, and may be locked out"
+                );
+                verdict.reasons.push(Unknown.because(
+                    code::NOT_CHECKED,
+                    what,
+                    "see vip-elector status there, and compare the clocks",
+                ));
+            }
             // What a host has said in its last role is out of date.
             Some(report) if report.leads == (host == leader) => {
                 verdict.reasons.extend_from_slice(&report.reasons);

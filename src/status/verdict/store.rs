@@ -12,7 +12,7 @@ use crate::wording;
 /// What an operator should do while a leader has no proof from the store.
 pub(crate) fn keep_running() -> String {
     format!(
-        "bring {} back; if the leader's daemon, or that of a host that vouches for it, is stopped or restarted before that, nobody has \
+        "see that {} runs and answers this host; if the leader's daemon, or that of a host that vouches for it, is stopped or restarted before that, nobody has \
          the address",
         wording::store().title
     )

@@ -95,6 +95,7 @@ impl Site {
                 entries: &self.entries(),
                 unfit: &BTreeMap::new(),
                 ttl: Duration::from_secs(10),
+                at: 1000,
             }),
             servers: Some(&Ok(self.servers.clone())),
             ..Facts::of(None)
@@ -227,6 +228,17 @@ fn a_leader_that_nobody_vouches_for_is_at_risk() {
         &after(|it| it.keys.remove("voters")),
         AtRisk,
         code::CLOSED_PORT,
+        None,
+    );
+}
+
+#[test]
+fn a_host_that_no_longer_writes_is_not_counted_on() {
+    assert_eq!(after(|it| it.says("b", "at", json!(900))).state, Ready);
+    assert_only(
+        &after(|it| it.says("b", "at", json!(800))),
+        Unknown,
+        code::NOT_CHECKED,
         None,
     );
 }

@@ -177,7 +177,7 @@ impl Verdict {
     /// Derives the state from the reasons. `takeover` is how long one takes, if it would work: nothing is ready without it.
     pub(crate) fn conclude(self, takeover: Option<Duration>) -> Self {
         let mut reasons = distinct(self.reasons.iter().map(Reason::bounded));
-        reasons.sort_by_key(|it| Reverse(it.state));
+        reasons.sort_by_key(|it| (Reverse(it.state), it.code == code::NO_WITNESS));
         let state = reasons
             .first()
             .map(|it| it.state)
