@@ -107,7 +107,7 @@ fn assert_shown(survey: Survey) {
     assert_harmless(&plain);
     let coloured = show(&survey, Style::Coloured);
     let colours = [
-        "\x1b[0m", "\x1b[1m", "\x1b[2m", "\x1b[31m", "\x1b[32m", "\x1b[33m",
+        "\x1b[0m", "\x1b[1m", "\x1b[2m", "\x1b[31m", "\x1b[32m", "\x1b[33m", "\x1b[36m",
     ];
     let stripped = colours
         .iter()

@@ -208,11 +208,7 @@ fn text(view: &GroupView, layout: Layout) -> String {
         (None, _) => "follows a leader that is not known".to_owned(),
     };
     let group = layout.style.paint(Colour::Bold, &one_line(&view.group));
-    let mut text = format!(
-        "{group}  {} {leader}\n\n{}\n",
-        addresses.join(", "),
-        verdict(&view.verdict, layout)
-    );
+    let mut text = format!("{group}  {} {leader}\n\n", addresses.join(", "));
     let name = |it: &HostView| one_line(&it.host) + if it.here { " (this host)" } else { "" };
     let width = view
         .hosts
@@ -230,6 +226,7 @@ fn text(view: &GroupView, layout: Layout) -> String {
         );
     }
     text += &last_move::text(view.last_move.as_ref());
+    text += &format!("\n{}", verdict(&view.verdict, layout));
     for line in view.remarks.iter().filter(|it| !view.faults.contains(it)) {
         let _ = write!(text, "\n  {}\n", sentence(line));
     }

@@ -61,6 +61,7 @@ pub(super) fn why_not_here(view: &GroupView, own: &str) -> Option<String> {
             }
         }
         None if here.role == HostRole::Leader => return None,
+        None if here.role == HostRole::Missing => "no daemon answers here".to_owned(),
         None if !here.fit => here.health.clone(),
         None => format!("{} leads", view.leader.as_ref()?),
     };

@@ -218,8 +218,8 @@ fn show_group(view: &GroupView, layout: Layout) -> String {
     );
     text += &format!(
         "{}\n{}",
-        verdict(&view.verdict, layout),
-        hosts(view, layout)
+        hosts(view, layout),
+        verdict(&view.verdict, layout)
     );
     text += &last_move::text(view.last_move.as_ref());
     if let Some(to) = &view.switchover {

@@ -113,6 +113,8 @@ pub struct Snapshot {
     /// The lock and the keys below it, as they were last read.
     lock: Option<LockState>,
     entries: Option<Arc<GroupRead>>,
+    /// Whether the store has refused a request since the session was created.
+    was_refused: bool,
     /// When the store had last confirmed the lock.
     confirmed_at: Timestamp,
     /// For a follower: whom Patroni has chosen, once that is known.
@@ -168,6 +170,7 @@ impl Snapshot {
             why_not: None,
             lock: None,
             entries: None,
+            was_refused: false,
             confirmed_at: now,
             chosen: None,
             checks: Arc::default(),
@@ -276,9 +279,12 @@ impl Snapshot {
                     .is_some_and(|it| it.reports != group.reports || it.known != group.known);
                 self.entries = Some(Arc::new(GroupRead::clone(group)));
             }
-            Ok(Answer::Created(_) | Answer::Found(_) | Answer::LockDelay(_) | Answer::Done) => {}
+            Ok(Answer::Created(_)) => self.was_refused = false,
+            Ok(Answer::Found(_) | Answer::LockDelay(_) | Answer::Done) => {}
             Err(failure) => {
                 self.counters.errors.count(failure.kind);
+                self.was_refused |=
+                    matches!(failure.kind, FailureKind::Denied | FailureKind::Refused);
             }
         }
         said

@@ -64,9 +64,10 @@ pub(crate) fn judge(facts: &Facts<'_>) -> Verdict {
                 return verdict.conclude(None);
             }
         };
+        // A risk in the store would say that the address is held.
         if takeover.is_none()
             && verdict.reasons.iter().any(|it| it.state == State::Unknown)
-            && facts.patroni.is_some()
+            && (facts.patroni.is_some() || facts.leader.is_none())
         {
             return verdict.conclude(None);
         }

@@ -33,8 +33,7 @@ fn lives(site: &Site) -> Outcome {
     let leads = format!("leader of {KEY} since ");
     let holds = format!(", {VIP} on vip0");
     assert!(line.starts_with(&leads), "{line}");
-    let line = site.wait_for_status(UNIT, &holds)?;
-    assert!(line.ends_with(&holds), "{line}");
+    site.wait_for_status(UNIT, &format!("{holds}; at risk: there is no standby"))?;
     assert!(site.has(VIP)?);
 
     // The daemon runs as a user of its own, with two capabilities, and passes none of them on.

@@ -13,7 +13,7 @@ use vip_store::entries::MAX_REPORT;
 use vip_store::etcd::probe::WRONG_PASSWORD;
 
 use super::Snapshot;
-use crate::status::checks::Checks;
+use crate::status::checks::{Checks, OF_SERVER};
 use crate::status::verdict::State::{AtRisk, Down};
 use crate::status::verdict::store::keep_running;
 use crate::status::verdict::{self, Election, Facts, HostReport, Patroni, Reason, State, code};
@@ -49,6 +49,7 @@ impl Snapshot {
         let is_chosen = matches!(self.chosen, Some(Seen::Own { .. }));
         let trouble = self.status.trouble.as_ref().filter(|it| {
             it.kind == FailureKind::Unavailable
+                || is_refusal(it)
                 || matches!(it.doing, StoreOperation::Reading | StoreOperation::Watching)
         });
         let facts = Facts {
@@ -63,7 +64,7 @@ impl Snapshot {
             },
             silent_store: trouble
                 .map(|it| &it.message)
-                .or(self.status.lost.get(&Feature::Candidates))
+                .or(self.without_entries())
                 .map(String::as_str),
             election: election.map(|(lock, entries)| Election {
                 lock,
@@ -91,6 +92,14 @@ impl Snapshot {
             return None;
         };
         (*value != self.about.value).then_some(value)
+    }
+
+    /// Returns why this session does without the keys below the trigger key. The status also remembers earlier sessions.
+    fn without_entries(&self) -> Option<&String> {
+        self.status
+            .lost
+            .get(&Feature::Candidates)
+            .filter(|_| self.was_refused)
     }
 
     fn patroni(&self, checked: &Patroni) -> Patroni {
@@ -160,7 +169,11 @@ impl Snapshot {
                 )
             }));
         }
-        for reason in &mut reasons {
+        // All hosts see the same certificate of a server, and it is named once.
+        for reason in reasons
+            .iter_mut()
+            .filter(|it| !it.what.starts_with(OF_SERVER))
+        {
             reason.what = format!("{host}: {}", reason.what);
         }
         let mut unchecked = checks.unchecked.clone();
@@ -186,8 +199,8 @@ impl Snapshot {
     fn of_store(&self, now: Timestamp, checks: &Checks) -> Vec<Reason> {
         let (store, trouble) = (wording::store(), self.status.trouble.as_ref());
         let refusal = trouble.filter(|it| is_refusal(it)).map(|it| &it.message);
-        let refusal = refusal.or(self.status.lost.get(&Feature::Candidates)).or(self.failed.as_ref()).or(checks.refusal.as_ref()).map(|why| {
-            let remedy = format!("correct that; if the daemon's {} or certificate has been replaced, reload it, or run vip-elector-renew", store.account);
+        let refusal = refusal.or(self.without_entries()).or(self.failed.as_ref()).or(checks.refusal.as_ref()).map(|why| {
+            let remedy = format!("correct that, as a rule the daemon's {} or certificate; if this stays, run vip-elector-renew there, or restart the daemon", store.account);
             AtRisk.because(code::STORE_TROUBLE, why, remedy)
         });
         let silence = trouble

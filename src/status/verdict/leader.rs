@@ -5,7 +5,7 @@ use vip_store::text::shorten;
 
 use super::facts::{Election, Facts};
 use super::standbys::absent;
-use super::value::State::{AtRisk, Down};
+use super::value::State::{AtRisk, Down, Unknown};
 use super::value::{Reason, code};
 use crate::status::GroupReport;
 use crate::status::mistakes::IF_OCCUPIED;
@@ -16,7 +16,7 @@ pub(super) fn without_session(leader: &str) -> Reason {
     AtRisk.because(
         code::STORE_SILENT,
         format!("{leader} leads without a session"),
-        format!("if that lasts, {before} {leader} {after}; to move the address now, stop vip-elector there"),
+        format!("if that lasts, {before} {leader} {after}; to move the address to a standby now, stop vip-elector there"),
     )
 }
 
@@ -72,7 +72,9 @@ pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
                     way_out(state)
                 ),
             };
-            return down(&guarded(state), remedy);
+            // Only a daemon knows whether that leader goes on.
+            let known = if daemon.is_some() { Down } else { Unknown };
+            return known.because(code::NO_LEADER, guarded(state), remedy);
         }
         LockState::Abandoned { value, .. } if value == FORCED => {
             "an operator has forced a failover, and the lock-delay runs, or has just run"
