@@ -22,7 +22,7 @@ use vip_core::election::health::Health;
 use vip_core::election::machine::{Action, DeadlineReason, Event, Machine, Params};
 use vip_core::election::pacing::Pacing;
 use vip_core::election::status::{Outcome, Phase, Status};
-use vip_core::election::target::{VipOrder, VipReport};
+use vip_core::election::target::{VipOrder, VipReport, VipTarget};
 use vip_core::election::time::Timestamp;
 use vip_store::Store;
 
@@ -156,7 +156,7 @@ struct Driver<S, C, M, O> {
 /// What a step of the machine has led to.
 #[derive(PartialEq, Eq)]
 enum Effect {
-    /// No request, and no other order for the address.
+    /// No request, and no other order for the address, except that its lease may end later.
     OnlyDatagrams,
     More,
 }
@@ -328,13 +328,13 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         } else {
             Duration::ZERO
         };
-        // Most turns of a leader only send a heartbeat, or wait for the other voters' answers.
+        // Most turns of a leader only send a heartbeat, or prolong the lease by the voters' answers.
         let status_delay = match self.step(now, event) == Effect::OnlyDatagrams && is_beat {
             true => self.pacing.heard_status_delay,
             false => status_delay,
         };
         if !status_delay.is_zero() && now < self.published_at + status_delay {
-            return;
+            return self.publish_lease();
         }
         self.published_at = now;
         let mut status = self.machine.status();
@@ -373,9 +373,12 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         self.runner.write_note();
         // This comes last, so that a heartbeat is sent before the address is prolonged.
         if let (Some(link), Some(order)) = (&self.link, self.machine.vip_order()) {
-            is_quiet &= !link
-                .orders
-                .send_if_modified(|last| std::mem::replace(last, order) != order);
+            link.orders.send_if_modified(|last| {
+                let is_new = *last != order;
+                is_quiet &= !is_new || prolongs(last, &order);
+                *last = order;
+                is_new
+            });
         } else {
             is_quiet = false;
         }
@@ -393,12 +396,38 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         }
     }
 
+    /// Publishes only the lease of a leader. A short one would seem to be over if it waited for the next status.
+    fn publish_lease(&self) {
+        let Some(VipTarget::HeldUntil(lease)) = self.machine.vip_order().map(|it| it.target) else {
+            return;
+        };
+        self.snapshot_tx.send_if_modified(|snapshot| {
+            // Other terms are news, which the journal finds by comparing the next status with this one.
+            if let Phase::Leading(shown) = &mut snapshot.status.phase
+                && shown.terms() == lease.terms()
+            {
+                *shown = lease;
+            }
+            false
+        });
+    }
+
     /// Publishes the status of the machine.
     fn publish(&self, said: EventSummary, status: Status) {
         let now = self.clock.time_of_day();
         self.snapshot_tx
             .send_if_modified(|snapshot| snapshot.update_status(now, said, status));
     }
+}
+
+/// Returns whether an order differs from the last one only in a later end of the lease.
+fn prolongs(last: &VipOrder, next: &VipOrder) -> bool {
+    let (VipTarget::HeldUntil(was), VipTarget::HeldUntil(is)) = (&last.target, &next.target) else {
+        return false;
+    };
+    last.version == next.version
+        && was.terms() == is.terms()
+        && was.confirmed_at() < is.confirmed_at()
 }
 
 impl From<Heard> for Event {
