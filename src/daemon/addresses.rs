@@ -116,7 +116,7 @@ impl RunningAddresses {
     /// # Errors
     ///
     /// If the VIP task ends before the driver, or is aborted.
-    pub(super) fn serve<F: Future>(
+    pub(super) fn serve<F: Future<Output: Send> + Send + 'static>(
         self,
         driver: F,
     ) -> impl Future<Output = Result<F::Output, Error>> {
@@ -125,17 +125,23 @@ impl RunningAddresses {
             mut tasks,
             reservation,
         } = self;
-        let mut driver = Box::pin(driver);
+        // In a task of its own, an event of the driver polls nothing of what its callers wait for.
+        let mut driving = JoinSet::new();
+        driving.spawn(driver);
         async move {
-            let outcome = tokio::select! {
-                outcome = &mut driver => outcome,
-                // Without the VIP task nothing is known about the address: it is better to start
-                // over.
-                Some(_) = tasks.join_next() => return Err(Error::Crashed(name)),
+            let ended = tokio::select! {
+                biased;
+                ended = driving.join_next() => ended,
+                // The VIP task also ends because the driver has, but only after it.
+                Some(_) = tasks.join_next() => None,
             };
-            // Dropping the driver closes the order channel. The VIP task then removes the address,
+            // Without the VIP task nothing is known about the address: it is better to start over.
+            let Some(Ok(outcome)) = ended else {
+                driving.shutdown().await;
+                return Err(Error::Crashed(name));
+            };
+            // The driver's end has closed the order channel. The VIP task then removes the address,
             // if it is still there, and ends.
-            drop(driver);
             while let Some(done) = tasks.join_next().await {
                 if done.is_err() {
                     return Err(Error::Crashed(name));
