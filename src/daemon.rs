@@ -214,7 +214,7 @@ async fn supervise(
         }
     }
     let clients = kernel.as_ref().and_then(|kernel| kernel.clients.clone());
-    let peer_network = PeerNetwork::open(&config, store.clone(), kernel.as_ref()).await;
+    let peer_network = PeerNetwork::open(&config, store.clone(), kernel.as_ref());
     if let Some(delivering) = peer_network.deliver() {
         match &network {
             Some(network) => beside.spawn_on(delivering, network.runtime()),

@@ -4,8 +4,10 @@ mod timer;
 
 use std::future::Future;
 use std::io;
+use std::sync::LazyLock;
 use std::time::{Duration, SystemTime};
 
+use tokio::time::{Instant, sleep_until};
 use vip_core::election::time::Timestamp;
 
 use self::timer::Timer;
@@ -44,6 +46,16 @@ pub fn worked() -> Duration {
     nix::time::clock_gettime(clock).map_or(Duration::ZERO, Duration::from)
 }
 
+/// Waits for `period` at most, until an instant that all callers with this period have in common. To wake the process
+/// costs more than most routine looks do, so they share that.
+pub async fn tick(period: Duration) {
+    static FIRST: LazyLock<Instant> = LazyLock::new(Instant::now);
+    let (first, now) = (*FIRST, Instant::now());
+    let passed = (now - first).as_nanos().checked_rem(period.as_nanos());
+    let passed = passed.and_then(|it| u64::try_from(it).ok());
+    sleep_until(now + period - Duration::from_nanos(passed.unwrap_or_default())).await;
+}
+
 /// Reads `CLOCK_BOOTTIME`, and has a timer on the same clock. Clones share the timer.
 ///
 /// The timers of the tokio runtime stand still while the host is suspended. With them, a leader
@@ -75,5 +87,24 @@ impl Clock for BootClock {
         if at > now() {
             self.timer.until(at).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn ticks_that_begin_apart_end_together() {
+        let period = Duration::from_secs(1);
+        tick(period).await;
+        let begun = Instant::now();
+        let after = async |delay| {
+            tokio::time::sleep(delay).await;
+            tick(period).await;
+            begun.elapsed()
+        };
+        let ends = tokio::join!(after(Duration::ZERO), after(period / 3));
+        assert_eq!(ends, (period, period));
     }
 }

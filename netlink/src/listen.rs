@@ -76,7 +76,7 @@ impl Listener {
         let Some(socket) = &self.socket else {
             return std::future::pending().await;
         };
-        loop {
+        'waiting: loop {
             let mut ready = socket.readable().await.map_err(refused)?;
             for _ in 0..FRAMES {
                 match receive(socket) {
@@ -85,7 +85,7 @@ impl Listener {
                     Ok(None) | Err(Errno::EINTR | Errno::ENETDOWN) => {}
                     Err(Errno::EAGAIN) => {
                         ready.clear_ready();
-                        break;
+                        continue 'waiting;
                     }
                     Err(error) => return Err(refused(error.into())),
                 }

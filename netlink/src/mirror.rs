@@ -29,6 +29,7 @@ use nix::errno::Errno;
 use nix::sys::socket::sockopt::{RcvBuf, RcvBufForce};
 use nix::sys::socket::{MsgFlags, NetlinkAddr, bind, recvmsg, setsockopt};
 use rtnetlink::MulticastGroup;
+use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 use crate::address::Address;
@@ -101,7 +102,7 @@ impl Mirror {
             reason = "the replacement is unsafe because a type may lie about its descriptor; \
                       `OwnedFd` does not"
         )]
-        let socket = AsyncFd::new(socket)?;
+        let socket = AsyncFd::with_interest(socket, Interest::READABLE)?;
         Ok(Self {
             socket,
             requests,

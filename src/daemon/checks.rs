@@ -8,6 +8,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use vip_base::clock;
+use vip_base::clock::tick;
 use vip_core::election::call::{Failure, FailureKind};
 use vip_store::admin::Admin;
 use vip_store::servers::{Server, Servers};
@@ -163,7 +164,7 @@ pub(super) async fn of_host(
     store: Option<AdminClient>,
 ) {
     loop {
-        sleep(OWN_PACE).await;
+        tick(OWN_PACE).await;
         let of_groups = groups
             .borrow()
             .iter()

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tracing::debug;
+use vip_base::clock::tick;
 use vip_store::connection::Connection;
 
 use crate::status::Role;
@@ -19,7 +20,7 @@ const PAUSE: Duration = Duration::from_secs(10);
 /// Runs for as long as it is polled.
 pub(super) async fn run(board: Board, store: impl Connection) {
     loop {
-        sleep(PACE).await;
+        tick(PACE).await;
         for (host, groups) in new_hosts(&board) {
             let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
             if let Err(error) = store.enrol_host(&groups, &host, CALL_TIMEOUT).await {

@@ -120,7 +120,7 @@ pub(super) async fn supervise(
     let (listen, hello) = (config.peers.filter(|_| config.manage_vip), random()?);
     let peers = listen.map(|it| Peers::new(it.listen, id, &source, hello, clients.clone()));
     if let Some(peers) = &peers
-        && let Err(error) = peers.bind().await
+        && let Err(error) = peers.bind()
     {
         warn!(
             error,

@@ -78,14 +78,14 @@ struct Published {
 }
 
 impl PeerNetwork {
-    pub(super) async fn open(
+    pub(super) fn open(
         config: &Config,
         store: StoreConnection,
         kernel: Option<&Arc<SharedKernel>>,
     ) -> Self {
         let socket = config.peers.map(|peers| PeerSocket::unbound(peers.listen));
         if let Some(socket) = &socket
-            && let Err(error) = socket.try_to_bind().await
+            && let Err(error) = socket.try_to_bind()
         {
             warn!(
                 error = %Chain(&error),
@@ -236,16 +236,16 @@ impl PeerNetwork {
         let follows = Arc::clone(&own);
         let follow = async move {
             loop {
-                tokio::time::sleep(ADDRESS_CHECK_INTERVAL).await;
+                clock::tick(ADDRESS_CHECK_INTERVAL).await;
                 follows.look_for_all().await;
             }
         };
         let look = async move {
             loop {
                 if let Ok(Some(leader)) = own.store.store_leader(STORE_LEADER_INTERVAL).await {
-                    looks.set_beside_store_leader(own::has_address(leader));
+                    looks.set_beside_store_leader(own.has_address(leader));
                 }
-                tokio::time::sleep(STORE_LEADER_INTERVAL).await;
+                clock::tick(STORE_LEADER_INTERVAL).await;
             }
         };
         Some(async move { tokio::join!(follow, look).0 })
@@ -253,6 +253,13 @@ impl PeerNetwork {
 }
 
 impl OwnContact {
+    /// Returns whether this host has an address. A copy of the kernel's tables spares a listing of all interfaces.
+    fn has_address(&self, address: IpAddr) -> bool {
+        let managed = self.managed.as_ref();
+        let known = managed.and_then(|(netlink, _)| netlink.glance(|it| it.count(address) > 0));
+        known.unwrap_or_else(|| own::has_address(address))
+    }
+
     /// Returns the addresses that this host's own one is looked up by. A witness may have its Consul
     /// on the same machine and no default route, but it reaches the hosts that have the virtual IP.
     fn towards(&self) -> Vec<IpAddr> {

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use secrecy::ExposeSecret;
+use tokio::io::Interest;
 use tokio::time::sleep;
 use vip_base::error_chain::Chain;
 use vip_core::election::candidate::Contact;
@@ -85,8 +86,8 @@ impl Peers {
     }
 
     /// Opens the socket, unless it is open.
-    pub(crate) async fn bind(&self) -> Result<(), String> {
-        let bound = self.socket.try_to_bind().await;
+    pub(crate) fn bind(&self) -> Result<(), String> {
+        let bound = self.socket.try_to_bind();
         bound.map(drop).map_err(|error| Chain(&error).to_string())
     }
 
@@ -103,8 +104,10 @@ impl Peers {
     /// Waits for a datagram, and returns its length and its sender. Cancel safe.
     pub(super) async fn receive(&self, buffer: &mut [u8]) -> (usize, SocketAddr) {
         loop {
-            if let Ok(socket) = self.socket.try_to_bind().await
-                && let Ok((length, from)) = socket.recv_from(buffer).await
+            if let Ok(socket) = self.socket.try_to_bind()
+                && let Ok((length, from)) = socket
+                    .async_io(Interest::READABLE, |it| it.recv_from(buffer))
+                    .await
             {
                 return (length, (from.ip().to_canonical(), from.port()).into());
             }

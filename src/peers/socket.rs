@@ -35,7 +35,7 @@ mod repeats;
 mod vouching;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::os::fd::AsRawFd;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
@@ -44,7 +44,9 @@ use std::{fmt, io};
 use nix::sys::socket::sockopt::{RcvBuf, RcvBufForce};
 use nix::sys::socket::{SockaddrStorage, sendto, setsockopt};
 use thiserror::Error;
-use tokio::net::UdpSocket;
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+use tokio::sync::Notify;
 use tokio::time::sleep;
 use tracing::{info, trace};
 use vip_base::clock;
@@ -123,9 +125,11 @@ impl fmt::Debug for Lists {
 #[derive(Clone, Debug)]
 pub struct PeerSocket {
     /// The socket and its address, once it is open.
-    bound: Arc<OnceLock<(UdpSocket, SocketAddr)>>,
+    bound: Arc<OnceLock<(AsyncFd<UdpSocket>, SocketAddr)>>,
     wanted: SocketAddr,
     inboxes: Arc<Mutex<BTreeMap<SecretId, SharedInboxes>>>,
+    /// Rings when an inbox is opened.
+    opened: Arc<Notify>,
     repeats: Arc<Mutex<BTreeMap<Route, Repeat>>>,
     /// The questions that were sent recently.
     questions: Arc<Mutex<VecDeque<Question>>>,
@@ -170,21 +174,25 @@ impl PeerSocket {
     /// # Errors
     ///
     /// When the address does not belong to this host, or the port is taken.
+    #[expect(
+        clippy::unused_async,
+        reason = "it needs a runtime, and callers await it"
+    )]
     pub async fn bind(listen: SocketAddr) -> Result<Self, BindError> {
         let socket = Self::unbound(listen);
-        socket.try_to_bind().await?;
+        socket.try_to_bind()?;
         Ok(socket)
     }
 
     /// Opens the socket of [`unbound`](Self::unbound), unless it is open.
-    pub(crate) async fn try_to_bind(&self) -> Result<&UdpSocket, BindError> {
+    pub(crate) fn try_to_bind(&self) -> Result<&AsyncFd<UdpSocket>, BindError> {
         if let Some((socket, _)) = self.bound.get() {
             return Ok(socket);
         }
         let listen = self.wanted;
-        let bound = match UdpSocket::bind(listen).await {
+        let bound = match UdpSocket::bind(listen) {
             Err(error) if has_no_ipv6(&error) && listen.ip().is_unspecified() => {
-                UdpSocket::bind((Ipv4Addr::UNSPECIFIED, listen.port())).await
+                UdpSocket::bind((Ipv4Addr::UNSPECIFIED, listen.port()))
             }
             bound => bound,
         };
@@ -193,10 +201,15 @@ impl PeerSocket {
         // Without a capability, the buffer gets as large as the system's limit allows. A small one works, too.
         let _ = setsockopt(&socket, RcvBufForce, &BUFFER)
             .or_else(|_| setsockopt(&socket, RcvBuf, &BUFFER));
-        // Before the socket was writable once, an attempt to send would fail without asking the
-        // kernel.
-        socket.writable().await.map_err(failed)?;
+        socket.set_nonblocking(true).map_err(failed)?;
         let address = socket.local_addr().map_err(failed)?;
+        // Nothing waits for room to send. Tokio's own socket would wake the thread whenever a datagram has left.
+        #[expect(
+            deprecated,
+            reason = "the replacement is unsafe because a type may lie about its descriptor; \
+                      `UdpSocket` does not"
+        )]
+        let socket = AsyncFd::with_interest(socket, Interest::READABLE).map_err(failed)?;
         Ok(&self.bound.get_or_init(|| (socket, address)).0)
     }
 
@@ -206,6 +219,7 @@ impl PeerSocket {
             wanted: listen,
             bound: Arc::default(),
             inboxes: Arc::default(),
+            opened: Arc::default(),
             repeats: Arc::default(),
             questions: Arc::default(),
             answered: Arc::default(),
@@ -286,6 +300,7 @@ impl PeerSocket {
         let slot = slots
             .entry(key.id())
             .or_insert_with(|| SharedInboxes::new(key, interval));
+        self.opened.notify_one();
         Inbox {
             number: slot.add(&inside),
             audiences: Arc::clone(&slot.audiences),
@@ -306,7 +321,7 @@ impl PeerSocket {
     pub async fn deliver(self) {
         let was_open = self.bound_to().is_some();
         let socket = loop {
-            match self.try_to_bind().await {
+            match self.try_to_bind() {
                 Ok(socket) => break socket,
                 Err(_) => sleep(BIND_PAUSE).await,
             }
@@ -317,20 +332,20 @@ impl PeerSocket {
         // One byte more than the longest datagram, so that a longer one is recognised.
         let mut bytes = [0; list::LONGEST + 1];
         loop {
-            let now = clock::now();
-            lock(&self.reading).record(now);
-            let silence = self
-                .inboxes()
-                .values()
-                .filter_map(|slot| slot.look_for_silence(now))
-                .min();
-            let wait = self.repeat(now);
-            let wait = silence.map_or(wait, |at| wait.min(at.since(now)));
-            let readable = tokio::select! {
-                readable = socket.readable() => readable,
-                () = sleep(wait) => continue,
+            let wait = self.keep_time();
+            let due = async {
+                match wait {
+                    Some(wait) => sleep(wait).await,
+                    None => self.opened.notified().await,
+                }
             };
-            match readable.and_then(|()| self.take_turn(socket, &mut bytes)) {
+            let readable = tokio::select! {
+                biased;
+                readable = socket.readable() => readable,
+                () = due => continue,
+            };
+            let read = |socket: &UdpSocket| self.take_turn(socket, &mut bytes);
+            match readable.and_then(|_| socket.try_io(Interest::READABLE, read)) {
                 Err(error) if error.kind() != io::ErrorKind::WouldBlock => {
                     trace!(%error, "nothing can be heard from other hosts");
                     sleep(PAUSE).await;
@@ -342,10 +357,24 @@ impl PeerSocket {
         }
     }
 
+    /// Repeats the heartbeats that groups share, and tells them of silent leaders. Returns how long to wait before the
+    /// next call, or `None` if each group does both itself.
+    fn keep_time(&self) -> Option<Duration> {
+        let slots = self.inboxes();
+        slots.values().find(|slot| slot.interval.is_some())?;
+        let now = clock::now();
+        lock(&self.reading).record(now);
+        let silence = slots.values().filter_map(|it| it.look_for_silence(now));
+        let silence = silence.min();
+        drop(slots);
+        let wait = self.repeat(now);
+        Some(silence.map_or(wait, |at| wait.min(at.since(now))))
+    }
+
     /// Reads some of the datagrams that have arrived.
     fn take_turn(&self, socket: &UdpSocket, bytes: &mut [u8]) -> io::Result<()> {
         for _ in 0..TURN {
-            let (length, from) = socket.try_recv_from(bytes)?;
+            let (length, from) = socket.recv_from(bytes)?;
             self.dispatch(&bytes[..length], from);
         }
         Ok(())
@@ -417,7 +446,7 @@ impl PeerSocket {
     /// Signs and sends a datagram. If the kernel has no room, no route or no socket of that family,
     /// the datagram is lost, as it may be anywhere on its way.
     fn say(&self, contact: &Contact, datagram: &Datagram) {
-        let key = Key::new(&contact.secret);
+        let key = self.vouching.key_of(&contact.secret);
         let asking = self.vouching.ask(contact.secret, &key, datagram);
         let Some(bytes) = key.sign(asking.as_ref().unwrap_or(datagram)) else {
             count(&self.counts.unsent, 1);
@@ -469,7 +498,7 @@ impl Reading {
         self.last = now;
     }
 
-    /// It is read at least once every [`PAUSE`].
+    /// While groups share heartbeats, it is read at least once every [`PAUSE`].
     fn is_late(&self, now: Timestamp) -> bool {
         now.since(self.last) > 2 * PAUSE
     }

@@ -238,3 +238,28 @@ async fn a_port_that_is_taken_is_named() {
         format!("listening for other hosts on udp {taken}")
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_socket_of_a_single_group_sleeps_until_a_datagram_comes() {
+    let host = Host::new().await;
+    let (mut delivering, mut polls) = (Box::pin(host.post.clone().deliver()), 0);
+    let counted = std::future::poll_fn(|context| {
+        polls += 1;
+        delivering.as_mut().poll(context)
+    });
+    tokio::time::timeout(LIMIT, counted).await.unwrap_err();
+    assert_eq!(polls, 2, "at the start, and when the limit is over");
+}
+
+#[tokio::test]
+async fn a_socket_that_sleeps_repeats_the_heartbeat_of_a_group_that_comes_later() {
+    let (contact, mut standby, ..) = Host::new().await.deliver();
+    let leader = Host::new().await;
+    tokio::spawn(leader.post.clone().deliver());
+    tokio::task::yield_now().await;
+    let (secret, interval) = (own::fresh_secret().unwrap(), Duration::from_secs(1));
+    let mut group = leader.post.open_shared(&secret, interval, GroupId(2));
+    group.send(&contact, &heartbeat(1));
+    assert_eq!(next(&mut standby).await.sequence, 1);
+    assert!(next(&mut standby).await.sequence > 1);
+}

@@ -57,6 +57,13 @@ impl Default for Vouching {
 }
 
 impl Vouching {
+    /// Returns the key of a host. To make one takes longer than to sign with it, and a host that is asked has one.
+    pub(super) fn key_of(&self, secret: &Secret) -> Key {
+        let asked = lock(&self.asked);
+        let known = asked.values().find(|(_, of, _)| of == secret);
+        known.map_or_else(|| Key::new(secret), |(key, ..)| key.clone())
+    }
+
     /// If a datagram asks its receiver to vouch, returns it as it is sent, and accepts the answer.
     pub(super) fn ask(&self, to: Secret, key: &Key, datagram: &Datagram) -> Option<Datagram> {
         let Message::Heartbeat { patience, question } = datagram.message else {

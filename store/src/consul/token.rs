@@ -11,8 +11,9 @@ use std::time::Duration;
 
 use secrecy::zeroize::Zeroizing;
 use secrecy::{ExposeSecret, SecretString};
-use tokio::time::{MissedTickBehavior, interval, sleep};
+use tokio::time::sleep;
 use tracing::{info, warn};
+use vip_base::clock::tick;
 use vip_base::error_chain::Chain;
 
 use crate::consul::client::Client;
@@ -31,14 +32,9 @@ const MAX_FILE_BYTES: u64 = 16 * 1024;
 /// Follows the token file for ever. It also runs while the token does not come from a file, because
 /// that may change. It can be aborted at any point without losing anything.
 pub async fn follow(client: Client) {
-    let mut looks = interval(CHECK_INTERVAL);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut seen = TokenFileState::default();
+    let mut denied = false;
     loop {
-        let denied = tokio::select! {
-            () = client.token_reloads().wanted.notified() => true,
-            _ = looks.tick() => false,
-        };
         if let Some(file) = client.token_file() {
             seen.look(file, denied, &client).await;
         }
@@ -46,6 +42,10 @@ pub async fn follow(client: Client) {
         if denied {
             sleep(RELOAD_PAUSE).await;
         }
+        denied = tokio::select! {
+            () = client.token_reloads().wanted.notified() => true,
+            () = tick(CHECK_INTERVAL) => false,
+        };
     }
 }
 
