@@ -42,7 +42,7 @@ use self::report::{Findings, Report};
 use crate::cli::style::Style;
 #[doc(hidden)]
 pub use crate::compat::doctor_group as group;
-use crate::config::{Config, ProbeTarget, Problems};
+use crate::config::{Config, FenceNeed, ProbeTarget, Problems};
 use crate::daemon::certificates::Reach;
 use crate::daemon::store::{self, AccessError, AdminClient};
 use crate::daemon::{OpenFiles, checks, terms};
@@ -170,6 +170,17 @@ pub(crate) fn run_with(
         health::judge_lack(&mut shared);
     }
     host::judge(&facts.host, &mut shared);
+    if let (
+        FenceNeed::Required,
+        Some(host::Takeover::KernelLacks(_) | host::Takeover::Refused(_)),
+    ) = (FenceNeed::of(config), &facts.host.takeover)
+    {
+        shared.problem(
+            "takeover",
+            "so the daemon does not start with a lock-delay below 1s",
+            "write 1s or more, or leave it out",
+        );
+    }
     for reason in certificates
         .iter()
         .flatten()

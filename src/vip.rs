@@ -5,7 +5,6 @@ pub mod announcement_queue;
 pub mod answer_monitor;
 mod answer_question;
 mod answers;
-mod bypass;
 pub mod conflict_monitor;
 pub mod conflict_questions;
 pub mod fence;

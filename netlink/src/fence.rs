@@ -4,7 +4,7 @@
 //! element of an nftables set has a timeout in milliseconds. So each address is in a set for as long
 //! as its lease lasts, and rules drop the packets to and from an address that is not there any more.
 //!
-//! A lease is renewed by a frame that a rule sees, not by a change to nftables: programs that list the
+//! A lease is given and renewed by a packet that a rule sees, not by a change to nftables: programs that list the
 //! rules begin anew at every change.
 
 mod attribute;
@@ -16,17 +16,19 @@ pub(crate) mod message;
 mod renewal;
 mod rules;
 mod steps;
+mod trial;
 mod watch;
 
-use std::collections::BTreeSet;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr};
-use std::sync::{Mutex, PoisonError};
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use commit::{Commits, Refusal};
-use message::Message;
+use elements::Elements;
+use message::{Message, are_shown};
 use renewal::Renewals;
+use rules::Table;
+use steps::Purpose;
 use tokio::time::sleep;
 use watch::{Change, Watch};
 
@@ -41,8 +43,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// The fence of the network namespace of the thread that opened it.
 ///
-/// It mutes an address towards the network, on the interface that has it. This host itself can go on
-/// using the address, and other interfaces are not looked at.
+/// It mutes an address towards the network, on every interface. This host itself can go on using the
+/// address, and packet sockets get past it.
 ///
 /// Several processes may use it. What they have in common are the rules, which are the same for all;
 /// each one puts in and takes out its own addresses.
@@ -55,13 +57,11 @@ pub struct Fence {
     commits: Commits,
     renewals: Renewals,
     watch: Watch,
-    /// The interfaces that have addresses of ours.
-    interfaces: Mutex<BTreeSet<String>>,
 }
 
 impl Fence {
     /// Creates the fence, or joins the one that is there: rules that are missing are made anew, and the
-    /// addresses in it stay. Must be called on a tokio runtime with I/O enabled.
+    /// addresses in it stay. Then tries it. Must be called on a tokio runtime with I/O enabled.
     ///
     /// # Errors
     ///
@@ -72,41 +72,52 @@ impl Fence {
             watch: Watch::open().map_err(no_socket)?,
             commits: Commits::open().map_err(no_socket)?,
             renewals: open_renewals()?,
-            interfaces: Mutex::default(),
         };
         // Who joins disturbs nobody.
         if !matches!(fence.is_intact(), Ok(true)) {
-            fence.commit(&rules::table(), || Operation::OpenFence)?;
-            if !fence.renews()? {
-                return Err(lacks(Operation::OpenFence, EGRESS));
-            }
+            fence.commit(&tables(&fence.commits), || Operation::OpenFence)?;
         }
+        try_element(&fence.commits, &fence.renewals)?;
         Ok(fence)
     }
 
-    /// Returns whether [`Fence::open`] would succeed. It changes nothing.
+    /// Returns whether [`Fence::open`] would succeed. It changes nothing: the fence is tried in a
+    /// network namespace of its own. Without the right to make one, the kernel only checks the rules.
     ///
     /// # Errors
     ///
     /// The same as for [`Fence::open`], but it does not notice that `lo` is down.
     pub fn check() -> Result<(), Error> {
-        let messages = rules::table();
-        let tried = Commits::open().map_err(no_socket)?.try_out(&messages);
-        tried.map_err(|refusal| explain(&messages, refusal, Operation::OpenFence))?;
-        open_renewals().map(drop)
+        let check = |is_apart| {
+            let commits = Commits::open().map_err(no_socket)?;
+            let messages = tables(&commits);
+            let sent = if is_apart {
+                commits.carry_out(&messages)
+            } else {
+                commits.try_out(&messages)
+            };
+            sent.map_err(|refusal| explain(&messages, refusal, Operation::OpenFence))?;
+            let renewals = open_renewals()?;
+            if is_apart {
+                try_element(&commits, &renewals)
+            } else {
+                Ok(())
+            }
+        };
+        trial::apart(|| check(true)).unwrap_or_else(|| check(false))
     }
 
     /// Fences an address that is about to be added to an interface. Until its lease is over, which
     /// is when `left` has passed, it can be used.
     ///
-    /// Call it again if the interface is made anew or renamed. An address that is fenced already gets
+    /// An address that is fenced already gets
     /// the new lease, even if it was mute. The address must be off the interface 3 s after the end of
     /// its lease: then the fence forgets it.
     ///
     /// # Errors
     ///
     /// Returns [`Error::NoFence`] if somebody has removed the fence ([`Fence::restore`] brings it
-    /// back), [`Error::NoInterface`], [`Error::Permission`] or [`Error::Refused`].
+    /// back), [`Error::Permission`] or [`Error::Refused`].
     pub fn hold(
         &self,
         link: &Link,
@@ -115,20 +126,45 @@ impl Fence {
     ) -> Result<(), Error> {
         let operation = || Operation::Fence(address, link.name.clone());
         let refused = |source| Error::refused(operation(), source);
-        let mut messages = Vec::new();
-        for chain in rules::muting(&link.name) {
-            match self.commits.get(&chain.ask()).map_err(refused)? {
-                Some(shown) if chain.has_its_hook(&shown) => {}
-                Some(_) => messages.extend(chain.remove().into_iter().chain(chain.make())),
-                None => messages.extend(chain.make()),
-            }
+        let is_given = self
+            .renewals
+            .give(address, Purpose::Hold, left)
+            .map_err(refused)?;
+        if !is_given || !self.finds(Elements::of(address).take(1), |[held, live]| held && live)? {
+            self.renewals.forget(address);
+            self.commit(
+                &Vec::from_iter(Elements::of(address).flat_map(Elements::mute)),
+                operation,
+            )?;
         }
-        messages.extend(elements::put(&[(address, left())]));
-        self.commit(&messages, operation)?;
-        self.interfaces().insert(link.name.clone());
-        // The kernel has counted from some moment during the call.
-        self.renewals.renew(address, left).map_err(refused)?;
-        Ok(())
+        // Only now, so that the address is never outside of both.
+        self.leave_earlier_table(address)
+    }
+
+    /// The table stays: a process of an earlier version may still use it for other addresses.
+    fn leave_earlier_table(&self, address: IpAddr) -> Result<(), Error> {
+        let earlier = Elements::earlier(address);
+        match self.look(earlier)? {
+            [true, _] => self.commit(&earlier.remove(), || Operation::Unfence(address)),
+            [false, _] => Ok(()),
+        }
+    }
+
+    /// Returns whether an address is held, and whether it is live.
+    fn look(&self, elements: Elements) -> Result<[bool; 2], Error> {
+        let [held, live] = elements
+            .ask()
+            .map(|it| self.commits.get(&it).map_err(unchecked));
+        Ok([held?.is_some(), live?.is_some()])
+    }
+
+    /// Returns whether that is as `wanted` in one of these tables.
+    fn finds(
+        &self,
+        mut tables: impl Iterator<Item = Elements>,
+        wanted: fn([bool; 2]) -> bool,
+    ) -> Result<bool, Error> {
+        tables.try_fold(false, |is_found, it| Ok(is_found || wanted(self.look(it)?)))
     }
 
     /// Returns whether the fence has this address, whoever has put it there.
@@ -137,9 +173,10 @@ impl Fence {
     ///
     /// Returns [`Error::Refused`].
     pub fn has(&self, address: IpAddr) -> Result<bool, Error> {
-        let found = self.commits.get(&elements::ask(address));
-        let found = found.map_err(|source| Error::refused(Operation::CheckFence, source))?;
-        Ok(found.is_some())
+        self.finds(
+            Elements::of(address).chain([Elements::earlier(address)]),
+            |[held, _]| held,
+        )
     }
 
     /// Returns whether the fence has this address, and its lease is over.
@@ -149,16 +186,17 @@ impl Fence {
     /// Returns [`Error::Refused`].
     #[doc(hidden)]
     pub fn mutes(&self, address: IpAddr) -> Result<bool, Error> {
-        let live = self.commits.get(&elements::ask_live(address));
-        let live = live.map_err(|source| Error::refused(Operation::CheckFence, source))?;
-        Ok(live.is_none() && self.has(address)?)
+        self.finds(
+            Elements::of(address).chain([Elements::earlier(address)]),
+            |[held, live]| held && !live,
+        )
     }
 
-    /// Lets an address stay usable until at most `left` has passed. Returns false if it is mute: only
+    /// Lets an address stay usable until at most `left` has passed. Returns false if it may be mute: only
     /// [`Fence::hold`] makes it usable again.
     ///
     /// `left` is called right before the kernel is asked, and after it. A lease is prolonged by 3 s at
-    /// most, and with less than 20 ms left the address is muted at once.
+    /// most, and with less than 20 ms left the address is muted within 10 ms.
     ///
     /// # Errors
     ///
@@ -166,7 +204,7 @@ impl Fence {
     /// when it would have ended before.
     pub fn renew(&self, address: IpAddr, left: impl Fn() -> Duration) -> Result<bool, Error> {
         self.renewals
-            .renew(address, left)
+            .give(address, Purpose::Renew, left)
             .map_err(|source| Error::refused(Operation::Renew(address), source))
     }
 
@@ -177,36 +215,34 @@ impl Fence {
     ///
     /// Returns [`Error::Permission`] or [`Error::Refused`].
     pub fn release(&self, address: IpAddr) -> Result<(), Error> {
-        match self.commit(&elements::remove(address), || Operation::Unfence(address)) {
+        self.renewals.forget(address);
+        self.leave_earlier_table(address)?;
+        let messages = Vec::from_iter(Elements::of(address).flat_map(Elements::remove));
+        match self.commit(&messages, || Operation::Unfence(address)) {
             Err(Error::NoFence { .. }) => Ok(()),
             done => done,
         }
     }
 
-    /// Returns whether the table has all its chains and rules, as they were made, and renews leases.
+    /// Returns whether the tables are in force, with all their chains and rules as they were made.
     ///
     /// # Errors
     ///
-    /// Returns [`Error::InterfaceDown`] if `lo` is down, or [`Error::Refused`], also if other
-    /// programs keep changing nftables.
+    /// Returns [`Error::Refused`], also if other programs keep changing nftables.
     pub fn is_intact(&self) -> Result<bool, Error> {
-        let listed = self
-            .commits
-            .list(&chain::listing())
-            .map_err(|source| Error::refused(Operation::CheckFence, source))?;
-        let interfaces = self.interfaces();
-        let muting = interfaces.iter().flat_map(|name| rules::muting(name));
-        let mut chains = rules::renewing().into_iter().chain(muting);
-        Ok(chains.all(|chain| chain.is_among(&listed)) && self.renews()?)
-    }
-
-    /// Returns whether the rules see our frames: then they drop this one, because nobody has the
-    /// address.
-    fn renews(&self) -> Result<bool, Error> {
-        let nobody = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
-        let live = self.renewals.renew(nobody, || Duration::MAX);
-        live.map(|live| !live)
-            .map_err(|source| Error::refused(Operation::CheckFence, source))
+        for table in Table::ALL {
+            let shown = self.commits.get(&table.ask()).map_err(unchecked)?;
+            let listed = self
+                .commits
+                .list(&chain::listing(table.family()))
+                .map_err(unchecked)?;
+            if !(shown.is_some_and(|it| are_shown(&[Table::awake()], &it))
+                && table.chains().iter().all(|it| it.is_among(&listed)))
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Completes when somebody has changed or removed the fence, so that it has to be put back with
@@ -221,7 +257,7 @@ impl Fence {
                 Ok(Change::Touched) => {}
                 Err(_) => sleep(PAUSE).await,
             }
-            // Another process that joins adds chains.
+            // Another process may have put the rules back.
             if !matches!(self.is_intact(), Ok(true)) {
                 return;
             }
@@ -236,26 +272,10 @@ impl Fence {
     /// The same as for [`Fence::open`] and [`Fence::hold`].
     pub fn restore(&self, held: &[(Link, IpAddr, Duration)]) -> Result<(), Error> {
         let start = Instant::now();
-        let interfaces: BTreeSet<_> = held.iter().map(|(link, ..)| link.name.clone()).collect();
-        let muting = interfaces.iter().flat_map(|name| rules::muting(name));
-        let muting: Vec<_> = muting.flat_map(|chain| chain.make()).collect();
-        let leases: Vec<_> = held
-            .iter()
-            .map(|&(_, address, left)| (address, left))
-            .collect();
-        let messages = [rules::table(), muting, elements::put(&leases)].concat();
-        self.commit(&messages, || Operation::RestoreFence)?;
-        *self.interfaces() = interfaces;
-        for (address, left) in leases {
-            self.renew(address, || left.saturating_sub(start.elapsed()))?;
-        }
-        Ok(())
-    }
-
-    fn interfaces(&self) -> std::sync::MutexGuard<'_, BTreeSet<String>> {
-        self.interfaces
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.commit(&tables(&self.commits), || Operation::RestoreFence)?;
+        held.iter().try_for_each(|(link, address, left)| {
+            self.hold(link, *address, || left.saturating_sub(start.elapsed()))
+        })
     }
 
     fn commit(&self, messages: &[Message], operation: impl Fn() -> Operation) -> Result<(), Error> {
@@ -292,26 +312,44 @@ fn no_socket(source: io::Error) -> Error {
     }
 }
 
+/// Returns the messages that make the tables, or put their rules back. The elements of their sets stay.
+fn tables(commits: &Commits) -> Vec<Message> {
+    let is_there = |request: &Message| matches!(commits.get(request), Ok(Some(_)));
+    Table::ALL.map(|table| table.make(is_there)).concat()
+}
+
+fn try_element(commits: &Commits, renewals: &Renewals) -> Result<(), Error> {
+    let passes = trial::passes(commits, renewals).map_err(unchecked)?;
+    passes
+        .then_some(())
+        .ok_or_else(|| lacks(Operation::OpenFence, TIMEOUTS))
+}
+
+fn unchecked(source: io::Error) -> Error {
+    Error::refused(Operation::CheckFence, source)
+}
+
 /// Returns the error for a batch that was refused.
 fn explain(messages: &[Message], refusal: Refusal, operation: Operation) -> Error {
-    match (refusal.source.raw_os_error(), refusal.of(messages)) {
-        (Some(libc::EOPNOTSUPP), None) => lacks(operation, NF_TABLES),
-        (Some(libc::EOPNOTSUPP), Some(libc::NFT_MSG_NEWCHAIN)) => lacks(operation, EGRESS),
-        // There is no such interface, or no such kind of chain.
-        (Some(libc::ENOENT), Some(libc::NFT_MSG_NEWCHAIN)) => {
-            if matches!(operation, Operation::Fence(..)) {
-                Error::NoInterface { operation }
-            } else {
-                lacks(operation, NETDEV)
-            }
+    let is_unknown = matches!(
+        refusal.source.raw_os_error(),
+        Some(libc::EOPNOTSUPP | libc::EAFNOSUPPORT | libc::ENOENT)
+    );
+    match refusal.of(messages) {
+        None if is_unknown => lacks(operation, NF_TABLES),
+        Some(libc::NFT_MSG_NEWTABLE | libc::NFT_MSG_NEWCHAIN) if is_unknown => {
+            lacks(operation, FAMILIES)
+        }
+        Some(libc::NFT_MSG_NEWSET | libc::NFT_MSG_NEWRULE) if is_unknown => {
+            lacks(operation, TIMEOUTS)
         }
         _ => Error::refused(operation, refusal.source),
     }
 }
 
 const NF_TABLES: &str = "nf_tables (CONFIG_NF_TABLES)";
-const NETDEV: &str = "nf_tables for network devices (CONFIG_NF_TABLES_NETDEV)";
-const EGRESS: &str = "egress hook of network devices (Linux 5.16, CONFIG_NETFILTER_EGRESS)";
+const FAMILIES: &str = "nf_tables for IPv4, IPv6 or ARP (CONFIG_NF_TABLES_IPV4, _IPV6, _ARP)";
+const TIMEOUTS: &str = "sets of nf_tables whose timeouts a rule can renew (Linux 4.18)";
 
 fn lacks(operation: Operation, missing: &'static str) -> Error {
     Error::Unsupported { operation, missing }
@@ -323,46 +361,17 @@ mod tests {
 
     #[test]
     fn what_the_kernel_lacks_is_named() {
-        let messages = rules::table();
-        let egress = messages
-            .iter()
-            .rposition(|it| it.kind == libc::NFT_MSG_NEWCHAIN);
-        let fence = || Operation::Fence("192.0.2.9".parse().unwrap(), "eth0".to_owned());
-        let cases = [
-            (
-                None,
-                libc::EOPNOTSUPP,
-                Operation::OpenFence,
-                "the kernel has no nf_tables (CONFIG_NF",
-            ),
-            (
-                egress,
-                libc::ENOENT,
-                Operation::OpenFence,
-                "no nf_tables for network devices",
-            ),
-            (
-                egress,
-                libc::EOPNOTSUPP,
-                Operation::OpenFence,
-                "no egress hook of network devices",
-            ),
-            (
-                egress,
-                libc::ENOENT,
-                fence(),
-                "on eth0: the interface does not exist any more",
-            ),
-            (
-                None,
-                libc::EPERM,
-                Operation::OpenFence,
-                "CAP_NET_ADMIN is missing",
-            ),
-        ];
-        for (message, errno, operation, expected) in cases {
+        let messages = Table::Arp.make(|_| false);
+        let first = |kind| messages.iter().position(|it| it.kind == kind);
+        for (message, errno, expected) in [
+            (None, libc::EOPNOTSUPP, NF_TABLES),
+            (first(libc::NFT_MSG_NEWCHAIN), libc::ENOENT, FAMILIES),
+            (first(libc::NFT_MSG_NEWRULE), libc::EOPNOTSUPP, TIMEOUTS),
+            (None, libc::EPERM, "CAP_NET_ADMIN is missing"),
+        ] {
             let source = io::Error::from_raw_os_error(errno);
-            let text = explain(&messages, Refusal { message, source }, operation).to_string();
+            let text =
+                explain(&messages, Refusal { message, source }, Operation::OpenFence).to_string();
             assert!(text.contains(expected), "{text}");
         }
         let text = no_socket(io::Error::from_raw_os_error(libc::EPROTONOSUPPORT)).to_string();

@@ -19,7 +19,9 @@ case "$1" in
     if [ -d /run/systemd/system ]; then
       systemctl daemon-reload || true
     fi
-    # The table by which the kernel mutes an address in time.
-    nft delete table netdev vip-elector 2>/dev/null || true
+    # The tables by which the kernel mutes an address in time, and that of earlier versions.
+    for family in ip ip6 arp netdev; do
+      nft delete table "$family" vip-elector 2>/dev/null || true
+    done
     ;;
 esac

@@ -4,11 +4,12 @@ use vip_core::election::candidate::GroupRead;
 
 use super::typed;
 use crate::cli::Cli;
-use crate::config::{self, Config, Problems};
+use crate::config::{self, Config, FenceNeed, KernelLease, Problems};
 use crate::daemon;
 use crate::doctor::acl;
 use crate::operate;
 use crate::status::takeover;
+use crate::vip::fence;
 
 /// Describes the configuration that was typed. If none was, describes each installed file by itself, as its service reads it.
 pub(super) fn description(cli: &Cli, host_name: &str) -> anyhow::Result<String> {
@@ -17,22 +18,22 @@ pub(super) fn description(cli: &Cli, host_name: &str) -> anyhow::Result<String> 
         problems.lack_a_file() || cli.follows() && cli.flags.follow.config.is_empty()
     };
     if installed.is_empty() || !loaded.as_ref().is_err_and(is_unnamed) {
-        return Ok(describe(cli, &loaded.map_err(point_to_service)?));
+        return Ok(describe(cli, &loaded.map_err(point_to_service)?)?);
     }
     let mut texts = Vec::new();
     for file in installed {
         let mut cli = cli.clone();
         cli.add_files(vec![file]);
-        texts.push(describe(&cli, &typed::load(&cli, host_name)?));
+        texts.push(describe(&cli, &typed::load(&cli, host_name)?)?);
     }
     Ok(texts.join("\n"))
 }
 
 /// Returns each value of the configuration with its origin, and what follows from them.
-fn describe(cli: &Cli, config: &Config) -> String {
+fn describe(cli: &Cli, config: &Config) -> Result<String, daemon::Error> {
     let mut text = config.describe();
     if cli.follows() {
-        return text;
+        return Ok(text + &of_kernel(config)?);
     }
     let files = daemon::OpenFiles::of(config);
     text.push_str(&format!(
@@ -46,12 +47,29 @@ fn describe(cli: &Cli, config: &Config) -> String {
     if let Some(outlook) = takeover::outlook(config) {
         text.push_str(&format!("{outlook}\n"));
     }
+    text += &of_kernel(config)?;
     if let Err(too_few) = files.check() {
         text.push_str(&format!(
             "warning: with the limits of this shell, the daemon would not start: {too_few}\n"
         ));
     }
-    text
+    Ok(text)
+}
+
+/// Says whether this host's kernel can mute an address, and fails where the daemon would refuse to start for lack of that.
+fn of_kernel(config: &Config) -> Result<String, daemon::Error> {
+    let is_for_replicas = config.follow.as_ref().is_some_and(|it| it.is_for_replicas);
+    if !config.manage_vip || config.kernel_lease == KernelLease::Off || is_for_replicas {
+        return Ok(String::new());
+    }
+    Ok(match (fence::check(), FenceNeed::of(config)) {
+        (Some(Ok(())), _) => "kernel: it can mute the address of a leader that has died\n".to_owned(),
+        (Some(Err(why)), FenceNeed::Required) => return Err(daemon::Error::NoFence(why)),
+        (Some(Err(why)), FenceNeed::Advised | FenceNeed::Optional) => format!(
+            "warning: this host cannot mute an address, so after its death the others wait for seconds (an elector's for 3.6 s by default): {why}\n"
+        ),
+        (None, _) => "kernel: not checked without root; a takeover in under a second needs one that can mute an address\n".to_owned(),
+    })
 }
 
 /// Returns the policy for the daemon's token.

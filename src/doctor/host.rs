@@ -310,7 +310,7 @@ fn judge_takeover(facts: &Facts, cost: &str, findings: &mut Findings) {
             // Only nf_tables itself is a module. Its parts are chosen when the kernel is built.
             match missing.ends_with("(CONFIG_NF_TABLES)") {
                 true => "load the module with modprobe nf_tables, or run a kernel that was built with this",
-                false => "for a faster takeover, run Linux 5.16 or later that was built with this; all else works without",
+                false => "for a faster takeover, run Linux 4.18 or later that was built with this; all else works without",
             },
         ),
         // What is said of the privileges comes first.

@@ -209,12 +209,7 @@ impl Driver {
         {
             news.push(Event::GiveUp);
         }
-        let is_alone = self
-            .reporter
-            .address
-            .as_ref()
-            .is_some_and(|it| !it.is_bypassed);
-        let has_fence = is_alone && network.is_some_and(|it| it.has_fence());
+        let has_fence = self.reporter.address.is_some() && network.is_some_and(|it| it.has_fence());
         if std::mem::replace(&mut self.told_fence, has_fence) != has_fence {
             news.push(Event::Fence(has_fence));
         }

@@ -82,7 +82,7 @@ pub fn outlook(config: &Config) -> Option<String> {
             let wait = waits.max().unwrap_or_default();
             format!("the other hosts first notice a leader's death, and then wait for {wait:?}: {why}")
         }
-        _ => "a dead leader is replaced after the lock-delay (by default 0.85 s) while other hosts vouch for it".to_owned(),
+        _ => "a dead leader is replaced after the lock-delay (by default 0.85 s) while other hosts vouch for it, if its kernel can mute an address".to_owned(),
     })
 }
 
@@ -116,13 +116,8 @@ pub(super) fn of(terms: &LeaseTerms, obstacles: &Obstacles, status: &Status) -> 
 
 fn explain(caution: LongLeaseReason) -> String {
     match caution {
-        LongLeaseReason::Bypassed => {
-            "another interface of the leader answers for the address, and nothing mutes it there; its log names the \
-             interface, which needs arp_ignore=1 and arp_announce=2"
-                .to_owned()
-        }
         LongLeaseReason::MissedVoter => "a host that vouches has just not answered in time".to_owned(),
-        LongLeaseReason::NotYet => "it has just begun to lead".to_owned(),
+        LongLeaseReason::NotYet | LongLeaseReason::Bypassed => "it has just begun to lead".to_owned(),
         LongLeaseReason::SeldomVoter => {
             "another host is stopping, or had more than 100 groups when the group began there; with fewer, a restart of \
              that host ends that"

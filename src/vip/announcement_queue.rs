@@ -24,6 +24,7 @@ use vip_netlink::{Announcer, Error, Interest, Link, Mac, Netlink, NodeKind, ipv6
 
 use crate::clients::Clients;
 use crate::vip::answers::{Answers, ExpectedAnswers};
+use crate::vip::fence::AddressFence;
 
 /// The rate limit for announcements: a switch handles broadcast frames on one slow processor, and
 /// drops frames that arrive in a burst.
@@ -52,6 +53,7 @@ pub enum Urgency {
 
 struct Shared {
     netlink: Arc<Netlink>,
+    fence: Option<Arc<AddressFence>>,
     announcer: Announcer,
     clients: Option<Clients>,
     queue: Mutex<Queue>,
@@ -79,8 +81,18 @@ impl AnnouncementQueue {
     ///
     /// [`Error::Permission`] without `CAP_NET_RAW`, [`Error::Refused`].
     pub fn open(netlink: Arc<Netlink>, clients: Option<Clients>) -> Result<Self, Error> {
+        Self::behind(None, netlink, clients)
+    }
+
+    /// Does the same for addresses that a fence may mute. It does not see the frames of a packet socket.
+    pub(super) fn behind(
+        fence: Option<Arc<AddressFence>>,
+        netlink: Arc<Netlink>,
+        clients: Option<Clients>,
+    ) -> Result<Self, Error> {
         let shared = Arc::new(Shared {
             netlink,
+            fence,
             announcer: Announcer::open()?,
             clients,
             queue: Mutex::new(Queue::new()),
@@ -167,6 +179,9 @@ impl AnnouncementQueue {
     ///
     /// Those of [`Announcer::solicit`].
     pub fn ask_others(&self, link: &Link, source: IpAddr, address: IpAddr) -> Result<(), Error> {
+        if self.shared.is_mute(source) {
+            return Ok(());
+        }
         self.shared.announcer.solicit(link, source, address)
     }
 
@@ -319,7 +334,7 @@ impl Shared {
             let usable = tables.at(interface, address).any(|one| !one.tentative);
             tables.link_at(interface).filter(|_| usable).cloned()
         });
-        let Some(link) = there.await? else {
+        let Some(link) = there.await?.filter(|_| !self.is_mute(address)) else {
             return Ok(());
         };
         let told = match self
@@ -334,6 +349,11 @@ impl Shared {
             clients.announced(address);
         }
         told
+    }
+
+    /// A daemon that was frozen wakes with announcements that are due, and the address may be another host's by then.
+    fn is_mute(&self, address: IpAddr) -> bool {
+        self.fence.as_ref().is_some_and(|it| it.has_ended(address))
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {

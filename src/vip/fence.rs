@@ -175,6 +175,14 @@ impl<K: KernelFence> AddressFence<K> {
         self.trouble.clone()
     }
 
+    /// Returns whether an address is in the fence, and has no lease of this process that lasts.
+    pub(super) fn has_ended(&self, address: IpAddr) -> bool {
+        self.leases
+            .lock()
+            .get(&address)
+            .is_some_and(|it| it.is_there && it.end <= clock::now())
+    }
+
     /// Records an address that an earlier process has put on this interface. If that process had it
     /// muted at the end of its lease, that stays so. But if somebody removes the fence now, nobody knows
     /// that end, and the address is mute until it has a lease again.
@@ -247,6 +255,14 @@ impl<K: KernelFence> AddressFence<K> {
     }
 }
 
+/// Returns why a daemon on this host would have no fence, or `None` if this process may not find that out.
+pub(crate) fn check() -> Option<Result<(), String>> {
+    match Fence::check() {
+        Err(error) if error.is_permission() => None,
+        checked => Some(checked.map_err(|error| why_not(&error))),
+    }
+}
+
 /// Returns in a few words what keeps this host from having a fence.
 fn why_not(error: &Error) -> String {
     if let Error::Unsupported { missing, .. } = error {
@@ -279,13 +295,12 @@ struct FencedLease {
 }
 
 impl Leases {
-    /// Records a lease. Returns whether the kernel knows of an earlier one on this interface.
+    /// Records a lease. Returns whether the kernel knows of an earlier one.
     fn put(&self, link: &Link, address: IpAddr, end: Timestamp) -> bool {
         lock(&self.exempt).remove(&address);
         let mut leases = self.lock();
         let before = leases.get(&address);
-        let is_confirmed =
-            before.is_some_and(|before| before.is_confirmed && before.link.name == link.name);
+        let is_confirmed = before.is_some_and(|before| before.is_confirmed);
         let lease = FencedLease {
             link: link.clone(),
             end,

@@ -1,14 +1,12 @@
 //! Applier: logs what is done to one virtual IP, each event once.
 
 use std::net::IpAddr;
-use std::sync::Arc;
 
 use tracing::{debug, error, info, warn};
 use vip_core::election::lease::KernelLifetime;
-use vip_core::election::target::{Blocker, VipTarget};
+use vip_core::election::target::Blocker;
 use vip_core::vip::reconcile::{Observed, Step};
 
-use crate::config::LEAST_WITHOUT_VOTERS;
 use crate::logging::TRANSITION;
 
 /// What was last logged about an address.
@@ -21,8 +19,6 @@ pub(super) struct Journal {
     up: bool,
     /// The prefix length of a copy that somebody else has added beside ours.
     copy: Option<u8>,
-    /// The other interface that answers for the address, as it was logged.
-    bypass: Option<Arc<str>>,
     /// The last failure; `None` after a step that succeeded.
     failure: Option<String>,
     /// Why the last look at the interface failed, as it was logged.
@@ -38,7 +34,6 @@ impl Journal {
             blocker: None,
             up: false,
             copy: None,
-            bypass: None,
             failure: None,
             look_failure: None,
         }
@@ -80,38 +75,6 @@ impl Journal {
             );
         }
         self.copy = copy;
-    }
-
-    /// Logs when another interface answers for the address, if this host leads and has a use for the
-    /// fence.
-    pub(super) fn found_bypass(&mut self, seen: &Observed, target: &VipTarget) {
-        let VipTarget::HeldUntil(lease) = target else {
-            return;
-        };
-        if self.bypass == seen.bypass {
-            return;
-        }
-        self.bypass.clone_from(&seen.bypass);
-        let Some(interface) = seen.bypass.as_deref() else {
-            return;
-        };
-        let terms = lease.terms();
-        // A shorter lock-delay holds only under a direct list, which the leader gives up now.
-        let consequence = if terms.is_fenced() && terms.lock_delay() >= LEAST_WITHOUT_VOTERS {
-            "with a --lock-delay below 2.5s two hosts may answer if this daemon is killed or frozen"
-        } else if terms.may_be_direct() {
-            "a failover takes longer"
-        } else {
-            return;
-        };
-        warn!(
-            group = self.group,
-            address = %self.address,
-            interface,
-            "another interface in the same network answers for the address, and nothing mutes it there, so \
-             {consequence}; run `sysctl -w net/ipv4/conf/{interface}/arp_ignore=1 \
-             net/ipv4/conf/{interface}/arp_announce=2`, and keep that in /etc/sysctl.d"
-        );
     }
 
     pub(super) fn blind(&mut self, error: &String) {

@@ -187,10 +187,7 @@ impl LinkKernel {
                 lacks_ipv6: address.is_ipv6() && ipv6_disabled(&link.name) == Some(true),
                 duplicates: tables.duplicates(address),
                 lacks_fence: self.no_fence.borrow().is_some(),
-                bypass: self
-                    .shared
-                    .bypasses
-                    .find(clock::now(), tables, link, &self.vip),
+                bypass: None,
             },
         };
         KernelView {

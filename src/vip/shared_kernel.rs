@@ -12,7 +12,6 @@ use crate::clients::Clients;
 use crate::config::{AddressOptions, KernelLease};
 use crate::vip::add_permits::AddPermits;
 use crate::vip::announcement_queue::AnnouncementQueue;
-use crate::vip::bypass::Bypasses;
 use crate::vip::conflict_monitor::ConflictMonitor;
 use crate::vip::fence::AddressFence;
 
@@ -37,8 +36,6 @@ pub struct SharedKernel {
     pub fence: Option<Arc<AddressFence>>,
     /// Why the kernel cannot do that at present, although it is asked to.
     pub no_fence: watch::Receiver<Option<String>>,
-    /// Finds the interfaces on which a muted address still answers.
-    pub(super) bypasses: Bypasses,
     /// The options that apply to all addresses.
     pub options: AddressOptions,
 }
@@ -59,12 +56,13 @@ impl SharedKernel {
             true => Clients::start(Arc::clone(&netlink)),
             false => None,
         };
-        let announcements = Arc::new(AnnouncementQueue::open(
+        let (fence, no_fence) = open_fence(kernel_lease);
+        let announcements = Arc::new(AnnouncementQueue::behind(
+            fence.clone(),
             Arc::clone(&netlink),
             clients.clone(),
         )?);
         let conflicts = ConflictMonitor::start(Arc::clone(&netlink), Arc::clone(&announcements));
-        let (fence, no_fence) = open_fence(kernel_lease);
         Ok(Self {
             runtime: Handle::current(),
             clock,
@@ -75,7 +73,6 @@ impl SharedKernel {
             clients,
             fence,
             no_fence,
-            bypasses: Bypasses::default(),
             options,
         })
     }

@@ -225,7 +225,6 @@ impl<K: Kernel> ManagedAddress<K> {
                     Ok(seen) => {
                         self.failed_looks = 0;
                         self.journal.looked(&seen);
-                        self.journal.found_bypass(&seen, &order.target);
                         self.reconciler.looked(seen);
                     }
                     Err(error) => {

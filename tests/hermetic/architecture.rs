@@ -234,7 +234,6 @@ fn every_library_has_one_home() {
             "src/vip/announcement_queue.rs",
             "src/vip/answers.rs",
             "src/vip/answer_monitor.rs",
-            "src/vip/bypass.rs",
             "src/vip/kernel.rs",
             "src/vip/fence.rs",
             "src/vip/answer_question.rs",

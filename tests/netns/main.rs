@@ -9,7 +9,6 @@ mod adoption;
 mod alone;
 mod answers;
 mod balancer;
-mod bypass;
 mod certificates;
 mod changed_checks;
 mod checks;
@@ -22,6 +21,7 @@ mod doctor;
 mod endings;
 mod etcd;
 mod failover;
+mod fence;
 mod follow;
 mod follower;
 mod follower_peers;
@@ -80,7 +80,7 @@ fn main() -> ExitCode {
         .chain(takeover::trials())
         .chain(pauses::trials())
         .chain(cut_off::trials())
-        .chain(bypass::trials())
+        .chain(fence::trials())
         .chain(members::trials())
         .chain(checks::trials())
         .chain(changed_checks::trials())

@@ -7,7 +7,7 @@
 //!
 //! - *Held* is true if any address is up. A leader gives the lock away only after a report that
 //!   nothing is held, which means that the kernel has confirmed for each address that it is off.
-//! - *Fenced* is true if every address has a fence, and *bypassed* if any answers past it.
+//! - *Fenced* is true if every address has a fence.
 //! - A *blocker* of any address blocks the group. It ends a leader's tenure, and keeps a standby
 //!   from starting one.
 //! - An *answer* is as old as the oldest one: an order is answered only when every address has
@@ -34,7 +34,7 @@ pub fn report(last: &[Option<VipReport>]) -> Option<VipReport> {
         version: known.clone().map(|report| report.version).min()?,
         held: known.clone().any(|report| report.held),
         is_fenced: known.clone().all(|report| report.is_fenced),
-        is_bypassed: known.clone().any(|report| report.is_bypassed),
+        is_bypassed: false,
         blocker: known.clone().find_map(|report| report.blocker.clone()),
     })
 }

@@ -389,7 +389,7 @@ impl Reconciler {
                 }
                 (_, _) => false,
             },
-            is_bypassed: seen.bypass.is_some(),
+            is_bypassed: false,
             blocker: self.blocker(now, seen),
         }
     }
@@ -442,7 +442,7 @@ impl Reconciler {
     /// Returns when to put the address behind the fence for the rest of a long lease: just before the kernel would end it
     /// early. Until then the address does not depend on the fence, and it never does if that is known not to work.
     fn fence_at(&self, lease: &Lease, seen: &Observed) -> Option<Timestamp> {
-        let works = lease.may_end_fenced() && !seen.lacks_fence && seen.bypass.is_none();
+        let works = lease.may_end_fenced() && !seen.lacks_fence;
         let ends = self.given_lifetime?.ends?;
         (works && ends < lease.end()).then(|| ends.before(REFRESH_AHEAD))
     }

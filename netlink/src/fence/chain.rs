@@ -5,11 +5,8 @@ use netlink_packet_core::{NLM_F_APPEND, NLM_F_CREATE};
 use super::attribute as at;
 use super::message::{Attribute, Message, are_shown, is_text, values};
 
-/// The name of the table.
+/// The name of the table in each family.
 pub(super) const TABLE: &str = "vip-elector";
-
-/// Before all chains of others.
-const PRIORITY: i32 = -500;
 
 /// The expressions of a rule.
 pub(super) type Rule = Vec<Attribute>;
@@ -17,10 +14,10 @@ pub(super) type Rule = Vec<Attribute>;
 /// A chain with its rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Chain {
-    pub(super) name: String,
-    /// Where its packets come from (`NF_NETDEV_*`), and on which device. Without a hook, they come
-    /// from rules of other chains.
-    pub(super) hook: Option<(i32, String)>,
+    pub(super) name: &'static str,
+    pub(super) family: i32,
+    /// Where its packets come from, and its priority there. Without a hook, they come from rules of other chains.
+    pub(super) hook: Option<(i32, i32)>,
     pub(super) rules: Vec<Rule>,
 }
 
@@ -29,7 +26,7 @@ impl Chain {
     pub(super) fn make(&self) -> Vec<Message> {
         let name = [
             Attribute::text(at::CHAIN_TABLE, TABLE),
-            Attribute::text(at::CHAIN_NAME, &self.name),
+            Attribute::text(at::CHAIN_NAME, self.name),
         ];
         let hooked = self.hook.iter().flat_map(|_| {
             [
@@ -38,6 +35,7 @@ impl Chain {
             ]
         });
         let add = Message {
+            family: self.family,
             kind: libc::NFT_MSG_NEWCHAIN,
             flags: NLM_F_CREATE,
             attributes: name.into_iter().chain(self.hook()).chain(hooked).collect(),
@@ -45,6 +43,7 @@ impl Chain {
         let rules = self.rules.iter().map(|rule| {
             let expressions = Attribute::nested(at::RULE_EXPRESSIONS, rule.clone());
             Message {
+                family: self.family,
                 kind: libc::NFT_MSG_NEWRULE,
                 flags: NLM_F_CREATE | NLM_F_APPEND,
                 attributes: [self.place(), vec![expressions]].concat(),
@@ -53,47 +52,20 @@ impl Chain {
         [add, self.flush()].into_iter().chain(rules).collect()
     }
 
-    /// Returns the messages that remove the chain.
-    pub(super) fn remove(&self) -> [Message; 2] {
-        let remove = Message {
-            kind: libc::NFT_MSG_DELCHAIN,
-            ..self.ask()
-        };
-        [self.flush(), remove]
-    }
-
     fn flush(&self) -> Message {
         Message {
+            family: self.family,
             kind: libc::NFT_MSG_DELRULE,
             flags: 0,
             attributes: self.place(),
         }
     }
 
-    /// Returns the request for what the kernel has of the chain, without its rules.
-    pub(super) fn ask(&self) -> Message {
-        Message {
-            kind: libc::NFT_MSG_GETCHAIN,
-            flags: 0,
-            attributes: vec![
-                Attribute::text(at::CHAIN_TABLE, TABLE),
-                Attribute::text(at::CHAIN_NAME, &self.name),
-            ],
-        }
-    }
-
-    /// Returns whether the answer to [`Chain::ask`] has the same device. The kernel follows a device
-    /// that is renamed, or its name.
-    pub(super) fn has_its_hook(&self, shown: &[u8]) -> bool {
-        let hook: Vec<_> = self.hook().collect();
-        are_shown(&hook, shown)
-    }
-
     /// Returns whether the chain has exactly its rules, in a listing of all rules of the table.
     pub(super) fn is_among(&self, listed: &[Vec<u8>]) -> bool {
         let mut found = listed
             .iter()
-            .filter(|rule| is_text(rule, at::RULE_CHAIN, &self.name));
+            .filter(|rule| is_text(rule, at::RULE_CHAIN, self.name));
         let same = self.rules.iter().all(|rule| {
             let shown = found.next();
             let shown = shown.and_then(|shown| values(shown, at::RULE_EXPRESSIONS).next());
@@ -103,11 +75,10 @@ impl Chain {
     }
 
     fn hook(&self) -> impl Iterator<Item = Attribute> {
-        self.hook.iter().map(|(hook, device)| {
+        self.hook.iter().map(|(hook, priority)| {
             let hook = vec![
                 Attribute::number(at::HOOK_HOOKNUM, *hook as u32),
-                Attribute::number(at::HOOK_PRIORITY, PRIORITY as u32),
-                Attribute::text(at::HOOK_DEV, device),
+                Attribute::number(at::HOOK_PRIORITY, *priority as u32),
             ];
             Attribute::nested(at::CHAIN_HOOK, hook)
         })
@@ -116,14 +87,15 @@ impl Chain {
     fn place(&self) -> Vec<Attribute> {
         vec![
             Attribute::text(at::RULE_TABLE, TABLE),
-            Attribute::text(at::RULE_CHAIN, &self.name),
+            Attribute::text(at::RULE_CHAIN, self.name),
         ]
     }
 }
 
 /// Returns the request for a listing of all rules of the table.
-pub(super) fn listing() -> Message {
+pub(super) fn listing(family: i32) -> Message {
     Message {
+        family,
         kind: libc::NFT_MSG_GETRULE,
         flags: 0,
         attributes: vec![Attribute::text(at::RULE_TABLE, TABLE)],

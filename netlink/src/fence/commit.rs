@@ -173,7 +173,7 @@ impl Commits {
             }
             match answer.error() {
                 Some(errno) => end = end.or(Some(errno)),
-                None => answers.extend(answer.of_netdev().map(|(_, shown)| shown.to_vec())),
+                None => answers.extend(answer.of_nftables().map(|(.., shown)| shown.to_vec())),
             }
             answer.error().is_none()
         })?;

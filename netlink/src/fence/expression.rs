@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::attribute as at;
 use super::message::Attribute;
+use crate::link::LOOPBACK;
 
 const REGISTER: u32 = libc::NFT_REG_1 as u32;
 const VERDICT: u32 = libc::NFT_REG_VERDICT as u32;
@@ -18,16 +19,20 @@ fn expression(name: &str, data: Vec<Attribute>) -> Attribute {
     )
 }
 
-/// The packet is of this protocol (`ETH_P_*`).
-pub(super) fn protocol(protocol: i32) -> [Attribute; 2] {
-    let key = libc::NFT_META_PROTOCOL as u32;
+/// The packet comes from `lo` (`NFT_META_IIF`) or goes there (`NFT_META_OIF`), or it does not.
+pub(super) fn is_local(direction: i32, is_local: bool) -> [Attribute; 2] {
     let load = vec![
         Attribute::number(at::META_DREG, REGISTER),
-        Attribute::number(at::META_KEY, key),
+        Attribute::number(at::META_KEY, direction as u32),
     ];
+    let operator = if is_local {
+        libc::NFT_CMP_EQ
+    } else {
+        libc::NFT_CMP_NEQ
+    };
     [
         expression("meta", load),
-        equal(&(protocol as u16).to_be_bytes()),
+        compare(operator, &LOOPBACK.to_ne_bytes()),
     ]
 }
 
@@ -92,11 +97,9 @@ pub(super) fn update(set: &str, timeout: Duration) -> Attribute {
     change(set, libc::NFT_DYNSET_OP_UPDATE, Some(timeout))
 }
 
-/// Takes the element out.
-pub(super) fn delete(set: &str) -> Attribute {
-    /// `NFT_DYNSET_OP_DELETE`.
-    const DELETE: i32 = 2;
-    change(set, DELETE, None)
+/// Adds the element with the timeout of its set, unless it is there.
+pub(super) fn add(set: &str) -> Attribute {
+    change(set, libc::NFT_DYNSET_OP_ADD, None)
 }
 
 fn change(set: &str, operation: i32, timeout: Option<Attribute>) -> Attribute {
@@ -106,13 +109,6 @@ fn change(set: &str, operation: i32, timeout: Option<Attribute>) -> Attribute {
         Attribute::number(at::DYNSET_SREG_KEY, REGISTER),
     ];
     expression("dynset", about.into_iter().chain(timeout).collect())
-}
-
-pub(super) fn accept() -> Attribute {
-    verdict(vec![Attribute::number(
-        at::VERDICT_CODE,
-        libc::NF_ACCEPT as u32,
-    )])
 }
 
 pub(super) fn drop() -> Attribute {

@@ -106,9 +106,11 @@ pub(super) fn is_text(attributes: &[u8], kind: u16, text: &str) -> bool {
     values(attributes, kind).any(|value| value.strip_suffix(&[0]) == Some(text.as_bytes()))
 }
 
-/// One request to nf_tables, for the family `netdev`.
+/// One request to nf_tables.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Message {
+    /// That of its table (`NFPROTO_*`).
+    pub(super) family: i32,
     /// What to do (`NFT_MSG_*`).
     pub(super) kind: i32,
     pub(super) flags: u16,
@@ -119,10 +121,16 @@ impl Message {
     pub(super) fn encode(&self, number: u32, flags: u16, into: &mut Vec<u8>) {
         let kind = (libc::NFNL_SUBSYS_NFTABLES << 8) | self.kind;
         let flags = NLM_F_REQUEST | self.flags | flags;
-        let family = libc::NFPROTO_NETDEV;
-        encode(kind, flags, number, [family as u8, 0, 0, 0], into, |into| {
-            self.attributes.iter().for_each(|each| each.encode(into));
-        });
+        encode(
+            kind,
+            flags,
+            number,
+            [self.family as u8, 0, 0, 0],
+            into,
+            |into| {
+                self.attributes.iter().for_each(|each| each.encode(into));
+            },
+        );
     }
 }
 
@@ -194,13 +202,11 @@ pub(super) struct Answer<'a> {
 }
 
 impl<'a> Answer<'a> {
-    /// Returns the kind (`NFT_MSG_*`) and the attributes of a message about the family `netdev`.
-    pub(super) fn of_netdev(&self) -> Option<(i32, &'a [u8])> {
-        let (family, attributes) = self.payload.split_at_checked(FAMILY_HEADER)?;
-        let kind = i32::from(self.kind);
-        let is_ours = kind >> 8 == libc::NFNL_SUBSYS_NFTABLES
-            && family.first().copied().map(i32::from) == Some(libc::NFPROTO_NETDEV);
-        is_ours.then_some((kind & 0xff, attributes))
+    /// Returns the family, the kind (`NFT_MSG_*`) and the attributes of a message of nf_tables.
+    pub(super) fn of_nftables(&self) -> Option<(i32, i32, &'a [u8])> {
+        let (header, attributes) = self.payload.split_at_checked(FAMILY_HEADER)?;
+        let (family, kind) = (i32::from(*header.first()?), i32::from(self.kind));
+        (kind >> 8 == libc::NFNL_SUBSYS_NFTABLES).then_some((family, kind & 0xff, attributes))
     }
 
     /// Returns the error number of an error, of an acknowledgement (0), or of the end of a listing.
@@ -236,6 +242,7 @@ mod tests {
     fn example() -> Message {
         let inside = vec![Attribute::number(1, 0x0102), Attribute::bytes(2, &[7])];
         Message {
+            family: libc::NFPROTO_NETDEV,
             kind: libc::NFT_MSG_NEWCHAIN,
             flags: 0x400,
             attributes: vec![Attribute::text(1, "ab"), Attribute::nested(4, inside)],
@@ -271,11 +278,11 @@ mod tests {
             (read[1].number, read[1].port, read[1].error()),
             (10, 0, None)
         );
-        let (kind, attributes) = read[1].of_netdev().unwrap();
+        let (_, kind, attributes) = read[1].of_nftables().unwrap();
         assert_eq!(kind, libc::NFT_MSG_NEWCHAIN);
         assert!(is_text(attributes, 1, "ab"));
         assert!(!is_text(attributes, 1, "a"));
-        assert_eq!(read[0].of_netdev(), None);
+        assert_eq!(read[0].of_nftables(), None);
     }
 
     #[test]

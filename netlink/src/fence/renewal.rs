@@ -1,55 +1,146 @@
-//! The packet socket that renews leases.
+//! The sockets that give addresses their time.
+//!
+//! The rules for IP see a packet within the call that sends it. Those for ARP see a frame when `lo` has received it, which a
+//! busy kernel puts off. So only IP decides, and ARP is told after it: a late frame prolongs answers to ARP by its delay,
+//! and serves nobody; a lost one is made up for by the next.
 
+use std::collections::BTreeMap;
 use std::io;
-use std::net::IpAddr;
-use std::os::fd::OwnedFd;
-use std::time::Duration;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
-use super::steps;
+use nix::errno::Errno;
+use nix::sys::socket::{
+    AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, SockaddrStorage, sendto, socket,
+};
+
+use super::steps::{self, MUTE, Purpose};
 use crate::announce::{self, sending_socket};
 use crate::link::LOOPBACK;
 
-/// How many frames a renewal may take, the last of which mutes.
-const TRIES: usize = 4;
+/// How often a step is chosen before the address is muted.
+const TRIES: usize = 3;
 
-/// Sends the frames to `lo`, which the rules of the fence look at on their way out.
+/// How much earlier than its step an element may end: the kernel counts in ticks.
+const TICK: Duration = Duration::from_millis(10);
+
 #[derive(Debug)]
-pub(super) struct Renewals(OwnedFd);
+pub(super) struct Renewals {
+    ipv4: OwnedFd,
+    /// A kernel may run without IPv6.
+    ipv6: Result<OwnedFd, Errno>,
+    arp: OwnedFd,
+    /// Until when each address of this process is live for sure.
+    ends: Mutex<BTreeMap<IpAddr, Instant>>,
+}
 
 impl Renewals {
     pub(super) fn open() -> io::Result<Self> {
-        sending_socket().map(Self)
+        let raw = |family| {
+            socket(
+                family,
+                SockType::Raw,
+                SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK,
+                SockProtocol::Raw,
+            )
+        };
+        Ok(Self {
+            arp: sending_socket()?,
+            ipv4: raw(AddressFamily::Inet)?,
+            ipv6: raw(AddressFamily::Inet6),
+            ends: Mutex::default(),
+        })
     }
 
-    /// Lets an address that is live stay so until at most `left` is over, and returns whether it
-    /// does.
+    /// Lets an address be live until at most `left` is over, and returns whether it is.
     ///
-    /// The process may be stopped between its look at the clock and the send. So it looks again
-    /// afterwards, and shortens a lease that would last too long.
-    pub(super) fn renew(&self, address: IpAddr, left: impl Fn() -> Duration) -> io::Result<bool> {
-        for _ in 1..TRIES {
-            let Some((step, length)) = steps::within(left()) else {
+    /// The process may be stopped between its look at the clock and the send. So it looks again afterwards, and shortens a
+    /// lease that would last too long.
+    pub(super) fn give(
+        &self,
+        address: IpAddr,
+        purpose: Purpose,
+        left: impl Fn() -> Duration,
+    ) -> io::Result<bool> {
+        let mut has_given = false;
+        for _ in 0..TRIES {
+            let Some(step @ (_, length)) = steps::within(left()) else {
                 break;
             };
-            if !self.send(address, step)? {
-                return Ok(false);
-            }
+            let is_live = self.send(address, purpose, step)?;
             if length <= left() {
-                return Ok(true);
+                return Ok(is_live);
             }
+            has_given = true;
         }
-        self.send(address, steps::MUTE)?;
+        // This step must not prolong what is about to end.
+        if has_given || self.is_live(address) {
+            self.send(address, Purpose::Renew, MUTE)?;
+        }
         Ok(false)
     }
 
-    /// Sends one frame, and returns whether the address was live.
-    fn send(&self, address: IpAddr, step: u8) -> io::Result<bool> {
-        let (frame, protocol) = steps::frame(address, step);
-        match announce::send(&self.0, LOOPBACK, &frame, protocol) {
-            Ok(()) => Ok(true),
-            // What a rule drops on its way out is an error for the sender.
-            Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => Ok(false),
-            Err(error) => Err(error),
+    /// Sends one step, and returns whether the address is live for sure.
+    pub(super) fn send(
+        &self,
+        address: IpAddr,
+        purpose: Purpose,
+        (step, length): (u8, Duration),
+    ) -> io::Result<bool> {
+        let end = Instant::now() + length.saturating_sub(TICK);
+        if !self.is_dropped(address, &steps::packet(address, purpose, step))? {
+            return Ok(false);
         }
+        // The host's own firewall may have dropped a packet that our rules let pass, so the clock has to agree.
+        let is_live = purpose == Purpose::Hold || self.is_live(address);
+        if is_live {
+            self.ends().insert(address, end);
+        }
+        if let (IpAddr::V4(address), true) = (address, is_live || step == MUTE.0) {
+            announce::send(
+                &self.arp,
+                LOOPBACK,
+                &steps::arp_frame(address, step),
+                libc::ETH_P_ARP,
+            )?;
+        }
+        Ok(is_live)
+    }
+
+    pub(super) fn forget(&self, address: IpAddr) {
+        self.ends().remove(&address);
+    }
+
+    fn is_live(&self, address: IpAddr) -> bool {
+        self.ends()
+            .get(&address)
+            .is_some_and(|end| Instant::now() < *end)
+    }
+
+    fn is_dropped(&self, address: IpAddr, packet: &[u8]) -> io::Result<bool> {
+        let (socket, loopback) = match address {
+            IpAddr::V4(_) => (&self.ipv4, Ipv4Addr::LOCALHOST.into()),
+            IpAddr::V6(_) => (
+                self.ipv6.as_ref().map_err(|it| *it)?,
+                Ipv6Addr::LOCALHOST.into(),
+            ),
+        };
+        let towards = |to: IpAddr| match sendto(
+            socket.as_raw_fd(),
+            packet,
+            &SockaddrStorage::from(SocketAddr::new(to, 0)),
+            MsgFlags::empty(),
+        ) {
+            Err(Errno::EPERM) => Ok(true),
+            sent => sent.map(|_| false),
+        };
+        // Any route leads to the rules, and IPv6 may be off on `lo` alone.
+        Ok(towards(loopback).or_else(|_| towards(address))?)
+    }
+
+    fn ends(&self) -> MutexGuard<'_, BTreeMap<IpAddr, Instant>> {
+        self.ends.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,24 +1,23 @@
-//! Pure: the fence's table, its sets, chains and rules.
+//! Pure: the fence's tables, their sets, chains and rules. They need nothing that Linux 4.18 lacks.
 //!
-//! Each set is there for IPv4 and for IPv6. `held` has the addresses that this host has on an
-//! interface, and `live` those whose lease lasts. An address that is held and not live is mute: a
-//! packet to it or from it is dropped. All other addresses pass with one look at `held`.
+//! The families `ip`, `ip6` and `arp` each have a table with two sets. `held` has the addresses that this host has on an
+//! interface, and `live` those whose lease lasts. An address that is held and not live is mute: a packet to it or from it is
+//! dropped on every interface but `lo`. There is no table in `inet`, which is where people keep and save their own rules.
 //!
 //! ```text
-//! table netdev vip-elector {
-//!   chain renew { type filter hook egress device "lo" priority -500;
-//!     arp operation 1000-1063 goto renew4 }
-//!   chain renew4 {
-//!     arp operation 1002 arp daddr ip @live4 update @live4 { arp daddr ip timeout 40ms }
-//!       update @held4 { arp daddr ip timeout 3040ms } accept
-//!     drop }
-//!   chain in-eth0 { type filter hook ingress device "eth0" priority -500;
-//!     ip daddr @held4 ip daddr != @live4 drop
-//!     arp daddr ip @held4 arp daddr ip != @live4 drop }
-//!   chain out-eth0 { … }
+//! table ip vip-elector {
+//!   chain renew { type filter hook output priority -500;
+//!     ip protocol 254 ip daddr 127.0.0.1 add @live { ip saddr } add @held { ip saddr } goto steps
+//!     ip protocol 253 ip daddr 127.0.0.1 goto steps }
+//!   chain steps {
+//!     ip ttl 2 ip saddr @live update @live { ip saddr timeout 40ms } update @held { ip saddr timeout 3040ms } drop }
+//!   chain incoming { type filter hook prerouting priority -500;
+//!     iif != "lo" ip daddr @held ip daddr != @live drop }
+//!   chain outgoing { type filter hook postrouting priority 500; … }
 //! }
 //! ```
 
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
 use netlink_packet_core::NLM_F_CREATE;
@@ -26,205 +25,244 @@ use netlink_packet_core::NLM_F_CREATE;
 use super::attribute as at;
 use super::chain::{Chain, Rule, TABLE};
 use super::expression::{
-    accept, at_least, at_most, delete, drop, equal, field, goto, is_in, is_not_in, protocol, update,
+    add, at_least, at_most, drop, equal, field, goto, is_in, is_local, is_not_in, update,
 };
 use super::message::{Attribute, Message};
-use super::steps::{ARP_OPERATIONS, MARK, MUTE, PROTOCOL, STEPS, held_for, operation};
+use super::steps::{self, ARP_OPERATIONS, Purpose, held_for, operation};
 
-/// What `nft list ruleset` shows beside the table.
-const COMMENT: &str =
-    "of vip-elector; if none runs, remove it: nft delete table netdev vip-elector";
+/// What `nft list ruleset` shows beside a table.
+const COMMENT: &str = "mutes the address of a vip-elector that has died; do not save it";
+
+pub(super) const HELD: &str = "held";
+pub(super) const LIVE: &str = "live";
 
 /// How many addresses a set has room for.
 const SIZE: u32 = 4096;
 
-/// Where an address is in the packets of its family, and which sets it is in.
-#[derive(Clone, Copy, Debug)]
-struct Family {
-    protocol: i32,
-    held: &'static str,
-    live: &'static str,
-    source: Place,
-    destination: Place,
-}
+/// The timeout of the sets, so that no element is without one, whoever adds it. No step is longer: the kernel refuses an
+/// element that expires after more than its timeout, and with it the whole file into which somebody has saved a listing.
+const LONGEST: Duration = Duration::from_secs(6);
+
+/// Before connection tracking and DNAT, and after SNAT: the rules see the addresses that are on the wire.
+const FIRST: i32 = -500;
+const LAST: i32 = 500;
 
 /// An offset from the network header, and a length.
 type Place = (u32, u32);
 
-const IPV4: Family = Family {
-    protocol: libc::ETH_P_IP,
-    held: "held4",
-    live: "live4",
-    source: (12, 4),
-    destination: (16, 4),
-};
-const ARP: Family = Family {
-    protocol: libc::ETH_P_ARP,
-    source: (14, 4),
-    destination: (24, 4),
-    ..IPV4
-};
-const IPV6: Family = Family {
-    protocol: libc::ETH_P_IPV6,
-    held: "held6",
-    live: "live6",
-    source: (8, 16),
-    destination: (24, 16),
-};
-
-/// Where the operation of an ARP packet is, and the hop limit and next header of an IPv6 packet.
 const ARP_OPERATION: Place = (6, 2);
-const HOP_LIMIT: Place = (7, 1);
-const NEXT_HEADER: Place = (6, 1);
 
-/// The names of `held` and `live`, for IPv4 and for IPv6.
-pub(super) const SETS: [[&str; 2]; 2] = [[IPV4.held, IPV4.live], [IPV6.held, IPV6.live]];
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Table {
+    Ip,
+    Ip6,
+    Arp,
+}
 
-/// Returns the messages that make the table, or put its rules back. The elements of its sets stay.
-pub(super) fn table() -> Vec<Message> {
-    const USERDATA_COMMENT: u8 = 0;
-    let comment = [
-        &[USERDATA_COMMENT, COMMENT.len() as u8 + 1],
-        COMMENT.as_bytes(),
-        &[0],
-    ]
-    .concat();
-    let table = Message {
-        kind: libc::NFT_MSG_NEWTABLE,
-        flags: NLM_F_CREATE,
-        attributes: vec![
-            Attribute::text(at::TABLE_NAME, TABLE),
-            // Not dormant.
-            Attribute::number(at::TABLE_FLAGS, 0),
+impl Table {
+    pub(super) const ALL: [Self; 3] = [Self::Ip, Self::Ip6, Self::Arp];
+
+    /// Returns the tables that have an address. The first one decides whether it is served.
+    pub(super) const fn of(address: IpAddr) -> &'static [Self] {
+        match address {
+            IpAddr::V4(_) => &[Self::Ip, Self::Arp],
+            IpAddr::V6(_) => &[Self::Ip6],
+        }
+    }
+
+    pub(super) const fn family(self) -> i32 {
+        match self {
+            Self::Ip => libc::NFPROTO_IPV4,
+            Self::Ip6 => libc::NFPROTO_IPV6,
+            Self::Arp => libc::NFPROTO_ARP,
+        }
+    }
+
+    /// Returns where the source and the destination are in a packet.
+    const fn addresses(self) -> (Place, Place) {
+        match self {
+            Self::Ip => ((12, 4), (16, 4)),
+            Self::Ip6 => ((8, 16), (24, 16)),
+            Self::Arp => ((14, 4), (24, 4)),
+        }
+    }
+
+    fn message(self, kind: i32, flags: u16, more: Vec<Attribute>) -> Message {
+        // The table's name has the same number in the messages about its sets.
+        let attributes = [vec![Attribute::text(at::TABLE_NAME, TABLE)], more].concat();
+        Message {
+            family: self.family(),
+            kind,
+            flags,
+            attributes,
+        }
+    }
+
+    pub(super) fn ask(self) -> Message {
+        self.message(libc::NFT_MSG_GETTABLE, 0, Vec::new())
+    }
+
+    /// Returns what shows that a table is not dormant.
+    pub(super) fn awake() -> Attribute {
+        Attribute::number(at::TABLE_FLAGS, 0)
+    }
+
+    /// Returns the messages that make the table, or put its rules back. A set that `is_there` stays as it is: `nft` gives one
+    /// that it loads other flags, and the kernel would refuse ours.
+    pub(super) fn make(self, is_there: impl Fn(&Message) -> bool) -> Vec<Message> {
+        const USERDATA_COMMENT: u8 = 0;
+        let comment = [
+            &[USERDATA_COMMENT, COMMENT.len() as u8 + 1],
+            COMMENT.as_bytes(),
+            &[0],
+        ]
+        .concat();
+        let about = vec![
+            Self::awake(),
             Attribute::bytes(at::TABLE_USERDATA, &comment),
-        ],
-    };
-    // The types of a set's key are nft's own numbers.
-    let sets = [
-        (IPV4.held, 7, 4),
-        (IPV4.live, 7, 4),
-        (IPV6.held, 8, 16),
-        (IPV6.live, 8, 16),
-    ];
-    let flags = libc::NFT_SET_TIMEOUT | libc::NFT_SET_EVAL;
-    let sets = (1..).zip(sets).map(|(id, (name, kind, length))| Message {
-        kind: libc::NFT_MSG_NEWSET,
-        flags: NLM_F_CREATE,
-        attributes: vec![
-            Attribute::text(at::SET_TABLE, TABLE),
-            Attribute::text(at::SET_NAME, name),
-            Attribute::number(at::SET_FLAGS, flags as u32),
-            Attribute::number(at::SET_KEY_TYPE, kind),
-            Attribute::number(at::SET_KEY_LEN, length),
-            Attribute::nested(
-                at::SET_DESC,
-                vec![Attribute::number(at::SET_DESC_SIZE, SIZE)],
+        ];
+        let mut messages = vec![self.message(libc::NFT_MSG_NEWTABLE, NLM_F_CREATE, about)];
+        // The types of a set's key are nft's own numbers.
+        let (kind, length) = if self == Self::Ip6 { (8, 16) } else { (7, 4) };
+        for (id, name) in (2 * self.family() as u32..).zip([HELD, LIVE]) {
+            let name = Attribute::text(at::SET_NAME, name);
+            if is_there(&self.message(libc::NFT_MSG_GETSET, 0, vec![name.clone()])) {
+                continue;
+            }
+            let about = vec![
+                name,
+                // Without `NFT_SET_EVAL`: old kernels let no rule look into such a set.
+                Attribute::number(at::SET_FLAGS, libc::NFT_SET_TIMEOUT as u32),
+                Attribute::long(at::SET_TIMEOUT, LONGEST.as_millis() as u64),
+                Attribute::number(at::SET_KEY_TYPE, kind),
+                Attribute::number(at::SET_KEY_LEN, length),
+                Attribute::nested(
+                    at::SET_DESC,
+                    vec![Attribute::number(at::SET_DESC_SIZE, SIZE)],
+                ),
+                Attribute::number(at::SET_ID, id),
+            ];
+            messages.push(self.message(libc::NFT_MSG_NEWSET, NLM_F_CREATE, about));
+        }
+        messages.extend(self.chains().iter().flat_map(Chain::make));
+        messages
+    }
+
+    pub(super) fn chains(self) -> [Chain; 4] {
+        let (renew, incoming, outgoing) = match self {
+            Self::Ip | Self::Ip6 => (
+                libc::NF_INET_LOCAL_OUT,
+                libc::NF_INET_PRE_ROUTING,
+                libc::NF_INET_POST_ROUTING,
             ),
-            Attribute::number(at::SET_ID, id),
-        ],
-    });
-    let chains = renewing();
-    std::iter::once(table)
-        .chain(sets)
-        .chain(chains.iter().flat_map(Chain::make))
-        .collect()
+            Self::Arp => (libc::NF_ARP_IN, libc::NF_ARP_IN, libc::NF_ARP_OUT),
+        };
+        let (source, destination) = self.addresses();
+        let chain = |name, hook, rules| Chain {
+            name,
+            family: self.family(),
+            hook,
+            rules,
+        };
+        let mute = |direction, place| {
+            let looks = [
+                field(place),
+                is_in(HELD),
+                field(place),
+                is_not_in(LIVE),
+                drop(),
+            ];
+            vec![[&is_local(direction, false)[..], &looks].concat()]
+        };
+        [
+            chain("steps", None, self.steps()),
+            chain("renew", Some((renew, FIRST)), self.entry()),
+            chain(
+                "incoming",
+                Some((incoming, FIRST)),
+                mute(libc::NFT_META_IIF, destination),
+            ),
+            chain(
+                "outgoing",
+                Some((outgoing, LAST)),
+                mute(libc::NFT_META_OIF, source),
+            ),
+        ]
+    }
+
+    /// Reads the address that a packet of [`steps`] is about.
+    fn subject(self) -> Attribute {
+        let (source, destination) = self.addresses();
+        field(if self == Self::Arp {
+            destination
+        } else {
+            source
+        })
+    }
+
+    /// Returns the rules that find our packets. Nothing from the network gets to them, and to send one takes `CAP_NET_RAW`.
+    fn entry(self) -> Vec<Rule> {
+        // The same packet gives both elements their time, in `steps`.
+        let hold = [
+            self.subject(),
+            add(LIVE),
+            self.subject(),
+            add(HELD),
+            goto("steps"),
+        ];
+        let (protocol, loopback) = match self {
+            Self::Ip => ((9, 1), equal(&Ipv4Addr::LOCALHOST.octets())),
+            Self::Ip6 => ((6, 1), equal(&Ipv6Addr::LOCALHOST.octets())),
+            Self::Arp => {
+                let [first, last] = ARP_OPERATIONS.map(u16::to_be_bytes);
+                let is_ours = [field(ARP_OPERATION), at_least(&first), at_most(&last)];
+                return vec![[&is_local(libc::NFT_META_IIF, true)[..], &is_ours, &hold].concat()];
+            }
+        };
+        let is_for = |purpose: Purpose| {
+            [
+                field(protocol),
+                equal(&[purpose as u8]),
+                field(self.addresses().1),
+                loopback.clone(),
+            ]
+        };
+        vec![
+            [&is_for(Purpose::Hold)[..], &hold].concat(),
+            [&is_for(Purpose::Renew)[..], &[goto("steps")]].concat(),
+        ]
+    }
+
+    /// Returns a rule for each step. It drops the packet, which tells its sender that the address was live.
+    fn steps(self) -> Vec<Rule> {
+        let rules = steps::all().map(|(step, timeout)| {
+            let is_step = match self {
+                Self::Ip => [field((8, 1)), equal(&[step])],
+                Self::Ip6 => [field((7, 1)), equal(&[step])],
+                Self::Arp => [field(ARP_OPERATION), equal(&operation(step).to_be_bytes())],
+            };
+            // The look at `live` comes right before the update, which would add an element that has just ended.
+            let renewal = [
+                is_in(LIVE),
+                update(LIVE, timeout),
+                update(HELD, held_for(timeout)),
+            ];
+            is_step
+                .into_iter()
+                .chain(renewal.into_iter().flat_map(|it| [self.subject(), it]))
+                .chain([drop()])
+                .collect()
+        });
+        rules.collect()
+    }
 }
 
-/// Returns the chains that renew leases. Only frames of [`super::renewal`] get past the first one.
-pub(super) fn renewing() -> [Chain; 3] {
-    let chain = |name: &str, rules| Chain {
-        name: name.to_owned(),
-        hook: None,
-        rules,
-    };
-    let steps4 = rules_of_steps(ARP, |step| {
-        [field(ARP_OPERATION), equal(&operation(step).to_be_bytes())]
-    });
-    let steps6 = rules_of_steps(IPV6, |step| [field(HOP_LIMIT), equal(&[step])]);
-    let [first, last] = ARP_OPERATIONS.map(u16::to_be_bytes);
-    let entry = vec![
-        [
-            &protocol(ARP.protocol)[..],
-            &[
-                field(ARP_OPERATION),
-                at_least(&first),
-                at_most(&last),
-                goto("renew4"),
-            ],
-        ]
-        .concat(),
-        [
-            &protocol(IPV6.protocol)[..],
-            &[field(NEXT_HEADER), equal(&[PROTOCOL])],
-            &[field(IPV6.source), equal(&MARK.octets()), goto("renew6")],
-        ]
-        .concat(),
-    ];
-    [
-        chain("renew4", steps4),
-        chain("renew6", steps6),
-        Chain {
-            name: "renew".to_owned(),
-            hook: Some((libc::NF_NETDEV_EGRESS, "lo".to_owned())),
-            rules: entry,
-        },
-    ]
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// Returns a rule for each step, one that mutes, and one that tells the sender of any other frame
-/// that its address is mute: a packet that is dropped on its way out is an error for its sender.
-fn rules_of_steps(family: Family, matches: impl Fn(u8) -> [Attribute; 2]) -> Vec<Rule> {
-    let address = || field(family.destination);
-    let rule = |step, then: &[Attribute]| {
-        [
-            &protocol(family.protocol)[..],
-            &matches(step),
-            &[address()],
-            then,
-        ]
-        .concat()
-    };
-    let steps = (1..).zip(STEPS).map(|(step, milliseconds)| {
-        let timeout = Duration::from_millis(milliseconds);
-        // The look at `live` comes right before the update, which would add an element that has
-        // just ended.
-        rule(
-            step,
-            &[
-                is_in(family.live),
-                address(),
-                update(family.live, timeout),
-                address(),
-                update(family.held, held_for(timeout)),
-                accept(),
-            ],
-        )
-    });
-    let mute = rule(MUTE, &[delete(family.live), accept()]);
-    steps.chain([mute, vec![drop()]]).collect()
-}
-
-/// Returns the chains that mute the addresses on an interface.
-pub(super) fn muting(interface: &str) -> [Chain; 2] {
-    let chain = |prefix, hook, place: fn(&Family) -> Place| Chain {
-        name: format!("{prefix}-{interface}"),
-        hook: Some((hook, interface.to_owned())),
-        rules: [IPV4, ARP, IPV6]
-            .iter()
-            .map(|family| {
-                let address = || field(place(family));
-                let looks = [
-                    address(),
-                    is_in(family.held),
-                    address(),
-                    is_not_in(family.live),
-                ];
-                [&protocol(family.protocol)[..], &looks, &[drop()]].concat()
-            })
-            .collect(),
-    };
-    [
-        chain("in", libc::NF_NETDEV_INGRESS, |family| family.destination),
-        chain("out", libc::NF_NETDEV_EGRESS, |family| family.source),
-    ]
+    #[test]
+    fn no_renewal_lasts_longer_than_the_timeout() {
+        assert!(steps::all().all(|(_, length)| held_for(length) <= LONGEST));
+    }
 }

@@ -88,8 +88,11 @@ pub(super) enum Change {
 }
 
 fn read(notification: &Answer<'_>, port: u32) -> Option<Change> {
-    let (kind, about) = notification.of_netdev()?;
+    let (family, kind, about) = notification.of_nftables()?;
     let change = match kind {
+        // A ruleset that was saved under an earlier version may bring our addresses back into its table.
+        libc::NFT_MSG_NEWRULE if family == libc::NFPROTO_NETDEV => Change::Removed,
+        _ if family == libc::NFPROTO_NETDEV => return None,
         libc::NFT_MSG_DELTABLE => Change::Removed,
         libc::NFT_MSG_NEWTABLE
         | libc::NFT_MSG_NEWCHAIN

@@ -1,5 +1,6 @@
 //! Tests that an address is mute as soon as its lease is over, seen from the other end of the cable.
 
+pub(crate) mod beside;
 mod nftables;
 mod traffic;
 
@@ -120,6 +121,7 @@ pub(crate) async fn corrected(world: World) -> Outcome {
         }
     })?;
     assert!(!renewed);
+    std::thread::sleep(millis(30));
     let sent = traffic.run(millis(50), || Ok(()))?;
     assert!(sent.iter().all(|(_, arrived)| !arrived));
     Ok(())
@@ -199,7 +201,6 @@ pub(crate) async fn shared(world: World) -> Outcome {
     assert!(one.renew(first.address(), || millis(3000))?);
     assert!(other.renew(second.address(), || millis(3000))?);
     other.release(second.address())?;
-    // This adds chains for another interface.
     let lo = link(&netlink, "lo").await?;
     other.hold(&lo, second.address(), || millis(3000))?;
     assert!(one.renew(first.address(), || millis(3000))?);
@@ -223,13 +224,9 @@ pub(crate) async fn put_back(world: World) -> Outcome {
     take(&fence, &netlink, &eth0, vip, Lease::of(3000))?;
     // Everything of everybody, as `nft flush ruleset` does it; our table; the rules of one chain.
     let everything = change(libc::NFT_MSG_DELTABLE, libc::NFPROTO_UNSPEC, &[]);
-    let table = change(
-        libc::NFT_MSG_DELTABLE,
-        libc::NFPROTO_NETDEV,
-        &["vip-elector"],
-    );
-    let chain = ["vip-elector", "out-eth0"];
-    let chain = change(libc::NFT_MSG_DELRULE, libc::NFPROTO_NETDEV, &chain);
+    let table = change(libc::NFT_MSG_DELTABLE, libc::NFPROTO_IPV4, &["vip-elector"]);
+    let chain = ["vip-elector", "outgoing"];
+    let chain = change(libc::NFT_MSG_DELRULE, libc::NFPROTO_ARP, &chain);
     for damage in [everything, table, chain] {
         assert!(fence.is_intact()?);
         assert!(timeout(millis(20), fence.broken()).await.is_err());
@@ -251,11 +248,7 @@ pub(crate) async fn put_back(world: World) -> Outcome {
 
 pub(crate) async fn no_capabilities(_: World) -> Outcome {
     Fence::check()?;
-    let table = change(
-        libc::NFT_MSG_DELTABLE,
-        libc::NFPROTO_NETDEV,
-        &["vip-elector"],
-    );
+    let table = change(libc::NFT_MSG_DELTABLE, libc::NFPROTO_IPV4, &["vip-elector"]);
     assert!(nftables(&table).is_err(), "the check has left a table");
     for (capability, name) in [
         (Capability::CAP_NET_RAW, "CAP_NET_RAW is missing"),

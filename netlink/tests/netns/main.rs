@@ -19,6 +19,12 @@ use std::process::ExitCode;
 use world::trial;
 
 fn main() -> ExitCode {
+    let lacks_nft = fence::beside::nft("--version").is_err();
+    let with_nft = |trial: Trial| {
+        trial
+            .with_kind("needs nftables")
+            .with_ignored_flag(lacks_nft)
+    };
     let trials = vec![
         trial(
             "an_address_has_the_lifetime_it_was_given",
@@ -105,20 +111,50 @@ fn main() -> ExitCode {
             "a_client_gives_up_what_nobody_knows_and_nothing_else",
             clients::given_up,
         ),
-        trial("an_address_is_mute_when_its_lease_is_over", fence::ends),
         trial(
-            "a_renewal_keeps_an_address_and_revives_none",
+            "a_fenced_address_is_mute_when_its_lease_is_over",
+            fence::ends,
+        ),
+        trial(
+            "a_renewal_of_the_fence_keeps_an_address_and_revives_none",
             fence::renewed,
         ),
-        trial("a_renewal_that_was_late_is_corrected", fence::corrected),
+        trial(
+            "a_renewal_of_the_fence_that_was_late_is_corrected",
+            fence::corrected,
+        ),
         trial("a_released_address_is_fenced_no_more", fence::released),
-        trial("a_standby_follows_an_address", fence::standby),
+        trial("a_standby_with_a_fence_follows_an_address", fence::standby),
         trial("two_processes_share_a_fence", fence::shared),
         trial("a_fence_that_somebody_removes_is_put_back", fence::put_back),
         trial(
             "without_capabilities_there_is_no_fence",
             fence::no_capabilities,
         ),
+        trial(
+            "the_fence_covers_a_second_interface",
+            fence::beside::second_interface,
+        ),
+        with_nft(trial(
+            "the_fence_covers_translated_addresses",
+            fence::beside::translated,
+        )),
+        with_nft(trial(
+            "the_fence_needs_no_open_loopback",
+            fence::beside::strict_firewall,
+        )),
+        with_nft(trial(
+            "a_saved_fence_loads_and_is_corrected",
+            fence::beside::saved,
+        )),
+        with_nft(trial(
+            "an_address_leaves_the_fence_of_an_earlier_version",
+            fence::beside::earlier_table,
+        )),
+        with_nft(trial(
+            "a_fence_that_does_not_renew_is_not_used",
+            fence::beside::tried,
+        )),
         trial("renewals_cost_little", fence::cost),
     ];
     vip_lab::runner::main(&[], trials)

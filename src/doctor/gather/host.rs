@@ -22,7 +22,7 @@ use crate::doctor::host::{Facts, Process, Takeover, is_rival};
 use crate::process::privileges;
 use crate::runtime::RuntimeDirectory;
 use crate::status::takeover;
-use crate::vip::kernel::{is_at_least, marks_addresses};
+use crate::vip::kernel::marks_addresses;
 
 /// Collects the facts about this host.
 pub(super) fn look(config: &Config) -> Facts {
@@ -151,10 +151,6 @@ fn takeover(config: &Config) -> Option<Takeover> {
     }
     Some(match Fence::check() {
         Ok(()) => Takeover::Quick,
-        // Whatever else such a kernel lacks, loading it would not help.
-        Err(Error::Unsupported { .. }) if !is_at_least((5, 16)) => Takeover::KernelLacks(
-            "egress hook of network devices (Linux 5.16, CONFIG_NETFILTER_EGRESS)",
-        ),
         Err(Error::Unsupported { missing, .. }) => Takeover::KernelLacks(missing),
         Err(error) if error.is_permission() => Takeover::Forbidden,
         Err(error) => Takeover::Refused(Chain(&error).to_string()),

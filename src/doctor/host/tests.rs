@@ -179,12 +179,12 @@ fn what_is_wrong_and_how_much() {
         ),
         (
             Facts {
-                takeover: Some(Takeover::KernelLacks("egress hook (Linux 5.16)")),
+                takeover: Some(Takeover::KernelLacks("sets of nf_tables (Linux 4.18)")),
                 ..good()
             },
             warning,
             "takeover",
-            "the kernel has no egress hook (Linux 5.16): the others first have to notice",
+            "the kernel has no sets of nf_tables (Linux 4.18): the others first have to notice",
         ),
         (
             Facts {
@@ -342,7 +342,7 @@ fn modprobe_is_advised_only_for_a_module() {
             "nf_tables for network devices (CONFIG_NF_TABLES_NETDEV)",
             false,
         ),
-        ("egress hook (Linux 5.16, CONFIG_NETFILTER_EGRESS)", false),
+        ("sets of nf_tables (Linux 4.18)", false),
     ] {
         let facts = Facts {
             takeover: Some(Takeover::KernelLacks(missing)),

@@ -51,8 +51,7 @@ fn how_soon_a_dead_leader_is_replaced() {
         silent_hosts: vec!["web2".to_owned()],
         ..leader(false, 3000, Some("nobody vouches for it"))
     });
-    let why =
-        "the kernel has no egress hook of network devices (Linux 5.16, CONFIG_NETFILTER_EGRESS)";
+    let why = "the kernel has no sets of nf_tables (Linux 4.18)";
     let old_kernel = here(leader(true, 3000, Some(why)));
     let beside_raft_leader = here(GroupReport {
         beside_raft_leader: true,

@@ -244,12 +244,9 @@ fn why_there_is_no_fence_is_said_in_a_few_words() {
     let opened = AddressFence::<Kernel>::start(|| {
         Err(Error::Unsupported {
             operation: Operation::OpenFence,
-            missing: "egress hook of network devices (Linux 5.16)",
+            missing: "sets of nf_tables (Linux 4.18)",
         })
     });
     let why = opened.err().unwrap();
-    assert_eq!(
-        why,
-        "the kernel has no egress hook of network devices (Linux 5.16)"
-    );
+    assert_eq!(why, "the kernel has no sets of nf_tables (Linux 4.18)");
 }

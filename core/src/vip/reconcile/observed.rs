@@ -25,7 +25,8 @@ pub struct Observed {
     pub duplicates: u32,
     /// Whether somebody has removed the fence, so that nothing mutes the address.
     pub lacks_fence: bool,
-    /// Another interface that would answer for the address while it is muted on its own.
+    /// Not used: the fence covers every interface.
+    #[doc(hidden)]
     pub bypass: Option<Arc<str>>,
 }
 

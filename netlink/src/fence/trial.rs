@@ -1,0 +1,92 @@
+//! Tries whether this kernel does to an element what the fence relies on. Its version does not say: distributions carry
+//! changes back.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, UdpSocket};
+use std::os::fd::AsRawFd;
+use std::thread::{self, sleep};
+use std::time::Duration;
+
+use nix::sched::{CloneFlags, unshare};
+
+use super::commit::Commits;
+use super::elements::{Elements, expiry};
+use super::renewal::Renewals;
+use super::steps::{MUTE, Purpose};
+
+/// How often an element is looked at, a millisecond apart, until it is as it should be.
+const LOOKS: usize = 300;
+
+/// A trial fails if the process is stopped in the middle of it.
+const TRIES: usize = 3;
+
+/// Returns whether an element was seen to be added, renewed and ended, and to stay so. That takes some 10 ms.
+pub(super) fn passes(commits: &Commits, renewals: &Renewals) -> io::Result<bool> {
+    // No host has an address in 0.0.0.0/8, and no other process has this port.
+    let address = IpAddr::V4(Ipv4Addr::from_bits(commits.port & 0x7f_ffff | 0x80_0000));
+    let becomes = |is_right: &dyn Fn(Option<Duration>) -> bool| {
+        for _ in 0..LOOKS {
+            let shown = Elements::of(address).map(|it| commits.get(&it.ask()[1]));
+            let shown = shown.collect::<io::Result<Vec<_>>>()?;
+            if shown
+                .iter()
+                .all(|it| is_right(it.as_ref().map(|it| expiry(it).unwrap_or(Duration::MAX))))
+            {
+                return Ok::<_, io::Error>(true);
+            }
+            sleep(Duration::from_millis(1));
+        }
+        Ok(false)
+    };
+    let (short, long) = (Duration::from_secs(1), Duration::from_secs(3));
+    for _ in 0..TRIES {
+        if renewals.give(address, Purpose::Hold, || short)?
+            && becomes(&|left| left.is_some_and(|it| it <= short))?
+            && renewals.give(address, Purpose::Renew, || long)?
+            && becomes(&|left| left.is_some_and(|it| short < it && it <= long))?
+            && renewals.send(address, Purpose::Renew, MUTE)?
+            && becomes(&|left| left.is_none())?
+            && !renewals.give(address, Purpose::Renew, || long)?
+            && becomes(&|left| left.is_none())?
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Does something in a network namespace of its own, which goes with it. Returns `None` if this process may make none.
+pub(super) fn apart<T: Send>(work: impl FnOnce() -> T + Send) -> Option<T> {
+    thread::scope(|scope| {
+        let inside = || (unshare(CloneFlags::CLONE_NEWNET).is_ok() && bring_lo_up()).then(work);
+        thread::Builder::new()
+            .spawn_scoped(scope, inside)
+            .ok()?
+            .join()
+            .ok()?
+    })
+}
+
+#[expect(
+    unsafe_code,
+    reason = "nix has no safe way to set the flags of an interface"
+)]
+fn bring_lo_up() -> bool {
+    let mut request = libc::ifreq {
+        ifr_name: [0; libc::IFNAMSIZ],
+        ifr_ifru: libc::__c_anonymous_ifr_ifru {
+            ifru_flags: libc::IFF_UP as _,
+        },
+    };
+    [request.ifr_name[0], request.ifr_name[1]] = [b'l' as _, b'o' as _];
+    UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).is_ok_and(|socket| {
+        // SAFETY: the socket is open, and the pointer is to a whole `ifreq` that lives through the call, which only reads it.
+        unsafe {
+            libc::ioctl(
+                socket.as_raw_fd(),
+                libc::SIOCSIFFLAGS as _,
+                &raw const request,
+            ) == 0
+        }
+    })
+}

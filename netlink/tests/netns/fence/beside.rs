@@ -1,0 +1,123 @@
+//! Tests of the fence beside the host's other interfaces and rules.
+
+use std::net::UdpSocket;
+use std::process::Command;
+
+use vip_netlink::{Fence, Netlink};
+
+use super::traffic::{Frames, Lease, Traffic, assert_ends, millis};
+use super::{ADDRESSES, take};
+use crate::world::{Anything, Outcome, World, host, link};
+
+pub(crate) fn nft(commands: &str) -> Result<String, Anything> {
+    let output = Command::new("nft").arg(commands).output()?;
+    match output.status.success() {
+        true => Ok(String::from_utf8(output.stdout)?),
+        false => Err(String::from_utf8(output.stderr)?.into()),
+    }
+}
+
+/// Linux answers for an address on interfaces that do not have it.
+pub(crate) async fn second_interface(world: World) -> Outcome {
+    world.host.ip(&[
+        "link", "add", "eth1", "up", "type", "veth", "peer", "name", "eth2",
+    ])?;
+    let (netlink, fence, vip) = (Netlink::open()?, Fence::open()?, host(ADDRESSES[0])?);
+    let (eth1, traffic, frames) = (
+        link(&netlink, "eth1").await?,
+        Traffic::new(&world, vip.address())?,
+        Frames::open(&world)?,
+    );
+    let lease = Lease::of(400);
+    take(&fence, &netlink, &eth1, vip, lease)?;
+    assert_ends(&traffic.run(millis(500), || Ok(()))?, lease);
+    for left in [0, 3000] {
+        fence.hold(&eth1, vip.address(), || millis(left))?;
+        world
+            .peer
+            .ip(&["neighbour", "delete", ADDRESSES[0], "dev", "eth0"])?;
+        traffic.run(millis(50), || Ok(()))?;
+        assert_eq!(frames.from(vip.address())? > 0, left > 0, "answers to ARP");
+    }
+    Ok(())
+}
+
+/// With a container behind the address, packets have it only before DNAT and after its reversal.
+pub(crate) async fn translated(world: World) -> Outcome {
+    nft("table ip nat { chain pre { type nat hook prerouting priority -100; ip daddr 192.0.2.9 dnat to 198.51.100.1; };
+         chain post { type nat hook postrouting priority 100; ip saddr 198.51.100.1 snat to 192.0.2.9; }; }")?;
+    world
+        .host
+        .ip(&["address", "add", "198.51.100.1/32", "dev", "lo"])?;
+    let (netlink, fence, vip) = (Netlink::open()?, Fence::open()?, host(ADDRESSES[0])?);
+    let (eth0, traffic, frames) = (
+        link(&netlink, "eth0").await?,
+        Traffic::new(&world, vip.address())?,
+        Frames::open(&world)?,
+    );
+    let (inside, lease) = (UdpSocket::bind("198.51.100.1:0")?, Lease::of(400));
+    take(&fence, &netlink, &eth0, vip, lease)?;
+    inside.send_to(b"heard", "192.0.2.2:9")?;
+    assert_ends(&traffic.run(millis(500), || Ok(()))?, lease);
+    assert_ne!(frames.from(vip.address())?, 0);
+    let _ = inside.send_to(b"mute", "192.0.2.2:9");
+    assert_eq!(frames.from(vip.address())?, 0);
+    Ok(())
+}
+
+pub(crate) async fn strict_firewall(world: World) -> Outcome {
+    nft("table inet own { chain out { type filter hook output priority 0; oif lo drop; }; }")?;
+    world.host.sysctl("net/ipv6/conf/lo/disable_ipv6", "1")?;
+    super::renewed(world).await
+}
+
+pub(crate) async fn saved(world: World) -> Outcome {
+    let (netlink, fence) = (Netlink::open()?, Fence::open()?);
+    let eth0 = link(&netlink, "eth0").await?;
+    for address in ADDRESSES {
+        let vip = host(address)?;
+        let traffic = Traffic::new(&world, vip.address())?;
+        take(&fence, &netlink, &eth0, vip, Lease::of(1000))?;
+        assert!(fence.renew(vip.address(), || millis(3000))?);
+        let saved = nft("list ruleset")?;
+        assert!(saved.contains(address), "{saved}");
+        assert_eq!(nft("list ruleset inet")?, "");
+        nft(&format!("flush ruleset\n{saved}"))?;
+        let lease = Lease::of(1000);
+        fence.restore(&[(eth0.clone(), vip.address(), lease.left())])?;
+        assert_ends(&traffic.run(millis(1100), || Ok(()))?, lease);
+        assert!(fence.is_intact()?);
+    }
+    Ok(())
+}
+
+/// The table of an earlier version would mute the address when the lease of its process ends.
+pub(crate) async fn earlier_table(_: World) -> Outcome {
+    nft("table netdev vip-elector { set live4 { type ipv4_addr; flags timeout; };
+         set held4 { type ipv4_addr; flags timeout; elements = { 192.0.2.9, 192.0.2.10, 192.0.2.11 }; }; }")?;
+    let (netlink, fence, taken) = (Netlink::open()?, Fence::open()?, "192.0.2.9".parse()?);
+    assert!(fence.has(taken)? && fence.mutes(taken)?);
+    fence.hold(&link(&netlink, "eth0").await?, taken, || millis(3000))?;
+    assert!(fence.has(taken)? && !fence.mutes(taken)?);
+    fence.release("192.0.2.10".parse()?)?;
+    assert!(nft("list ruleset netdev")?.contains("{ 192.0.2.11 }"));
+    Ok(())
+}
+
+/// The kernel accepts all rules, and yet no element is renewed.
+pub(crate) async fn tried(_: World) -> Outcome {
+    for chain in [
+        "ip own { chain first { type filter hook output",
+        "arp own { chain first { type filter hook input",
+    ] {
+        nft(&format!(
+            "flush ruleset; table {chain} priority -600; drop; }}; }}"
+        ))?;
+        let refused = Fence::open().err().ok_or("it was trusted")?;
+        assert!(
+            refused.to_string().contains("a rule can renew"),
+            "{refused}"
+        );
+    }
+    Ok(())
+}
