@@ -69,7 +69,6 @@ pub use self::report::{Fault, Problem, Problems, Report, Warning, WarningKind};
 pub use self::scale::{
     LongTimes, MANY_GROUPS, MOST_GROUPS, MOST_PROMPT_GROUPS, MOST_VOUCHING_GROUPS,
 };
-pub(crate) use self::session::LEAST_WITHOUT_VOTERS;
 pub(crate) use self::short_lease::{FenceNeed, ShortLeaseObstacle};
 pub(crate) use self::texts::Texts;
 pub use self::usable::load_usable;

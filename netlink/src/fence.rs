@@ -196,7 +196,7 @@ impl Fence {
     /// [`Fence::hold`] makes it usable again.
     ///
     /// `left` is called right before the kernel is asked, and after it. A lease is prolonged by 3 s at
-    /// most, and with less than 20 ms left the address is muted within 10 ms.
+    /// most, and with less than 20 ms left the address is muted within 20 ms.
     ///
     /// # Errors
     ///

@@ -76,7 +76,7 @@ impl Renewals {
             has_given = true;
         }
         // This step must not prolong what is about to end.
-        if has_given || self.is_live(address) {
+        if has_given || self.lasts(address, MUTE.1) {
             self.send(address, Purpose::Renew, MUTE)?;
         }
         Ok(false)
@@ -94,7 +94,7 @@ impl Renewals {
             return Ok(false);
         }
         // The host's own firewall may have dropped a packet that our rules let pass, so the clock has to agree.
-        let is_live = purpose == Purpose::Hold || self.is_live(address);
+        let is_live = purpose == Purpose::Hold || self.lasts(address, Duration::ZERO);
         if is_live {
             self.ends().insert(address, end);
         }
@@ -113,10 +113,10 @@ impl Renewals {
         self.ends().remove(&address);
     }
 
-    fn is_live(&self, address: IpAddr) -> bool {
+    fn lasts(&self, address: IpAddr, time: Duration) -> bool {
         self.ends()
             .get(&address)
-            .is_some_and(|end| Instant::now() < *end)
+            .is_some_and(|end| Instant::now() + time < *end)
     }
 
     fn is_dropped(&self, address: IpAddr, packet: &[u8]) -> io::Result<bool> {

@@ -14,9 +14,8 @@ const STEPS: [u64; 48] = [
     1400, 1500, 1600, 1800, 2000, 2200, 2400, 2600, 2800, 3000,
 ];
 
-/// The shortest step, which takes back what was given too much: old kernels let no rule delete an element. The numbers of the
-/// timeouts follow.
-pub(super) const MUTE: (u8, Duration) = (0, Duration::from_millis(10));
+/// The shortest step, which takes back what was given too much: old kernels let no rule delete an element.
+pub(super) const MUTE: (u8, Duration) = (1, Duration::from_millis(STEPS[0]));
 
 /// The first and last ARP operation that are ours. Earlier versions have those from 1000 on.
 pub(super) const ARP_OPERATIONS: [u16; 2] = [1100, 1100 + STEPS.len() as u16];
@@ -41,17 +40,12 @@ pub(super) fn held_for(left: Duration) -> Duration {
 
 /// Returns the number and the length of each step.
 pub(super) fn all() -> impl Iterator<Item = (u8, Duration)> {
-    [MUTE]
-        .into_iter()
-        .chain((1..).zip(STEPS.map(Duration::from_millis)))
+    (1..).zip(STEPS.map(Duration::from_millis))
 }
 
 /// Returns the number and the length of the largest step that ends within the time left.
 pub(super) fn within(left: Duration) -> Option<(u8, Duration)> {
-    all()
-        .skip(1)
-        .take_while(|(_, length)| *length <= left)
-        .last()
+    all().take_while(|(_, length)| *length <= left).last()
 }
 
 /// Returns the ARP operation of a step.

@@ -20,7 +20,7 @@ const LOOKS: usize = 300;
 /// A trial fails if the process is stopped in the middle of it.
 const TRIES: usize = 3;
 
-/// Returns whether an element was seen to be added, renewed and ended, and to stay so. That takes some 10 ms.
+/// Returns whether an element was seen to be added, renewed and ended, and to stay so. That takes some 20 ms.
 pub(super) fn passes(commits: &Commits, renewals: &Renewals) -> io::Result<bool> {
     // No host has an address in 0.0.0.0/8, and no other process has this port.
     let address = IpAddr::V4(Ipv4Addr::from_bits(commits.port & 0x7f_ffff | 0x80_0000));

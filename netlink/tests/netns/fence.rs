@@ -41,6 +41,8 @@ pub(crate) async fn ends(world: World) -> Outcome {
         from_vip.send_to(b"heard", peer)?;
         let sent = traffic.run(millis(350), || Ok(()))?;
         assert_ends(&sent, lease);
+        // A packet that has passed the fence and waits for its neighbour is as good as on the wire.
+        world.host.ip(&["neighbour", "flush", "all"])?;
         assert_ne!(frames.from(vip.address())?, 0, "{address}");
 
         // It is mute in the other direction, too. Neither a datagram leaves, nor a question for a
@@ -121,7 +123,7 @@ pub(crate) async fn corrected(world: World) -> Outcome {
         }
     })?;
     assert!(!renewed);
-    std::thread::sleep(millis(30));
+    std::thread::sleep(millis(40));
     let sent = traffic.run(millis(50), || Ok(()))?;
     assert!(sent.iter().all(|(_, arrived)| !arrived));
     Ok(())

@@ -20,7 +20,7 @@ use world::trial;
 
 fn main() -> ExitCode {
     let lacks_nft = fence::beside::nft("--version").is_err();
-    let with_nft = |trial: Trial| {
+    let with_nft = |trial: libtest_mimic::Trial| {
         trial
             .with_kind("needs nftables")
             .with_ignored_flag(lacks_nft)
