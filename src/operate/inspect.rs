@@ -126,9 +126,15 @@ impl<S: Admin> Inspector<S> {
     /// When the store does not show the trigger key or the keys below it.
     pub async fn see(&self, group: &Group) -> Result<GroupData, Failure> {
         let name = group.name();
-        let key = self.client.read_lock(name, Freshness::Confirmed, PATIENCE);
-        let lock = key.await?.lock;
+        let key = || self.client.read_lock(name, Freshness::Confirmed, PATIENCE);
+        let mut lock = key().await?.lock;
         let entries = self.client.read_entries(name, PATIENCE).await?;
+        // The leader may have written another list between the two reads.
+        if lock.list().is_some()
+            && lock.list() != entries.read.voters.as_ref().map(|it| it.voters.number)
+        {
+            lock = key().await?.lock;
+        }
         let common = self.common().await;
         let daemon = local::report(&self.directories, name);
         let mut seen = combine(GroupState { lock, entries }, &common, daemon);

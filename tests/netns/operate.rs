@@ -277,7 +277,7 @@ fn explained(
     let doctor = crate::alone::command(cluster.host(second)?, DAEMON, &["doctor", "--manage-vip"]);
     let output = { doctor }.output()?;
     let said = String::from_utf8(output.stdout)?;
-    let expected = format!("the session of {leader} has ended, and it leads on");
+    let expected = format!("at risk: {leader} leads without a session");
     assert!(said.contains(&expected), "{said}");
     assert!(!said.contains("choose another virtual IP"), "{said}");
     Ok(cluster.start_store(leader)?)

@@ -182,7 +182,7 @@ fn judge_vouching(
             "free the port there (ss -ulnp shows who has it), or set peer-listen",
         ));
     }
-    if election.list().is_none()
+    if election.lock.list().is_none()
         && !verdict
             .reasons
             .iter()

@@ -80,7 +80,10 @@ impl Site {
     }
 
     fn verdict(&self) -> Verdict {
-        let list = Some(ListNumber(NonZero::<u32>::MIN));
+        let list = self
+            .keys
+            .get("voters")
+            .map(|_| ListNumber(NonZero::<u32>::MIN));
         let lock = &LockState::Held {
             by: SessionId::new("a"),
             value: "a".to_owned(),
