@@ -36,7 +36,7 @@ pub(crate) async fn second_interface(world: World) -> Outcome {
         world
             .peer
             .ip(&["neighbour", "delete", ADDRESSES[0], "dev", "eth0"])?;
-        traffic.run(millis(50), || Ok(()))?;
+        traffic.run(millis(300), || Ok(()))?;
         assert_eq!(frames.from(vip.address())? > 0, left > 0, "answers to ARP");
     }
     Ok(())
