@@ -29,7 +29,7 @@ use message::{Message, are_shown};
 use renewal::Renewals;
 use rules::Table;
 use steps::Purpose;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use watch::{Change, Watch};
 
 use crate::error::{Error, Operation};
@@ -38,7 +38,7 @@ use crate::link::Link;
 /// How often a change is tried when elements end while it is being made.
 const TRIES: usize = 4;
 
-/// How often the fence is looked at if its notifications cannot be read.
+/// How often the fence is looked at for what no notification tells.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The fence of the network namespace of the thread that opened it.
@@ -131,11 +131,17 @@ impl Fence {
             .give(address, Purpose::Hold, left)
             .map_err(refused)?;
         if !is_given || !self.finds(Elements::of(address).take(1), |[held, live]| held && live)? {
+            let is_lost = is_given && self.renewals.lasts(address, Duration::ZERO);
             self.renewals.forget(address);
             self.commit(
                 &Vec::from_iter(Elements::of(address).flat_map(Elements::mute)),
                 operation,
             )?;
+            if is_lost {
+                return Err(refused(io::Error::other(
+                    "a chain with a priority below -500 drops IP protocol 254 on lo; let 253 and 254 pass",
+                )));
+            }
         }
         // Only now, so that the address is never outside of both.
         self.leave_earlier_table(address)
@@ -252,16 +258,27 @@ impl Fence {
     /// Cancel safe.
     pub async fn broken(&self) {
         loop {
-            match self.watch.next(self.commits.port).await {
-                Ok(Change::Removed) => return,
-                Ok(Change::Touched) => {}
-                Err(_) => sleep(PAUSE).await,
+            let change = timeout(PAUSE, self.watch.next(self.commits.port)).await;
+            match change {
+                Ok(Ok(Change::Removed)) => return,
+                _ if self.has_lost_an_element() => return,
+                Ok(Ok(Change::Touched)) => {}
+                Ok(Err(_)) => sleep(PAUSE).await,
+                Err(_) => continue,
             }
             // Another process may have put the rules back.
             if !matches!(self.is_intact(), Ok(true)) {
                 return;
             }
         }
+    }
+
+    fn has_lost_an_element(&self) -> bool {
+        self.renewals.live().into_iter().any(|address| {
+            let lacks = self.finds(Elements::of(address), |[held, live]| !(held && live));
+            // The lease may have ended during the look.
+            matches!(lacks, Ok(true)) && self.renewals.lasts(address, Duration::ZERO)
+        })
     }
 
     /// Puts everything back, with all addresses that this process holds and what is left of their
@@ -349,7 +366,8 @@ fn explain(messages: &[Message], refusal: Refusal, operation: Operation) -> Erro
 
 const NF_TABLES: &str = "nf_tables (CONFIG_NF_TABLES)";
 const FAMILIES: &str = "nf_tables for IPv4, IPv6 or ARP (CONFIG_NF_TABLES_IPV4, _IPV6, _ARP)";
-const TIMEOUTS: &str = "sets of nf_tables whose timeouts a rule can renew (Linux 4.18)";
+const TIMEOUTS: &str =
+    "sets of nf_tables whose timeouts a rule can renew (Linux 4.18, CONFIG_NF_TABLES_SET)";
 
 fn lacks(operation: Operation, missing: &'static str) -> Error {
     Error::Unsupported { operation, missing }

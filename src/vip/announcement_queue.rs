@@ -334,13 +334,11 @@ impl Shared {
             let usable = tables.at(interface, address).any(|one| !one.tentative);
             tables.link_at(interface).filter(|_| usable).cloned()
         });
-        let Some(link) = there.await?.filter(|_| !self.is_mute(address)) else {
+        let there = there.await?.map(|link| (node_kind(&link, address), link));
+        let Some((kind, link)) = there.filter(|_| !self.is_mute(address)) else {
             return Ok(());
         };
-        let told = match self
-            .announcer
-            .announce(&link, address, node_kind(&link, address))
-        {
+        let told = match self.announcer.announce(&link, address, kind) {
             // Loopback and tunnels have no neighbours that need to know.
             Err(Error::NotEthernet { .. }) => Ok(()),
             told => told,

@@ -339,14 +339,13 @@ impl Leases {
         end.map_or(Duration::ZERO, |end| end.since(clock::now()))
     }
 
-    /// Returns all addresses, each with what is left of its lease, to be put into the fence. One whose
+    /// Returns all addresses, to be put into the fence. One whose
     /// lease is over may still be on its interface.
-    fn all(&self) -> Vec<(Link, IpAddr, Duration)> {
-        let now = clock::now();
+    fn all(&self) -> Vec<(Link, IpAddr)> {
         let mut leases = self.lock();
         let all = leases.iter_mut().map(|(address, lease)| {
             lease.is_there = true;
-            (lease.link.clone(), *address, lease.end.since(now))
+            (lease.link.clone(), *address)
         });
         all.collect()
     }
@@ -408,10 +407,9 @@ impl<K: KernelFence> Keeper<K> {
     /// Puts the fence back after another program has removed it. Until that is done, only this process
     /// takes the addresses off in time.
     fn restore(&mut self) {
-        let restored = self.kernel.restore(&self.leases.all());
+        let restored = self.kernel.restore(&[]).and_then(|()| self.hold_all());
         self.restore_at = restored.is_err().then(|| Instant::now() + RETRY_PAUSE);
         let Err(error) = restored else {
-            self.renew_all();
             self.keep_exempt_out();
             self.trouble.send_replace(None);
             return info!("somebody had removed the nftables table vip-elector, and it is back");
@@ -444,16 +442,15 @@ impl<K: KernelFence> Keeper<K> {
         }
     }
 
-    /// Gives all addresses what is left of their leases by now: they may have been renewed while the
-    /// fence was put back with the leases from before.
-    fn renew_all(&self) {
-        let live = self.leases.all().into_iter();
-        for (link, address, _) in live.filter(|(.., left)| !left.is_zero()) {
-            let left = || self.leases.left(address);
-            if !matches!(self.kernel.renew(address, &left), Ok(true)) {
-                let _ = self.kernel.hold(&link, address, &left);
-            }
-        }
+    /// Gives each address what is left of its lease at that moment, also if that fails for another one.
+    fn hold_all(&self) -> Result<(), Error> {
+        let hold = |(link, address)| {
+            self.kernel
+                .hold(&link, address, &|| self.leases.left(address))
+        };
+        Vec::from_iter(self.leases.all().into_iter().map(hold))
+            .into_iter()
+            .collect()
     }
 }
 

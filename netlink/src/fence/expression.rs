@@ -53,14 +53,6 @@ pub(super) fn equal(value: &[u8]) -> Attribute {
     compare(libc::NFT_CMP_EQ, value)
 }
 
-pub(super) fn at_least(value: &[u8]) -> Attribute {
-    compare(libc::NFT_CMP_GTE, value)
-}
-
-pub(super) fn at_most(value: &[u8]) -> Attribute {
-    compare(libc::NFT_CMP_LTE, value)
-}
-
 fn compare(operator: i32, value: &[u8]) -> Attribute {
     expression(
         "cmp",

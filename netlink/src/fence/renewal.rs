@@ -1,8 +1,11 @@
 //! The sockets that give addresses their time.
 //!
 //! The rules for IP see a packet within the call that sends it. Those for ARP see a frame when `lo` has received it, which a
-//! busy kernel puts off. So only IP decides, and ARP is told after it: a late frame prolongs answers to ARP by its delay,
-//! and serves nobody; a lost one is made up for by the next.
+//! busy kernel puts off. So IP decides, and ARP is told after it: a late frame prolongs answers to ARP by its delay, and
+//! serves nobody.
+//!
+//! A renewal cannot tell our rule's drop from that of the host's firewall, and does not see a lost frame. So what it
+//! [believes](Renewals::live) is compared with the sets, well before `held` would forget an address.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -25,6 +28,9 @@ const TRIES: usize = 3;
 
 /// How much earlier than its step an element may end: the kernel counts in ticks.
 const TICK: Duration = Duration::from_millis(10);
+
+/// Every interface with IPv6 has a route to it.
+const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
 
 #[derive(Debug)]
 pub(super) struct Renewals {
@@ -90,11 +96,9 @@ impl Renewals {
         (step, length): (u8, Duration),
     ) -> io::Result<bool> {
         let end = Instant::now() + length.saturating_sub(TICK);
-        if !self.is_dropped(address, &steps::packet(address, purpose, step))? {
-            return Ok(false);
-        }
         // The host's own firewall may have dropped a packet that our rules let pass, so the clock has to agree.
-        let is_live = purpose == Purpose::Hold || self.lasts(address, Duration::ZERO);
+        let is_live = self.is_dropped(address, &steps::packet(address, purpose, step))?
+            && (purpose == Purpose::Hold || self.lasts(address, Duration::ZERO));
         if is_live {
             self.ends().insert(address, end);
         }
@@ -102,7 +106,7 @@ impl Renewals {
             announce::send(
                 &self.arp,
                 LOOPBACK,
-                &steps::arp_frame(address, step),
+                &steps::arp_frame(address, purpose, step),
                 libc::ETH_P_ARP,
             )?;
         }
@@ -113,18 +117,29 @@ impl Renewals {
         self.ends().remove(&address);
     }
 
-    fn lasts(&self, address: IpAddr, time: Duration) -> bool {
+    /// Returns the addresses that should be live.
+    pub(super) fn live(&self) -> Vec<IpAddr> {
+        let now = Instant::now();
+        self.ends()
+            .iter()
+            .filter(|(_, end)| now < **end)
+            .map(|(address, _)| *address)
+            .collect()
+    }
+
+    pub(super) fn lasts(&self, address: IpAddr, time: Duration) -> bool {
         self.ends()
             .get(&address)
             .is_some_and(|end| Instant::now() + time < *end)
     }
 
     fn is_dropped(&self, address: IpAddr, packet: &[u8]) -> io::Result<bool> {
-        let (socket, loopback) = match address {
-            IpAddr::V4(_) => (&self.ipv4, Ipv4Addr::LOCALHOST.into()),
+        let (socket, loopback, other) = match address {
+            IpAddr::V4(_) => (&self.ipv4, Ipv4Addr::LOCALHOST.into(), address),
             IpAddr::V6(_) => (
                 self.ipv6.as_ref().map_err(|it| *it)?,
                 Ipv6Addr::LOCALHOST.into(),
+                ALL_NODES.into(),
             ),
         };
         let towards = |to: IpAddr| match sendto(
@@ -137,7 +152,7 @@ impl Renewals {
             sent => sent.map(|_| false),
         };
         // Any route leads to the rules, and IPv6 may be off on `lo` alone.
-        Ok(towards(loopback).or_else(|_| towards(address))?)
+        Ok(towards(loopback).or_else(|_| towards(other))?)
     }
 
     fn ends(&self) -> MutexGuard<'_, BTreeMap<IpAddr, Instant>> {

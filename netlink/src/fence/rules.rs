@@ -24,11 +24,9 @@ use netlink_packet_core::NLM_F_CREATE;
 
 use super::attribute as at;
 use super::chain::{Chain, Rule, TABLE};
-use super::expression::{
-    add, at_least, at_most, drop, equal, field, goto, is_in, is_local, is_not_in, update,
-};
+use super::expression::{add, drop, equal, field, goto, is_in, is_local, is_not_in, update};
 use super::message::{Attribute, Message};
-use super::steps::{self, ARP_OPERATIONS, Purpose, held_for, operation};
+use super::steps::{self, Purpose, held_for, operation};
 
 /// What `nft list ruleset` shows beside a table.
 const COMMENT: &str = "mutes the address of a vip-elector that has died; do not save it";
@@ -210,22 +208,23 @@ impl Table {
             add(HELD),
             goto("steps"),
         ];
-        let (protocol, loopback) = match self {
-            Self::Ip => ((9, 1), equal(&Ipv4Addr::LOCALHOST.octets())),
-            Self::Ip6 => ((6, 1), equal(&Ipv6Addr::LOCALHOST.octets())),
-            Self::Arp => {
-                let [first, last] = ARP_OPERATIONS.map(u16::to_be_bytes);
-                let is_ours = [field(ARP_OPERATION), at_least(&first), at_most(&last)];
-                return vec![[&is_local(libc::NFT_META_IIF, true)[..], &is_ours, &hold].concat()];
-            }
-        };
         let is_for = |purpose: Purpose| {
-            [
-                field(protocol),
-                equal(&[purpose as u8]),
-                field(self.addresses().1),
-                loopback.clone(),
-            ]
+            let to = |loopback: &[u8]| [field(self.addresses().1), equal(loopback)];
+            match self {
+                Self::Ip => [
+                    [field((9, 1)), equal(&[purpose as u8])],
+                    to(&Ipv4Addr::LOCALHOST.octets()),
+                ],
+                Self::Ip6 => [
+                    [field((6, 1)), equal(&[purpose as u8])],
+                    to(&Ipv6Addr::LOCALHOST.octets()),
+                ],
+                Self::Arp => [
+                    is_local(libc::NFT_META_IIF, true),
+                    [field((0, 2)), equal(&[0, purpose as u8])],
+                ],
+            }
+            .concat()
         };
         vec![
             [&is_for(Purpose::Hold)[..], &hold].concat(),

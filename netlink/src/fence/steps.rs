@@ -17,10 +17,10 @@ const STEPS: [u64; 48] = [
 /// The shortest step, which takes back what was given too much: old kernels let no rule delete an element.
 pub(super) const MUTE: (u8, Duration) = (1, Duration::from_millis(STEPS[0]));
 
-/// The first and last ARP operation that are ours. Earlier versions have those from 1000 on.
-pub(super) const ARP_OPERATIONS: [u16; 2] = [1100, 1100 + STEPS.len() as u16];
+/// Where our ARP operations begin. Earlier versions have those from 1000 on.
+const ARP_OPERATIONS: u16 = 1100;
 
-/// What an IP packet is for, as its protocol. Both numbers are for experiments (RFC 3692).
+/// What a packet is for: its protocol in IP, where both numbers are for experiments (RFC 3692), and its hardware type in ARP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
     /// It counts only while the address is live.
@@ -50,7 +50,7 @@ pub(super) fn within(left: Duration) -> Option<(u8, Duration)> {
 
 /// Returns the ARP operation of a step.
 pub(super) fn operation(step: u8) -> u16 {
-    ARP_OPERATIONS[0] + u16::from(step)
+    ARP_OPERATIONS + u16::from(step)
 }
 
 /// Returns a bare IP header from the address to this host, with the step as its hop limit.
@@ -69,11 +69,11 @@ pub(super) fn packet(address: IpAddr, purpose: Purpose, step: u8) -> Vec<u8> {
 
 /// Returns an Ethernet frame for `lo`. The address is the target and there is no sender, as in a probe: who listens for claims
 /// to an address does not hear it.
-pub(super) fn arp_frame(address: Ipv4Addr, step: u8) -> Vec<u8> {
-    let arp_for_ethernet_and_ipv4 = [8, 6, 0, 1, 8, 0, 6, 4];
+pub(super) fn arp_frame(address: Ipv4Addr, purpose: Purpose, step: u8) -> Vec<u8> {
+    let arp_for_ipv4 = [8, 6, 0, purpose as u8, 8, 0, 6, 4];
     [
         &[0; 12][..],
-        &arp_for_ethernet_and_ipv4,
+        &arp_for_ipv4,
         &operation(step).to_be_bytes(),
         &[0; 16],
         &address.octets(),
@@ -111,6 +111,5 @@ mod tests {
     fn steps_are_whole_ticks_and_lose_little() {
         assert!(STEPS.is_sorted_by(|a, b| a < b && b - a <= 20.max(b / 8)));
         assert!(STEPS.iter().all(|step| step % 20 == 0));
-        assert!(operation(STEPS.len() as u8) <= ARP_OPERATIONS[1]);
     }
 }

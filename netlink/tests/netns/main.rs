@@ -135,6 +135,14 @@ fn main() -> ExitCode {
             "the_fence_covers_a_second_interface",
             fence::beside::second_interface,
         ),
+        trial(
+            "the_fence_needs_no_route_to_the_address",
+            fence::beside::no_route,
+        ),
+        with_nft(trial(
+            "the_fence_notices_a_lost_element",
+            fence::beside::lost_element,
+        )),
         with_nft(trial(
             "the_fence_covers_translated_addresses",
             fence::beside::translated,

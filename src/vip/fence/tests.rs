@@ -44,12 +44,13 @@ impl Kernel {
 }
 
 impl KernelFence for Kernel {
-    fn hold(&self, _: &Link, address: IpAddr, _: &dyn Fn() -> Duration) -> Result<(), Error> {
+    fn hold(&self, _: &Link, address: IpAddr, left: &dyn Fn() -> Duration) -> Result<(), Error> {
         if self.0.is_forbidden.load(Ordering::Relaxed) {
             let operation = Operation::RestoreFence;
             return Err(Error::NoFence { operation });
         }
-        self.make(format!("hold {address}"));
+        let change = if left().is_zero() { "mute" } else { "hold" };
+        self.make(format!("{change} {address}"));
         Ok(())
     }
 
@@ -77,13 +78,8 @@ impl KernelFence for Kernel {
                 capability: "CAP_NET_ADMIN",
             });
         }
-        let is_live = |left: &Duration| if left.is_zero() { "mute" } else { "live" };
-        let held = held.iter();
-        let held: Vec<_> = held
-            .map(|(_, address, left)| format!("{address} {}", is_live(left)))
-            .collect();
-        let held = held.join(", ");
-        self.make(format!("restore {held}"));
+        assert!(held.is_empty(), "such leases go stale");
+        self.make("restore".to_owned());
         Ok(())
     }
 }
@@ -188,7 +184,12 @@ async fn a_fence_that_cannot_be_put_back_is_told_until_it_is() {
     back.unwrap().unwrap();
     assert_eq!(
         kernel.made(),
-        ["hold 192.0.2.9", "restore 192.0.2.9 live, 192.0.2.10 live"]
+        [
+            "hold 192.0.2.9",
+            "restore",
+            "hold 192.0.2.9",
+            "hold 192.0.2.10"
+        ]
     );
 }
 
@@ -199,14 +200,14 @@ async fn an_address_of_an_earlier_process_is_mute_once_its_fence_was_removed() {
     fence.inherit(&eth0(), address());
     let removed = async {
         kernel.0.removed.notify_one();
-        while kernel.made().is_empty() {
+        while kernel.made().len() < 2 {
             sleep(Duration::from_millis(1)).await;
         }
     };
     timeout(PATIENCE, removed).await.unwrap();
-    assert_eq!(kernel.made(), ["restore 192.0.2.9 mute"]);
+    assert_eq!(kernel.made(), ["restore", "mute 192.0.2.9"]);
     fence.release(address()).await;
-    assert_eq!(kernel.made()[1..], ["release 192.0.2.9"]);
+    assert_eq!(kernel.made()[2..], ["release 192.0.2.9"]);
 }
 
 #[tokio::test]
@@ -223,7 +224,7 @@ async fn an_address_that_needs_no_fence_is_taken_out_of_a_saved_ruleset() {
     let mut trouble = fence.trouble();
     kernel.0.removed.notify_one();
     timeout(PATIENCE, trouble.changed()).await.unwrap().unwrap();
-    let expected = ["restore 192.0.2.11 live", "release 192.0.2.9"];
+    let expected = ["restore", "hold 192.0.2.11", "release 192.0.2.9"];
     assert_eq!(kernel.made()[1..], expected);
 }
 

@@ -3,6 +3,7 @@
 use std::net::UdpSocket;
 use std::process::Command;
 
+use tokio::time::timeout;
 use vip_netlink::{Fence, Netlink};
 
 use super::traffic::{Frames, Lease, Traffic, assert_ends, millis};
@@ -36,6 +37,8 @@ pub(crate) async fn second_interface(world: World) -> Outcome {
         world
             .peer
             .ip(&["neighbour", "delete", ADDRESSES[0], "dev", "eth0"])?;
+        // The peer tells itself of each packet that was waiting for the neighbour, which fills the buffer.
+        frames.from(vip.address())?;
         traffic.run(millis(300), || Ok(()))?;
         assert_eq!(frames.from(vip.address())? > 0, left > 0, "answers to ARP");
     }
@@ -69,6 +72,37 @@ pub(crate) async fn strict_firewall(world: World) -> Outcome {
     nft("table inet own { chain out { type filter hook output priority 0; oif lo drop; }; }")?;
     world.host.sysctl("net/ipv6/conf/lo/disable_ipv6", "1")?;
     super::renewed(world).await
+}
+
+/// The firewall drops a renewal that our rules have let pass, which looks as if they had taken it.
+pub(crate) async fn lost_element(_: World) -> Outcome {
+    nft("table inet own { chain out { type filter hook output priority 0; oif lo drop; }; }")?;
+    let (netlink, fence, address) = (Netlink::open()?, Fence::open()?, ADDRESSES[0].parse()?);
+    let (eth0, left) = (link(&netlink, "eth0").await?, || millis(3000));
+    for family in ["ip", "arp"] {
+        fence.hold(&eth0, address, left)?;
+        assert!(timeout(millis(1200), fence.broken()).await.is_err());
+        nft(&format!("flush set {family} vip-elector live"))?;
+        fence.renew(address, left)?;
+        assert!(fence.mutes(address)?, "{family}: a renewal has revived it");
+        timeout(millis(2500), fence.broken()).await?;
+    }
+    fence.release(address)?;
+    nft("table ip own { chain first { type filter hook output priority -600; drop; }; }")?;
+    assert!(fence.hold(&eth0, address, left).is_err() && fence.mutes(address)?);
+    Ok(())
+}
+
+pub(crate) async fn no_route(world: World) -> Outcome {
+    world.host.sysctl("net/ipv6/conf/lo/disable_ipv6", "1")?;
+    let (netlink, fence, address) = (
+        Netlink::open()?,
+        Fence::open()?,
+        "2001:db8:ffff::9".parse()?,
+    );
+    fence.hold(&link(&netlink, "eth0").await?, address, || millis(3000))?;
+    assert!(fence.has(address)? && !fence.mutes(address)?);
+    Ok(())
 }
 
 pub(crate) async fn saved(world: World) -> Outcome {
