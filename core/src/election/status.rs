@@ -141,7 +141,8 @@ pub enum VoterSupport {
 /// Why a leader has no direct list although it has voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LongLeaseReason {
-    /// Another interface of its host answers for the address, and the fence does not mute it there.
+    /// Unused: the fence covers every interface.
+    #[doc(hidden)]
     Bypassed,
     /// It has missed an answer of a voter within the last second.
     MissedVoter,

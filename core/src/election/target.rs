@@ -47,7 +47,8 @@ pub struct VipReport {
     pub held: bool,
     /// Whether the kernel mutes the address when the lease of that order ends.
     pub is_fenced: bool,
-    /// Whether another interface of this host would answer for the address while it is muted.
+    /// Unused: the fence covers every interface.
+    #[doc(hidden)]
     pub is_bypassed: bool,
     /// Why the address cannot be held here, if something prevents it.
     pub blocker: Option<Blocker>,

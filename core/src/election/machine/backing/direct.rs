@@ -69,10 +69,7 @@ impl MachineContext {
         let voters = self.wanted_voters(now, own);
         let has_voters = voters.is_ok() && (self.backed().is_some() || is_first);
         let is_seldom = voters.is_ok_and(|all| all.iter().any(|it| it.voter == VoterKind::Seldom));
-        let report = self.vip.as_ref().and_then(|vip| vip.report.as_ref());
-        let obstacle = if report.is_some_and(|report| report.is_bypassed) {
-            Some(LongLeaseReason::Bypassed)
-        } else if is_seldom {
+        let obstacle = if is_seldom {
             Some(LongLeaseReason::SeldomVoter)
         } else {
             self.backing.missed_at.map(|_| LongLeaseReason::MissedVoter)
