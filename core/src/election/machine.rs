@@ -476,7 +476,10 @@ impl Machine {
 
     /// Vouches for a leader that asks for it, or finds out that this has to end.
     fn vouch(&mut self, now: Timestamp, to: SocketAddr, said: &Datagram) {
-        if !self.is_voter() || matches!(self.state, State::Stopped(_)) {
+        // The successor of a leader that stops would list it, and then miss it for seconds.
+        let has_led = matches!(&self.state, State::Resigning(resigning) if resigning.has_led());
+        let is_gone = has_led && self.core.stopping || matches!(self.state, State::Stopped(_));
+        if !self.is_voter() || is_gone {
             return;
         }
         let (core, Position::Standby(standby)) = (&mut self.core, &mut self.member.position) else {

@@ -28,7 +28,7 @@ use crate::election::voters::{Host, ListNumber, Voters};
 /// answers again before that.
 pub(super) const SILENT_FOR: Duration = Duration::from_secs(2);
 
-/// The shortest time between two changes of the list.
+/// The shortest time between two changes of the list, unless it becomes direct or ceases to be.
 const LIST_PACE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
@@ -45,7 +45,7 @@ pub(super) struct VoterSupport {
     least_index: Option<(u64, Timestamp)>,
     /// The request that writes a list, the index that it checks, and the number of that list.
     writing: Option<(Pending, u64, Option<ListNumber>)>,
-    /// Whether a write has ended, so that the lock's index is not known.
+    /// Whether a write has ended or this host has begun to lead, so that the lock's index is not known.
     wants_proof: bool,
     /// When the list may be changed next.
     change_at: Timestamp,
@@ -111,7 +111,7 @@ impl VoterSupport {
 
     fn enforce(&mut self, now: Timestamp, number: Option<ListNumber>) {
         if core::mem::replace(&mut self.in_force, number).is_none() && number.is_some() {
-            // The first list is not direct, and a direct one follows at once.
+            // The first list may name only the host that was the first to answer.
             self.change_at = now;
         }
     }
@@ -188,6 +188,8 @@ impl MachineContext {
     pub(super) fn forget_lock_index(&mut self) {
         let backing = &mut self.backing;
         (backing.lock_index, backing.least_index) = (None, None);
+        // No list is written without the index, and until one is direct, a death costs the long lock-delay.
+        backing.wants_proof |= self.params.terms.may_be_direct();
     }
 
     /// Records that a tenure begins.
@@ -272,10 +274,9 @@ impl MachineContext {
         let Some(index) = self.backing.lock_index else {
             return;
         };
-        if !answers || self.backing.writing.is_some() || now < self.backing.change_at {
+        if !answers || self.backing.writing.is_some() {
             return;
         }
-        let wanted = self.wanted_voters(now, own).unwrap_or_default();
         let usual = self.params.terms;
         let direct = usual.direct();
         let is_kept = self.vip_is_fenced(&direct) || !usual.keeps(Rule::LeaseFollowsList);
@@ -283,6 +284,11 @@ impl MachineContext {
         let in_force = self.backing.in_force;
         let follows_list = in_force.is_some() || !usual.keeps(Rule::ShortListFollowsList);
         let is_direct = self.backing.wants_direct && is_kept && follows_list;
+        let becomes_direct = is_direct && !self.may_have_direct_list();
+        if now < self.backing.change_at && !becomes_direct {
+            return;
+        }
+        let wanted = self.wanted_voters(now, own).unwrap_or_default();
         let lock_delay = if is_direct { direct } else { usual }.lock_delay();
         let address = self.contact.map(|own| own.address);
         let is_as_wanted = |list: &SentList| {

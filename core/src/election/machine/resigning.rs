@@ -191,6 +191,11 @@ impl Resigning {
         }
     }
 
+    /// Returns whether this host has led until it began to give the session up.
+    pub(super) const fn has_led(&self) -> bool {
+        self.led_since.is_some()
+    }
+
     /// Returns whether other groups should wait: the store or the successor is still busy with this one. Nobody
     /// waits for a group that has to try again.
     pub(super) fn uses_turn(&self) -> bool {

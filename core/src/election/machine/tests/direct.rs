@@ -233,6 +233,42 @@ fn a_leader_proves_its_first_list_at_once() {
     assert!(bench.asks("Read"));
 }
 
+#[test]
+fn a_new_leader_waits_only_for_answers_before_its_list_is_direct() {
+    let mut bench = leading_beside_voters(terms());
+    let since = bench.now;
+    bench.step(vouches(2, bench.now));
+    bench.answer_read(held(8, "ours"));
+    assert_eq!(announced(&bench), Some(D));
+    confirm_list(&mut bench, 9);
+    fenced(&mut bench);
+    assert_eq!(announced(&bench), Some(DIRECT_LOCK_DELAY));
+    assert_eq!(bench.now, since);
+}
+
+#[test]
+fn a_voter_that_is_listed_before_the_fence_stands_does_not_delay_the_direct_list() {
+    let mut bench = leading_beside_voters(terms());
+    silence(&mut bench, ms(400), &[2]);
+    bench.answer_read(held(8, "ours"));
+    bench.lose("Read");
+    bench.step(vouches(3, bench.now));
+    confirm_list(&mut bench, 9);
+    assert_eq!(announced(&bench), Some(D));
+    confirm_list(&mut bench, 10);
+    fenced(&mut bench);
+    assert_eq!(announced(&bench), Some(DIRECT_LOCK_DELAY));
+}
+
+#[test]
+fn a_direct_list_that_fails_is_not_sent_again_at_once() {
+    let (mut bench, number) = announcing();
+    bench.answer("SetVoters", Err(failure(FailureKind::Unavailable)));
+    calm(&mut bench, number, ms(300), &[2, 3]);
+    fenced(&mut bench);
+    assert_eq!(announced(&bench), None);
+}
+
 /// The list may be in force, although its answer is lost.
 #[test]
 fn the_lease_stays_short_for_as_long_as_a_list_may_say_so() {

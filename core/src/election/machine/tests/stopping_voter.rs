@@ -1,10 +1,11 @@
-//! Tests of whether a voter that is to stop has to give its leader notice.
+//! Tests of a host that is to stop: whether it vouches, and has to give its leader notice.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
 use super::takeover::ours;
 use super::vouching::{NUMBER, all, listing, vouching};
 use super::*;
+use crate::election::health::Health;
 use crate::election::lease::QUICK_LOCK_DELAY;
 use crate::election::peer::Message;
 
@@ -19,13 +20,17 @@ fn standby() -> Bench {
 }
 
 fn hear(bench: &mut Bench, patience: Duration) {
+    hear_from(bench, "theirs", patience);
+}
+
+fn hear_from(bench: &mut Bench, session: &str, patience: Duration) {
     let question = bench.now.sequence();
     bench.step(Event::Heard {
         at: bench.now,
         from: SocketAddr::from((Ipv4Addr::LOCALHOST, 2)),
         said: Datagram {
-            from: SessionId::new("theirs"),
-            leader: SessionId::new("theirs"),
+            from: SessionId::new(session),
+            leader: SessionId::new(session),
             sequence: question,
             message: Message::Heartbeat { patience, question },
         },
@@ -58,6 +63,27 @@ fn a_late_heartbeat_does_not_end_it() {
     }
     assert_eq!(bench.sent[0].message, Message::Question);
     assert!(bench.machine.backs_quick_leader());
+}
+
+#[test]
+fn a_leader_vouches_for_its_successor_unless_it_stops() {
+    let ill = Event::Health(Health::Bad("it is ill".to_owned()));
+    for (reason, vouches) in [(ill, 1), (Event::Stop, 0)] {
+        let mut bench = Bench::leading(vouching(), all());
+        bench.step(reason);
+        bench.off();
+        bench.answer("HandOver", Ok(Answer::Done));
+        hear_from(&mut bench, "next", ms(600));
+        assert_eq!(bench.vouched.len(), vouches);
+    }
+}
+
+#[test]
+fn a_standby_that_stops_vouches_to_the_end() {
+    let mut bench = standby();
+    bench.step(Event::Stop);
+    hear(&mut bench, ms(400));
+    assert_eq!(bench.vouched.len(), 1);
 }
 
 /// A drained host still vouches, but keeps no heartbeat.
