@@ -12,6 +12,7 @@ use vip_lab::time::until;
 
 use crate::DAEMON;
 use crate::alone::LIMIT;
+use crate::takeover::until_all_stand;
 
 type Test = fn(&mut Cluster, &str) -> Result<(), Box<dyn Error>>;
 
@@ -26,7 +27,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         let program = Program::manager(DAEMON).args(arguments.iter().copied());
         Setup::new().servers(1).daemon(program)
     };
-    let tests: [(&str, Setup, Test); 5] = [
+    let tests: [(&str, Setup, Test); 6] = [
         (
             "a_longer_lock_delay_rides_out_the_same_pause_of_a_voter_and_the_store",
             with(&["--lock-delay=3s"]).hosts(2),
@@ -36,6 +37,11 @@ pub(crate) fn trials() -> Vec<Trial> {
             "a_pause_moves_nothing_and_a_death_costs_one_lock_delay",
             with(&["--lock-delay=2s"]),
             pause_and_death,
+        ),
+        (
+            "a_death_just_after_a_handover_costs_one_lock_delay",
+            with(&[]),
+            early_death,
         ),
         (
             "a_leader_whose_heartbeats_are_lost_for_one_host_after_the_other_stays",
@@ -101,6 +107,35 @@ fn pause_and_death(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Er
     assert!(took > LONG * 3 / 4 && took < LONG * 3 / 2, "{took:?}");
     assert_eq!(cluster.breach(start..Instant::now())?, Duration::ZERO);
     Ok(())
+}
+
+/// On a busy machine the store may need longer than the new leader lives, so one quick round is enough.
+fn early_death(cluster: &mut Cluster, _: &str) -> Result<(), Box<dyn Error>> {
+    // Less than the time between two confirms.
+    const LIVES: Duration = Duration::from_millis(200);
+    let mut slow = Vec::new();
+    for _ in 0..6 {
+        let first = cluster.settle(SETTLE_LIMIT)?;
+        until_all_stand(cluster, &first)?;
+        let start = Instant::now();
+        cluster.begin_to_stop_daemon(&first)?;
+        let since = cluster.wait_for_successor(start, &first, LIMIT)?.at;
+        let lock = cluster.host(&first)?.agent().key(cluster.key())?;
+        let second = lock.and_then(|key| key.value).ok_or("nobody leads")?;
+        sleep(LIVES.saturating_sub(since.elapsed()));
+        let died = Instant::now();
+        cluster.kill_daemon(&second)?;
+        let took = cluster.wait_for_successor(died, &second, LIMIT)?.at - died;
+        assert_eq!(cluster.breach(start..Instant::now())?, Duration::ZERO);
+        cluster.wait_for_daemon(&first)?;
+        cluster.start_daemon(&first)?;
+        cluster.start_daemon(&second)?;
+        if took < WITHOUT_VOTERS {
+            return Ok(());
+        }
+        slow.push(took);
+    }
+    Err(format!("each takeover has waited for the long lock-delay: {slow:?}").into())
 }
 
 fn voter_and_store(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
