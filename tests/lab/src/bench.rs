@@ -125,6 +125,13 @@ pub(super) struct Arguments {
     /// Which scenes to play with --patroni [default: all]
     #[arg(long, value_name = "NAMES", value_enum, value_delimiter = ',', requires = "patroni", default_values_t = Scene::ALL, hide_default_value = true)]
     scenes: Vec<Scene>,
+    /// Spare a slow machine: the store has one server, the client asks every 10 ms, and keepalived's
+    /// script does nothing
+    #[arg(long, requires = "faults", conflicts_with_all = ["groups", "patroni", "weight", "pauses"])]
+    light: bool,
+    /// Fail if a takeover of vip-elector takes longer, or if any stack cannot be measured
+    #[arg(long, value_name = "MILLISECONDS", conflicts_with_all = ["groups", "patroni"])]
+    within: Option<u32>,
     /// Directory for bench.json and the timelines [default: target/lab/bench]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
@@ -197,7 +204,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
         return scale::run(&plan, &programs, machine, screen, &out);
     }
 
-    let rhythm = record::milliseconds(stack::PROBE_INTERVAL);
+    let rhythm = record::milliseconds(programs.probe_interval());
     for line in table::header(&machine, rhythm) {
         screen.plain(&line);
     }
@@ -215,7 +222,13 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
         if let Err(error) = measure(arguments, stack, &programs, &plan, screen, &mut seen) {
             screen.bad(&format!("{error:#}"));
             seen.missing.push(first_line(&error));
-            good &= !stack.promises();
+            good &= !stack.promises() && arguments.within.is_none();
+        }
+        if let Some(limit) = arguments.within.filter(|_| stack.promises()) {
+            for fault in seen.faults.iter().filter(|it| !it.is_within(limit.into())) {
+                screen.bad(&format!("{}: not over within {limit} ms", fault.title));
+                good = false;
+            }
         }
         good &= !stack.promises() || seen.faults.iter().all(|fault| fault.overlap_max == 0.0);
         report.stacks.push(seen);
@@ -312,6 +325,7 @@ fn programs(arguments: &Arguments) -> anyhow::Result<Programs> {
     });
     Ok(Programs {
         store: arguments.store,
+        light: arguments.light,
         daemon,
         other: other.transpose()?,
         help: String::from_utf8_lossy(&help.stdout).into_owned(),
@@ -320,7 +334,7 @@ fn programs(arguments: &Arguments) -> anyhow::Result<Programs> {
         } else {
             unwanted()
         },
-        curl: curl(),
+        curl: script(if arguments.light { "true" } else { "curl" }),
         vip_manager: if wanted(Stack::VipManager) {
             let found = match arguments.store {
                 Store::Consul => parts::vip_manager(),
@@ -333,15 +347,14 @@ fn programs(arguments: &Arguments) -> anyhow::Result<Programs> {
     })
 }
 
-/// Returns the full path of curl, because keepalived runs its script without a `PATH`.
-fn curl() -> Result<PathBuf, String> {
+/// Returns the full path of a program, because keepalived runs its script without a `PATH`.
+fn script(name: &str) -> Result<PathBuf, String> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path)
-        .map(|directory| directory.join("curl"))
+        .map(|directory| directory.join(name))
         .find(|path| path.is_file())
         .ok_or_else(|| {
-            "curl is not installed, and keepalived's script needs it: apt-get install curl"
-                .to_owned()
+            format!("{name} is not installed, and keepalived's script needs it; install it")
         })
 }
 

@@ -6,6 +6,7 @@ mod compile;
 mod demo;
 mod fleet;
 mod growth;
+mod guest;
 mod logs;
 mod mixed;
 mod pictures;
@@ -21,17 +22,23 @@ mod verdicts;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 use vip_lab::cluster::Store;
 use vip_lab::sandbox::{self, Sandbox};
 
 /// Runs virtual hosts with a real Consul or etcd and the real daemon. Works as root and, if the kernel
 /// allows user namespaces, without root; leaves nothing behind.
 #[derive(Parser)]
-#[command(name = "cargo lab", bin_name = "cargo lab")]
+#[command(
+    name = "cargo lab",
+    bin_name = "cargo lab",
+    arg_required_else_help = true
+)]
 struct Arguments {
     #[command(subcommand)]
-    command: Command,
+    command: Option<Command>,
+    #[command(flatten)]
+    guest: guest::Arguments,
 }
 
 #[derive(Subcommand)]
@@ -82,7 +89,28 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let done = match Arguments::parse().command {
+    let Arguments { command, guest } = Arguments::parse();
+    let done = match (guest.kernel(), command) {
+        (Some(kernel), _) => {
+            let matches = Arguments::command().get_matches();
+            guest::run(kernel, &guest, matches.subcommand().map(|(_, it)| it))
+        }
+        (None, Some(command)) => run(command),
+        (None, None) => Err(anyhow::anyhow!("name a command or --kernel; see --help")),
+    };
+    match done {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
+        Err(error) => {
+            use std::io::Write;
+            let _ = writeln!(std::io::stderr(), "lab: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(command: Command) -> anyhow::Result<bool> {
+    match command {
         Command::Demo {
             keep,
             store,
@@ -97,15 +125,6 @@ fn main() -> ExitCode {
         Command::Soak(arguments) => soak(&arguments),
         Command::Fleet(arguments) => fleet(&arguments),
         Command::Pictures(arguments) => pictures(&arguments).map(|()| true),
-    };
-    match done {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::FAILURE,
-        Err(error) => {
-            use std::io::Write;
-            let _ = writeln!(std::io::stderr(), "lab: {error:#}");
-            ExitCode::FAILURE
-        }
     }
 }
 

@@ -7,6 +7,7 @@
 mod debian;
 mod github;
 mod hashicorp;
+mod linux;
 mod pypi;
 
 use std::fs::{self, File};
@@ -15,6 +16,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+pub use linux::Linux;
 use sha2::{Digest, Sha256};
 
 /// The environment variable that chooses the version of [`Part::Etcd`]. It is not `ETCD_VERSION`,
@@ -71,6 +73,9 @@ pub enum Error {
     /// The environment variable names no version of etcd that the lab fetches.
     #[error("{ETCD_CHOICE} is {0:?}, and must be 3.4, 3.5 or 3.5.30; correct or unset it")]
     NoSuchEtcd(String),
+    /// Debian's kernel could not be fetched.
+    #[error("cannot get Debian's kernel: {0}; name the path of an image or a .deb instead")]
+    NoKernel(String),
     /// The cache cannot be used.
     #[error("cannot use the cache for fetched programs, {path}")]
     Cache {
@@ -203,15 +208,7 @@ impl Part {
                 variable: self.variable(),
             });
         }
-        let cache = cache_directory();
-        let failed = |cause| Error::Cache {
-            path: cache.display().to_string(),
-            cause,
-        };
-        fs::create_dir_all(&cache).map_err(failed)?;
-        // Two test binaries may want the same part at the same time.
-        let lock = File::create(cache.join("lock")).map_err(failed)?;
-        lock.lock().map_err(failed)?;
+        let (cache, _lock) = locked_cache()?;
         let sources = self.sources();
         let cached = sources.iter().map(|source| source.path(&cache));
         if let Some(path) = cached.into_iter().find(|path| is_executable(path)) {
@@ -400,6 +397,20 @@ impl Source {
             .map_err(|error| error.to_string())?;
         Ok(self.path(cache))
     }
+}
+
+/// Returns the cache's directory, and the file that locks it.
+fn locked_cache() -> Result<(PathBuf, File), Error> {
+    let cache = cache_directory();
+    let failed = |cause| Error::Cache {
+        path: cache.display().to_string(),
+        cause,
+    };
+    fs::create_dir_all(&cache).map_err(failed)?;
+    // Two test binaries may want the same part at the same time.
+    let lock = File::create(cache.join("lock")).map_err(failed)?;
+    lock.lock().map_err(failed)?;
+    Ok((cache, lock))
 }
 
 /// Returns the user's cache directory, or a directory below `target/` for users without a home.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 use vip_lab::observer::measure::Following;
 
+use super::fault::Fault;
 use super::statistics::{Summary, median};
 
 /// How much time before a fault is recorded.
@@ -213,6 +214,18 @@ pub(super) struct Weight {
 }
 
 impl FaultReport {
+    /// Returns whether every run ended in a healthy cluster, with no takeover or outage longer than `limit`.
+    pub(super) fn is_within(&self, limit: f64) -> bool {
+        self.runs.iter().all(|run| {
+            let moved = run
+                .takeover
+                .map_or(self.fault == Fault::SilentStore.name(), |time| {
+                    time <= limit
+                });
+            moved && run.outage.is_some_and(|time| time <= limit)
+        })
+    }
+
     /// Returns the summary of some runs.
     pub(super) fn of(fault: String, title: String, runs: Vec<Run>) -> Self {
         let summary =
@@ -283,6 +296,15 @@ mod tests {
         assert_eq!(json["overlap_max"], 2.0);
         assert_eq!(json["runs"].as_array().unwrap().len(), 2);
         assert_eq!(json["runs"][0]["tenures"][0]["until"], 1.25);
+    }
+
+    #[test]
+    fn one_late_or_missing_takeover_is_beyond_the_limit() {
+        for (second, expected) in [(Some(900.0), true), (Some(3600.0), false), (None, false)] {
+            let runs = vec![run(Some(900.0), 0.0), run(second, 0.0)];
+            let report = FaultReport::of("kill".to_owned(), "kill".to_owned(), runs);
+            assert_eq!(report.is_within(2000.0), expected, "{second:?}");
+        }
     }
 
     #[test]

@@ -42,6 +42,8 @@ pub(super) enum Stack {
 pub(super) struct Programs {
     /// The store of the stacks that do not name one.
     pub(super) store: Store,
+    /// Whether the clusters spare a slow machine.
+    pub(super) light: bool,
     /// The daemon.
     pub(super) daemon: PathBuf,
     /// The daemon of another version, if one was named.
@@ -113,6 +115,12 @@ impl Stack {
             Self::VipManager => Some("vip-manager"),
         };
         match fault {
+            Fault::CrashRaftLeader if programs.light => {
+                Some("with --light, the store has only one server".to_owned())
+            }
+            Fault::LocalHealth if programs.light && peer == Some("keepalived") => {
+                Some("with --light, its script does nothing".to_owned())
+            }
             Fault::Switchover => peer.map(|peer| format!("{peer} cannot be asked to hand over")),
             Fault::Check if peer == Some("keepalived") => {
                 Some("keepalived does not look at Consul's checks".to_owned())
@@ -145,7 +153,14 @@ impl Stack {
             (Purpose::Weight, Store::Etcd) => Purpose::Faults,
             (_, Store::Consul | Store::Etcd) => purpose,
         };
-        let setup = Setup::new().store(store).probe_every(PROBE_INTERVAL);
+        let setup = Setup::new()
+            .store(store)
+            .probe_every(programs.probe_interval());
+        let setup = if programs.light {
+            setup.servers(1)
+        } else {
+            setup
+        };
         let setup = match purpose {
             Purpose::Faults | Purpose::FaultsWithLocalHealth => setup,
             // Makes the agents keep counters that only grow.
@@ -187,6 +202,11 @@ impl Stack {
 }
 
 impl Programs {
+    /// Returns the time between two requests of the client.
+    pub(super) fn probe_interval(&self) -> Duration {
+        PROBE_INTERVAL * if self.light { 10 } else { 1 }
+    }
+
     fn know(&self, flag: &str) -> bool {
         self.help
             .split(|end: char| end.is_whitespace() || "=[,".contains(end))
@@ -230,6 +250,7 @@ mod tests {
         Programs {
             store: Store::Consul,
             daemon: "/bin/vip-elector".into(),
+            light: false,
             other: None,
             help: help.to_owned(),
             keepalived: Err("there is none".to_owned()),

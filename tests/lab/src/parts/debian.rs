@@ -136,6 +136,28 @@ pub(super) const POSTGRES: Program = Program {
     ],
 };
 
+pub(super) const LINUX_5_10: Program = Program {
+    suite: BULLSEYE,
+    path: WHOLE,
+    packages: &[Package {
+        name: "linux-image-5.10.0-32-amd64",
+        version: "5.10.223-1",
+        sha256: "86a6792f3a03ab15a643f385830cdaa921f15e3e9c8bf63aa55a9243c62fc797",
+    }],
+};
+
+pub(super) const LINUX_6_1: Program = Program {
+    suite: BOOKWORM,
+    path: WHOLE,
+    packages: &[Package {
+        name: "linux-image-6.1.0-50-amd64",
+        version: "6.1.176-1",
+        sha256: "7b5597492a0a65aee61985a492e6bcc3f2cde830072a0e3b3d8c7e1b90279bd3",
+    }],
+};
+
+/// The path that keeps every file of a single package.
+const WHOLE: &str = "";
 const BULLSEYE: &str = "bullseye";
 const BOOKWORM: &str = "bookworm";
 const TRIXIE: &str = "trixie";
@@ -161,7 +183,10 @@ struct Package {
 impl Program {
     /// Returns the name of the file or directory that is kept.
     pub(super) fn file_name(&self) -> String {
-        let program = self.path.rsplit('/').next().unwrap_or_default();
+        let program = match self.path {
+            WHOLE => self.packages[0].name,
+            path => path.rsplit('/').next().unwrap_or_default(),
+        };
         format!("{program}-{}", self.packages[0].version)
     }
 

@@ -1,0 +1,82 @@
+//! Applier: runs a guest without a network device, and takes what `init.sh` sends back.
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use vip_lab::time::until;
+
+use super::call;
+
+const MACHINE: &str = "-nodefaults -nic none -display none -no-reboot -m 3G \
+    -serial stdio -serial file:written.tar -serial file:result";
+const KVM: &str = "-accel kvm -cpu host -smp 2";
+/// The guest's clock counts a nanosecond for each instruction, and skips idle time. So what is
+/// measured there depends neither on the speed of this machine nor on its load.
+const EMULATED: &str = "-accel tcg -cpu qemu64,+rdrand -icount shift=0,sleep=off";
+/// A panic ends QEMU. Kernels differ in their mitigations, which would blur a comparison.
+const KERNEL: &str =
+    "console=ttyS0 loglevel=3 panic=-1 mitigations=off cryptomgr.notests random.trust_cpu=on";
+
+/// Boots `image` with the initramfs `archive`, and unpacks the guest's files into `target`. Returns
+/// whether all of its steps succeeded.
+pub(super) fn boot(
+    qemu: &Path,
+    image: &Path,
+    archive: &Path,
+    target: &Path,
+    limit: Duration,
+) -> anyhow::Result<bool> {
+    let work = archive
+        .parent()
+        .context("the initramfs is in no directory")?;
+    let has_kvm = File::options()
+        .read(true)
+        .write(true)
+        .open("/dev/kvm")
+        .is_ok();
+    let mut guest = Command::new(qemu)
+        .args(MACHINE.split(' '))
+        .args(if has_kvm { KVM } else { EMULATED }.split(' '))
+        .args(["-append", KERNEL, "-kernel"])
+        .arg(image)
+        .arg("-initrd")
+        .arg(archive)
+        .current_dir(work)
+        .stdin(Stdio::null())
+        .spawn()
+        .context("cannot start QEMU")?;
+    let ended = until("the guest to end", limit, || {
+        let status = guest.try_wait().transpose();
+        status.ok_or_else(|| "if it was still at work, raise --limit".to_owned())
+    });
+    if ended.is_err() {
+        guest.kill()?;
+        guest.wait()?;
+    }
+    let status = ended??;
+    ensure!(
+        status.success(),
+        "QEMU ended with {status}; see its message above"
+    );
+    let good = match fs::read_to_string(work.join("result"))?.trim() {
+        "passed" => true,
+        "failed" => false,
+        _ => bail!(
+            "the guest ended without a result; its kernel needs an initramfs, devtmpfs and three 8250 serial ports"
+        ),
+    };
+    let written = work.join("written.tar");
+    if fs::metadata(&written)?.len() > 0 {
+        call(
+            Command::new("tar")
+                .arg("-xmf")
+                .arg(written)
+                .current_dir(target),
+        )
+        .context("cannot unpack the guest's files")?;
+    }
+    Ok(good)
+}
