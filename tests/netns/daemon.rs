@@ -123,6 +123,7 @@ fn check_config(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
         "service/demo/leader",
         "vip-manager.yml line 4",
         "3s",
+        "kernel: it can mute the address of a leader that has died",
         "limits: 1 of 10000 groups, 193 of this shell's ",
         " open files, up to 256 hosts in a group",
         "a dead leader is replaced after the lock-delay (by default 0.85 s) while other hosts vouch for it",
