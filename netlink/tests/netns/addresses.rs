@@ -234,13 +234,29 @@ pub(crate) async fn removes_exactly(world: World) -> Outcome {
     Ok(())
 }
 
+/// Returns whether the kernel keeps the mark of an address, as it does from Linux 5.18 on.
+fn keeps_marks() -> Result<bool, crate::world::Anything> {
+    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease")?;
+    let numbers = release.split('.').map_while(|it| it.parse::<u32>().ok());
+    Ok(numbers.ge([5, 18]))
+}
+
 pub(crate) async fn known_again(_world: World) -> Outcome {
     let vips = [host("192.0.2.9")?, host("2001:db8::9")?];
+    let mut stamps = Vec::new();
     {
         let netlink = Netlink::open()?;
         let eth0 = link(&netlink, "eth0").await?;
         for vip in vips {
             netlink.add(&eth0, vip, Lifetime::MAX)?;
+            let listed = netlink.addresses(&eth0).await?;
+            let stamp = listed
+                .iter()
+                .find(|it| it.is(vip))
+                .and_then(|it| it.created);
+            stamps.push((vip, stamp.ok_or("no time of creation")?));
+            // Stamps count hundredths of a second.
+            std::thread::sleep(Duration::from_millis(20));
             netlink.refresh(&eth0, vip, Lifetime::MAX)?;
         }
     }
@@ -248,9 +264,12 @@ pub(crate) async fn known_again(_world: World) -> Outcome {
     let eth0 = link(&later, "eth0").await?;
     let listed = later.addresses(&eth0).await?;
     let own: Vec<_> = listed.iter().filter(|address| address.is_ours()).collect();
-    assert_eq!(own.len(), 2, "{listed:?}");
-    for vip in vips {
-        assert!(own.iter().any(|address| address.is(vip)), "{listed:?}");
+    let is_marked = keeps_marks()?;
+    assert_eq!(own.len(), if is_marked { 2 } else { 0 }, "{listed:?}");
+    // Without marks, the daemon knows an address by its time of creation.
+    for (vip, stamp) in stamps {
+        let found = listed.iter().find(|it| it.is(vip)).ok_or("not there")?;
+        assert_eq!((found.is_ours(), found.created), (is_marked, Some(stamp)));
     }
     assert!(
         own.iter()
@@ -407,9 +426,12 @@ pub(crate) async fn known_when_changed(world: World) -> Outcome {
         );
 
         netlink.refresh(&eth0, vip, seconds(9)?)?;
-        for netlink in [&netlink, &Netlink::open()?] {
+        for (netlink, knows) in [(&netlink, true), (&Netlink::open()?, keeps_marks()?)] {
             let lent = seen(netlink).await?;
-            assert!(lent.is_ours() && !lent.outlasts_leases(), "{lent:?}");
+            assert!(
+                lent.is_ours() == knows && !lent.outlasts_leases(),
+                "{lent:?}"
+            );
         }
         // The address is removed, and somebody else adds the same one.
         world
