@@ -12,6 +12,8 @@ mount -t proc proc /proc
 mount -t sysfs sys /sys
 echo root:x:0:0::/:/bin/sh >/etc/passwd
 echo root:x:0: >/etc/group
+# Without it, daemons do not vouch for one another, and wait as long as without the fence.
+tr -d - </proc/sys/kernel/random/uuid >/etc/machine-id
 stty -opost
 uname -sr
 

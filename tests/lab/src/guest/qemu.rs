@@ -65,7 +65,7 @@ pub(super) fn boot(
         "passed" => true,
         "failed" => false,
         _ => bail!(
-            "the guest ended without a result; its kernel needs an initramfs, devtmpfs and three 8250 serial ports"
+            "the guest ended without a result; unless QEMU was stopped, see that the kernel has an initramfs, devtmpfs and three 8250 serial ports"
         ),
     };
     let written = work.join("written.tar");
