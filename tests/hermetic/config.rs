@@ -183,7 +183,7 @@ fn check_config_says_how_soon_a_dead_leader_is_replaced() {
     for (flag, end) in [
         (
             "--ttl=20s",
-            "(by default 0.85 s) while other hosts vouch for it",
+            "(by default 0.85 s) while other hosts vouch for it, if its kernel can mute an address",
         ),
         (
             "--lock-delay=3s",

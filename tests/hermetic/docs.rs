@@ -225,12 +225,12 @@ fn the_commands_of_the_lab_are_there() {
             calls += 1;
             let call = call.split('#').next().unwrap_or_default();
             let mut words = call.split_whitespace();
-            let command = words.next().unwrap_or_default();
+            let command = words.next().unwrap_or_default().trim_start_matches("--");
             let flags = words.filter_map(|word| word.strip_prefix("--"));
             let flags = flags.filter_map(|flag| flag.split('=').next());
             let said = [command].into_iter().chain(flags);
             let missing =
-                said.filter(|word| !known.contains(*word) && *word != "--help" && *word != "NAME");
+                said.filter(|word| !known.contains(*word) && *word != "help" && *word != "NAME");
             wrong.extend(missing.map(|word| format!("{}: {word} in {call}", path.display())));
         }
     }
