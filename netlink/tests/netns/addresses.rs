@@ -249,7 +249,8 @@ pub(crate) async fn known_again(_world: World) -> Outcome {
         let eth0 = link(&netlink, "eth0").await?;
         for vip in vips {
             netlink.add(&eth0, vip, Lifetime::MAX)?;
-            let listed = netlink.addresses(&eth0).await?;
+            // The connection that has added it lists it before the kernel has told the stamp.
+            let listed = Netlink::open()?.addresses(&eth0).await?;
             let stamp = listed
                 .iter()
                 .find(|it| it.is(vip))
