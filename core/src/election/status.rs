@@ -142,7 +142,6 @@ pub enum VoterSupport {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LongLeaseReason {
     /// Unused: the fence covers every interface.
-    #[doc(hidden)]
     Bypassed,
     /// It has missed an answer of a voter within the last second.
     MissedVoter,

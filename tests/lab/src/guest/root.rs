@@ -115,7 +115,10 @@ impl Root {
             match component {
                 Component::Normal(name) => link.push(name),
                 Component::ParentDir if link != self.0 => _ = link.pop(),
-                _ => {}
+                Component::Prefix(_)
+                | Component::RootDir
+                | Component::CurDir
+                | Component::ParentDir => {}
             }
         }
         if !link.exists() {
