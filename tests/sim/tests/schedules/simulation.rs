@@ -121,7 +121,7 @@ fn what_clients_would_have_noticed_stays_right() {
 fn the_outages_that_are_excused_are_counted() {
     for (seed, outage) in [
         (10_131, "outages: a holder without answers"),
-        (19_006, "outages: a wait after a restore"),
+        (8_214, "outages: a wait after a restore"),
     ] {
         let ended = RunOptions::default().run_seed(seed, Trace::default());
         assert_eq!(ended.violation, None, "seed {seed}");
