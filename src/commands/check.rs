@@ -66,7 +66,8 @@ fn of_kernel(config: &Config) -> Result<String, daemon::Error> {
         (Some(Ok(())), _) => "kernel: it can mute the address of a leader that has died\n".to_owned(),
         (Some(Err(why)), FenceNeed::Required) => return Err(daemon::Error::NoFence(why)),
         (Some(Err(why)), FenceNeed::Advised | FenceNeed::Optional) => format!(
-            "warning: this host cannot mute an address, so after its death the others wait for seconds (an elector's for 3.6 s by default): {why}\n"
+            "warning: this host cannot mute an address, so the short default of the lock-delay does not apply, and its death costs 3.6 s or more: {why}. \
+             See whether `modprobe nf_tables` works, or use another kernel\n"
         ),
         (None, _) => "kernel: not checked without root; a takeover in under a second needs one that can mute an address\n".to_owned(),
     })
