@@ -30,7 +30,7 @@ cd "$target"
 find . -type f -newer /begun >/written
 if [ -s /written ]; then
     stty -F /dev/ttyS1 raw
-    tar -c -T /written >/dev/ttyS1
+    tr '\n' '\0' </written | xargs -0 tar -c >/dev/ttyS1
 fi
 echo $result >/dev/ttyS2
 # This waits until the console has sent everything.
