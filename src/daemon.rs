@@ -1,6 +1,8 @@
 //! Wires the parts of the daemon together, and shuts them down in order.
 
 mod addresses;
+pub(crate) mod certificates;
+pub(crate) mod checks;
 mod common;
 mod control;
 mod descriptors;
@@ -8,11 +10,13 @@ mod enrol;
 mod follow;
 mod group_runtime;
 mod groups;
+mod history;
 mod host;
 mod ownership;
 mod peer_network;
 mod plan;
 mod reload;
+mod reload_guard;
 mod reservations;
 mod services;
 mod shutdown;
@@ -24,6 +28,7 @@ mod threads;
 mod words;
 
 use std::io;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
 use nix::sys::signal::{SigSet, Signal as Number};
@@ -37,6 +42,7 @@ use vip_core::election::health::Health;
 use vip_core::election::voters::MachineId;
 use vip_store::connection::Connection;
 
+use self::certificates::Reach;
 use self::common::ProcessContext;
 pub use self::descriptors::{OpenFiles, TooFewFiles};
 use self::groups::Groups;
@@ -208,7 +214,7 @@ async fn supervise(
         }
     }
     let clients = kernel.as_ref().and_then(|kernel| kernel.clients.clone());
-    let peer_network = PeerNetwork::open(&config, store.clone(), kernel.as_ref()).await;
+    let peer_network = PeerNetwork::open(&config, store.clone(), kernel.as_ref());
     if let Some(delivering) = peer_network.deliver() {
         match &network {
             Some(network) => beside.spawn_on(delivering, network.runtime()),
@@ -221,6 +227,31 @@ async fn supervise(
     if let Some(presence) = presence.clone() {
         beside.spawn(presence.answer());
     }
+    let history = Arc::new(history::HistoryWriter {
+        histories: Arc::default(),
+        store: store.admin(),
+        groups: config.groups.len().into(),
+    });
+    let writing = beside.spawn(Arc::clone(&history).run());
+    // A witness adds no routes. A large process writes no reports: it would double the keys that every host reads.
+    let (routing, reporting) = (
+        kernel
+            .clone()
+            .filter(|_| !config.address_options.is_witness),
+        network.is_none().then(|| store.admin()),
+    );
+    beside.spawn(checks::of_host(
+        board.clone(),
+        settings.groups.subscribe(),
+        routing,
+        reporting,
+    ));
+    let ((reach_tx, reach), admin) = (watch::channel(Reach::of(&config)), store.admin());
+    store.spawn(checks::of_store(
+        board.clone(),
+        move || Some(admin.clone()),
+        reach,
+    ));
     let common = ProcessContext {
         config: config.clone(),
         directory,
@@ -235,6 +266,7 @@ async fn supervise(
         health,
         checks: checks.clone(),
         hooks: settings.hooks.subscribe(),
+        histories: Arc::clone(&history.histories),
         reservations: AddressReservations::new(),
         presence,
         socket: StatusSocket::new(board.clone()),
@@ -267,8 +299,12 @@ async fn supervise(
     ));
     beside.spawn(words::run(board.words(), store.clone()));
     let mut newest = settings.groups.subscribe();
-    let replace = move |access| store.replace_access(access);
-    let mut shutdown = services.serve(&mut beside, config, store::access, replace);
+    let replace = move |(access, reach)| {
+        store.replace_access(access);
+        reach_tx.send_replace(reach);
+    };
+    let prepare = |config: &Config| Ok((store::access(config)?, Reach::of(config)));
+    let mut shutdown = services.serve(&mut beside, config, prepare, replace);
     if lacks_health_check {
         info!(
             "there is no health check: this host leads even if its service stops; set {}",
@@ -291,6 +327,7 @@ async fn supervise(
             }
             Ok(()) = newest.changed(), if !is_stopping => {
                 let wanted = newest.borrow_and_update().clone();
+                history.groups.store(wanted.len(), Ordering::Relaxed);
                 ended = groups.take(&wanted).await;
             }
             order = shutdown.next_order() => match order {
@@ -302,7 +339,14 @@ async fn supervise(
             shutdown.begin(groups.stop());
         }
     }
-    shutdown.finish(clients, groups.finish_hooks()).await;
+    writing.abort();
+    let last_write = async {
+        // After an error, the key may be another program's.
+        if ended.is_ok() {
+            history.finish().await;
+        }
+    };
+    tokio::join!(shutdown.finish(clients, groups.finish_hooks()), last_write);
     ended
 }
 

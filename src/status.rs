@@ -5,6 +5,7 @@
 
 pub mod board;
 pub mod change;
+pub(crate) mod checks;
 pub mod counters;
 pub mod hosts;
 pub mod http;
@@ -22,6 +23,7 @@ pub mod snapshot;
 pub mod socket;
 pub mod takeover;
 pub mod totals;
+pub mod verdict;
 pub mod why;
 pub mod words;
 
@@ -32,6 +34,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use vip_core::election::lease::MAX_LOCK_DELAY;
+use vip_store::history::Move;
 
 /// How many transitions of a group are reported; older ones are forgotten.
 pub const TRANSITIONS: usize = 16;
@@ -168,10 +171,20 @@ pub struct GroupReport {
     pub unrouted: Option<String>,
     /// The latest changes of the role, newest last; at most [`TRANSITIONS`].
     pub transitions: Vec<Transition>,
+    /// The moves that a follower has seen, newest last. Those of an election are in the store.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub moves: Vec<Move>,
     /// What currently goes wrong between this host and Consul.
     pub trouble: Option<String>,
     /// Optional features that do not work at present, by name, each with the reason.
     pub lost: BTreeMap<String, String>,
+    /// Whether a failover would work. Earlier versions do not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verdict: Option<verdict::Verdict>,
+    /// What a command needs beside the other fields to make its own verdict.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_report: Option<verdict::HostReport>,
     /// What [`Report::refused_reload`] says. Readers of the report add it here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refused_reload: Option<RefusedReload>,

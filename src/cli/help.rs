@@ -112,10 +112,16 @@ const fn page(command: super::Command) -> (&'static str, &'static str, &'static 
                 "daemon",
                 "json",
                 "list",
+                "check",
                 "watch",
                 "wide",
                 "open",
             ],
+        ),
+        Of::History => (
+            " [GROUP...]",
+            "The store keeps the last 50 moves. A follower shows those that it has seen since it was started.",
+            &["config", "trigger_key", "daemon", "json", "wide"],
         ),
         Of::Switchover => (
             " [HOST [GROUP...]]",
@@ -169,7 +175,7 @@ const fn page(command: super::Command) -> (&'static str, &'static str, &'static 
         Of::Reload => (
             " [PROCESS]",
             "A reload applies everything or nothing. systemctl reload does the same.",
-            &["daemon"],
+            &["force", "daemon"],
         ),
         Of::Follow => (
             "",
@@ -190,7 +196,7 @@ fn common(command: Command) -> Command {
     let heading = Styles::styled();
     let heading = heading.get_header();
     let template = format!(
-        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{heading}Commands:{heading:#}\n{}\n\
+        "{{about-with-newline}}{{usage-heading}} {{usage}}\n\n{heading}Commands:{heading:#}\n{}\n\
          {{all-args}}{{after-help}}\n",
         commands()
     );

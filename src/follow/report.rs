@@ -175,6 +175,7 @@ impl Reporter {
             },
             held: self.address.as_ref().is_some_and(|it| it.held),
             replaced: matches!(seen, Some(Seen::Other(_))),
+            chosen: seen.cloned(),
             members,
         }
     }
@@ -261,6 +262,8 @@ impl Reporter {
             }
             (false, false)
                 if logged.why != *reason
+                    // That is logged once where it is found out. Its words may change at each try.
+                    && *cause != Cause::Unhealthy
                     && status.trouble.is_none()
                     && status.phase == Phase::Standby =>
             {

@@ -14,6 +14,7 @@ use vip_store::admin::{Check, CheckState, Instance, Session};
 use vip_store::consul::kv::{Entry, KeyRead};
 use vip_store::consul::lock::LOCK_FLAG;
 use vip_store::reason::NotLeadingReason;
+use vip_store::servers::{Server, Servers};
 
 use super::status::{WATCH_PACE, leads, pace};
 use super::*;
@@ -102,12 +103,14 @@ fn usual() -> GroupData {
             drained: vec!["web3".to_owned()],
             voters: None,
             witnesses: Vec::new(),
+            reports: Vec::new(),
             known: Vec::new(),
             members: Vec::new(),
             vips: Default::default(),
         },
         since: BTreeMap::from([("web2".to_owned(), "2026-11-22T11:00:00Z".to_owned())]),
         led_since: None,
+        last_move: None,
         host_drains: Arc::default(),
         notes: BTreeMap::from([(
             "web3".to_owned(),
@@ -145,6 +148,8 @@ pub(super) fn daemon(value: &str, role: Own, why: Option<&str>) -> GroupReport {
         twin: None,
         occupied: None,
         old_holder: None,
+        verdict: None,
+        host_report: None,
         cut_off: false,
         mismatch: None,
         voters: None,
@@ -168,6 +173,7 @@ pub(super) fn daemon(value: &str, role: Own, why: Option<&str>) -> GroupReport {
         conflict: None,
         unanswered: None,
         unrouted: None,
+        moves: Vec::new(),
         transitions: vec![
             Transition {
                 at: "2026-11-22T12:00:00.000Z".to_owned(),
@@ -189,7 +195,23 @@ pub(super) fn daemon(value: &str, role: Own, why: Option<&str>) -> GroupReport {
 }
 
 fn seen(own: &str, seen: GroupData) -> GroupView {
-    survey(KEY, own, Some("vip-http"), seen)
+    let voters = ["s1", "s2", "s3"].map(|name| Server {
+        name: name.to_owned(),
+        addresses: Vec::new(),
+        is_up: Some(true),
+    });
+    let servers = Ok(Servers {
+        voters: voters.into(),
+        alarms: Ok(Vec::new()),
+    });
+    survey::judged(
+        KEY,
+        own,
+        Some("vip-http"),
+        seen,
+        Some(&servers),
+        (Duration::from_secs(10), 0),
+    )
 }
 
 fn shown(own: &str, from: GroupData) -> String {
@@ -250,12 +272,20 @@ fn the_daemon_is_heard_while_consul_is_away() {
     let leader = daemon("web1", Own::Leader, None);
     insta::assert_snapshot!(
         "daemon_leads",
-        table::show_daemon(&leader, Style::Plain.into())
+        table::show_daemon(
+            &leader,
+            &alone::view(KEY, "no answer", Some(leader.clone())).verdict,
+            Style::Plain.into()
+        )
     );
     let standby = daemon("web2", Own::Standby, Some("consul does not answer"));
     insta::assert_snapshot!(
         "daemon_stands_by",
-        table::show_daemon(&standby, Style::Plain.into())
+        table::show_daemon(
+            &standby,
+            &alone::view(KEY, "no answer", Some(standby.clone())).verdict,
+            Style::Plain.into()
+        )
     );
 }
 
@@ -356,7 +386,8 @@ fn a_twin_is_named_by_a_leader_and_by_a_standby() {
         });
         let shown = shown("web1", GroupData { daemon, ..usual() });
         assert_eq!(shown.contains("web1 (this host)"), role == Own::Leader);
-        let expected = "two hosts use the name web1: this one, and the one at 192.0.2.9:8547; stop";
+        let expected =
+            "two hosts use the name web1: this one, and the one at 192.0.2.9:8547\n    -> stop";
         assert!(shown.contains(expected), "{shown}");
     }
 }
@@ -401,7 +432,7 @@ fn an_address_that_does_not_answer_is_said_by_the_leader_and_by_a_standby() {
             ..daemon(host, role, None)
         });
         let view = seen(host, group);
-        let is_said = view.remarks.iter().any(|it| it.starts_with(expected));
+        let is_said = view.remarks.iter().any(|it| it.contains(expected));
         assert!(is_said, "{:?}", view.remarks);
     }
 }

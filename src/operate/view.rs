@@ -7,8 +7,10 @@ use std::sync::Arc;
 use serde::Serialize;
 use vip_core::election::session::SessionId;
 use vip_store::admin::Note;
+use vip_store::history::Move;
 
 use crate::status::GroupReport;
+use crate::status::verdict::Verdict;
 
 /// The state of all groups of a configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -29,6 +31,8 @@ pub struct GroupView {
     pub addresses: Vec<IpAddr>,
     /// The trigger value of the host that holds the lock.
     pub leader: Option<String>,
+    /// Whether a failover would work.
+    pub verdict: Verdict,
     /// What the trigger key says about the lock.
     pub lock: Lock,
     /// The switchover that was requested and that the leader has not carried out yet: the trigger
@@ -43,6 +47,9 @@ pub struct GroupView {
     /// Whether that wait begins with the leader's death, and not when they have noticed it.
     #[serde(rename = "direct", skip_serializing_if = "std::ops::Not::not")]
     pub is_direct: bool,
+    /// The move that has made the present or the last leader, if it is on record.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_move: Option<Move>,
     /// The hosts of the group, sorted by trigger value.
     pub hosts: Vec<HostView>,
     /// The hosts that are no candidates, and can vouch all the same.
@@ -161,12 +168,6 @@ impl GroupView {
         self.hosts
             .iter()
             .filter(|host| host.role == HostRole::Candidate)
-    }
-
-    /// Returns a warning if the group has a leader, and nobody could follow it.
-    pub(super) fn lack_of_successor(&self) -> Option<String> {
-        let is_alone = self.leader.is_some() && !self.candidates().any(|host| host.fit);
-        is_alone.then(|| "there is no standby".to_owned())
     }
 
     /// Returns the host that the command runs on, if it takes part.

@@ -6,6 +6,7 @@
 
 mod follow;
 mod report;
+mod verdict;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -22,14 +23,18 @@ use vip_core::election::session::SessionId;
 use vip_core::election::status::{LockDelay, Phase, Status, VoterSupport};
 use vip_core::election::target::VipReport;
 use vip_core::election::time::Timestamp;
+use vip_core::follow::Seen;
 use vip_store::reason::NotLeadingReason;
 
 pub(crate) use self::follow::Following;
 #[doc(hidden)]
 pub use crate::compat::renamed::status_snapshot::*;
 use crate::config::Vip;
+use crate::history::MoveObserver;
 use crate::status::change::{self, Cause, Change};
+use crate::status::checks::Checks;
 use crate::status::counters::{AddressCounters, Counters, HookRuns, Timed};
+use crate::status::mistakes::CUT_OFF;
 use crate::status::roster::Roster;
 use crate::status::sight::ObservedHosts;
 use crate::status::takeover::{self, Obstacles, Takeover};
@@ -79,6 +84,7 @@ pub struct Snapshot {
     /// The candidates that are not drained, each with its priority.
     pub ready: Arc<[(String, i32)]>,
     pub(crate) roster: Roster,
+    pub(crate) moves: MoveObserver,
     /// What was seen of each host of the group.
     pub sight: ObservedHosts,
     /// Whether the kernel has confirmed that at least one of the addresses is up and was added by
@@ -104,6 +110,17 @@ pub struct Snapshot {
     failed: Option<String>,
     /// Why a follower does not have the address. The reasons of an election do not fit it.
     why_not: Option<String>,
+    /// The lock and the keys below it, as they were last read.
+    lock: Option<LockState>,
+    entries: Option<Arc<GroupRead>>,
+    /// Whether the store has refused a request since the session was created.
+    was_refused: bool,
+    /// When the store had last confirmed the lock.
+    confirmed_at: Timestamp,
+    /// For a follower: whom Patroni has chosen, once that is known.
+    chosen: Option<Seen>,
+    /// The board adds them to the copies that it hands out.
+    pub(super) checks: Arc<Checks>,
 }
 
 /// The longest time that the driver's loop waits, unless hundreds of groups share the process.
@@ -119,8 +136,8 @@ pub struct EventSummary {
     /// The session that held the key, and the key's index, if the event was an answer that shows
     /// them.
     holder: Option<(SessionId, u64)>,
-    /// Whether the address was added or removed.
-    moved: bool,
+    /// Whether the address was added or removed, or something else has changed that the status does not show.
+    is_news: bool,
     /// The entries below the trigger key, if the event was an answer that shows others than before.
     entries: Option<Box<GroupRead>>,
 }
@@ -139,6 +156,7 @@ impl Snapshot {
             ready: Arc::default(),
             roster: Roster::default(),
             sight: ObservedHosts::default(),
+            moves: MoveObserver::default(),
             held: false,
             replaced: false,
             transitions: VecDeque::new(),
@@ -150,7 +168,19 @@ impl Snapshot {
             unanswered_since: at,
             failed: None,
             why_not: None,
+            lock: None,
+            entries: None,
+            was_refused: false,
+            confirmed_at: now,
+            chosen: None,
+            checks: Arc::default(),
         }
+    }
+
+    /// Sets the moves that the page shows of a group without a store, for its tests.
+    #[doc(hidden)]
+    pub fn show_moves(&mut self, moves: Vec<vip_store::history::Move>) {
+        self.moves.followed = moves;
     }
 
     /// Records that this daemon takes no part in the group any more, and why.
@@ -179,6 +209,7 @@ impl Snapshot {
         self.candidates = None;
         self.ready = Arc::default();
         self.roster = Roster::default();
+        (self.lock, self.entries) = (None, None);
         self.held = false;
         if std::mem::replace(&mut self.role, role) != role {
             self.since = at;
@@ -193,9 +224,9 @@ impl Snapshot {
         match event {
             Some(Event::Completed { result, .. }) => return self.hear_answer(result),
             Some(Event::Vip(VipReport { held, .. })) => {
-                let moved = std::mem::replace(&mut self.held, *held) != *held;
+                let is_news = std::mem::replace(&mut self.held, *held) != *held;
                 return EventSummary {
-                    moved,
+                    is_news,
                     ..EventSummary::default()
                 };
             }
@@ -225,6 +256,10 @@ impl Snapshot {
         match result {
             Ok(Answer::Lock(read)) => {
                 self.sight.see_lock(&read.state);
+                self.moves.see_lock(&read.state);
+                if self.lock.as_ref() != Some(&read.state) {
+                    (self.lock, said.is_news) = (Some(read.state.clone()), true);
+                }
                 if let LockState::Held { by, index, .. } = &read.state {
                     said.holder = Some((by.clone(), *index));
                 }
@@ -238,10 +273,18 @@ impl Snapshot {
                 self.ready = ready.map(|one| (one.value.clone(), one.priority)).collect();
                 self.roster = Roster::of(group, &self.about.value);
                 said.entries = self.sight.news(group);
+                said.is_news = self
+                    .entries
+                    .as_ref()
+                    .is_some_and(|it| it.reports != group.reports || it.known != group.known);
+                self.entries = Some(Arc::new(GroupRead::clone(group)));
             }
-            Ok(Answer::Created(_) | Answer::Found(_) | Answer::LockDelay(_) | Answer::Done) => {}
+            Ok(Answer::Created(_)) => self.was_refused = false,
+            Ok(Answer::Found(_) | Answer::LockDelay(_) | Answer::Done) => {}
             Err(failure) => {
                 self.counters.errors.count(failure.kind);
+                self.was_refused |=
+                    matches!(failure.kind, FailureKind::Denied | FailureKind::Refused);
             }
         }
         said
@@ -266,14 +309,22 @@ impl Snapshot {
     ) -> bool {
         let before = std::mem::replace(&mut self.status, status);
         let role = role(&self.status.phase);
+        let (own, is_up) = (
+            (&*self.about.group, &*self.about.value),
+            self.held || self.about.vips.is_empty(),
+        );
+        self.moves.see_step(own, at, &before, &self.status, is_up);
         let overwrites = self.status.overwritten.saturating_sub(before.overwritten);
         self.counters.overwrites += overwrites;
-        let mut news = said.moved || differ(&before, &self.status);
+        let mut news = said.is_news || differ(&before, &self.status);
         if role != self.role {
             self.change(at, role, change::why(&before, &self.status));
         }
         if self.stands_on_voters() && !stands_on_voters(&before) {
             self.on_voters_since = at;
+        }
+        if !self.stands_on_voters() {
+            self.confirmed_at = self.loop_ran_at;
         }
         if !is_unanswered(&before) {
             self.unanswered_since = at;
@@ -460,7 +511,10 @@ impl Snapshot {
     /// Returns what the other hosts should know about why this host would not lead.
     pub fn public_reason(&self) -> Option<NotLeadingReason> {
         Some(NotLeadingReason {
-            why: self.reason()?.for_other_hosts()?,
+            why: self
+                .reason()?
+                .for_other_hosts()
+                .or_else(|| self.status.cut_off.then(|| CUT_OFF.to_owned()))?,
             since: rfc3339(self.why_since),
         })
     }

@@ -175,6 +175,14 @@ impl<K: KernelFence> AddressFence<K> {
         self.trouble.clone()
     }
 
+    /// Returns whether an address is in the fence, and has no lease of this process that lasts.
+    pub(super) fn has_ended(&self, address: IpAddr) -> bool {
+        self.leases
+            .lock()
+            .get(&address)
+            .is_some_and(|it| it.is_there && it.end <= clock::now())
+    }
+
     /// Records an address that an earlier process has put on this interface. If that process had it
     /// muted at the end of its lease, that stays so. But if somebody removes the fence now, nobody knows
     /// that end, and the address is mute until it has a lease again.
@@ -247,6 +255,14 @@ impl<K: KernelFence> AddressFence<K> {
     }
 }
 
+/// Returns why a daemon on this host would have no fence, or `None` if this process may not find that out.
+pub(crate) fn check() -> Option<Result<(), String>> {
+    match Fence::check() {
+        Err(error) if error.is_permission() => None,
+        checked => Some(checked.map_err(|error| why_not(&error))),
+    }
+}
+
 /// Returns in a few words what keeps this host from having a fence.
 fn why_not(error: &Error) -> String {
     if let Error::Unsupported { missing, .. } = error {
@@ -279,13 +295,12 @@ struct FencedLease {
 }
 
 impl Leases {
-    /// Records a lease. Returns whether the kernel knows of an earlier one on this interface.
+    /// Records a lease. Returns whether the kernel knows of an earlier one.
     fn put(&self, link: &Link, address: IpAddr, end: Timestamp) -> bool {
         lock(&self.exempt).remove(&address);
         let mut leases = self.lock();
         let before = leases.get(&address);
-        let is_confirmed =
-            before.is_some_and(|before| before.is_confirmed && before.link.name == link.name);
+        let is_confirmed = before.is_some_and(|before| before.is_confirmed);
         let lease = FencedLease {
             link: link.clone(),
             end,
@@ -324,14 +339,13 @@ impl Leases {
         end.map_or(Duration::ZERO, |end| end.since(clock::now()))
     }
 
-    /// Returns all addresses, each with what is left of its lease, to be put into the fence. One whose
+    /// Returns all addresses, to be put into the fence. One whose
     /// lease is over may still be on its interface.
-    fn all(&self) -> Vec<(Link, IpAddr, Duration)> {
-        let now = clock::now();
+    fn all(&self) -> Vec<(Link, IpAddr)> {
         let mut leases = self.lock();
         let all = leases.iter_mut().map(|(address, lease)| {
             lease.is_there = true;
-            (lease.link.clone(), *address, lease.end.since(now))
+            (lease.link.clone(), *address)
         });
         all.collect()
     }
@@ -393,10 +407,9 @@ impl<K: KernelFence> Keeper<K> {
     /// Puts the fence back after another program has removed it. Until that is done, only this process
     /// takes the addresses off in time.
     fn restore(&mut self) {
-        let restored = self.kernel.restore(&self.leases.all());
+        let restored = self.kernel.restore(&[]).and_then(|()| self.hold_all());
         self.restore_at = restored.is_err().then(|| Instant::now() + RETRY_PAUSE);
         let Err(error) = restored else {
-            self.renew_all();
             self.keep_exempt_out();
             self.trouble.send_replace(None);
             return info!("somebody had removed the nftables table vip-elector, and it is back");
@@ -429,16 +442,15 @@ impl<K: KernelFence> Keeper<K> {
         }
     }
 
-    /// Gives all addresses what is left of their leases by now: they may have been renewed while the
-    /// fence was put back with the leases from before.
-    fn renew_all(&self) {
-        let live = self.leases.all().into_iter();
-        for (link, address, _) in live.filter(|(.., left)| !left.is_zero()) {
-            let left = || self.leases.left(address);
-            if !matches!(self.kernel.renew(address, &left), Ok(true)) {
-                let _ = self.kernel.hold(&link, address, &left);
-            }
-        }
+    /// Gives each address what is left of its lease at that moment, also if that fails for another one.
+    fn hold_all(&self) -> Result<(), Error> {
+        let hold = |(link, address)| {
+            self.kernel
+                .hold(&link, address, &|| self.leases.left(address))
+        };
+        Vec::from_iter(self.leases.all().into_iter().map(hold))
+            .into_iter()
+            .collect()
     }
 }
 

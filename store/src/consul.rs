@@ -20,6 +20,7 @@ mod error;
 mod exchange;
 mod follow;
 pub mod head_start;
+mod history;
 pub mod kv;
 pub mod lock;
 mod orders;
@@ -35,6 +36,7 @@ mod watches;
 mod tests {
     pub(super) mod scripted;
 }
+mod servers;
 pub mod service;
 pub mod session;
 mod tenancy;

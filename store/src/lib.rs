@@ -28,6 +28,8 @@ pub mod etcd;
 mod folder;
 #[doc(hidden)]
 pub mod follow;
+#[doc(hidden)]
+pub mod history;
 pub mod hub;
 pub mod names;
 mod owner;
@@ -39,10 +41,14 @@ pub mod reason;
 #[doc(hidden)]
 pub mod renewal;
 pub mod secret;
+#[doc(hidden)]
+pub mod servers;
 pub mod session_name;
 pub mod text;
 #[doc(hidden)]
 pub mod tls;
+#[doc(hidden)]
+pub mod validity;
 mod writer;
 
 use std::future::Future;

@@ -106,7 +106,7 @@ impl Certificates {
         self.files.renew();
     }
 
-    fn explain(&self, error: &reqwest::Error) -> Option<String> {
+    pub(crate) fn explain(&self, error: &reqwest::Error) -> Option<String> {
         let has_certificate = self.files.has_certs();
         self.server.explain(
             &innermost(error),

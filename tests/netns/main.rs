@@ -9,8 +9,8 @@ mod adoption;
 mod alone;
 mod answers;
 mod balancer;
-mod bypass;
 mod certificates;
+mod changed_checks;
 mod checks;
 mod claims;
 mod clients;
@@ -21,12 +21,14 @@ mod doctor;
 mod endings;
 mod etcd;
 mod failover;
+mod fence;
 mod follow;
 mod follower;
 mod follower_peers;
 mod followers;
 mod groups;
 mod hetzner;
+mod history;
 mod hooks;
 mod managed;
 mod many;
@@ -52,6 +54,7 @@ mod takeover;
 mod tokens;
 mod unanswered;
 mod unmarked;
+mod verdicts;
 
 use std::process::ExitCode;
 
@@ -69,6 +72,7 @@ fn main() -> ExitCode {
         .into_iter()
         .chain(follow::trials())
         .chain(followers::trials())
+        .chain(verdicts::trials())
         .chain(many::trials())
         .chain(adoption::trials())
         .chain(etcd::trials())
@@ -76,9 +80,10 @@ fn main() -> ExitCode {
         .chain(takeover::trials())
         .chain(pauses::trials())
         .chain(cut_off::trials())
-        .chain(bypass::trials())
+        .chain(fence::trials())
         .chain(members::trials())
         .chain(checks::trials())
+        .chain(changed_checks::trials())
         .chain(answers::trials())
         .chain(unanswered::trials())
         .chain(switch::trials())
@@ -103,6 +108,7 @@ fn main() -> ExitCode {
         .chain(roster::trials())
         .chain(routes::trials())
         .chain(ports::trials())
+        .chain(history::trials())
         .chain(hooks::trials())
         .chain(hetzner::trials())
         .chain(moved_store::trials())

@@ -4,6 +4,7 @@ use super::*;
 use crate::cli::style::Style;
 use crate::operate::tests::daemon;
 use crate::operate::view::GroupView;
+use crate::status::verdict::{Verdict, code};
 use crate::status::{RefusedReload, Role};
 
 fn host(name: &str, role: HostRole, health: &str) -> HostView {
@@ -30,6 +31,7 @@ fn group(number: usize) -> GroupView {
         leader: Some(leader.to_owned()),
         lock: Lock::Held,
         switchover: None,
+        last_move: None,
         voters: Vec::new(),
         members: Vec::new(),
         lock_delay_ms: None,
@@ -41,6 +43,7 @@ fn group(number: usize) -> GroupView {
         ],
         remarks: Vec::new(),
         faults: Vec::new(),
+        verdict: Verdict::default().conclude(Some(std::time::Duration::from_secs(1))),
         unseen: Vec::new(),
         daemon: None,
         session: None,
@@ -59,15 +62,6 @@ fn shown(groups: &[GroupView]) -> String {
 #[test]
 fn what_is_well_takes_a_few_lines() {
     insta::assert_snapshot!("well", shown(&groups()));
-}
-
-#[test]
-fn it_is_said_when_the_other_hosts_are_gone() {
-    let mut groups = groups();
-    for group in &mut groups {
-        group.hosts.truncate(1);
-    }
-    assert!(shown(&groups).contains("there is no standby"));
 }
 
 #[test]
@@ -93,7 +87,7 @@ fn each_problem_is_said_once_with_its_groups() {
     for group in &mut groups[10..17] {
         group.leader = None;
         group.hosts[0].role = HostRole::Candidate;
-        group.faults = vec!["nobody leads: the last leader was lost".to_owned()];
+        group.verdict = down("nobody leads: the last leader was lost");
     }
     for (second, group) in groups[20..22].iter_mut().enumerate() {
         let why = format!("check vip-http is critical, since 2026-11-22T12:00:0{second}Z");
@@ -106,7 +100,7 @@ fn each_problem_is_said_once_with_its_groups() {
     insta::assert_snapshot!("problems", shown(&groups));
 
     for (number, group) in groups.iter_mut().enumerate().take(100) {
-        group.faults = vec![format!("fault {}", "x".repeat(number))];
+        group.verdict = down(&format!("fault {}", "x".repeat(number)));
     }
     let many = shown(&groups);
     assert!(many.lines().count() < 60, "{many}");
@@ -151,4 +145,13 @@ fn after_a_rolling_restart_a_rebalance_is_recommended() {
         group.hosts.pop();
     }
     assert!(!shown(&groups).contains("rebalance"));
+}
+
+fn down(what: &str) -> Verdict {
+    let reasons = vec![State::Down.because(code::NO_LEADER, what, "wait")];
+    Verdict {
+        reasons,
+        ..Verdict::default()
+    }
+    .conclude(None)
 }

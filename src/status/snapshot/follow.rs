@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
+use vip_core::election::health::Health;
 use vip_core::election::status::Status;
 use vip_core::election::time::Timestamp;
+use vip_core::follow::Seen;
 
 use super::{Snapshot, differ, is_unanswered, role, stands_on_voters};
 use crate::status::Role;
@@ -22,6 +24,7 @@ pub(crate) struct Following {
     pub(crate) held: bool,
     /// Whether another host leads.
     pub(crate) replaced: bool,
+    pub(crate) chosen: Option<Seen>,
     /// The members; those whose followers answer are ready.
     pub(crate) members: BTreeMap<String, Part>,
 }
@@ -34,9 +37,12 @@ impl Snapshot {
         let why_not = (role != Role::Leader).then(|| state.why.1.clone());
         let is_news =
             differ(&before, &self.status) || state.held != self.held || why_not != self.why_not;
-        if why_not != self.why_not {
-            (self.why_not, self.why_since) = (why_not, at);
+        let is_still_unhealthy =
+            state.why.0 == Cause::Unhealthy && matches!(before.health, Health::Bad(_));
+        if why_not != self.why_not && !is_still_unhealthy {
+            self.why_since = at;
         }
+        self.why_not = why_not;
         if role != self.role {
             self.term = (role == Role::Leader).then_some(state.term);
             self.change(at, role, state.why);
@@ -48,10 +54,11 @@ impl Snapshot {
             self.unanswered_since = at;
         }
         (self.held, self.replaced, self.loop_ran_at) = (state.held, state.replaced, now);
-        self.about.value = state.name;
+        (self.about.value, self.chosen) = (state.name, state.chosen);
         let ready = state.members.values().filter(|part| **part == Part::Ready);
         self.candidates = (!state.members.is_empty()).then(|| ready.count());
         let leader = self.leader().map(str::to_owned);
+        self.moves.follow(at, leader.as_deref());
         self.sight.follow(at, leader.as_deref(), &state.members);
         is_news
     }

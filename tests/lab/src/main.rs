@@ -6,6 +6,7 @@ mod compile;
 mod demo;
 mod fleet;
 mod growth;
+mod guest;
 mod logs;
 mod mixed;
 mod pictures;
@@ -16,21 +17,28 @@ mod simulate;
 mod soak;
 mod svg;
 mod table;
+mod verdicts;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 use vip_lab::cluster::Store;
 use vip_lab::sandbox::{self, Sandbox};
 
 /// Runs virtual hosts with a real Consul or etcd and the real daemon. Works as root and, if the kernel
 /// allows user namespaces, without root; leaves nothing behind.
 #[derive(Parser)]
-#[command(name = "cargo lab", bin_name = "cargo lab")]
+#[command(
+    name = "cargo lab",
+    bin_name = "cargo lab",
+    arg_required_else_help = true
+)]
 struct Arguments {
     #[command(subcommand)]
-    command: Command,
+    command: Option<Command>,
+    #[command(flatten)]
+    guest: guest::Arguments,
 }
 
 #[derive(Subcommand)]
@@ -66,6 +74,9 @@ enum Command {
     /// Let the store fall silent, restart and forget the leader, and print for how long clients got no
     /// answer; fail if the address ever left a leader that is well (about four minutes)
     Silence(silence::Arguments),
+    /// Put a site into sound and unsound states, read the verdict, and take a machine away; fail if a
+    /// verdict is wrong, or clients wait for longer than it said (about 15 minutes)
+    Verdicts(verdicts::Arguments),
     /// Run elections as fast as possible, and fail if anything grows with their number: memory,
     /// open files, threads, sessions, services, keys, or the log of an election
     #[command(after_help = soak::HELP)]
@@ -78,7 +89,28 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let done = match Arguments::parse().command {
+    let Arguments { command, guest } = Arguments::parse();
+    let done = match (guest.kernel(), command) {
+        (Some(kernel), _) => {
+            let matches = Arguments::command().get_matches();
+            guest::run(kernel, &guest, matches.subcommand().map(|(_, it)| it))
+        }
+        (None, Some(command)) => run(command),
+        (None, None) => Err(anyhow::anyhow!("name a command or --kernel; see --help")),
+    };
+    match done {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
+        Err(error) => {
+            use std::io::Write;
+            let _ = writeln!(std::io::stderr(), "lab: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(command: Command) -> anyhow::Result<bool> {
+    match command {
         Command::Demo {
             keep,
             store,
@@ -89,18 +121,10 @@ fn main() -> ExitCode {
         Command::Chaos(arguments) => chaos(&arguments),
         Command::Mixed(arguments) => mixed(&arguments),
         Command::Silence(arguments) => silence(&arguments),
+        Command::Verdicts(arguments) => verdicts(&arguments),
         Command::Soak(arguments) => soak(&arguments),
         Command::Fleet(arguments) => fleet(&arguments),
         Command::Pictures(arguments) => pictures(&arguments).map(|()| true),
-    };
-    match done {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::FAILURE,
-        Err(error) => {
-            use std::io::Write;
-            let _ = writeln!(std::io::stderr(), "lab: {error:#}");
-            ExitCode::FAILURE
-        }
     }
 }
 
@@ -136,6 +160,10 @@ fn mixed(arguments: &mixed::Arguments) -> anyhow::Result<bool> {
 fn silence(arguments: &silence::Arguments) -> anyhow::Result<bool> {
     let (_, daemon) = prepare(arguments.daemon(), arguments.store)?;
     silence::run(arguments, &daemon)
+}
+
+fn verdicts(arguments: &verdicts::Arguments) -> anyhow::Result<bool> {
+    verdicts::run(arguments, &daemon(arguments.daemon.clone())?)
 }
 
 fn soak(arguments: &soak::Arguments) -> anyhow::Result<bool> {

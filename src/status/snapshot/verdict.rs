@@ -1,0 +1,239 @@
+//! Pure: gives the verdict its facts as a daemon has them.
+
+use std::collections::BTreeMap;
+
+use vip_base::lock::lock;
+use vip_core::election::call::FailureKind;
+use vip_core::election::lock::LockState;
+use vip_core::election::status::{Feature, StoreOperation, StoreProblem};
+use vip_core::election::time::Timestamp;
+use vip_core::election::voters::UNLISTED_WAIT;
+use vip_core::follow::Seen;
+use vip_store::entries::MAX_REPORT;
+use vip_store::etcd::probe::WRONG_PASSWORD;
+
+use super::Snapshot;
+use crate::status::checks::{Checks, OF_SERVER};
+use crate::status::verdict::State::{AtRisk, Down};
+use crate::status::verdict::store::keep_running;
+use crate::status::verdict::{self, Election, Facts, HostReport, Patroni, Reason, State, code};
+use crate::status::{GroupReport, Role};
+use crate::wording;
+
+impl Snapshot {
+    /// Returns the group as it appears in the report.
+    pub fn report(&self, now: Timestamp) -> GroupReport {
+        self.judged(now, &self.checks, BTreeMap::new())
+    }
+
+    pub(in crate::status) fn state(&self, now: Timestamp) -> State {
+        self.report(now).verdict.unwrap_or_default().state
+    }
+
+    /// Does the same as [`report`](Self::report). `unfit` says why other hosts cannot lead.
+    pub(crate) fn judged(
+        &self,
+        now: Timestamp,
+        checks: &Checks,
+        mut unfit: BTreeMap<String, String>,
+    ) -> GroupReport {
+        let mut report = self.own_report(now, checks);
+        unfit.extend(
+            self.public_reason()
+                .filter(|_| !self.status.candidate)
+                .map(|it| (report.value.clone(), it.why)),
+        );
+        let election = self.lock.as_ref().zip(self.entries.as_deref());
+        let ttl = self.about.terms.ttl();
+        let patroni = checks.patroni.as_ref().map(|it| self.patroni(it));
+        let is_chosen = matches!(self.chosen, Some(Seen::Own { .. }));
+        let trouble = self.status.trouble.as_ref().filter(|it| {
+            it.kind == FailureKind::Unavailable
+                || is_refusal(it)
+                || matches!(it.doing, StoreOperation::Reading | StoreOperation::Watching)
+        });
+        let facts = Facts {
+            leader: if is_chosen {
+                Some(&report.value)
+            } else {
+                patroni
+                    .as_ref()
+                    .and_then(|it| it.replica(self.chosen.as_ref()))
+                    .or(self.leader())
+                    .or(self.other_holder())
+            },
+            silent_store: trouble
+                .map(|it| &it.message)
+                .or(self.without_entries())
+                .map(String::as_str),
+            election: election.map(|(lock, entries)| Election {
+                lock,
+                entries,
+                unfit: &unfit,
+                ttl,
+                at: checks.at,
+            }),
+            patroni: patroni.as_ref(),
+            servers: checks.servers.as_ref(),
+            ..Facts::of(Some(&report))
+        };
+        let verdict = verdict::judge(&facts);
+        // A reader of the report must get the same value.
+        report.verdict = Some(verdict::Verdict {
+            replaces_leader: false,
+            ..verdict
+        });
+        report
+    }
+
+    /// Returns another host that had the lock at the last read. A standby names no leader while it makes sure of that.
+    fn other_holder(&self) -> Option<&str> {
+        let Some(LockState::Held { value, .. }) = &self.lock else {
+            return None;
+        };
+        (*value != self.about.value).then_some(value)
+    }
+
+    /// Returns why this session does without the keys below the trigger key. The status also remembers earlier sessions.
+    fn without_entries(&self) -> Option<&String> {
+        self.status
+            .lost
+            .get(&Feature::Candidates)
+            .filter(|_| self.was_refused)
+    }
+
+    fn patroni(&self, checked: &Patroni) -> Patroni {
+        let patroni = Patroni {
+            name: self.about.value.clone(),
+            ..checked.clone()
+        };
+        patroni.with_choice(self.chosen.as_ref())
+    }
+
+    /// Returns this host's report for the store, if the one there says something else or is due.
+    pub(crate) fn report_to_write(&self, now: Timestamp, checks: &Checks) -> Option<Vec<u8>> {
+        // A leader and an entry of ours show that the key is not another program's.
+        let (entries, session) = (
+            self.leader().and(self.entries.as_deref())?,
+            self.status.session.as_ref()?,
+        );
+        entries
+            .candidates
+            .iter()
+            .chain(&entries.witnesses)
+            .find(|it| it.session == *session)?;
+        let daemon = self.own_report(now, checks);
+        let mut reasons = verdict::of_host(&daemon);
+        let mut report = daemon.host_report?;
+        // The leader hears from all standbys whether its address answers, and alone says that it is down. A silent store is over
+        // once this is written.
+        reasons.retain(|it| (report.leads || it.state != Down) && it.code != code::STORE_SILENT);
+        (report.reasons, report.address_answers) = (reasons, false);
+        report.at = Some(checks.at);
+        loop {
+            let content = serde_json::to_vec(&report).ok()?;
+            if content.len() <= MAX_REPORT {
+                let stored = HostReport::stored(entries, &daemon.value).unwrap_or_default();
+                let is_due = stored
+                    .at
+                    .is_none_or(|at| at.abs_diff(checks.at) >= HostReport::RENEWED);
+                return (is_due
+                    || report
+                        != HostReport {
+                            at: report.at,
+                            ..stored
+                        })
+                .then_some(content);
+            }
+            report.reasons.pop()?;
+        }
+    }
+
+    fn own_report(&self, now: Timestamp, checks: &Checks) -> GroupReport {
+        let mut report = self.plain_report(now);
+        let (host, leads) = (&report.value, self.role == Role::Leader);
+        let of_group = checks.of_groups.get(&report.group).into_iter().flatten();
+        let of_group = of_group.filter(|it| leads || it.code != code::NO_ADDRESS);
+        let mut reasons = Vec::from_iter(
+            self.of_store(now, checks)
+                .into_iter()
+                .chain(of_group.chain(&checks.reasons).cloned()),
+        );
+        if leads && !reasons.iter().any(|it| it.code == code::ROUTE) {
+            let refused = lock(&self.about.address_counters.refused_routes);
+            reasons.extend(refused.values().map(|it| {
+                AtRisk.because(
+                    code::ROUTE,
+                    it,
+                    "correct `routes`, or the network of that host",
+                )
+            }));
+        }
+        // All hosts see the same certificate of a server, and it is named once.
+        for reason in reasons
+            .iter_mut()
+            .filter(|it| !it.what.starts_with(OF_SERVER))
+        {
+            reason.what = format!("{host}: {}", reason.what);
+        }
+        let mut unchecked = checks.unchecked.clone();
+        if self.about.vips.is_empty() && checks.patroni.is_none() && self.status.candidate {
+            unchecked.push(
+                "whether vip-manager, or whatever follows the key, works on each host".to_owned(),
+            );
+        }
+        report.host_report = Some(HostReport {
+            session: report.session.clone().unwrap_or_default(),
+            at: None,
+            leads,
+            server: checks.own_server.clone(),
+            beside_raft_leader: report.beside_raft_leader,
+            reasons,
+            unchecked,
+            address_answers: self.status.address_answers == Some(true),
+        });
+        report
+    }
+
+    /// Returns this daemon's own trouble with the store.
+    fn of_store(&self, now: Timestamp, checks: &Checks) -> Vec<Reason> {
+        let (store, trouble) = (wording::store(), self.status.trouble.as_ref());
+        let refusal = trouble.filter(|it| is_refusal(it)).map(|it| &it.message);
+        let refusal = refusal.or(self.without_entries()).or(self.failed.as_ref()).or(checks.refusal.as_ref()).map(|why| {
+            let remedy = format!("correct that, as a rule the daemon's {} or certificate; if this stays, run vip-elector-renew there, or restart the daemon", store.account);
+            AtRisk.because(code::STORE_TROUBLE, why, remedy)
+        });
+        let silence = trouble
+            .filter(|it| it.kind == FailureKind::Unavailable && !is_refusal(it))
+            .map(|it| &it.message);
+        let silence = match self
+            .voters()
+            .filter(|_| self.stands_on_voters() && checks.patroni.is_none())
+        {
+            Some(voters) => Some(format!(
+                "{} does not confirm the lock, and this host leads on the word of {}, with less than {} minutes left{}",
+                store.name,
+                voters.join(", "),
+                UNLISTED_WAIT
+                    .saturating_sub(now.since(self.confirmed_at))
+                    .as_secs()
+                    .div_ceil(60),
+                silence.map(|it| format!(": {it}")).unwrap_or_default()
+            )),
+            None => silence.cloned(),
+        };
+        let silence = silence.map(|what| AtRisk.because(code::STORE_SILENT, what, keep_running()));
+        let reasons = refusal.into_iter().chain(silence);
+        reasons
+            .map(|reason| reason.if_lost(self.leader()))
+            .collect()
+    }
+}
+
+/// The election takes a login or a handshake that fails for silence, and tries again.
+fn is_refusal(trouble: &StoreProblem) -> bool {
+    matches!(trouble.kind, FailureKind::Denied | FailureKind::Refused)
+        || [WRONG_PASSWORD, "TLS: "]
+            .iter()
+            .any(|it| trouble.message.contains(it))
+}
