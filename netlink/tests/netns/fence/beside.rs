@@ -37,9 +37,11 @@ pub(crate) async fn second_interface(world: World) -> Outcome {
         world
             .peer
             .ip(&["neighbour", "delete", ADDRESSES[0], "dev", "eth0"])?;
-        // The peer tells itself of each packet that was waiting for the neighbour, which fills the buffer.
         frames.from(vip.address())?;
-        traffic.run(millis(300), || Ok(()))?;
+        // More would fill the socket, which then blocks until the fence has forgotten the address.
+        let _ = traffic.peer.take_error();
+        traffic.peer.send(b"who are you")?;
+        std::thread::sleep(millis(300));
         assert_eq!(frames.from(vip.address())? > 0, left > 0, "answers to ARP");
     }
     Ok(())
