@@ -1,4 +1,4 @@
-//! `status --check`: one line and an exit status for a monitoring system, whatever fails or hangs.
+//! Driver: `status --check`, one line and an exit status for a monitoring system, whatever fails or hangs.
 
 use std::process::ExitCode;
 use std::sync::mpsc;

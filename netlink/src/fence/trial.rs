@@ -1,4 +1,4 @@
-//! Tries whether this kernel does to an element what the fence relies on. Its version does not say: distributions carry
+//! Applier: tries whether this kernel does to an element what the fence relies on. Its version does not say: distributions carry
 //! changes back.
 
 use std::io;
