@@ -106,7 +106,12 @@ impl File {
         let is_toml = path
             .extension()
             .is_some_and(|it| it.eq_ignore_ascii_case("toml"));
-        match top_level(bytes, follows && is_toml) {
+        let nodes = if hints::is_of_keepalived(bytes) {
+            Err(Fault::KeepalivedFile)
+        } else {
+            top_level(bytes, follows && is_toml)
+        };
+        match nodes {
             Ok(nodes) => nodes
                 .into_iter()
                 .for_each(|node| file.take(node, follows, findings)),

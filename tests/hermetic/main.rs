@@ -17,6 +17,7 @@ mod health;
 mod hooks;
 mod hostile;
 mod http;
+mod import;
 mod lines;
 mod monitor;
 mod operate;

@@ -1,7 +1,9 @@
 //! Pure: explains a line that is right for a shell, a flag or keepalived, but is not YAML.
 
+use vip_base::encoding::decode;
+
 use super::super::report::Fault;
-use super::super::text::is_command;
+use super::super::text::{block_lines, is_command};
 use crate::cli::keepalived::instead_of;
 
 /// Returns the cause of the parser's error at `line` of `text`, if it is a common one. Quotes no value, which could be a secret.
@@ -10,6 +12,28 @@ pub(super) fn for_error_at(text: &str, line: u64) -> Option<String> {
     let lines = text.lines().zip(1..);
     let mut near = lines.filter(|(_, number)| (line.saturating_sub(1)..=line).contains(number));
     near.find_map(|(text, number)| Some(format!("in line {number}, {}", hint(text.trim())?)))
+}
+
+/// Returns whether a file is a `keepalived.conf`. It is asked before YAML, to which such a file may be a mapping with a password in a key.
+pub(super) fn is_of_keepalived(bytes: &[u8]) -> bool {
+    let text = decode(bytes).unwrap_or_else(|| String::from_utf8_lossy(bytes));
+    let blocks = [
+        "global_defs",
+        "include",
+        "virtual_server",
+        "vrrp_instance",
+        "vrrp_script",
+        "vrrp_sync_group",
+    ];
+    let mut lines =
+        block_lines(text.trim_start_matches('\u{feff}')).filter(|it| !it.starts_with(['$', '@']));
+    // A file of ours has a key before any such line, which may then be part of a command.
+    let first = lines.find_map(|line| {
+        let word = line.split([' ', '\t', '{']).next().unwrap_or_default();
+        let is_key = line.contains(": ") || line.ends_with(':') || line.contains('=');
+        (is_key || blocks.contains(&word)).then_some(!is_key)
+    });
+    first == Some(true)
 }
 
 fn hint(line: &str) -> Option<String> {

@@ -377,6 +377,8 @@ pub enum Fault {
     // Written as for another program.
     #[error("is a directive of keepalived's; {instead}")]
     Keepalived { instead: &'static str },
+    #[error("is a file of keepalived's; `vip-elector import FILE` prints the same for vip-elector")]
+    KeepalivedFile,
     #[error(
         "is a list to YAML, as is all that begins with `[`; write the whole command in quotes, like '[ -f FILE ]'"
     )]

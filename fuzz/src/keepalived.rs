@@ -1,0 +1,46 @@
+//! A `keepalived.conf`, as `import` reads it.
+
+use vip_elector::cli;
+use vip_elector::config::{Sources, load};
+use vip_elector::setup::import_bytes;
+
+/// Stands before and behind every input. No output may contain it.
+const PASSWORD: &str = "7ac1e0c4secret";
+
+pub(crate) fn take(input: &[u8]) {
+    // The fuzzer learns what is compared.
+    if String::from_utf8_lossy(input).contains("7ac1") {
+        return;
+    }
+    let secret = format!("\n\nauth_pass {PASSWORD}\n");
+    let said = match import_bytes(&[secret.as_bytes(), input, secret.as_bytes()].concat()) {
+        Ok(files) => {
+            files.iter().for_each(|file| assert_accepted(file));
+            files
+        }
+        Err(problems) => vec![problems],
+    };
+    assert!(!said.is_empty());
+    for text in said {
+        assert!(!text.contains(PASSWORD), "a password is shown");
+        assert!(
+            !text.contains(|it: char| it.is_control() && it != '\n'),
+            "{text:?}"
+        );
+    }
+}
+
+fn assert_accepted(file: &str) {
+    let cli = cli::parse(["vip-elector", "--config=/0"].map(Into::into)).expect("a known flag");
+    let sources = Sources {
+        environment: &|_| None,
+        read: &|_| Ok(file.into()),
+        list: &|_| Ok(Vec::new()),
+        interface_exists: &|_| true,
+        networks: &[],
+        host_name: "lb1",
+    };
+    if let Err(problems) = load(&cli, &sources) {
+        panic!("{problems}\n{file}");
+    }
+}

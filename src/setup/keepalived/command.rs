@@ -1,0 +1,138 @@
+//! Pure: the words of one of keepalived's commands, and how to say the same to a shell, or without one.
+
+use std::net::Ipv4Addr;
+
+use super::super::group::is_name;
+use super::directive::{Directive, is_placeholder, is_unreadable};
+use super::parser::{placeholder, word};
+
+/// Takes a script, and returns the program and the arguments that keepalived passes to execve(2).
+pub(super) fn arguments(line: &Directive) -> Option<Vec<String>> {
+    let text = line.take(2).word(1).trim();
+    let (mut rest, mut words) = (text, Vec::new());
+    while !rest.is_empty() {
+        let Some(word) = word(&mut rest, false) else {
+            line.refuse("it has an open quote or a rare escape; put the command in a file");
+            return None;
+        };
+        words.push(word);
+        rest = rest.trim_start();
+    }
+    // `{{.State}}` is for a program such as docker, and a shell has its own use for `${X}` and `<`.
+    let has_shell = words.iter().any(|it| it == "-c");
+    let mut unfilled = text
+        .char_indices()
+        .filter_map(|(at, _)| placeholder(&text[at..]));
+    let unfilled = unfilled.find(|it| match it.starts_with('{') {
+        true => !it.contains("{.") && !it.contains(" ."),
+        false => !has_shell && !it.contains('/'),
+    });
+    let program = words.first().map_or("", |it| it.trim_start_matches('<'));
+    if has_password(text) {
+        line.refuse("it seems to contain a password, which `status` and the log would show; put the command in a file");
+    } else if let Some(word) = unfilled.or(is_placeholder(program).then_some(program)) {
+        line.refuse_placeholder(word);
+    } else if words.is_empty() || text.contains(|it| it != '\t' && is_unreadable(it)) {
+        line.refuse("the command is missing, or is not plain text in UTF-8; type it again");
+    } else if let Some(path) = text.strip_prefix('<') {
+        // The one thing that keepalived leaves to a shell. Only bash knows /dev/tcp.
+        return Some(vec![
+            "bash".to_owned(),
+            "-c".to_owned(),
+            format!("<{}", quoted(path.trim())),
+        ]);
+    } else {
+        let is_syntax = |it: &String| {
+            it.starts_with(['|', '&', '>', '<', '`', '$'])
+                || it.ends_with(';')
+                || it.starts_with("2>")
+        };
+        if words.iter().any(is_syntax) {
+            line.note("keepalived 2 uses no shell, so `|`, `&&`, `>` and `$` stay plain arguments; remove their quotes if they are meant for one");
+        }
+        return Some(words);
+    }
+    None
+}
+
+/// Returns the option that certainly asks the same as a script. One that nearly does is only suggested.
+pub(super) fn built_in(line: &Directive, words: &[String]) -> Option<(&'static str, String)> {
+    let mut words = Vec::from_iter(words.iter().map(String::as_str));
+    let program = words.first_mut()?;
+    *program = program
+        .trim_start_matches("/usr")
+        .trim_start_matches("/bin/")
+        .trim_start_matches("/sbin/");
+    if *program == "systemctl" {
+        words.retain(|it| !["-q", "--quiet"].contains(it));
+    }
+    let port = |(host, port): (&str, &str)| {
+        let is_known =
+            host == "localhost" || host.parse().is_ok_and(|it: Ipv4Addr| it.is_loopback());
+        (is_known && port.parse::<u16>().is_ok()).then(|| ("health-port", format!("{host}:{port}")))
+    };
+    match words[..] {
+        ["systemctl", "is-active", unit]
+            if is_name(&unit.replace('@', ""))
+                && !unit.trim_end_matches(".service").contains('.') =>
+        {
+            return Some(("health-unit", unit.to_owned()));
+        }
+        ["nc", "-z" | "-zv" | "-vz", host, number] => return port((host, number)),
+        ["bash", "-c", text] => return port(text.strip_prefix("</dev/tcp/")?.split_once('/')?),
+        ["killall" | "pkill", "-0", name] | ["pidof" | "pgrep", name] | ["pgrep", "-x", name] => {
+            line.note(&format!(
+                "if that is a systemd service, `health-unit: {name}` does without a script and root"
+            ));
+        }
+        ["curl" | "wget", ..] => line
+            .note("if a status of 2xx is what counts, `health-url` does without a script and root"),
+        _ => {}
+    }
+    None
+}
+
+pub(super) fn quoted(word: &str) -> String {
+    if !word.is_empty()
+        && word
+            .chars()
+            .all(|it| it.is_ascii_alphanumeric() || "-_./:@,+".contains(it))
+    {
+        word.to_owned()
+    } else {
+        format!("'{}'", word.replace('\'', r"'\''"))
+    }
+}
+
+/// Knows the usual ways to give a password to a client.
+fn has_password(command: &str) -> bool {
+    let words = Vec::from_iter(command.split([' ', '\t', '"', '\'']));
+    let flags = [
+        ("mysql", "-p"),
+        ("mariadb", "-p"),
+        ("sshpass", "-p"),
+        ("redis-cli", "-a"),
+        ("curl", "-u"),
+    ];
+    let lower = command.to_lowercase();
+    let marks = [
+        "password=",
+        "passwd=",
+        "pass=",
+        "pwd=",
+        "token=",
+        "secret=",
+        "-password ",
+        "-pass ",
+        "-token ",
+        "authorization:",
+    ];
+    marks.iter().any(|it| lower.contains(it))
+        || (lower.contains("curl ") && lower.contains("--user "))
+        || flags.iter().any(|(program, flag)| {
+            command.contains(program) && words.iter().any(|it| it.starts_with(flag))
+        })
+        || words
+            .iter()
+            .any(|it| url::Url::parse(it).is_ok_and(|it| it.password().is_some()))
+}

@@ -1,0 +1,219 @@
+//! Pure: a directive, and what has become of it. The report names all that nobody has taken, so nothing is lost in silence.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::rc::Rc;
+
+use crate::cli::keepalived::instead_of;
+
+/// The words of a line, and the block behind them. The file itself is one without words.
+#[derive(Default)]
+pub(super) struct Directive {
+    pub(super) words: Vec<String>,
+    pub(super) block: Vec<Self>,
+    file: Rc<str>,
+    line: usize,
+    /// How many of its words are accounted for.
+    taken: Cell<usize>,
+    notes: RefCell<BTreeSet<String>>,
+    problems: RefCell<BTreeSet<String>>,
+}
+
+impl Directive {
+    pub(super) fn new(file: Rc<str>, line: usize, words: Vec<String>) -> Self {
+        Self {
+            words,
+            file,
+            line,
+            ..Self::default()
+        }
+    }
+
+    /// Returns a word, or an empty one.
+    pub(super) fn word(&self, position: usize) -> &str {
+        self.words.get(position).map_or("", String::as_str)
+    }
+
+    /// Marks the first words as carried over.
+    pub(super) fn take(&self, words: usize) -> &Self {
+        self.taken.set(self.taken.get().max(words));
+        self
+    }
+
+    pub(super) fn all(&self, name: &'static str) -> impl DoubleEndedIterator<Item = &Self> {
+        self.block.iter().filter(move |it| it.word(0) == name)
+    }
+
+    /// Returns the lines of all blocks with this name.
+    pub(super) fn inside(&self, name: &'static str) -> impl Iterator<Item = &Self> {
+        self.all(name).flat_map(|it| &it.take(1).block)
+    }
+
+    /// Returns the last directive with this name, which is the one that counts.
+    pub(super) fn last(&self, name: &'static str) -> Option<&Self> {
+        let mut all = self.all(name);
+        let last = all.next_back();
+        all.for_each(|it| it.leave("a later one replaces it"));
+        last
+    }
+
+    /// Takes a word that has to be there, and filled in.
+    pub(super) fn value(&self, position: usize) -> Option<&str> {
+        match self.take(position + 1).word(position) {
+            "" => self.refuse("a value is missing"),
+            word if is_placeholder(word) => self.refuse_placeholder(word),
+            word if word.contains(is_unreadable) => {
+                self.refuse("it is not plain text in UTF-8; type it again")
+            }
+            word => return Some(word),
+        }
+        None
+    }
+
+    /// Takes a word that `read` understands.
+    pub(super) fn parsed<T>(
+        &self,
+        position: usize,
+        what: &str,
+        read: impl Fn(&str) -> Option<T>,
+    ) -> Option<T> {
+        let word = self.value(position)?;
+        let value = read(word);
+        if value.is_none() {
+            self.refuse(&format!(
+                "`{word:.80}` is not {what}; if it is a placeholder, fill it in"
+            ));
+        }
+        value
+    }
+
+    pub(super) fn number(&self, position: usize, range: RangeInclusive<i64>) -> Option<i64> {
+        let what = format!("a number from {} to {}", range.start(), range.end());
+        self.parsed(position, &what, |it| {
+            it.parse().ok().filter(|it| range.contains(it))
+        })
+    }
+
+    /// Takes a time in seconds, and returns it in milliseconds.
+    pub(super) fn time(&self) -> Option<i64> {
+        self.parsed(1, "a number of seconds", |word| {
+            let seconds = word
+                .parse::<f64>()
+                .ok()
+                .filter(|it| (0.0..1e9).contains(it));
+            Some((seconds? * 1000.0).round() as i64)
+        })
+    }
+
+    pub(super) fn note(&self, text: &str) {
+        self.notes.borrow_mut().insert(text.to_owned());
+    }
+
+    /// Says why it is not carried over.
+    pub(super) fn leave(&self, why: &str) {
+        self.take(usize::MAX).note(&format!("left out: {why}"));
+    }
+
+    pub(super) fn refuse(&self, why: &str) {
+        self.problems.borrow_mut().insert(why.to_owned());
+    }
+
+    pub(super) fn refuse_placeholder(&self, word: &str) {
+        // A template may set a password, or have a default for it.
+        let name = word.split(['"', '\'']).next().unwrap_or_default();
+        self.refuse(&format!("`{name:.80}` is a placeholder; fill it in"));
+    }
+
+    /// Returns the notes on its block in the file's order, or else the problems.
+    pub(super) fn report(&self) -> Result<Vec<String>, String> {
+        let (mut notes, mut problems) = (Vec::new(), Vec::new());
+        self.collect(&mut notes, &mut problems);
+        if problems.is_empty() {
+            Ok(notes)
+        } else {
+            Err(problems.join("\n"))
+        }
+    }
+
+    fn collect(&self, notes: &mut Vec<String>, problems: &mut Vec<String>) {
+        let is_list = ["virtual_", "track_", "group"]
+            .iter()
+            .any(|it| self.word(0).starts_with(it));
+        for it in &self.block {
+            let taken = it.taken.get();
+            if taken == 0 && is_placeholder(it.word(0)) {
+                it.refuse_placeholder(it.word(0).split('=').next().unwrap_or_default());
+            } else if taken == 0 {
+                let block = if it.block.is_empty() {
+                    ""
+                } else {
+                    ", with its block"
+                };
+                it.note(&format!("left out{block}: {}", it.advice()));
+            } else if taken < it.words.len() {
+                it.note(&format!("left out from word {} on: a directive needs a line of its own, and a command needs quotes", taken + 1));
+            }
+            let name = if is_list { self.name() } else { it.name() };
+            let line = |text| printable(&format!("{}:{}: {name:.40}: {text}", it.file, it.line));
+            notes.extend(it.notes.take().into_iter().map(line));
+            problems.extend(it.problems.take().into_iter().map(line));
+            if taken > 0 {
+                it.collect(notes, problems);
+            }
+        }
+    }
+
+    /// Whatever follows the keyword of an unknown line could be a secret.
+    fn name(&self) -> &str {
+        let mut parts = self
+            .word(0)
+            .split(|it: char| !it.is_ascii_alphanumeric() && !"_-@^".contains(it));
+        parts
+            .next()
+            .filter(|it| !it.is_empty())
+            .unwrap_or("this line")
+    }
+
+    fn advice(&self) -> &str {
+        match (self.name(), instead_of(self.name())) {
+            ("vrrp_script", _) if self.words.len() == 1 => {
+                "it has no name; give it the one in `track_script`"
+            }
+            ("vrrp_script", _) => "no `track_script` puts it to use",
+            (_, Some("leave it out")) => "it is not needed",
+            (_, Some(advice)) => advice.trim_start_matches("leave it out: "),
+            (_, None) => "vip-elector has nothing like it here; check that you can do without it",
+        }
+    }
+}
+
+/// Writes milliseconds as a duration of the configuration.
+pub(super) fn duration(time: i64) -> String {
+    if time % 1000 == 0 {
+        format!("{}s", time / 1000)
+    } else {
+        format!("{time}ms")
+    }
+}
+
+/// Escapes what would end a comment, or move a terminal's cursor.
+pub(super) fn printable(text: &str) -> String {
+    let mut plain = String::new();
+    for it in text.chars() {
+        if is_unreadable(it) {
+            plain.extend(it.escape_default())
+        } else {
+            plain.push(it)
+        }
+    }
+    plain
+}
+
+pub(super) fn is_unreadable(it: char) -> bool {
+    it.is_control() || matches!(it, '\u{2028}'..='\u{202e}' | '\u{feff}' | '\u{fffd}'..='\u{ffff}')
+}
+
+pub(super) fn is_placeholder(word: &str) -> bool {
+    word.contains(['$', '{', '<', '%']) || word.starts_with('@') || word.starts_with("__")
+}

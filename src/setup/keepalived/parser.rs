@@ -1,0 +1,342 @@
+//! Pure: turns keepalived's syntax into directives. Comments, `$NAME=`, `@host` and `include` end here, and so do passwords.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::{io, mem};
+
+use vip_base::encoding::decode;
+
+use super::directive::{Directive, printable};
+
+/// The size of all files together, with what their variables stand for.
+pub(super) const MOST_BYTES: usize = 1024 * 1024;
+const MOST_DIRECTIVES: usize = 20_000;
+/// Four times keepalived's own limit.
+const LONGEST_LINE: usize = 4096;
+/// For blocks, and for includes and variables.
+const DEEPEST: usize = 16;
+
+/// The files that `include` may name.
+pub(super) trait Files {
+    /// Returns the content, which may be cut off behind [`MOST_BYTES`].
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>>;
+    /// Returns the files that match, in order. A plain name matches even if there is no such file.
+    fn find(&mut self, folder: &Path, pattern: &str) -> io::Result<Vec<PathBuf>>;
+}
+
+/// Parses a file for the host of this name. It stops at a mistake, because what follows one has no certain meaning.
+pub(super) fn parse(
+    path: &Path,
+    bytes: &[u8],
+    host: &str,
+    files: Option<&mut dyn Files>,
+) -> Result<Directive, String> {
+    let mut parser = Parser {
+        host: host.to_owned(),
+        files,
+        ..Parser::default()
+    };
+    parser
+        .variables
+        .insert("_INSTANCE".to_owned(), host.to_owned());
+    let mut result = parser.file(path, bytes, 0);
+    if result.is_ok()
+        && let Some((_, at)) = parser.outer.pop()
+    {
+        parser.at = at;
+        result = Err("this `{` is never closed; add the `}`".to_owned());
+    }
+    result.map_err(|why| printable(&format!("{}:{}: {why}", parser.at.0, parser.at.1)))?;
+    parser.current.block.append(&mut parser.remarks);
+    Ok(parser.current)
+}
+
+/// A file, and a line of it.
+type Place = (Rc<str>, usize);
+
+#[derive(Default)]
+struct Parser<'a> {
+    host: String,
+    files: Option<&'a mut dyn Files>,
+    variables: BTreeMap<String, String>,
+    at: Place,
+    /// The block that is being read, and those around it, each with the place where it was left.
+    current: Directive,
+    outer: Vec<(Directive, Place)>,
+    /// Notes on lines that become no directive.
+    remarks: Vec<Directive>,
+    bytes: usize,
+    directives: usize,
+}
+
+impl Parser<'_> {
+    fn file(&mut self, path: &Path, bytes: &[u8], depth: usize) -> Result<(), String> {
+        let name = Rc::<str>::from(path.to_string_lossy());
+        self.at = (name.clone(), 1);
+        self.spend(bytes.len(), depth)?;
+        let text = decode(bytes).unwrap_or_else(|| String::from_utf8_lossy(bytes));
+        if text.contains('\0') {
+            return Err("this is no text file".to_owned());
+        }
+        let end = if text.contains('\n') { '\n' } else { '\r' };
+        let mut lines = text.split(end).map(without_comment).zip(1..);
+        while let Some((mut line, number)) = lines.next() {
+            self.at = (name.clone(), number);
+            // Only the definition of a variable goes on in the next line.
+            while line.starts_with(['$', '@']) && line.ends_with('\\') {
+                line.pop();
+                line.push('\n');
+                line.extend(lines.next().map(|it| it.0));
+            }
+            self.line(&line, path.parent().unwrap_or(path), depth)?;
+        }
+        Ok(())
+    }
+
+    fn line(&mut self, line: &str, folder: &Path, depth: usize) -> Result<(), String> {
+        self.spend(0, depth)?;
+        if line.len() > LONGEST_LINE {
+            return Err("the line is too long for a keepalived.conf".to_owned());
+        }
+        let line = line.trim();
+        let (first, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
+        if let Some(name) = first
+            .strip_prefix('@')
+            .filter(|it| !it.contains(['@', '$']))
+        {
+            let counts = name
+                .strip_prefix('^')
+                .map_or(name == self.host, |it| it != self.host);
+            let what = if counts { "read" } else { "left out" };
+            self.remark(
+                first,
+                &format!(
+                    "{what}, because this host is {}; import the file on each host",
+                    self.host
+                ),
+            )?;
+            return self.line(if counts { rest } else { "" }, folder, depth + 1);
+        }
+        if let Some((name, value)) = line.strip_prefix('$').and_then(|it| it.split_once('='))
+            && !name.is_empty()
+            && name.chars().all(is_of_name)
+        {
+            self.variables
+                .insert(name.to_owned(), value.trim().to_owned());
+            return Ok(());
+        }
+        if let Some(text) = self.expanded(line, folder)? {
+            return text
+                .lines()
+                .try_for_each(|it| self.line(it, folder, depth + 1));
+        }
+        match first.strip_prefix("include") {
+            Some("" | "r" | "m" | "w" | "b" | "a") => {
+                self.include(rest.trim().trim_matches('"'), folder, depth)
+            }
+            _ if line.starts_with('~') => {
+                Err("`~SEQ` and `~LST` are not read; write their lines out".to_owned())
+            }
+            _ => self.directives(line),
+        }
+    }
+
+    /// Returns the line with its variables replaced, if it has any that are defined.
+    fn expanded(&mut self, line: &str, folder: &Path) -> Result<Option<String>, String> {
+        let mut parts = line.split('$');
+        let mut text = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let variable = match part.strip_prefix('{') {
+                Some(part) => part.split_once('}'),
+                None => Some(part.split_at(part.find([' ', '\t', ',', ')']).unwrap_or(part.len()))),
+            };
+            let value = variable.and_then(|(name, rest)| match name {
+                "_PWD" if folder.is_absolute() => Some(format!("{}{rest}", folder.display())),
+                _ => Some(format!("{}{rest}", self.variables.get(name)?)),
+            });
+            self.spend(value.as_ref().map_or(0, String::len), 0)?;
+            text += &value.unwrap_or_else(|| format!("${part}"));
+        }
+        Ok((text != line).then_some(text))
+    }
+
+    fn include(&mut self, pattern: &str, folder: &Path, depth: usize) -> Result<(), String> {
+        if pattern.contains(['{', '$']) {
+            return Err(format!(
+                "include: `{pattern}` has a placeholder or braces; write the names out"
+            ));
+        }
+        let paths = self.files()?.find(folder, pattern);
+        let paths =
+            paths.map_err(|error| format!("include: cannot look for {pattern}: {error}"))?;
+        if paths.is_empty() {
+            self.remark("include", &format!("no file matches {pattern}; if keepalived's host has some, import the file there"))?;
+        }
+        let at = self.at.clone();
+        for path in paths {
+            let bytes = self.files()?.read(&path);
+            let bytes = bytes
+                .map_err(|error| format!("include: cannot read {}: {error}", path.display()))?;
+            self.file(&path, &bytes, depth + 1)?;
+            self.at = at.clone();
+        }
+        Ok(())
+    }
+
+    fn files(&mut self) -> Result<&mut dyn Files, String> {
+        Ok(*self.files.as_mut().ok_or("include: no files are read")?)
+    }
+
+    fn directives(&mut self, mut rest: &str) -> Result<(), String> {
+        while !rest.is_empty() {
+            let words = words(&mut rest)?;
+            if !words.is_empty() {
+                let directive = self.directive(words)?;
+                self.current.block.push(directive);
+            }
+            if rest.starts_with('{') {
+                let inner = self
+                    .current
+                    .block
+                    .pop()
+                    .ok_or("this `{` follows no directive")?;
+                self.outer
+                    .push((mem::replace(&mut self.current, inner), self.at.clone()));
+                self.spend(0, self.outer.len())?;
+            } else if rest.starts_with('}') {
+                let (outer, _) = self
+                    .outer
+                    .pop()
+                    .ok_or("this `}` closes nothing; remove it, or add the `{`")?;
+                let inner = mem::replace(&mut self.current, outer);
+                self.current.block.push(inner);
+            }
+            rest = rest.get(1..).unwrap_or_default();
+        }
+        Ok(())
+    }
+
+    fn remark(&mut self, name: &str, text: &str) -> Result<(), String> {
+        let remark = self.directive(vec![name.to_owned()])?;
+        remark.take(1).note(text);
+        self.remarks.push(remark);
+        Ok(())
+    }
+
+    fn directive(&mut self, words: Vec<String>) -> Result<Directive, String> {
+        self.directives += 1;
+        self.spend(0, 0)?;
+        Ok(Directive::new(self.at.0.clone(), self.at.1, words))
+    }
+
+    fn spend(&mut self, bytes: usize, depth: usize) -> Result<(), String> {
+        self.bytes += bytes;
+        if depth > DEEPEST {
+            Err("nested too deeply; look for a missing `}`, or a file or variable that contains itself".to_owned())
+        } else if self.bytes > MOST_BYTES || self.directives > MOST_DIRECTIVES {
+            Err(format!(
+                "too large: at most 1 MiB and {MOST_DIRECTIVES} directives are read, with includes and variables"
+            ))
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// Only double quotes and a backslash protect `#` and `!`.
+fn without_comment(line: &str) -> String {
+    let (mut text, mut is_quoted) = (String::new(), false);
+    let mut letters = line.trim_start_matches('\u{feff}').chars().peekable();
+    while let Some(letter) = letters.next() {
+        is_quoted ^= letter == '"';
+        match letter {
+            '#' | '!' if !is_quoted => break,
+            '\\' if !is_quoted && matches!(letters.peek(), Some('#' | '!')) => {
+                text.extend(letters.next())
+            }
+            '\\' => text.extend([letter].into_iter().chain(letters.next())),
+            _ => text.push(letter),
+        }
+    }
+    text.trim().to_owned()
+}
+
+/// Takes the words up to a brace or the end.
+fn words(rest: &mut &str) -> Result<Vec<String>, String> {
+    let (mut words, mut is_secret) = (Vec::new(), false);
+    loop {
+        *rest = rest.trim_start();
+        if rest.is_empty() || (rest.starts_with(['{', '}']) && placeholder(rest).is_none()) {
+            return Ok(words);
+        }
+        let word = word(rest, true).ok_or("a quote is never closed")?;
+        if is_secret {
+            continue;
+        }
+        is_secret = word == "auth_pass" || (word == "password" && words.is_empty());
+        words.push(word);
+        *rest = rest.trim_start();
+        // A password may contain a brace, or a single quote.
+        if is_secret && !rest.starts_with('"') && placeholder(rest).is_none() {
+            let password = rest.split(char::is_whitespace).next().unwrap_or_default();
+            *rest = &rest[password.trim_end_matches('}').len()..];
+        }
+    }
+}
+
+/// Takes a word, without its quotes. keepalived does this twice: to a line, where backslashes stay, and to the command in it.
+/// Returns `None` for an open quote, or an escape that stands for a number or a rare control character.
+pub(super) fn word(rest: &mut &str, is_line: bool) -> Option<String> {
+    let (mut word, mut quote) = (String::new(), None);
+    loop {
+        if is_line
+            && quote.is_none()
+            && let Some(whole) = placeholder(rest)
+        {
+            word += whole;
+            *rest = &rest[whole.len()..];
+            continue;
+        }
+        let mut letters = rest.chars();
+        match (letters.next(), quote) {
+            (None, _) => return quote.is_none().then_some(word),
+            (Some(it), None) if it.is_whitespace() || (is_line && "{}".contains(it)) => {
+                return Some(word);
+            }
+            (Some('\\'), _) if is_line => word.extend(['\\'].into_iter().chain(letters.next())),
+            (Some('\\'), _) => word.push(match letters.next()? {
+                'n' => '\n',
+                'r' => '\r',
+                't' => '\t',
+                '0'..='7' | 'a' | 'b' | 'c' | 'E' | 'f' | 'v' | 'x' => return None,
+                other => other,
+            }),
+            (Some('\''), None) if is_line && !letters.as_str().contains('\'') => word.push('\''),
+            (Some(it @ ('"' | '\'')), None) => quote = Some(it),
+            (it, _) if it == quote => quote = None,
+            (Some(it), _) => word.push(it),
+        }
+        *rest = letters.as_str();
+    }
+}
+
+/// Returns the placeholder of a template with which a text begins. Its braces open no block.
+pub(super) fn placeholder(text: &str) -> Option<&str> {
+    let end = match text.as_bytes() {
+        [b'{', b'{', ..] => "}}",
+        [b'{', b'%', ..] => "%}",
+        [b'$', b'{', ..] => "}",
+        [b'<', ..] => ">",
+        _ => return None,
+    };
+    let near = (0..=text.len().min(200))
+        .rev()
+        .find_map(|it| text.get(..it))?;
+    let near = &near[..=near.rfind(end.chars().next_back()?)?];
+    Some(&near[..near.find(end)? + end.len()])
+}
+
+fn is_of_name(it: char) -> bool {
+    it.is_ascii_alphanumeric() || it == '_'
+}

@@ -1,0 +1,316 @@
+//! Pure: turns instances and sync groups into groups. Notes and problems stay with their directives.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use serde_json::{Value, json};
+
+use super::super::group::{Group, is_name};
+use super::directive::{Directive, duration};
+use super::scripts::Scripts;
+
+/// As many as a network has router ids.
+const MOST_INSTANCES: usize = 255;
+/// Addresses, routes, checks and the like. Each may cost a search of the file, or a run of the loader.
+const MOST_ITEMS: usize = 2000;
+
+/// Returns what the configuration's loader has against a group.
+type Objections<'a> = &'a dyn Fn(&Group) -> Vec<String>;
+
+/// Returns the groups of a file. They only count if its report has no problem.
+pub(super) fn groups(root: &Directive, objections: Objections<'_>) -> Vec<Group> {
+    let mut free = Vec::from_iter(root.all("vrrp_instance").map(|it| it.take(2)));
+    let mut items = free
+        .iter()
+        .copied()
+        .chain(root.all("vrrp_sync_group"))
+        .flat_map(|part| {
+            let lines = part.block.iter().flat_map(|it| &it.block);
+            lines.map(move |_| part)
+        });
+    if let Some(part) = items.nth(MOST_ITEMS).or(free.get(MOST_INSTANCES).copied()) {
+        part.refuse(&format!("at most {MOST_INSTANCES} instances are read, with {MOST_ITEMS} lines in their lists; split the file"));
+        return Vec::new();
+    }
+    let mut sets = Vec::new();
+    for sync in root.all("vrrp_sync_group") {
+        let mut parts = Vec::new();
+        for line in sync.take(2).inside("group") {
+            for name in (0..line.words.len()).filter_map(|at| line.value(at)) {
+                match free.iter().position(|it| it.word(1) == name) {
+                    Some(at) => parts.push(free.remove(at)),
+                    None => line.leave(&format!("{name} is no instance, or is in a group already")),
+                }
+            }
+        }
+        if parts.is_empty() {
+            sync.leave("it has no instance");
+        } else {
+            sets.push([parts, vec![sync]].concat());
+        }
+    }
+    sets.extend(free.into_iter().map(|it| vec![it]));
+    // Positions decide names and ports, and another host's file may have another order.
+    sets.sort_by_key(|parts| parts.last().map(|it| it.word(1)));
+    let mut translation = Translation {
+        scripts: root
+            .all("vrrp_script")
+            .rev()
+            .map(|it| (it.word(1), it))
+            .collect(),
+        globals: root.inside("global_defs").collect(),
+        objections,
+        is_alone: sets.len() == 1,
+        names: BTreeSet::new(),
+        addresses: BTreeSet::new(),
+    };
+    sets.iter()
+        .filter_map(|parts| translation.group(parts))
+        .collect()
+}
+
+struct Translation<'a> {
+    scripts: BTreeMap<&'a str, &'a Directive>,
+    globals: Vec<&'a Directive>,
+    objections: Objections<'a>,
+    is_alone: bool,
+    names: BTreeSet<String>,
+    addresses: BTreeSet<(IpAddr, &'a str)>,
+}
+
+impl<'a> Translation<'a> {
+    /// `parts` are the instances, and last their sync group, if they have one.
+    fn group(&mut self, parts: &[&'a Directive]) -> Option<Group> {
+        let (first, head) = (parts.first()?, parts.last()?);
+        let instances = &parts[..1.max(parts.len() - 1)];
+        let mut group = Group {
+            name: self.name(head),
+            ..Group::default()
+        };
+        let interfaces = self.add_addresses(&mut group, instances);
+        if instances
+            .iter()
+            .flat_map(|it| address_lines(it))
+            .next()
+            .is_none()
+        {
+            head.refuse("it has no `virtual_ipaddress`; vip-elector needs an address to move");
+        }
+        let lines = instances.iter().flat_map(|it| it.inside("virtual_routes"));
+        let routes = Vec::from_iter(lines.filter_map(|line| {
+            let words: Option<Vec<_>> = (0..line.words.len()).map(|at| line.value(at)).collect();
+            let route = words?.join(" ");
+            self.accepts(
+                line,
+                &group.ip,
+                group.interface.as_deref()?,
+                "routes",
+                &route,
+            )
+            .then_some(route)
+        }));
+        if !routes.is_empty() {
+            group.options.push(("routes".to_owned(), routes.into()));
+        }
+        let (priority, options) = self.election(first);
+        for other in instances.iter().filter(|it| self.election(it).1 != options) {
+            other.note("its priority, preemption or announcements differ from those of the group's first instance, which count");
+        }
+        group.options.extend(
+            options
+                .into_iter()
+                .map(|(key, value)| (key.to_owned(), value)),
+        );
+        let mut scripts = Scripts {
+            defined: &self.scripts,
+            parts,
+            script_user: self.global("script_user"),
+            priority,
+            group: &mut group,
+        };
+        scripts.add_hooks();
+        let prefers = scripts.add_checks(&interfaces);
+        // Without an address, a problem was reported.
+        group.interface.as_ref()?;
+        (self.objections)(&group)
+            .iter()
+            .for_each(|it| head.refuse(it));
+        if prefers {
+            group
+                .options
+                .push(("health-mode".to_owned(), "prefer".into()));
+        }
+        for id in instances.iter().flat_map(|it| it.all("virtual_router_id")) {
+            let key = group.trigger_key();
+            id.take(2).note(&format!("became `trigger-key: {key}`; all its hosts need that key, and no other group in the store may have it"));
+        }
+        Some(group)
+    }
+
+    fn name(&mut self, head: &Directive) -> String {
+        let plain = head
+            .word(1)
+            .replace(|it: char| !it.is_ascii_alphanumeric() && it != '_', "-");
+        let plain = format!("{:.50}", plain.trim_matches(['-', '_']));
+        let stem = if self.is_alone || !is_name(&plain) {
+            "vip"
+        } else {
+            &plain
+        };
+        let (mut name, mut number) = (stem.to_owned(), 1);
+        while !self.names.insert(name.clone()) {
+            number += 1;
+            name = format!("{stem}-{number}");
+        }
+        name
+    }
+
+    /// Returns the interfaces of the addresses.
+    fn add_addresses(&mut self, group: &mut Group, instances: &[&'a Directive]) -> Vec<&'a str> {
+        let (mut interfaces, mut further) = (Vec::new(), Vec::new());
+        for instance in instances {
+            let named = instance.last("interface");
+            let own = named.map(|it| it.value(1));
+            for line in address_lines(instance) {
+                let Some((ip, interface, label)) = self.address(line, own) else {
+                    continue;
+                };
+                if interfaces.is_empty() {
+                    (group.ip, group.interface) = (ip, Some(interface.to_owned()));
+                    group
+                        .options
+                        .extend(label.map(|it| ("label".to_owned(), it.into())));
+                } else {
+                    further.push(match label {
+                        Some(label) => json!({"ip": ip, "interface": interface, "label": label}),
+                        None => json!({"ip": ip, "interface": interface}),
+                    });
+                }
+                interfaces.push(interface);
+            }
+            if let Some(named) = named.filter(|it| !interfaces.contains(&it.word(1))) {
+                named.leave("no address is on it; `peer-listen` puts the heartbeats there, and `health-interface` tracks it");
+            }
+        }
+        if !further.is_empty() {
+            group.options.push(("addresses".to_owned(), further.into()));
+        }
+        interfaces
+    }
+
+    /// Returns an address with its interface and label. An `interface` of `Some(None)` was refused.
+    fn address(
+        &mut self,
+        line: &'a Directive,
+        mut interface: Option<Option<&'a str>>,
+    ) -> Option<(String, &'a str, Option<&'a str>)> {
+        let address = line.parsed(0, "an IP address", |word| {
+            let host = if word.contains(':') { "128" } else { "32" };
+            let (ip, prefix) = word.split_once('/').unwrap_or((word, host));
+            ip.parse::<IpAddr>().ok().zip(prefix.parse::<u8>().ok())
+        });
+        let (mut label, mut others) = (None, Vec::new());
+        let mut words = line.take(usize::MAX).words.iter().enumerate().skip(1);
+        while let Some((at, word)) = words.next() {
+            match word.as_str() {
+                "dev" => interface = Some(line.value(at + 1)),
+                "label" => label = line.value(at + 1),
+                "scope" if line.word(at + 1) == "global" => {}
+                other => {
+                    others.push(other);
+                    continue;
+                }
+            }
+            words.next();
+        }
+        if !others.is_empty() {
+            line.note(&format!(
+                "`{}` is left out: a line has one address, with `dev` and `label`",
+                others.join(" ")
+            ));
+        }
+        if interface.is_none() {
+            line.refuse("the address has no interface; add `dev NAME`");
+        }
+        let ((ip, prefix), interface) = (address?, interface??);
+        if !self.addresses.insert((ip, interface)) {
+            line.refuse(&format!("{ip} stands in the file twice; remove one"));
+            return None;
+        }
+        let ip = format!("{ip}/{prefix}");
+        let label = label.filter(|it| self.accepts(line, &ip, interface, "label", it));
+        Some((ip, interface, label))
+    }
+
+    /// Returns an instance's priority, and the options that say who leads and how that is announced.
+    fn election(&self, instance: &Directive) -> (i64, Vec<(&'static str, Value)>) {
+        let state = instance.last("state");
+        let is_owner = state.is_some_and(|it| it.word(1) == "MASTER");
+        let priority = instance
+            .last("priority")
+            .and_then(|it| it.number(1, 1..=255))
+            .unwrap_or(if is_owner { 255 } else { 100 });
+        let mut options = vec![("priority", priority.into())];
+        state.inspect(|it| {
+            it.leave("the first healthy host leads, and `priority` says who is next")
+        });
+        let is_master = state
+            .and_then(|it| it.value(1))
+            .map_or(priority == 255, |it| it == "MASTER");
+        let switches = instance
+            .block
+            .iter()
+            .filter(|it| ["preempt", "nopreempt"].contains(&it.word(0)));
+        let stays = Vec::from_iter(switches.map(|it| it.take(1)))
+            .pop()
+            .filter(|it| it.word(0) == "nopreempt");
+        let preempts = stays.is_none() || is_master || priority == 255;
+        let mut delay = instance.last("preempt_delay");
+        if let Some(delay) = delay.take_if(|_| is_master || !preempts) {
+            delay.leave("keepalived ignores it with `state MASTER` or `nopreempt`");
+        }
+        if preempts {
+            stays.inspect(|it| it.leave("keepalived ignores it with `state MASTER` or priority 255; remove `preempt` on all hosts to let the address stay"));
+            options.push(("preempt", true.into()));
+            options.push((
+                "preempt-delay",
+                duration(delay.and_then(Directive::time).unwrap_or(0)).into(),
+            ));
+        } else {
+            stays.inspect(|it| it.note("here the leader decides whether it hands over, so leave `preempt` out on all hosts"));
+        }
+        let garp = |name| {
+            instance
+                .last(name)
+                .or_else(|| self.global(&format!("vrrp_{name}")))
+        };
+        let count = garp("garp_master_repeat").and_then(|it| it.number(1, 0..=100));
+        options.extend(count.map(|it| ("announce-count", it.max(1).into())));
+        let refresh = garp("garp_master_refresh").and_then(Directive::time);
+        options.extend(refresh.map(|it| ("announce-refresh", duration(it).into())));
+        (priority, options)
+    }
+
+    fn global(&self, name: &str) -> Option<&'a Directive> {
+        self.globals.iter().rfind(|it| it.word(0) == name).copied()
+    }
+
+    /// Returns whether an address can have this option. If not, the line says why.
+    fn accepts(&self, line: &Directive, ip: &str, interface: &str, key: &str, value: &str) -> bool {
+        let objections = (self.objections)(&Group {
+            name: "vip".to_owned(),
+            ip: ip.to_owned(),
+            interface: Some(interface.to_owned()),
+            options: vec![(key.to_owned(), value.into())],
+            ..Group::default()
+        });
+        objections.iter().for_each(|it| line.leave(it));
+        objections.is_empty()
+    }
+}
+
+fn address_lines(instance: &Directive) -> impl Iterator<Item = &Directive> {
+    instance
+        .inside("virtual_ipaddress")
+        .chain(instance.inside("virtual_ipaddress_excluded"))
+}

@@ -1,0 +1,318 @@
+//! Tests of `vip-elector import`. They run the program, and give what it prints to `check-config`.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+const PAIR: &str = include_str!("../../fuzz/corpus/keepalived/pair");
+const GATEWAY: &str = include_str!("../../fuzz/corpus/keepalived/gateway");
+const CHECKS: &str = include_str!("../../fuzz/corpus/keepalived/checks");
+const TEMPLATE: &str = include_str!("../../fuzz/corpus/keepalived/template");
+
+/// Returns the output, or else the error. Neither has the password of these tests.
+fn run_in(folder: &Path, arguments: &[&str]) -> Result<String, String> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_vip-elector"));
+    let (is_ok, out, error) = output(command.env_clear().current_dir(folder).args(arguments));
+    assert!(!format!("{out}{error}").contains("hunter2"), "{out}{error}");
+    if is_ok { Ok(out) } else { Err(error) }
+}
+
+fn output(command: &mut Command) -> (bool, String, String) {
+    let output = command.output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    (
+        output.status.success(),
+        text(output.stdout),
+        text(output.stderr),
+    )
+}
+
+fn folder_with(file: impl AsRef<[u8]>) -> tempfile::TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("k"), file).unwrap();
+    folder
+}
+
+fn import(file: impl AsRef<[u8]>) -> Result<String, String> {
+    run_in(folder_with(file).path(), &["import", "k"])
+}
+
+fn check(file: impl AsRef<[u8]>) -> Result<String, String> {
+    run_in(folder_with(file).path(), &["check-config", "--config=k"])
+}
+
+fn accepted(file: &str) -> String {
+    let text = import(file).unwrap();
+    check(&text).unwrap();
+    text
+}
+
+fn instance(lines: &str) -> String {
+    format!("vrrp_instance a {{\nvirtual_ipaddress {{ 192.0.2.10 dev lo }}\n{lines}\n}}\n")
+}
+
+fn settings(text: &str) -> String {
+    Vec::from_iter(
+        text.lines()
+            .filter(|it| !it.is_empty() && !it.starts_with('#')),
+    )
+    .join("\n")
+}
+
+#[track_caller]
+fn has(text: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(text.contains(part), "no {part:?} in:\n{text}");
+    }
+}
+
+#[test]
+fn an_instance_becomes_a_file_that_says_the_same() {
+    let expected = r#"ip: 192.0.2.10/24
+interface: lo
+trigger-key: vip/vip
+dcs-type: consul
+vip-elector:
+  manage-vip: true
+  label: lo:web
+  addresses: [{interface: lo, ip: 192.0.2.11/32}, {interface: lo, ip: 2001:db8::10/64}]
+  routes: ["198.51.100.0/24 via 192.0.2.1"]
+  priority: 120
+  preempt: true
+  preempt-delay: 20s
+  announce-count: 7
+  announce-refresh: 30s
+  on-leader: "/usr/local/bin/up; /usr/local/bin/tell all INSTANCE web MASTER 120"
+  on-standby: "/usr/local/bin/tell all INSTANCE web BACKUP 120"
+  on-fault: "/usr/local/bin/tell all INSTANCE web FAULT 120"
+  health-interface: eth9
+  health-command: "setpriv --reuid=nobody --regid=nogroup --init-groups -- /usr/local/bin/check 'a b'"
+  health-interval: 2500ms
+  health-timeout: 4s
+  health-fall: 3
+  health-rise: 5"#;
+    let text = accepted(PAIR);
+    assert_eq!(settings(&text), expected);
+    has(
+        &text,
+        &[
+            "scripts.conf",
+            "k:42: notify_master: runs as root",
+            "`brd 192.0.2.255` is left out",
+        ],
+    );
+}
+
+#[test]
+fn every_directive_changes_the_result_or_is_named_with_its_line() {
+    let file = PAIR.replace("script_user root", "script_user daemon daemon");
+    let whole = import(&file).unwrap();
+    let is_named = |text: &str, at: usize| text.contains(&format!("k:{}: ", at + 1));
+    for (at, line) in file.lines().enumerate().skip(1) {
+        let with = |new: &str| {
+            let mut lines = Vec::from_iter(file.lines());
+            lines[at] = new;
+            import(lines.join("\n")).unwrap_or_else(|error| error)
+        };
+        assert!(
+            is_named(&whole, at) || settings(&with("")) != settings(&whole),
+            "{line}"
+        );
+        assert!(
+            is_named(&with(&format!("{line} novel")), at),
+            "a word behind {line}"
+        );
+        let added = with(&format!("{line}\nnovel 1"));
+        assert!(is_named(&added, at + 1), "a line behind {line}:\n{added}");
+    }
+}
+
+#[test]
+fn a_host_preempts_where_keepalived_would() {
+    has(&accepted(&instance("state MASTER")), &["priority: 255"]);
+    for (lines, preempts) in [
+        ("", true),
+        ("nopreempt", false),
+        ("nopreempt\npreempt", true),
+        ("nopreempt\nstate MASTER\npriority 1", true),
+        ("nopreempt\npriority 255", true),
+    ] {
+        assert_eq!(
+            accepted(&instance(lines)).contains("preempt: true"),
+            preempts,
+            "{lines}"
+        );
+    }
+}
+
+#[test]
+fn only_scripts_that_certainly_ask_the_same_become_options() {
+    let text = accepted(CHECKS);
+    has(
+        &settings(&text),
+        &[
+            "health-unit: haproxy",
+            "health-port: 127.0.0.1:80",
+            "\"killall -0 nginx && ! test -e /run/down\"",
+            "timeout: 2s",
+            "fall: 1",
+            "rise: 1",
+        ],
+    );
+    has(
+        &text,
+        &[
+            "k:10: track_script: its weight is left out",
+            "keepalived_script",
+        ],
+    );
+    assert!(!settings(&text).contains("health-mode"));
+}
+
+#[test]
+fn checks_that_all_have_a_weight_only_prefer() {
+    let file = instance("track_script { s }") + "vrrp_script s {\nscript /bin/true\nweight 2\n}";
+    has(&settings(&import(file).unwrap()), &["health-mode: prefer"]);
+}
+
+#[test]
+fn the_shell_passes_on_the_arguments_that_keepalived_would() {
+    let text = accepted(&instance(
+        r##"notify_master "printf [%s] 'a b' $HOME | `id` * it\'s \"#!" # no"##,
+    ));
+    let command = text
+        .lines()
+        .find_map(|it| it.strip_prefix("  on-leader: "))
+        .unwrap();
+    let command: String = serde_json::from_str(command).unwrap();
+    let (_, said, _) = output(Command::new("/bin/sh").args(["-c", &command]));
+    assert_eq!(said, "[a b][$HOME][|][`id`][*][it's][\"#!]");
+    has(&text, &["uses no shell"]);
+}
+
+#[test]
+fn several_groups_are_accepted_one_by_one_and_never_as_one_file() {
+    check(import(GATEWAY).unwrap()).unwrap_err();
+    let folder = folder_with(GATEWAY);
+    let only = |name| run_in(folder.path(), &["import", "k", "--name", name]);
+    for (name, port) in [("a-b", "8547"), ("a-b-2", "8549"), ("gateway", "8550")] {
+        has(&check(only(name).unwrap()).unwrap(), &[port]);
+    }
+    has(
+        &only("gateway").unwrap(),
+        &[
+            "ip: 192.0.2.1/24",
+            "ip: 198.51.100.1/24",
+            "priority: 9",
+            "GROUP gateway FAULT 0",
+            "k:14: @no",
+        ],
+    );
+    has(&only("other").unwrap_err(), &["a-b, a-b-2, gateway"]);
+}
+
+#[test]
+fn all_placeholders_are_named_at_once() {
+    has(
+        &import(TEMPLATE).unwrap_err(),
+        &[
+            "k:2: interface: `{{ nic }}`",
+            "%PRIORITY%",
+            "{% if more %}",
+            "<my name>",
+            "THE_ADDRESS",
+            "${SECOND}",
+        ],
+    );
+}
+
+#[test]
+fn a_file_is_known_however_it_was_saved() {
+    let wide = format!("\u{feff}{PAIR}")
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes)
+        .collect();
+    let expected = settings(&import(PAIR).unwrap());
+    for file in [
+        PAIR.replace('\n', "\r\n").into(),
+        PAIR.replace(" {", "\n{").into(),
+        [b"! \xbc\xe0: \"{\n", PAIR.as_bytes()].concat(),
+        wide,
+    ] {
+        assert_eq!(settings(&import(&file).unwrap()), expected);
+        has(&check(&file).unwrap_err(), &["vip-elector import"]);
+    }
+}
+
+#[test]
+fn no_password_is_shown_wherever_it_stands() {
+    for lines in [
+        "auth_pass a{'hunter2",
+        "auth_pass=hunter2",
+        "auth_pas hunter2",
+        "authentication {\nhunter2\n}",
+        "$P=hunter2\nauth_pass $P",
+        "virtual_routes { auth_pass hunter2 }",
+    ] {
+        accepted(&instance(lines));
+    }
+    for lines in [
+        "auth_pass \"hunter2",
+        "notify \"mysql -phunter2\"",
+        "notify \"get http://a:hunter2@localhost\"",
+    ] {
+        has(&import(instance(lines)).unwrap_err(), &["k:3: "]);
+    }
+}
+
+#[test]
+fn includes_are_read_in_order_from_the_folder_of_their_file() {
+    let folder = folder_with(instance("include d/*.conf\ninclude none/*"));
+    fs::create_dir(folder.path().join("d")).unwrap();
+    for (name, text) in [
+        ("1.conf", "priority 1"),
+        ("2.conf", "include last"),
+        ("last", "priority 2"),
+        (".old.conf", "}"),
+    ] {
+        fs::write(folder.path().join("d").join(name), text).unwrap();
+    }
+    has(
+        &run_in(folder.path(), &["import", "k"]).unwrap(),
+        &[
+            "priority: 2",
+            "d/1.conf:1: priority: left out",
+            "k:4: include: no file",
+        ],
+    );
+}
+
+#[test]
+fn what_is_broken_or_endless_is_refused() {
+    for (file, why) in [
+        ("", "no `vrrp_instance`"),
+        ("vrrp_instance a {\n", "k:1: this `{` is never closed"),
+        ("\n}", "k:2: this `}`"),
+        ("vrrp_instance a { }", "needs an address"),
+        (&instance("").repeat(2), "twice"),
+        (&instance("").replace(".10", ".10/33"), "k:1: vrrp_instance"),
+        ("include k", "contains itself"),
+        ("$A=x $A\n$A", "contains itself"),
+        (&"a {\n".repeat(100), "too deeply"),
+        (&"#\n".repeat(600_000), "too large"),
+        ("include missing", "cannot read missing"),
+        ("include pipe", "no regular file"),
+        ("include /dev/zero", "no regular file"),
+        (&format!("include {}x", "*/".repeat(30)), "too many files"),
+    ] {
+        let folder = folder_with(file);
+        nix::unistd::mkfifo(&folder.path().join("pipe"), nix::sys::stat::Mode::S_IRWXU).unwrap();
+        for link in ["a", "b"] {
+            std::os::unix::fs::symlink(".", folder.path().join(link)).unwrap();
+        }
+        has(
+            &run_in(folder.path(), &["import", "k"]).unwrap_err(),
+            &[why],
+        );
+    }
+}
