@@ -22,6 +22,7 @@ mod handover_timer;
 mod handovers;
 mod history;
 mod in_force;
+mod inherit;
 mod inspect;
 mod last_move;
 mod layout;
@@ -391,7 +392,13 @@ impl<S: Admin> Operator<'_, S> {
             (OperatorCommand::Retire(host), _) => self.retire(host).await.map(|()| true),
             (OperatorCommand::Rebalance, _) => self.rebalance().await,
             (OperatorCommand::Switchover { to, groups }, _) => {
-                let done = match self.picked(groups)?.as_slice() {
+                let groups = self.picked(groups)?;
+                if let Some(to) = to
+                    && self.inherit(&groups, to).await?
+                {
+                    return Ok(true);
+                }
+                let done = match groups.as_slice() {
                     [group] => self.switch_over(group, to.as_deref()).await.map(|()| true),
                     groups => self.switch_over_each(groups, to.as_deref()).await,
                 };

@@ -16,7 +16,7 @@ use crate::wording;
 
 /// How long a leader may take to hand over. It learns of the request at once, and removes its
 /// address within moments.
-const LIMIT: Duration = Duration::from_secs(15);
+pub(super) const LIMIT: Duration = Duration::from_secs(15);
 
 /// How long a switchover waits for its next leader to become a candidate. After a handover that takes
 /// half a second, and after a restart as long as Consul's lock-delay, which holds for the candidate's

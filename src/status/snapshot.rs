@@ -491,6 +491,7 @@ impl Snapshot {
             | NotLeading::Unhealthy(_)
             | NotLeading::Blocked(_)
             | NotLeading::WasBlocked(_)
+            | NotLeading::Prepared
             | NotLeading::Follows(_)
             | NotLeading::Occupied(_)
             | NotLeading::StillHeld(_)

@@ -20,6 +20,9 @@ use crate::wording;
 /// The words by which a command knows that a host pauses after setbacks.
 pub(crate) const PAUSES: &str = "lets others go first";
 
+/// The words by which a command knows that the program which has the address may be stopped.
+pub(crate) const PREPARED: &str = "the address is already on this host, which leads as soon as the program that added it is stopped";
+
 /// Why a host does not lead; its `Display` text is a sentence.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum NotLeading<'a> {
@@ -33,6 +36,7 @@ pub(super) enum NotLeading<'a> {
     Unhealthy(&'a str),
     Blocked(&'a Blocker),
     WasBlocked(&'a Blocker),
+    Prepared,
     Follows(&'a str),
     HealthUnknown,
     Trouble(&'a StoreProblem),
@@ -66,6 +70,7 @@ impl<'a> NotLeading<'a> {
                     (None, _, _, _) if status.drained => Self::Drained,
                     (None, Health::Drained, _, _) => Self::Drained,
                     (None, Health::Bad(reason), _, _) => Self::Unhealthy(reason),
+                    (None, _, Some(_), _) if status.is_prepared => Self::Prepared,
                     (None, _, Some(blocker), _) if status.was_blocked => Self::WasBlocked(blocker),
                     (None, _, Some(blocker), _) => Self::Blocked(blocker),
                     (None, _, None, Some(leader)) => Self::Follows(leader),
@@ -97,9 +102,11 @@ impl<'a> NotLeading<'a> {
     pub(super) fn for_other_hosts(&self) -> Option<String> {
         match self {
             Self::Unhealthy(reason) => Some((*reason).to_owned()),
-            Self::Blocked(_) | Self::WasBlocked(_) | Self::Occupied(_) | Self::StillHeld(_) => {
-                Some(self.to_string())
-            }
+            Self::Blocked(_)
+            | Self::WasBlocked(_)
+            | Self::Prepared
+            | Self::Occupied(_)
+            | Self::StillHeld(_) => Some(self.to_string()),
             Self::Trouble(trouble) => match trouble.kind {
                 FailureKind::CheckCritical
                 | FailureKind::CheckPending
@@ -154,6 +161,7 @@ impl fmt::Display for NotLeading<'_> {
                  address several times; the last time, {}",
                 wording::of_core(blocker)
             ),
+            Self::Prepared => f.write_str(PREPARED),
             Self::Occupied(occupant) => write!(f, "nobody has led by this trigger key, and {occupant}"),
             Self::StillHeld(holder) => write!(f, "{STILL_HELD}: {holder}"),
             Self::Follows(leader) => write!(f, "{leader} leads"),

@@ -33,6 +33,7 @@ mod hooks;
 mod managed;
 mod many;
 mod members;
+mod migration;
 mod mistakes;
 mod moved_store;
 mod network;
@@ -94,6 +95,7 @@ fn main() -> ExitCode {
         .chain(postgres::trials())
         .chain(operate::trials())
         .chain(failover::trials())
+        .chain(migration::trials())
         .chain(mistakes::trials())
         .chain(old_holder::trials())
         .chain(stopping::trials())

@@ -36,6 +36,8 @@ pub struct Status {
     pub blocker: Option<Blocker>,
     /// Whether that was the reason a while ago, and this host is not a candidate yet because of it.
     pub was_blocked: bool,
+    /// Whether this host takes the lock as soon as another program has taken the address off it.
+    pub is_prepared: bool,
     /// Why the lock of a leader that was lost cannot be acquired yet.
     pub lock_delay: Option<LockDelay>,
     /// What currently goes wrong between this daemon and the store.

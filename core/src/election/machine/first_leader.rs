@@ -3,11 +3,15 @@
 //! A lock keeps apart only the hosts that use the same key. One with a mistyped key is alone in an election of its own, and
 //! only the network can tell it so. The group that has the address may be in a failover just then, so one question is not
 //! enough: nobody must have answered for longer than a failover takes.
+//!
+//! While another program has the address on this very host, the silence says nothing about a standby of that program, which
+//! would take the address together with us. So that time counts only if an operator has named this host in a switchover.
 
 use core::time::Duration;
 
 use super::{Action, DeadlineReason, MachineContext};
 use crate::election::status::{Occupant, StoreOperation};
+use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
 
 /// What a failover takes besides the end of the leader's session and the lock-delay.
@@ -38,6 +42,22 @@ impl MachineContext {
     /// Returns whether this host has to ask before it takes the lock.
     pub(super) fn would_lead_first(&self) -> bool {
         self.params.options.probes && self.params.terms.is_managed() && !self.has_trace_of_leader()
+    }
+
+    /// Returns whether a switchover request names this host.
+    pub(super) fn is_named(&self) -> bool {
+        let request = self.group.request();
+        request.is_some_and(|it| it.to.as_ref() == Some(&self.params.value))
+    }
+
+    /// Returns whether this host is to lead as soon as another program has taken the address off it.
+    pub(super) fn inherits(&self) -> bool {
+        self.blocker() == Some(&Blocker::Foreign) && self.is_named() && self.is_fit()
+    }
+
+    /// Returns whether this host goes through the waits that come before it takes the lock.
+    pub(super) fn prepares_to_lead(&self) -> bool {
+        self.may_lead() || self.would_lead_first() && self.inherits()
     }
 
     /// Returns from when on the network allows this host to take the lock, if that is known.
@@ -103,7 +123,7 @@ impl MachineContext {
 
     fn may_probe(&self) -> bool {
         self.would_lead_first()
-            && self.may_lead()
+            && self.prepares_to_lead()
             && self.first_leader.asked_at.is_none()
             && !self.lacks_store()
     }

@@ -327,10 +327,11 @@ impl MachineContext {
 
     /// Returns whether this host is fit to lead, and nothing prevents it from holding the address.
     pub(super) fn may_lead(&self) -> bool {
-        !self.params.options.witness
-            && !self.has_withdrawn
-            && self.fitness() == Health::Good
-            && self.blocker().is_none()
+        self.is_fit() && self.blocker().is_none()
+    }
+
+    pub(super) fn is_fit(&self) -> bool {
+        !self.params.options.witness && !self.has_withdrawn && self.fitness() == Health::Good
     }
 
     /// Returns how fit this host is, including whether it is drained. A drain counts as bad health.

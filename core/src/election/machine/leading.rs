@@ -200,7 +200,8 @@ impl Leading {
             None => "there is no standby".to_owned(),
         };
         self.dropping = Some((request.index, Some(Attempt::Due(now))));
-        core.refused_request = Some(why);
+        let is_fulfilled = old && core.is_named();
+        core.refused_request = (!is_fulfilled).then_some(why);
     }
 
     pub(super) fn deadlines(

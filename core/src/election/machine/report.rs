@@ -43,6 +43,7 @@ impl Machine {
             ending: self.core.ending.clone(),
             blocker: self.core.blocker().or(setback).cloned(),
             was_blocked: self.core.blocker().is_none() && setback.is_some(),
+            is_prepared: standby.is_some_and(|it| it.is_prepared(&self.core, self.now)),
             lock_delay: standby
                 .and_then(|standby| standby.lock_delay(&self.core, self.now))
                 .filter(|_| vouches_for.is_none() && !leads),

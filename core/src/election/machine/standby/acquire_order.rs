@@ -34,6 +34,9 @@ impl MachineContext {
         free_at: Timestamp,
         is_vacant: bool,
     ) -> Timestamp {
+        if self.would_lead_first() && self.is_named() {
+            return free_at;
+        }
         let rank = self.group.better(own, self.params.options.priority);
         let last = match self.setback().is_some() || self.is_cut_off() {
             _ if self.is_outvoted() => GIVES_WAY_FOR,

@@ -246,7 +246,9 @@ impl Standby {
                 };
                 acquire(at, DeadlineReason::Retry, index, voters)
             }
-            View::Known(LockState::Missing) if can_hold => retry(Request::Mark { index: None }),
+            View::Known(LockState::Missing) if own.is_some() && core.prepares_to_lead() => {
+                retry(Request::Mark { index: None })
+            }
             View::Known(LockState::Released { index }) if can_hold => {
                 let at = at.max(core.campaign_after).max(core.forgotten_until());
                 let released = self.released.filter(|_| core.is_outvoted());

@@ -36,6 +36,24 @@ impl Standby {
         }
     }
 
+    /// Returns whether this host waits for nothing but another program to take the address off it.
+    pub(in crate::election::machine) fn is_prepared(
+        &self,
+        core: &MachineContext,
+        now: Timestamp,
+    ) -> bool {
+        core.inherits()
+            && match &self.view {
+                View::Known(LockState::Released { .. }) => now >= core.forgotten_until(),
+                View::Known(LockState::Abandoned { list, .. }) => {
+                    core.would_lead_first()
+                        && core.unused_at().is_some()
+                        && now >= self.waited_out(core, *list)
+                }
+                View::Known(_) | View::Unknown | View::Ours(_) => false,
+            }
+    }
+
     /// Returns until when this host waits for a free lock because it was no voter of the last leader.
     fn unlisted_until(&self, core: &MachineContext) -> Option<Timestamp> {
         let by_list = match &self.view {

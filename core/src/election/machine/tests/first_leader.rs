@@ -2,6 +2,7 @@
 
 use super::vouching::left;
 use super::*;
+use crate::election::candidate::Request;
 use crate::election::lock::{FORCED, VACANT};
 use crate::election::status::Occupant;
 
@@ -132,4 +133,47 @@ fn nobody_is_asked_after_any_trace_of_a_leader() {
         bench.pass(D + ms(10));
         assert!(bench.asks("Acquire") && bench.probe.is_none());
     }
+}
+
+/// Returns a host on which another program has the address, and that sees a switchover request for `to`.
+fn beside_keepalived(to: Option<&str>) -> Bench {
+    let mut params = params(LeaseTerms::managed(D, T));
+    (params.options.probes, params.options.candidates) = (true, true);
+    let mut bench = Bench::of(params);
+    bench.report(false, Some(Blocker::Foreign));
+    bench.answer_read(left(5, VACANT, None));
+    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("ours"))));
+    bench.answer_read(left(5, VACANT, None));
+    let to = to.map(str::to_owned);
+    bench.answer_group(6, vec![], Some(Request { index: 6, to }));
+    bench
+}
+
+#[test]
+fn only_a_host_that_was_named_waits_while_another_program_has_the_address_on_it() {
+    for (to, millis, answers, is_prepared) in [
+        (Some("web1"), 25_000, false, true),
+        (Some("web1"), 23_000, false, false),
+        (Some("web1"), 25_000, true, false),
+        (Some("web2"), 25_000, false, false),
+        (None, 25_000, false, false),
+    ] {
+        let mut bench = beside_keepalived(to);
+        assert!(!asks_within(&mut bench, millis, answers));
+        assert_eq!(bench.machine.status().is_prepared, is_prepared);
+        bench.off();
+        assert_eq!(bench.asks("Acquire"), is_prepared);
+    }
+}
+
+#[test]
+fn a_host_that_is_prepared_waits_out_a_key_that_was_made_anew() {
+    let mut bench = beside_keepalived(Some("web1"));
+    assert!(!asks_within(&mut bench, 25_000, false));
+    bench.answer("Watch {", Ok(Answer::Lock(left(9, VACANT, None))));
+    bench.answer_read(left(9, VACANT, None));
+    assert!(!bench.machine.status().is_prepared);
+    bench.off();
+    assert!(!asks_within(&mut bench, 2_900, false));
+    assert!(asks_within(&mut bench, 200, false));
 }

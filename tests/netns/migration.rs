@@ -1,0 +1,71 @@
+//! Tests that a host takes the address over from another program on it, such as keepalived.
+
+use std::time::{Duration, Instant};
+
+use libtest_mimic::Trial;
+use vip_lab::cluster::{Cluster, Program, Setup, Store};
+use vip_lab::time::until;
+
+use crate::DAEMON;
+use crate::failover::{LIMIT, Outcome, set_address};
+use crate::roster::run;
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let trial = |(on, store)| {
+        let setup = Setup::new().store(store).servers(1).store_apart();
+        let name = format!("{on}a_migration_has_no_wait_after_a_switchover");
+        Trial::test(name, move || Ok(setup.run_unsettled(migrate)?))
+    };
+    [("", Store::Consul), ("on_etcd_", Store::Etcd)]
+        .map(trial)
+        .into()
+}
+
+fn migrate(cluster: &mut Cluster) -> Outcome {
+    let began = Instant::now();
+    cluster.wait_for_store(LIMIT)?;
+    set_address(cluster, "web1", "add")?;
+    start(cluster, "web3", "--witness")?;
+    start(cluster, "web1", "--priority=0")?;
+    run(cluster, "web1", &["switchover", "web1"])?;
+
+    start(cluster, "web2", "--priority=10")?;
+    cluster
+        .host("web2")?
+        .log()
+        .wait_for("its address is in use", 0, LIMIT)?;
+    assert!(run(cluster, "web2", &["switchover", "web2"]).is_err());
+    let said = run(cluster, "web1", &["switchover", "web1"])?;
+    assert!(said.contains("Now stop keepalived"), "{said}");
+
+    set_address(cluster, "web1", "del")?;
+    // Every wait for a lock is longer.
+    until("the address", Duration::from_millis(2_900), || {
+        let host = cluster.host("web1").map_err(|it| it.to_string())?;
+        let shown = host
+            .namespace()
+            .ip(&["address"])
+            .map_err(|it| it.to_string())?;
+        shown
+            .contains(&format!(" {}/", cluster.vip()))
+            .then_some(())
+            .ok_or(shown)
+    })?;
+    assert_eq!(cluster.overlap(began..Instant::now())?, Duration::ZERO);
+    let said = run(cluster, "web1", &["switchover", "web1"]);
+    assert!(
+        said.as_ref().is_err_and(|it| it.contains("already")),
+        "{said:?}"
+    );
+    Ok(())
+}
+
+fn start(cluster: &mut Cluster, host: &str, flag: &str) -> Outcome {
+    cluster.install_daemon(host, Program::manager(DAEMON).args([flag]))?;
+    cluster.start_daemon(host)?;
+    until("the daemon to take part", LIMIT, || {
+        let said = run(cluster, host, &["status", "--json"]).unwrap_or_else(|said| said);
+        said.contains(r#""session": ""#).then_some(()).ok_or(said)
+    })?;
+    Ok(())
+}
