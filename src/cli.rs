@@ -322,6 +322,11 @@ pub struct Flags {
     #[arg(long, value_name = "NUMBER", help_heading = "Health")]
     pub health_rise: Option<String>,
 
+    /// require: a host whose check fails never leads; prefer: it leads while no host passes
+    /// [default: require]
+    #[arg(long, value_name = "MODE", help_heading = "Health")]
+    pub health_mode: Option<String>,
+
     /// Command (for /bin/sh -c) to run when this host leads and has the address
     #[arg(long, value_name = "COMMAND", help_heading = "Hooks")]
     pub on_leader: Option<String>,

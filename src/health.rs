@@ -227,12 +227,15 @@ async fn publish_sums(
         let health = common
             .as_ref()
             .map_or_else(|| of_host.clone(), |id| with(polled.get(id)));
-        let was_good = *sender.borrow() == Health::Good;
+        let was_same = *sender.borrow() == of_host;
         publish(group, None, health, sender);
         for (id, sender) in subscriptions.borrow_and_update().iter() {
             let health = with(polled.get(id));
             // What holds for all groups has just been logged.
-            if common.is_none() && of_host == Health::Good && (was_good || health != of_host) {
+            if common.is_none()
+                && matches!(of_host, Health::Good | Health::Failing(_))
+                && (was_same || health != of_host)
+            {
                 publish(group, Some(id), health, sender);
             } else {
                 report_change(sender, health);
@@ -266,11 +269,19 @@ fn publish(group: &str, check_id: Option<&str>, health: Health, sender: &watch::
         (_, Health::Drained) => {
             info!(target: TRANSITION, group, "an operator has drained this host for all of its groups");
         }
-        (Health::Unknown | Health::Good | Health::Stale | Health::Drained, Health::Bad(reason)) => {
+        (
+            Health::Unknown | Health::Good | Health::Stale | Health::Drained | Health::Failing(_),
+            Health::Bad(reason),
+        ) => {
             let what = check_id.map_or("", |_| " the groups with this check");
             warn!(target: TRANSITION, group, check_id, reason, "this host is not healthy, and does not lead{what} until it is");
         }
-        (Health::Bad(_), Health::Bad(reason)) => debug!(group, reason, "still not healthy"),
+        (Health::Bad(_), Health::Bad(reason)) | (Health::Failing(_), Health::Failing(reason)) => {
+            debug!(group, reason, "still not healthy")
+        }
+        (_, Health::Failing(reason)) => {
+            warn!(target: TRANSITION, group, reason, "this host is not healthy, and leads only while no other is");
+        }
         (_, Health::Stale) => warn!(
             target: TRANSITION,
             group,

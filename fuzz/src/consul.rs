@@ -55,7 +55,7 @@ fn elect(agent: &Agent, call: Call, heard: &[u8]) {
                 Call::RenewSession(_)
                     | Call::Change(Change::Acquire { .. })
                     | Call::Change(Change::Restore(_))
-                    | Call::Change(Change::RegisterCandidate(_))
+                    | Call::Change(Change::RegisterCandidate(_) | Change::RegisterDemoted(_))
             );
             assert!(!proves || says_ours, "{call:?} is done, and nobody said so");
             assert_answer(&answer);

@@ -35,10 +35,11 @@ const OF_THE_LEADER: [&str; 7] = [
 const LEAST_SECRET: usize = 16;
 
 /// The options of an election.
-const OF_ELECTION: [&str; 15] = [
+const OF_ELECTION: [&str; 16] = [
     options::CHECK_ID.name,
     options::CHECK_MODE.name,
     options::GIVE_UP_WHEN_UNREACHABLE.name,
+    options::HEALTH_MODE.name,
     options::KERNEL_LEASE.name,
     options::LIVENESS_TTL.name,
     options::MANAGE_VIP.name,
@@ -237,6 +238,7 @@ fn of_election(layers: &ConfigLayers<'_>) -> [Places; OF_ELECTION.len()] {
         set(layers, &options::CHECK_ID),
         set(layers, &options::CHECK_MODE),
         set(layers, &options::GIVE_UP_WHEN_UNREACHABLE),
+        set(layers, &options::HEALTH_MODE),
         set(layers, &options::KERNEL_LEASE),
         set(layers, &options::LIVENESS_TTL),
         if is_implied {

@@ -53,6 +53,7 @@ option_table! {
     HEALTH_FALL = "health-fall" in health_fall, Applies;
     HEALTH_INTERFACE = "health-interface" in health_interface, Applies;
     HEALTH_INTERVAL = "health-interval" in health_interval, Applies;
+    HEALTH_MODE = "health-mode" in health_mode, Applies, bool { "require" => false, "prefer" => true };
     HEALTH_PORT = "health-port" in health_port, Applies;
     HEALTH_RISE = "health-rise" in health_rise, Applies;
     HEALTH_SSL_VERIFY = "health-ssl-verify" in health_ssl_verify, Applies;

@@ -9,8 +9,8 @@ use url::Url;
 use super::describe::Lines;
 use super::layers::ConfigLayers;
 use super::options::{
-    HEALTH_COMMAND, HEALTH_FALL, HEALTH_INTERFACE, HEALTH_INTERVAL, HEALTH_PORT, HEALTH_RISE,
-    HEALTH_TIMEOUT, HEALTH_UNIT, HEALTH_URL,
+    HEALTH_COMMAND, HEALTH_FALL, HEALTH_INTERFACE, HEALTH_INTERVAL, HEALTH_MODE, HEALTH_PORT,
+    HEALTH_RISE, HEALTH_TIMEOUT, HEALTH_UNIT, HEALTH_URL,
 };
 use super::origin::{Sourced, Written};
 use super::report::{Fault, Findings, WarningKind};
@@ -29,6 +29,8 @@ pub struct Probe {
     pub fall: u32,
     /// How many successes in a row make an unhealthy host healthy; 1 to 100.
     pub rise: u32,
+    /// Whether an unhealthy host still leads while no host is healthy.
+    pub only_prefers: bool,
 }
 
 /// What a probe tries.
@@ -75,6 +77,7 @@ pub(super) fn resolve(
     let mut count = |option, default| resolver.option(option, default, number_within(1..=100));
     let fall = count(&HEALTH_FALL, FALL);
     let rise = count(&HEALTH_RISE, RISE);
+    let prefers = resolver.choice(&HEALTH_MODE, false);
 
     if targets.is_empty() {
         let without = "health-unit, health-port, health-interface, health-url or health-command";
@@ -82,6 +85,7 @@ pub(super) fn resolve(
         resolver.warn_without_effect(HEALTH_TIMEOUT.name, timeout.as_ref(), without);
         resolver.warn_without_effect(HEALTH_FALL.name, fall.as_ref(), without);
         resolver.warn_without_effect(HEALTH_RISE.name, rise.as_ref(), without);
+        resolver.warn_without_effect(HEALTH_MODE.name, prefers.as_ref(), without);
         return None;
     }
     let targets: Vec<_> = targets.into_iter().collect::<Option<_>>()?;
@@ -96,12 +100,18 @@ pub(super) fn resolve(
     lines.add(HEALTH_TIMEOUT.name, timeout.as_ref(), Time::show);
     lines.add(HEALTH_FALL.name, fall.as_ref(), u32::to_string);
     lines.add(HEALTH_RISE.name, rise.as_ref(), u32::to_string);
+    lines.add(
+        HEALTH_MODE.name,
+        prefers.as_ref().filter(|it| it.value),
+        |_| "prefer".to_owned(),
+    );
     Some(targets.first()?.with_value(Probe {
         what,
         interval: interval?.value.duration,
         timeout: timeout?.value.duration,
         fall: fall?.value,
         rise: rise?.value,
+        only_prefers: prefers?.value,
     }))
 }
 

@@ -33,7 +33,11 @@ pub(super) async fn try_checks(
     is_forced: bool,
 ) -> Result<(Vec<String>, Duration), Vec<String>> {
     let began = Instant::now();
-    let (probe, checks) = tokio::join!(trial::try_probe(old, new), failing_check_ids(old, new));
+    let (mut probe, checks) = tokio::join!(trial::try_probe(old, new), failing_check_ids(old, new));
+    let harmless = probe.take_if(|_| new.probe.as_ref().is_some_and(|it| it.only_prefers));
+    let harmless = harmless.map(|why| {
+        format!("the new health check fails, so this host leads only while no other passes: {why}")
+    });
     let (checks, groups): (Vec<_>, Vec<_>) = checks.into_iter().unzip();
     let groups = BTreeSet::from_iter(groups.into_iter().flatten());
     let fails = |seen: &Snapshot| probe.is_some() || groups.contains(seen.about.group.as_str());
@@ -63,7 +67,7 @@ pub(super) async fn try_checks(
             format!("the new health check fails, so this host cannot lead until it passes: {why}")
         };
         return Ok((
-            failures.map(warning).collect(),
+            failures.map(warning).chain(harmless).collect(),
             if waits { to_fall } else { Duration::ZERO },
         ));
     };

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info};
 use vip_core::election::balance::{self, Move, Placement};
+use vip_core::election::candidate::is_demoted;
 use vip_store::connection::Connection;
 
 use crate::status::Role;
@@ -79,7 +80,9 @@ impl Balancer {
     fn see(&mut self, now: Instant, groups: &[Snapshot]) {
         let ready: BTreeSet<&String> = groups
             .iter()
-            .flat_map(|group| group.ready.iter().map(|(host, _)| host))
+            .flat_map(|group| group.ready.iter())
+            .filter(|(_, priority)| !is_demoted(*priority))
+            .map(|(host, _)| host)
             .collect();
         self.ready_since.retain(|host, _| ready.contains(host));
         for host in ready {

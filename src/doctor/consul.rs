@@ -383,7 +383,7 @@ fn judge_maintenance(health: &Result<Health, Failure>, findings: &mut Findings) 
         Ok(Health::Good | Health::Unknown | Health::Stale | Health::Drained) => {
             findings.ok("maintenance", "none is on")
         }
-        Ok(Health::Bad(why)) => findings.warning(
+        Ok(Health::Bad(why) | Health::Failing(why)) => findings.warning(
             "maintenance",
             format!("{why}: this host does not lead"),
             "consul maint shows what is on, and consul maint -disable ends it",

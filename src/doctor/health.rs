@@ -91,6 +91,8 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
             "health",
             if facts.runs && facts.daemon.is_none() {
                 format!("{what} {why}; what the running daemon finds is not to be seen")
+            } else if probe.only_prefers {
+                format!("{what} {why}: this host leads only while no other passes")
             } else {
                 format!("{what} {why}: this host does not lead")
             },

@@ -89,7 +89,8 @@ pub(super) fn sum(parts: impl IntoIterator<Item = Health>) -> Health {
     let mut sum = Health::Good;
     for part in parts {
         match part {
-            Health::Good => {}
+            Health::Failing(_) if sum == Health::Good => sum = part,
+            Health::Good | Health::Failing(_) => {}
             Health::Unknown if sum == Health::Stale => {}
             Health::Unknown | Health::Stale => sum = part,
             Health::Bad(_) | Health::Drained => return part,
@@ -299,7 +300,9 @@ mod tests {
             let found = match checks(&seen, &wanted(mode, id)) {
                 Health::Good => String::new(),
                 Health::Bad(reason) => reason,
-                Health::Unknown | Health::Stale | Health::Drained => panic!("the checks were seen"),
+                Health::Unknown | Health::Stale | Health::Drained | Health::Failing(_) => {
+                    panic!("the checks were seen")
+                }
             };
             assert_eq!(found, expected, "{mode:?} {id}: {seen:?}");
         }

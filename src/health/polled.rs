@@ -128,7 +128,7 @@ mod tests {
             match polled.health(now, mode, &listed) {
                 Health::Good => '+',
                 Health::Unknown | Health::Stale => '?',
-                Health::Bad(_) | Health::Drained => '-',
+                Health::Bad(_) | Health::Failing(_) | Health::Drained => '-',
             }
         };
         answers.chars().map(play).collect()

@@ -45,7 +45,16 @@ pub(super) trait Ask: Send {
 /// Runs the probe for ever, one try at a time. The interval counts from start to start; a try that
 /// takes longer delays the next. The answers of `asking` must name what was tried.
 pub(super) async fn follow(probe: &Probe, mut asking: impl Ask, report: &watch::Sender<Health>) {
-    let mut rise = HealthCounter::new(probe.fall, probe.rise, report.borrow().clone());
+    let mut known = report.borrow().clone();
+    if let Health::Failing(why) = known {
+        // This host may lead, so after a reload that requires the check, the first answer decides.
+        known = if probe.only_prefers {
+            Health::Bad(why)
+        } else {
+            Health::Unknown
+        };
+    }
+    let mut rise = HealthCounter::new(probe.fall, probe.rise, known);
     let mut starts = interval(probe.interval);
     starts.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut blind_since = None;
@@ -71,7 +80,11 @@ pub(super) async fn follow(probe: &Probe, mut asking: impl Ask, report: &watch::
                 Err(why)
             }
         };
-        report_change(report, rise.take(answer).clone());
+        let health = match (rise.take(answer).clone(), probe.only_prefers) {
+            (Health::Bad(why), true) => Health::Failing(why),
+            (health, _) => health,
+        };
+        report_change(report, health);
     }
 }
 
@@ -131,6 +144,7 @@ mod tests {
             timeout: Duration::from_secs(1),
             fall: 3,
             rise: 2,
+            only_prefers: false,
         };
         let answers: VecDeque<_> = answers.into_iter().collect();
         let last = answers.len() + 1;

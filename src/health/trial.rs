@@ -20,12 +20,15 @@ const LIMIT: Duration = Duration::from_secs(20);
 /// How many checks Consul is asked for at the same time.
 const AT_ONCE: usize = 16;
 
-/// Tries the parts of the probe that are new, and returns why one fails. Cancel safe.
+/// Tries the parts of the probe that are new or newly required, and returns why one fails. Cancel safe.
 pub(crate) async fn try_probe(old: &Config, new: &Config) -> Option<String> {
     let probe = new.probe.as_ref()?;
     let (was, is) = (&old.health_tls.tls, &new.health_tls.tls);
     let has_new_trust = (was.verify, &was.roots) != (is.verify, &is.roots);
-    let known = old.probe.as_ref().filter(|it| it.timeout <= probe.timeout);
+    let known = old
+        .probe
+        .as_ref()
+        .filter(|it| it.timeout <= probe.timeout && (probe.only_prefers || !it.only_prefers));
     // The others are left alone: a command may not bear to run twice at a time.
     let changed = probe.what.parts().iter().filter(|part| {
         known.is_none_or(|it| !it.what.parts().contains(part))

@@ -82,8 +82,12 @@ pub(super) fn switchover(view: &GroupView, to: Option<&str>) -> Result<(), NoSwi
     if led_by.is_none_or(|host| host.priority.is_none() && host.node.is_none()) {
         return Err(NoSwitchover::ForeignLeader { leader });
     }
+    // A host whose check fails would hand the lock straight back.
+    let would_stay = |host: &HostView| {
+        host.fit && (!host.is_failing() || led_by.is_some_and(HostView::is_failing))
+    };
     let Some(to) = to.map(str::to_owned) else {
-        return match view.candidates().any(|host| host.fit) {
+        return match view.candidates().any(would_stay) {
             true => Ok(()),
             false => Err(NoSwitchover::NoCandidate {
                 unfit: others(view),
@@ -95,11 +99,7 @@ pub(super) fn switchover(view: &GroupView, to: Option<&str>) -> Result<(), NoSwi
     }
     match view.host(&to) {
         _ if is_drained(view, &to) => Err(NoSwitchover::Drained { to }),
-        Some(HostView {
-            role: HostRole::Candidate,
-            fit: true,
-            ..
-        }) => Ok(()),
+        Some(host) if host.role == HostRole::Candidate && would_stay(host) => Ok(()),
         Some(host) => Err(NoSwitchover::NotFit {
             to,
             health: host.health.clone(),
@@ -133,7 +133,7 @@ pub(super) fn is_passing(view: &GroupView, to: Option<&str>) -> bool {
     let may_be_ready = |host: &HostView| {
         view.leader.as_ref() != Some(&host.host)
             && !host.drained
-            && !host.fit
+            && (!host.fit || host.is_failing())
             && (to.is_some() || host.role != HostRole::Missing)
     };
     let mut others = view.hosts.iter().filter(|host| may_be_ready(host));
@@ -277,7 +277,10 @@ fn there_are(hosts: &[&str]) -> String {
 
 /// Returns why the hosts that are not fit to lead are not, in brackets.
 pub(super) fn others(view: &GroupView) -> String {
-    let unfit = view.hosts.iter().filter(|host| !host.fit);
+    let unfit = view
+        .hosts
+        .iter()
+        .filter(|host| !host.fit || host.is_failing());
     let unfit: Vec<String> = unfit
         .map(|host| format!("{}: {}", host.host, host.health))
         .collect();

@@ -32,6 +32,8 @@ struct HostSummary<'a> {
     drained: bool,
     /// Why it is not ready, in the first group that says so.
     why_not: Option<&'a str>,
+    /// Why its check fails, if that only prefers.
+    failing: Option<&'a str>,
 }
 
 /// Returns the summary of many groups. `drains` are the hosts that are drained in all their groups.
@@ -109,6 +111,9 @@ fn hosts(groups: &[GroupView]) -> BTreeMap<&str, HostSummary<'_>> {
         let summary = hosts.entry(&host.host).or_default();
         summary.here |= host.here;
         summary.drained |= host.drained;
+        if host.is_failing() {
+            summary.failing = Some(&host.health);
+        }
         match (host.role, host.fit) {
             (HostRole::Leader, _) => summary.leads += 1,
             (HostRole::Witness, true) => summary.vouches += 1,
@@ -136,7 +141,7 @@ fn row(
 ) -> ([String; 5], Option<Colour>) {
     let here = if host.here { " (this host)" } else { "" };
     let not_ready = groups.saturating_sub(host.leads + host.ready + host.vouches);
-    let note = match host.why_not.filter(|_| host.is_out()) {
+    let note = match host.why_not.filter(|_| host.is_out()).or(host.failing) {
         Some(why) => layout.with_ages(why),
         None if host.vouches > 0 => format!("vouches in {}, and never leads there", host.vouches),
         None => String::new(),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use vip_core::election::candidate::{Candidate, GroupRead, differ};
+use vip_core::election::candidate::{Candidate, GroupRead, differ, is_demoted};
 use vip_core::election::lock::{LockState, VACANT};
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::{ListNumber, Voters};
@@ -17,7 +17,7 @@ use super::last_move;
 use super::remarks::{of_sessions, why_not_here};
 use super::text::{moment, named, one_line, sentence, since_when, with};
 use super::view::{GroupView, HostRole, HostView, Lock};
-use crate::status::verdict::{Election, Facts, State, Verdict, judge};
+use crate::status::verdict::{Election, Facts, HostReport, State, Verdict, judge};
 use crate::status::{GroupReport, Role as Own, mistakes};
 use crate::wording;
 
@@ -396,11 +396,20 @@ fn health(
         (_, _) => {}
     }
     if let Some(daemon) = daemon.filter(|daemon| daemon.healthy == Some(false)) {
-        return (false, sentence(&daemon.health));
+        let only_prefers = daemon
+            .host_report
+            .as_ref()
+            .is_some_and(|it| it.failing.is_some());
+        let may_lead = matches!(role, HostRole::Leader | HostRole::Candidate);
+        return (only_prefers && may_lead, sentence(&daemon.health));
     }
     match role {
         _ if part.alive == Some(false) => (false, "its daemon does not answer".to_owned()),
         HostRole::Leader if part.is_off() && daemon.is_none() => (true, HEALTH_UNKNOWN.to_owned()),
+        _ if part.candidate.is_some_and(is_demoted) => {
+            let report = HostReport::stored(&seen.below, value);
+            (true, sentence(HostReport::why_failing(report.as_ref())))
+        }
         HostRole::Leader | HostRole::Candidate => (true, "healthy".to_owned()),
         HostRole::Witness => (true, "vouches for the leader, and never leads".to_owned()),
         HostRole::Standby | HostRole::Absent | HostRole::Missing => {

@@ -365,6 +365,7 @@ fn colour_of(host: &HostView) -> Option<Colour> {
     match (host.role, host.fit) {
         (_, false) if host.drained => Some(Colour::Yellow),
         (_, false) => Some(Colour::Red),
+        (_, true) if host.is_failing() => Some(Colour::Yellow),
         (HostRole::Leader, true) => Some(Colour::Green),
         (
             HostRole::Candidate

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use serde::Serialize;
+use vip_core::election::candidate::is_demoted;
 use vip_core::election::session::SessionId;
 use vip_store::admin::Note;
 use vip_store::history::Move;
@@ -148,6 +149,11 @@ impl HostRole {
 }
 
 impl HostView {
+    /// Returns whether the host's check fails, and only prefers.
+    pub(super) fn is_failing(&self) -> bool {
+        self.priority.is_some_and(is_demoted)
+    }
+
     /// Returns whether the host leads, or can lead next.
     pub(super) fn may_lead(&self) -> bool {
         match self.role {

@@ -251,7 +251,7 @@ impl Timed {
             | Call::PassLivenessCheck
             | Call::DeregisterLivenessCheck
             | Call::WatchGroup { .. }
-            | Call::Change(Change::RegisterCandidate(_))
+            | Call::Change(Change::RegisterCandidate(_) | Change::RegisterDemoted(_))
             | Call::Change(Change::UnregisterCandidate(_))
             | Call::Change(Change::RegisterMember | Change::UnregisterMember { .. })
             | Call::Change(Change::DropSwitchover { .. })

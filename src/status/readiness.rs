@@ -14,7 +14,11 @@ pub(super) fn readiness(group: &Snapshot) -> Result<&'static str, String> {
     match group.role {
         Role::Leader => Ok("leader"),
         Role::Standby if group.status.candidate => Ok("candidate"),
-        Role::Standby if without && group.status.health == Health::Good => Ok("standby"),
+        Role::Standby
+            if without && matches!(group.status.health, Health::Good | Health::Failing(_)) =>
+        {
+            Ok("standby")
+        }
         Role::Joining | Role::Standby | Role::Resigning | Role::Stopped => {
             Err(group.why().unwrap_or_default())
         }

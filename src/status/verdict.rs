@@ -19,7 +19,7 @@ pub use self::facts::HostReport;
 pub(crate) use self::facts::{Election, Facts, Patroni};
 pub(crate) use self::host::reasons as of_host;
 pub use self::value::{Reason, State, Verdict};
-pub(crate) use self::value::{check_line, code};
+pub(crate) use self::value::{check_line, code, line};
 
 /// Returns the verdict of a group.
 pub(crate) fn judge(facts: &Facts<'_>) -> Verdict {

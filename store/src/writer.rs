@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
 
 use vip_core::election::call::{Change, Failure, FailureKind};
-use vip_core::election::candidate::{AddressesId, Candidate, Contact};
+use vip_core::election::candidate::{AddressesId, Candidate, Contact, DEMOTION};
 use vip_core::election::lock::LEAVING;
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::MachineId;
@@ -131,12 +131,15 @@ impl Texts {
                     successor.value, successor.session
                 )
             }
-            Change::RegisterCandidate(session) => {
+            Change::RegisterCandidate(session) | Change::RegisterDemoted(session) => {
                 let doing = format!("register as a standby with session {session}");
                 let candidate = Candidate {
                     value: writer.value.to_owned(),
                     session: session.clone(),
-                    priority: writer.priority,
+                    priority: match matches!(change, Change::RegisterDemoted(_)) {
+                        true => writer.priority.saturating_sub(DEMOTION),
+                        false => writer.priority,
+                    },
                     lock_delay: writer.lock_delay,
                     contact: writer.contact,
                     machine: writer.machine,

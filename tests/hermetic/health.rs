@@ -84,6 +84,7 @@ fn probe(what: ProbeTarget) -> Probe {
         timeout: GENEROUS,
         fall: 2,
         rise: 1,
+        only_prefers: false,
     }
 }
 

@@ -42,6 +42,7 @@ mod operate;
 mod pauses;
 mod ports;
 mod postgres;
+mod preference;
 mod privileges;
 mod procedures;
 mod reload;
@@ -85,6 +86,7 @@ fn main() -> ExitCode {
         .chain(members::trials())
         .chain(checks::trials())
         .chain(changed_checks::trials())
+        .chain(preference::trials())
         .chain(answers::trials())
         .chain(unanswered::trials())
         .chain(switch::trials())

@@ -156,6 +156,8 @@ pub enum Change {
     },
     /// Writes our candidate entry, locked by this session.
     RegisterCandidate(SessionId),
+    /// Does the same with the priority of a host whose check fails.
+    RegisterDemoted(SessionId),
     /// Deletes our candidate entry if this session holds it.
     UnregisterCandidate(SessionId),
     /// Writes our member entry, which needs no session.
@@ -248,7 +250,7 @@ impl Call {
                 Change::Restore(_) => 10,
                 Change::Release { .. } => 11,
                 Change::HandOver { .. } => 12,
-                Change::RegisterCandidate(_) => 17,
+                Change::RegisterCandidate(_) | Change::RegisterDemoted(_) => 17,
                 Change::UnregisterCandidate(_) => 18,
                 Change::DropSwitchover { .. } => 19,
                 Change::DetachSession { .. } => 22,
@@ -294,7 +296,7 @@ impl fmt::Display for Change {
             Self::Vacate(_) => "taking our name out of the trigger key",
             Self::Release { .. } => "releasing the lock",
             Self::HandOver { .. } => "handing the lock over",
-            Self::RegisterCandidate(_) => "registering as a standby",
+            Self::RegisterCandidate(_) | Self::RegisterDemoted(_) => "registering as a standby",
             Self::UnregisterCandidate(_) => "leaving the standbys",
             Self::RegisterMember => "registering as a member",
             Self::UnregisterMember { .. } => "deleting the entry of a member",

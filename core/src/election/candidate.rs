@@ -29,6 +29,17 @@ pub struct Candidate {
     pub addresses: Option<AddressesId>,
 }
 
+/// How much lower the priority in its entry is while a host is [failing](super::health::Health::Failing). Configured ones
+/// are within 1000 of zero, so earlier versions rank such a host last, too.
+#[doc(hidden)]
+pub const DEMOTION: i32 = 10_000;
+
+/// Returns whether the priority in an entry is that of such a host.
+#[doc(hidden)]
+pub const fn is_demoted(priority: i32) -> bool {
+    priority < -DEMOTION / 2
+}
+
 /// A host whose daemon runs, but that is no candidate. Its entry needs no session, so it may outlive the daemon.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {

@@ -17,4 +17,6 @@ pub enum Health {
     Stale,
     /// An operator has drained this host for all of its groups.
     Drained,
+    /// A check fails that only prefers, with the reason. The host leads only while no candidate passes.
+    Failing(String),
 }

@@ -37,6 +37,7 @@ mod old_holder;
 mod params;
 mod peers;
 mod predecessor;
+mod preference;
 mod preflight;
 mod question;
 mod reachability;

@@ -185,7 +185,7 @@ impl Sharing {
 /// Returns how many operations a change takes in a transaction, at most.
 pub(super) fn most_operations(change: &Change) -> usize {
     match change {
-        Change::RegisterCandidate(_) | Change::RegisterMember => 1,
+        Change::RegisterCandidate(_) | Change::RegisterDemoted(_) | Change::RegisterMember => 1,
         Change::MarkAbandoned { voters, .. } | Change::Acquire { voters, .. } => {
             2 + usize::from(*voters != VotersChange::Ignored)
         }

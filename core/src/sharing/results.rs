@@ -50,9 +50,10 @@ impl Sharing {
                     self.detach_foreign(group, holder, timeout);
                 }
             }
-            (Call::Change(Change::RegisterCandidate(_)), Err(failure))
-                if failure.kind == FailureKind::Held =>
-            {
+            (
+                Call::Change(Change::RegisterCandidate(_) | Change::RegisterDemoted(_)),
+                Err(failure),
+            ) if failure.kind == FailureKind::Held => {
                 let timeout = asked.timeout;
                 self.sessions.all_may_live();
                 // Only this host writes its candidate entry. So a session that other groups keep

@@ -178,7 +178,7 @@ pub enum WarningKind {
     #[error("is a directive of keepalived's, and ignored; {instead}")]
     Keepalived { instead: &'static str },
     #[error(
-        "is keepalived's, and ignored: a host whose check fails does not lead, whatever its priority; leave it out"
+        "is keepalived's, and ignored: a host whose check fails does not lead, unless `health-mode: prefer` is set; leave it out"
     )]
     Weight,
     #[error(

@@ -11,6 +11,7 @@ fn facts(what: ProbeTarget, answer: Result<(), &str>, daemon: Option<bool>) -> F
         timeout: Duration::from_secs(1),
         fall: 3,
         rise: 2,
+        only_prefers: false,
     };
     Facts {
         probe: Some((probe, ProbeResult::Answered(answer.map_err(str::to_owned)))),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use vip_base::lock::lock;
 use vip_core::election::call::FailureKind;
+use vip_core::election::health::Health;
 use vip_core::election::lock::LockState;
 use vip_core::election::status::{Feature, StoreOperation, StoreProblem};
 use vip_core::election::time::Timestamp;
@@ -182,6 +183,7 @@ impl Snapshot {
                 "whether vip-manager, or whatever follows the key, works on each host".to_owned(),
             );
         }
+        let is_failing = matches!(self.status.health, Health::Failing(_));
         report.host_report = Some(HostReport {
             session: report.session.clone().unwrap_or_default(),
             at: None,
@@ -190,6 +192,7 @@ impl Snapshot {
             beside_raft_leader: report.beside_raft_leader,
             reasons,
             unchecked,
+            failing: is_failing.then(|| verdict::line(&report.health)),
             address_answers: self.status.address_answers == Some(true),
         });
         report

@@ -75,6 +75,9 @@ pub struct HostReport {
     pub(crate) beside_raft_leader: bool,
     pub(crate) reasons: Vec<Reason>,
     pub(crate) unchecked: Vec<String>,
+    /// Why a check fails that only prefers. Whether it does is in the host's entry, which is written sooner.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) failing: Option<String>,
     /// Whether the address of another leader answers this host. That is not kept in the store.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) address_answers: bool,
@@ -154,6 +157,13 @@ impl HostReport {
     /// After how many seconds a report is written again, and after how many it is too old.
     pub(crate) const RENEWED: u64 = 60;
     pub(super) const OUTDATED: u64 = 150;
+
+    /// Returns what is wrong with a host whose entry says that its check fails.
+    pub(crate) fn why_failing(report: Option<&Self>) -> &str {
+        report
+            .and_then(|it| it.failing.as_deref())
+            .unwrap_or("its health check fails")
+    }
 
     pub(crate) fn stored(entries: &GroupRead, host: &str) -> Option<Self> {
         let (_, content) = entries.reports.iter().find(|(name, _)| name == host)?;

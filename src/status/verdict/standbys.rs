@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use vip_core::election::candidate::{Candidate, GroupRead, differ};
+use vip_core::election::candidate::{Candidate, GroupRead, differ, is_demoted};
 use vip_store::text::shell_word;
 
 use super::facts::{Election, Facts, HostReport, Reports};
 use super::value::State::{AtRisk, Ready, Unknown};
-use super::value::{Reason, Verdict, code};
+use super::value::{Reason, State, Verdict, code};
 use crate::status::mistakes::list;
 use crate::status::takeover::OPEN_THE_PORT;
 use crate::wording;
@@ -33,9 +33,11 @@ pub(super) fn judge(
         || entries.vips.of_list.clone(),
         |it| entries.vips.of(&it.session),
     );
-    let standby = entries.candidates.iter().find(|it| {
+    let standbys = entries.candidates.iter().filter(|it| {
         it.value != leader && is_fit(election, it) && !differ(&vips, &entries.vips.of(&it.session))
     });
+    let standby = standbys.min_by_key(|it| is_demoted(it.priority));
+    add_failing(entries, leader, standby, reports, verdict);
     let absent = Vec::from_iter(absent(election, leader));
     match (standby, absent.first()) {
         (Some(_), _) => verdict.notes.extend(absent),
@@ -82,6 +84,42 @@ pub(super) fn judge(
         store.election.as_secs()
     ));
     Some(store.election + wait + TAKING)
+}
+
+/// Adds the hosts whose check fails and only prefers. Such a standby is no risk if the `best` one passes.
+fn add_failing(
+    entries: &GroupRead,
+    leader: &str,
+    best: Option<&Candidate>,
+    reports: &Reports<'_>,
+    verdict: &mut Verdict,
+) {
+    for entry in entries
+        .candidates
+        .iter()
+        .filter(|it| is_demoted(it.priority))
+    {
+        let host = entry.value.as_str();
+        let why = HostReport::why_failing(reports.get(host));
+        let reason = |state: State, what| {
+            state.because(
+                code::CHECK_FAILS,
+                format!("{host} {what}: {why}"),
+                format!("mend that on {host}"),
+            )
+        };
+        if host == leader {
+            verdict
+                .reasons
+                .insert(0, reason(AtRisk, "leads, and is not healthy"));
+        } else if best.is_some_and(|it| is_demoted(it.priority)) {
+            verdict
+                .reasons
+                .push(reason(AtRisk, "would take over, and is not healthy").if_lost(leader));
+        } else {
+            verdict.notes.push(reason(Ready, "is not healthy"));
+        }
+    }
 }
 
 fn is_fit(election: Election<'_>, host: &Candidate) -> bool {

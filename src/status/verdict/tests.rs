@@ -299,3 +299,22 @@ fn a_certificate_is_near_its_end_by_the_measure_of_its_own_life() {
     assert!(!warns(24, 3) && warns(24, 1) && warns(24, 0));
     assert!(!warns(3650 * 24, 31 * 24) && warns(365 * 24, 29 * 24));
 }
+
+#[test]
+fn a_check_that_only_prefers_must_pass_on_the_leader_and_on_one_standby() {
+    for (hosts, state) in [(&["a"][..], AtRisk), (&["b"], Ready), (&["b", "c"], AtRisk)] {
+        let verdict = after(|site| {
+            for host in hosts {
+                site.keys.get_mut(&format!("candidates/{host}")).unwrap()["priority"] =
+                    json!(-10_000);
+                site.says(host, "failing", json!("disk full"));
+            }
+        });
+        assert_eq!(verdict.state, state, "{hosts:?}");
+        let said = verdict.reasons.iter().chain(&verdict.notes);
+        assert_eq!(
+            said.filter(|it| it.what.ends_with("disk full")).count(),
+            hosts.len()
+        );
+    }
+}

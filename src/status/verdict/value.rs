@@ -13,6 +13,7 @@ const MAX_SENTENCE: usize = 600;
 /// The kinds of reasons. Programs read these words, so they stay.
 pub(crate) mod code {
     pub(crate) const CERTIFICATE: &str = "certificate";
+    pub(crate) const CHECK_FAILS: &str = "check-fails";
     pub(crate) const CLOSED_PORT: &str = "closed-port";
     pub(crate) const CUT_OFF: &str = "cut-off";
     pub(crate) const KEY_OVERWRITTEN: &str = "key-overwritten";
@@ -257,7 +258,7 @@ fn distinct<T: PartialEq>(all: impl Iterator<Item = T>) -> Vec<T> {
     })
 }
 
-fn line(text: &str) -> String {
+pub(crate) fn line(text: &str) -> String {
     cut(
         &printable(&Vec::from_iter(text.split_whitespace()).join(" ")),
         MAX_SENTENCE,

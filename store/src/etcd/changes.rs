@@ -49,7 +49,7 @@ impl<'a> Transaction<'a> {
             (Change::Acquire { index, .. }, false) if is_held_at(*index) => {
                 (FailureKind::Held, "another session holds it")
             }
-            (Change::RegisterCandidate(_), false) => {
+            (Change::RegisterCandidate(_) | Change::RegisterDemoted(_), false) => {
                 (FailureKind::Held, "another session holds the entry")
             }
             (_, false) => (FailureKind::Changed, "a key has changed since it was seen"),
@@ -176,7 +176,7 @@ fn txn(writer: &Writer<'_>, texts: &Texts, change: &Change) -> Option<Txn> {
             operations.extend(delete(list, vouches));
             operations.extend(delete(&texts.request_key, *requested));
         }
-        Change::RegisterCandidate(session) => {
+        Change::RegisterCandidate(session) | Change::RegisterDemoted(session) => {
             compares.push(holds(entry, NO_LEASE));
             or.push(holds(entry, lease_of(session)?));
             operations.push(Op::put(entry, content(), lease_of(session)?));

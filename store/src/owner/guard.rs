@@ -246,6 +246,7 @@ const fn takes_back(change: &Change) -> bool {
         | Change::Restore(_)
         | Change::HandOver { .. }
         | Change::RegisterCandidate(_)
+        | Change::RegisterDemoted(_)
         | Change::RegisterMember
         | Change::DropSwitchover { .. } => false,
     }

@@ -82,6 +82,7 @@ const OPTIONS: &[(&str, &[&str])] = &[
     ),
     ("vip-elector.health-fall", &["1", "100"]),
     ("vip-elector.health-interval", &["50ms", "1h"]),
+    ("vip-elector.health-mode", &["require", "prefer"]),
     ("vip-elector.health-rise", &["2"]),
     ("vip-elector.health-timeout", &["1ms", "1s"]),
     ("vip-elector.give-up-when-unreachable", &["true", "false"]),

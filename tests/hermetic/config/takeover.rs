@@ -42,6 +42,7 @@ fn everything_is_said_in_the_file() {
         timeout: milliseconds(200),
         fall: 1,
         rise: 100,
+        only_prefers: false,
     };
     assert_eq!(config.probe, Some(expected));
     assert_eq!(config.check_mode, CheckMode::Watch);
@@ -80,6 +81,7 @@ fn flags_win_over_the_file() {
         timeout: milliseconds(1),
         fall: 100,
         rise: 1,
+        only_prefers: false,
     };
     assert_eq!(config.probe, Some(expected));
     assert_eq!(config.check_mode, CheckMode::Session);

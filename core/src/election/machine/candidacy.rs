@@ -7,7 +7,7 @@ use super::attempt::Attempt;
 use super::{DeadlineReason, MachineContext};
 use crate::election::backoff::{Backoff, jitter};
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind, OpId};
-use crate::election::candidate::GroupRead;
+use crate::election::candidate::{GroupRead, is_demoted};
 use crate::election::session::SessionId;
 use crate::election::status::{Feature, StoreOperation};
 use crate::election::time::Timestamp;
@@ -29,6 +29,8 @@ pub(super) struct Candidacy {
     pub(super) is_taken: bool,
     /// Whether the entry says something that is no longer true.
     outdated: bool,
+    /// Whether the last request was that of a host whose check fails.
+    demoted: bool,
     /// Whether there are so many other candidates that nobody would see this one.
     left_out: bool,
 }
@@ -42,6 +44,7 @@ impl Candidacy {
             registered: false,
             is_taken: false,
             outdated: false,
+            demoted: false,
             left_out: false,
         }
     }
@@ -55,13 +58,15 @@ impl Candidacy {
         if !core.has_candidates() {
             return;
         }
-        let stands = self.stands(core);
+        let (stands, demoted) = (self.stands(core), core.is_failing());
         if self.is_wrong(core)
             && let Attempt::Due(_) = self.entry
         {
             let timeout = core.queued_timeout(core.pacing.entry_timeout);
             self.entry.send_if_due(core, now, timeout, || {
-                if stands {
+                if stands && demoted {
+                    Call::Change(Change::RegisterDemoted(own.clone()))
+                } else if stands {
                     Call::Change(Change::RegisterCandidate(own.clone()))
                 } else {
                     Call::Change(Change::UnregisterCandidate(own.clone()))
@@ -70,6 +75,7 @@ impl Candidacy {
             if let Attempt::Sent(_) = self.entry {
                 self.asked = Some(stands);
                 self.outdated = false;
+                self.demoted = demoted;
             }
         }
     }
@@ -89,7 +95,8 @@ impl Candidacy {
     /// Returns whether the entry must be written or deleted. A group that waits for its turn deletes it then:
     /// if all did so now, the first handovers would wait behind them, with their addresses on no host.
     fn is_wrong(&self, core: &MachineContext) -> bool {
-        let differs = self.stands(core) != self.registered || self.outdated && self.registered;
+        let outdated = self.outdated || self.demoted != core.is_failing();
+        let differs = self.stands(core) != self.registered || outdated && self.registered;
         differs && !core.wants_turn
     }
 
@@ -119,7 +126,10 @@ impl Candidacy {
     /// Compares what is believed of the entry with what a read of the group has just shown.
     pub(super) fn compare(&mut self, core: &mut MachineContext, now: Timestamp, own: &SessionId) {
         let is_full = core.group.is_full(core.params.options.witness);
-        let is_listed = core.group.by_session(own).is_some();
+        let entry = core.group.by_session(own);
+        // A request that was given up may have overtaken a later one.
+        self.outdated |= entry.is_some_and(|it| is_demoted(it.priority) != self.demoted);
+        let is_listed = entry.is_some();
         let left_out = is_full && !is_listed;
         if core::mem::replace(&mut self.left_out, left_out) != left_out {
             core.note(StoreOperation::Standing, &self.room());

@@ -14,7 +14,7 @@ use core::time::Duration;
 
 use super::MachineContext;
 use crate::election::call::{Failure, FailureKind, Successor};
-use crate::election::candidate::{Candidate, GroupRead, Member, NamedVips, Request};
+use crate::election::candidate::{Candidate, GroupRead, Member, NamedVips, Request, is_demoted};
 use crate::election::health::Health;
 use crate::election::peer::GroupId;
 use crate::election::session::SessionId;
@@ -88,6 +88,15 @@ impl Group {
             index: _,
         } = read;
         self.arrivals.retain(|(_, at)| now < *at + SETTLING);
+        // A host whose check passes again counts as one that has just come.
+        for was in self.candidates.iter().filter(|it| is_demoted(it.priority)) {
+            if candidates
+                .iter()
+                .any(|it| it.session == was.session && !is_demoted(it.priority))
+            {
+                self.since.retain(|(of, _)| *of != was.session);
+            }
+        }
         if !self.since.is_empty() {
             let new = candidates
                 .iter()
@@ -331,7 +340,9 @@ impl MachineContext {
     }
 
     pub(super) fn is_fit(&self) -> bool {
-        !self.params.options.witness && !self.has_withdrawn && self.fitness() == Health::Good
+        !self.params.options.witness
+            && !self.has_withdrawn
+            && matches!(self.fitness(), Health::Good | Health::Failing(_))
     }
 
     /// Returns how fit this host is, including whether it is drained. A drain counts as bad health.
@@ -344,7 +355,7 @@ impl MachineContext {
         };
         match (drain, &self.health) {
             (Drain::On, _) | (_, Health::Drained) => Health::Bad(DRAINED.to_owned()),
-            (Drain::Unknown, Health::Good) => Health::Unknown,
+            (Drain::Unknown, Health::Good | Health::Failing(_)) => Health::Unknown,
             (Drain::Unknown | Drain::Off, health) => health.clone(),
         }
     }

@@ -104,13 +104,25 @@ impl Leading {
             return Some((Ending::Unhealthy(reason), HandoverPlan::default()));
         }
         if let Some(request) = self.new_request(core)
-            && let Some(successor) = core.successor(own, request.to.as_deref())
+            && let Some(successor) = core.lasting_successor(own, request.to.as_deref())
         {
             let plan = HandoverPlan {
                 to: Some(successor.value.clone()),
                 requested: true,
             };
             return Some((Ending::Switchover(successor.value), plan));
+        }
+        // This needs no deadline: each confirm leads here.
+        if let Health::Failing(reason) = &core.health
+            && now >= self.tenure.since + NEWS_DELAY
+            && !self.is_proof_old(now)
+            && let Some(to) = core.passing_successor(own)
+        {
+            let plan = HandoverPlan {
+                to: Some(to),
+                requested: false,
+            };
+            return Some((Ending::Unhealthy(reason.clone()), plan));
         }
         if let Some(to) = core.reached_elsewhere(now, own) {
             let plan = HandoverPlan {
@@ -182,7 +194,7 @@ impl Leading {
         Some((request, at, old))
     }
 
-    fn drop_request(&mut self, core: &mut MachineContext, now: Timestamp) {
+    fn drop_request(&mut self, core: &mut MachineContext, now: Timestamp, own: &SessionId) {
         let Some((request, at, old)) = self.unwanted(core) else {
             return;
         };
@@ -195,6 +207,9 @@ impl Leading {
             Some(to) if core.group.is_drained(to) => format!("{to} is drained"),
             Some(to) if core.knows_other_addresses_of(to) => {
                 format!("{to} has other virtual IPs for this key")
+            }
+            to if core.successor(own, to.as_deref()).is_some() => {
+                "the health check of the next leader fails".to_owned()
             }
             Some(to) => format!("{to} is no standby"),
             None => "there is no standby".to_owned(),
@@ -275,7 +290,7 @@ impl Leading {
         if self.restore.is_none() {
             core.write_voters(now, own, !self.is_proof_old(now));
         }
-        self.drop_request(core, now);
+        self.drop_request(core, now, own);
         if let Some((index, Some(attempt))) = &mut self.dropping {
             let index = *index;
             attempt.send_if_due(core, now, CALL_TIMEOUT, || {

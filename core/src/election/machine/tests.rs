@@ -18,6 +18,7 @@ mod members;
 mod old_holder;
 mod peers;
 mod predecessor;
+mod preference;
 mod properties;
 mod reachability;
 mod restored;

@@ -53,6 +53,7 @@ impl<'a> Transaction<'a> {
             | Change::Free { .. }
             | Change::HandOver { .. }
             | Change::RegisterCandidate(_)
+            | Change::RegisterDemoted(_)
             | Change::UnregisterCandidate(_)
             | Change::RegisterMember
             | Change::UnregisterMember { .. }
@@ -200,7 +201,7 @@ impl<'a> Transaction<'a> {
                 operations.extend(requested.then_some(Op::Delete(request)));
                 operations
             }
-            Change::RegisterCandidate(session) => {
+            Change::RegisterCandidate(session) | Change::RegisterDemoted(session) => {
                 let write = Write {
                     key: entry,
                     value: &self.texts.content,
@@ -296,7 +297,7 @@ impl<'a> Transaction<'a> {
             ) => {
                 shows(&keys, self.writer.key, session)?;
             }
-            (Change::RegisterCandidate(session), Ok(keys)) => {
+            (Change::RegisterCandidate(session) | Change::RegisterDemoted(session), Ok(keys)) => {
                 shows(&keys, &self.texts.entry_key, session)?;
             }
             (_, Ok(_)) => {}

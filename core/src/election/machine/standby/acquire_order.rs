@@ -37,7 +37,7 @@ impl MachineContext {
         if self.would_lead_first() && self.is_named() {
             return free_at;
         }
-        let rank = self.group.better(own, self.params.options.priority);
+        let rank = self.group.better(own, self.priority());
         let last = match self.setback().is_some() || self.is_cut_off() {
             _ if self.is_outvoted() => GIVES_WAY_FOR,
             true => DELAY_AFTER_SETBACK,
@@ -51,14 +51,13 @@ impl MachineContext {
         let Params {
             value,
             group,
-            options,
             terms,
             ..
         } = &self.params;
         let Some(pause) = self.pacing.equal_candidate_pause else {
             return free_at;
         };
-        let ahead = self.group.ahead(own, value, options.priority, *group);
+        let ahead = self.group.ahead(own, value, self.priority(), *group);
         let ahead = ahead.min(MAX_RANK);
         if !is_vacant {
             return free_at + pause * ahead;

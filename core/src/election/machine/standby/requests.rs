@@ -253,6 +253,10 @@ impl Standby {
                 let at = at.max(core.campaign_after).max(core.forgotten_until());
                 let released = self.released.filter(|_| core.is_outvoted());
                 let at = released.map_or(at, |(_, since)| at.max(since + GIVES_WAY_FOR));
+                let at = match self.released.filter(|_| core.is_failing()) {
+                    Some((_, since)) => at.max(core.turn_at(own?, since, false)),
+                    None => at,
+                };
                 let voters = core.voters_when_taken(false, true);
                 acquire(at, DeadlineReason::Retry, index, voters)
             }

@@ -1,0 +1,95 @@
+//! Tests of a check that only prefers.
+
+use super::takeover::{candidate, confirmed_for, options, ours, successor};
+use super::*;
+use crate::election::candidate::{Candidate, DEMOTION, Request};
+
+fn fail(bench: &mut Bench) {
+    bench.step(Event::Health(Health::Failing("disk full".into())));
+}
+
+fn beside(priority: i32) -> Vec<Candidate> {
+    vec![ours(), candidate("web2", priority)]
+}
+
+fn preempting() -> Options {
+    Options {
+        preempt_after: Some(ms(2_000)),
+        ..options()
+    }
+}
+
+#[test]
+fn the_entry_follows_the_check_even_if_a_write_is_late() {
+    let mut bench = Bench::with(options(), vec![]);
+    fail(&mut bench);
+    bench.answer("RegisterCandidate", Ok(Answer::Done));
+    bench.answer("RegisterDemoted", Ok(Answer::Done));
+    assert!(bench.machine.status().candidate && !bench.asks("RegisterDemoted"));
+    bench.pass(ms(500));
+    bench.answer_group(20, vec![ours()], None);
+    bench.answer("RegisterDemoted", Ok(Answer::Done));
+    bench.step(Event::Health(Health::Good));
+    assert!(bench.asks("RegisterCandidate"));
+}
+
+#[test]
+fn a_failing_leader_stays_until_a_standby_passes_whatever_the_priorities() {
+    for options in [options(), preempting()] {
+        let mut bench = Bench::leading(options, beside(1000 - DEMOTION));
+        fail(&mut bench);
+        confirmed_for(&mut bench, 3_000);
+        assert!(bench.leads());
+        bench.answer_group(20, beside(-1000), None);
+        bench.off();
+        assert_eq!(successor(&bench).as_deref(), Some("web2"));
+        assert_eq!(
+            bench.machine.status().ending,
+            Some(Ending::Unhealthy("disk full".into()))
+        );
+    }
+}
+
+#[test]
+fn the_preempt_delay_counts_from_when_a_check_passes_again() {
+    let mut bench = Bench::leading(preempting(), beside(5 - DEMOTION));
+    confirmed_for(&mut bench, 3_000);
+    bench.answer_group(20, beside(5), None);
+    confirmed_for(&mut bench, 1_900);
+    assert!(bench.leads());
+    confirmed_for(&mut bench, 200);
+    assert!(!bench.leads());
+}
+
+#[test]
+fn only_a_failing_leader_follows_a_switchover_to_a_failing_host() {
+    for fails in [false, true] {
+        let mut bench = Bench::leading(options(), beside(-DEMOTION));
+        confirmed_for(&mut bench, 1_000);
+        if fails {
+            fail(&mut bench);
+        }
+        bench.answer_group(
+            20,
+            beside(-DEMOTION),
+            Some(Request {
+                index: 20,
+                to: None,
+            }),
+        );
+        assert_eq!(
+            (bench.leads(), bench.asks("DropSwitchover")),
+            (!fails, !fails)
+        );
+    }
+}
+
+#[test]
+fn a_failing_host_asks_for_a_free_lock_after_those_that_pass() {
+    let mut bench = Bench::with(options(), beside(-1000));
+    fail(&mut bench);
+    bench.answer("Watch {", Ok(Answer::Lock(released(7))));
+    assert!(!bench.asks("Acquire"));
+    bench.pass(ms(30));
+    assert!(bench.asks("Acquire"));
+}

@@ -1,0 +1,111 @@
+//! Tests of `health-mode: prefer`.
+
+use std::fs;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use libtest_mimic::Trial;
+use vip_lab::cluster::{Cluster, Program, Setup, Store};
+use vip_lab::time::until;
+
+use crate::DAEMON;
+use crate::failover::{LIMIT, Outcome};
+use crate::history::moved;
+use crate::roster::run;
+
+const FLAGS: [&str; 3] = [
+    "--health-command=test -e {directory}/well",
+    "--health-interval=200ms",
+    "--health-mode=prefer",
+];
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let trial = |(on, store)| {
+        let setup = Setup::new().hosts(2).store(store).servers(1).store_apart();
+        let setup = setup.daemon(Program::manager(DAEMON).args(FLAGS));
+        let name = format!("{on}a_check_that_only_prefers_leaves_the_address_on_some_host");
+        Trial::test(name, move || Ok(setup.run(prefers)?))
+    };
+    let reload = Trial::test("a_reload_takes_a_failing_check_that_only_prefers", || {
+        let setup = Setup::new().hosts(1).daemon(Program::manager(DAEMON));
+        Ok(setup.run(reloaded)?)
+    });
+    vec![
+        trial(("", Store::Consul)),
+        trial(("on_etcd_", Store::Etcd)),
+        reload,
+    ]
+}
+
+/// Both hosts fail from their start.
+fn prefers(cluster: &mut Cluster, a: &str) -> Outcome {
+    let began = Instant::now();
+    let b = if a == "web1" { "web2" } else { "web1" };
+    let (a_is_well, b_is_well) = (
+        cluster.host(a)?.directory().join("well"),
+        cluster.host(b)?.directory().join("well"),
+    );
+    until_status(
+        cluster,
+        b,
+        &format!("{a} leads, and is not healthy: health-command"),
+    )?;
+
+    fs::write(&b_is_well, "")?;
+    moved(cluster, Some(a), b, "was not healthy: health-command")?;
+    until_status(cluster, b, "-10000 health-command")?;
+    until_status(
+        cluster,
+        b,
+        &format!("{a} would take over, and is not healthy"),
+    )?;
+    let said = run(cluster, b, &["switchover", a]);
+    assert!(
+        said.as_ref().is_err_and(|it| it.contains("cannot lead")),
+        "{said:?}"
+    );
+
+    fs::write(&a_is_well, "")?;
+    fs::remove_file(&b_is_well)?;
+    moved(cluster, Some(b), a, "was not healthy: health-command")?;
+    cluster.settle(LIMIT)?;
+
+    let all_fail = Instant::now();
+    fs::remove_file(&a_is_well)?;
+    until_status(cluster, b, &format!("{a} leads, and is not healthy"))?;
+    // Longer than a leader waits before it hands over.
+    sleep(Duration::from_secs(3));
+    assert_eq!(cluster.removals(all_fail..Instant::now())?, 0);
+
+    let died = Instant::now();
+    cluster.kill_daemon(a)?;
+    cluster.wait_for_successor(died, a, LIMIT)?;
+    assert_eq!(cluster.breach(began..Instant::now())?, Duration::ZERO);
+    Ok(())
+}
+
+fn reloaded(cluster: &mut Cluster, host: &str) -> Outcome {
+    let began = Instant::now();
+    let file = cluster.host(host)?.directory().join(cluster.group().file());
+    let plain = fs::read_to_string(&file)?;
+    for (mode, status, answer, shown) in [
+        ("prefer", 1, "leads only while no other passes", "-10000"),
+        ("require", 1, "could take the address down", "-10000"),
+        ("require", 0, "", " 0 healthy"),
+    ] {
+        let own = format!("vip-elector: {{health-mode: {mode}, health-command: exit {status}}}");
+        fs::write(&file, format!("{plain}\n{own}\n"))?;
+        let said = run(cluster, host, &["reload"]).unwrap_or_else(|said| said);
+        assert!(said.contains(answer), "{said}");
+        until_status(cluster, host, shown)?;
+    }
+    assert_eq!(cluster.removals(began..Instant::now())?, 0);
+    Ok(())
+}
+
+fn until_status(cluster: &Cluster, host: &str, words: &str) -> Outcome {
+    Ok(until(words, LIMIT, || {
+        let said = run(cluster, host, &["status"])?;
+        said.contains(words).then_some(()).ok_or(said)
+    })?)
+}
