@@ -8,6 +8,7 @@ mod health_unit;
 mod hosts;
 mod journal;
 mod keepalived;
+mod kubeadm;
 mod no_root;
 mod patroni;
 mod recipes;
@@ -37,6 +38,7 @@ fn main() -> ExitCode {
         .chain(template::trials())
         .chain(companion::trials())
         .chain(recipes::trials())
+        .chain(kubeadm::trials())
         .chain(renewal::trials())
         .chain(keepalived::trials())
         .chain(patroni::trials())
