@@ -3,6 +3,7 @@
 
 mod fault;
 mod floor;
+mod init;
 mod keepalived;
 mod machine;
 mod patroni;
@@ -64,6 +65,7 @@ pub(super) struct Arguments {
         value_enum,
         default_value_t,
         default_value_if("patroni", "true", "etcd"),
+        default_value_if("init", "true", "etcd"),
         conflicts_with = "groups"
     )]
     store: Store,
@@ -125,6 +127,13 @@ pub(super) struct Arguments {
     /// Which scenes to play with --patroni [default: all]
     #[arg(long, value_name = "NAMES", value_enum, value_delimiter = ',', requires = "patroni", default_values_t = Scene::ALL, hide_default_value = true)]
     scenes: Vec<Scene>,
+    /// Measure the set-up of `vip-elector init` beside keepalived instead: the death of each of its
+    /// three machines. etcd's data is in --out, which should be on a real disk
+    #[arg(long, conflicts_with_all = ["slow_runs", "stacks", "store", "faults", "peers", "weight", "pauses", "clients", "ipv6", "groups", "patroni", "light", "within", "with"])]
+    init: bool,
+    /// With --init: let nothing happen for this long, and fail if the address moves
+    #[arg(long, value_name = "MINUTES", requires = "init", conflicts_with = "runs", value_parser = clap::value_parser!(u32).range(1..=240))]
+    rest: Option<u32>,
     /// Spare a slow machine: the store has one server, the client asks every 10 ms, and keepalived's
     /// script does nothing
     #[arg(long, requires = "faults", conflicts_with_all = ["groups", "patroni", "weight", "pauses"])]
@@ -163,6 +172,8 @@ How fast a thousand connections follow a planned move (5 minutes):
   cargo lab bench --clients 1000 --faults stop,switchover --stacks ours
 `vip-elector follow` and vip-manager with Patroni (20 minutes):
   cargo lab bench --patroni
+The set-up of `vip-elector init` and keepalived (10 minutes):
+  cargo lab bench --init
 Memory, processor time and requests:
   cargo lab bench --runs 0 --weight --peers
 Many groups and hosts (half an hour; with --peers an hour), into groups.json and groups.md:
@@ -188,6 +199,10 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     let programs = programs(arguments)?;
     if arguments.patroni {
         return patroni::run(&programs, &plan(arguments), &arguments.scenes, screen);
+    }
+    if arguments.init {
+        let out = out(arguments)?;
+        return init::run(&programs, arguments.runs, arguments.rest, &out, screen);
     }
     let machine = machine::look(&stores, &programs);
     let out = out(arguments)?;
@@ -329,7 +344,8 @@ fn programs(arguments: &Arguments) -> anyhow::Result<Programs> {
         daemon,
         other: other.transpose()?,
         help: String::from_utf8_lossy(&help.stdout).into_owned(),
-        keepalived: if wanted(Stack::Keepalived) || wanted(Stack::KeepalivedFast) {
+        keepalived: if arguments.init || wanted(Stack::Keepalived) || wanted(Stack::KeepalivedFast)
+        {
             parts::keepalived().map_err(|error| chain(&error))
         } else {
             unwanted()
