@@ -112,8 +112,9 @@ impl Leading {
             };
             return Some((Ending::Switchover(successor.value), plan));
         }
-        // This needs no deadline: each confirm leads here.
+        // This needs no deadline: each confirm leads here. An address that has answered nobody elsewhere does not go back.
         if let Health::Failing(reason) = &core.health
+            && !(core.params.options.gives_up_unanswered && core.came_unanswered())
             && now >= self.tenure.since + NEWS_DELAY
             && !self.is_proof_old(now)
             && let Some(to) = core.passing_successor(own)

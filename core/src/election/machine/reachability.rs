@@ -222,12 +222,12 @@ impl MachineContext {
             return None;
         }
         let knows = |session: &SessionId| reachability.told.contains_key(session);
-        let best = self.lasting_successor(own, None)?;
+        let best = self.successor(own, None)?;
         if knows(&best.session) {
             return Some(best.value);
         }
         let mut others = self.group.others(own).filter(|one| knows(&one.session));
-        let next = others.find_map(|one| self.lasting_successor(own, Some(&one.value)))?;
+        let next = others.find_map(|one| self.successor(own, Some(&one.value)))?;
         Some(next.value)
     }
 

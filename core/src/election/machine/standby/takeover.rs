@@ -170,8 +170,13 @@ impl Standby {
             core.may_lead() && !core.is_outvoted() && core.group.by_session(own).is_some()
         };
         let session = own.filter(is_candidate);
+        // The list has the leader, too.
+        let is_only_voter = core
+            .voters_of(held.list)
+            .is_some_and(|list| list.hosts.len() <= 2);
         let at = match session {
             Some(own) => core.turn_at(own, free_at, false).max(core.campaign_after),
+            None if core.vip_is_off() && is_only_voter => free_at,
             // The voters that can lead go first.
             None if core.vip_is_off() => free_at + AFTER_ALL_RANKS,
             None => return None,

@@ -8,8 +8,13 @@ const DELAY: Duration = Duration::from_millis(850);
 
 /// A voter that has just vouched for the leader.
 pub(super) fn voter(is_direct: bool) -> Bench {
+    voter_among(&[("web2", 2), ("web1", 1)], is_direct, Vec::new())
+}
+
+fn voter_among(hosts: &[(&str, u64)], is_direct: bool, drained: Vec<String>) -> Bench {
     let mut bench = Bench::with(vouching(), all());
-    let mut read = listing(7, NUMBER, &[("web2", 2), ("web1", 1)], DELAY);
+    let mut read = listing(7, NUMBER, hosts, DELAY);
+    read.drained = drained;
     read.candidates[1].session = SessionId::new("theirs");
     read.voters.as_mut().unwrap().voters.is_direct = is_direct;
     bench.answer("WatchGroup", Ok(Answer::Group(read)));
@@ -37,6 +42,15 @@ fn it_takes_over_one_lock_delay_after_its_last_vouch_and_ends_no_session() {
     assert!(!bench.asks("Depose"));
     bench.answer("TakeOver", Ok(Answer::Done));
     assert!(bench.leads());
+}
+
+#[test]
+fn one_that_cannot_lead_only_waits_for_other_voters_if_there_are_any() {
+    let hosts = [("web2", 2), ("web1", 1), ("web3", 3)];
+    for (count, expected) in [(2, 860), (3, 1190)] {
+        let mut bench = voter_among(&hosts[..count], true, vec!["web1".to_owned()]);
+        assert_eq!(takes_over_after(&mut bench, 7), Some(expected));
+    }
 }
 
 /// Other groups of that session may be about to be taken over, and would have to wait anew.

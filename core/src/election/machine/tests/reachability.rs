@@ -210,6 +210,20 @@ fn takes_over(found: Reachability, options: Options) -> Bench {
 }
 
 #[test]
+fn an_address_that_answers_counts_for_more_than_a_check_that_only_prefers() {
+    let failing = candidate("web2", -crate::election::candidate::DEMOTION);
+    let mut bench = Bench::leading(giving_up(), vec![ours(), failing]);
+    told(&mut bench, "of web2", 60);
+    confirmed_for(&mut bench, 6_100);
+    assert_eq!(handed_to(&mut bench).as_deref(), Some("web2"));
+
+    let mut bench = takes_over(Reachability::SilentSince(Timestamp::ZERO), giving_up());
+    bench.step(Event::Health(Health::Failing("disk full".into())));
+    confirmed_for(&mut bench, 1_500);
+    assert!(bench.leads());
+}
+
+#[test]
 fn an_address_moves_once_and_then_stays_until_it_has_answered_for_a_while() {
     let silent = Reachability::SilentSince(Timestamp::ZERO);
     let mut bench = takes_over(silent, giving_up());
