@@ -7,6 +7,7 @@ mod follow;
 mod help;
 pub(crate) mod keepalived;
 pub mod output;
+pub(crate) mod setup;
 pub(crate) mod similar;
 pub mod style;
 
@@ -23,6 +24,8 @@ pub use self::command::Command;
 #[doc(hidden)]
 pub use self::follow::FollowFlags;
 pub(crate) use self::follow::{FOLLOW, FOLLOWER_FILES};
+#[doc(hidden)]
+pub use self::setup::commands as setup_commands;
 
 /// `EX_USAGE`: the status of a process that was started with flags or a configuration it cannot
 /// use.

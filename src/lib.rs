@@ -21,6 +21,8 @@ pub mod operate;
 pub mod peers;
 pub mod process;
 pub mod runtime;
+#[doc(hidden)]
+pub mod setup;
 pub mod status;
 pub mod systemd;
 pub mod vip;

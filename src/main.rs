@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use vip_elector::process::crash;
-use vip_elector::{cli, commands, daemon, logging, operate};
+use vip_elector::{cli, commands, daemon, logging, operate, setup};
 
 fn main() -> ExitCode {
     // SIGHUP, which asks for a reload, may arrive as soon as the process exists, and would end it.
@@ -19,6 +19,9 @@ fn main() -> ExitCode {
         let names = operate::known_names(what);
         let _ = io::stdout().write_all(names.as_bytes());
         return ExitCode::SUCCESS;
+    }
+    if let Some(status) = setup::run(&arguments) {
+        return status;
     }
     let cli = match cli::parse(arguments) {
         Ok(cli) => cli,

@@ -15,6 +15,7 @@ mod election;
 mod etcd;
 mod frames;
 mod http;
+mod keepalived;
 mod kernel;
 mod operate;
 mod question;
@@ -35,7 +36,7 @@ pub struct Target {
 const MIB: usize = 1024 * 1024;
 
 /// All targets.
-pub const TARGETS: [Target; 10] = [
+pub const TARGETS: [Target; 11] = [
     Target {
         name: "configuration",
         take: configuration::take,
@@ -65,6 +66,11 @@ pub const TARGETS: [Target; 10] = [
         name: "frames",
         take: frames::take,
         memory: MIB,
+    },
+    Target {
+        name: "keepalived",
+        take: keepalived::take,
+        memory: 64 * MIB,
     },
     Target {
         name: "kernel",

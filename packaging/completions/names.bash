@@ -14,6 +14,9 @@ _vip_elector() {
             @switches@) prev="" ;;
         esac
     fi
+    case "$prev" in
+        join|import) COMPREPLY=(); [[ "$cur" == -* ]] || return 0 ;;
+    esac
     for word in "${COMP_WORDS[@]:1:COMP_CWORD-1}"; do
         case "$word" in
             status|history|switchover|failover|drain|resume|retire) command="$word" ;;

@@ -6,13 +6,15 @@ set -e
 case "$1" in
   purge | 0)
     rm -f /etc/systemd/system/multi-user.target.wants/vip-elector.service \
+      /etc/systemd/system/multi-user.target.wants/vip-elector-etcd.service \
       /etc/systemd/system/sockets.target.wants/vip-elector-is-active.socket \
       /etc/systemd/system/multi-user.target.wants/vip-elector@*.service \
       /etc/systemd/system/multi-user.target.wants/vip-elector-follow@*.service
     ;;
 esac
 if [ "$1" = purge ]; then
-  rm -rf /etc/vip-elector
+  rm -rf /etc/vip-elector /var/lib/vip-elector-etcd /etc/sysusers.d/vip-elector-etcd.conf \
+    /etc/systemd/system/vip-elector@.service.d/private-etcd.conf
 fi
 case "$1" in
   remove | purge | 0)

@@ -7,7 +7,7 @@ case "$1" in
   remove | 0)
     if [ -d /run/systemd/system ]; then
       systemctl stop 'vip-elector.service' 'vip-elector@*.service' 'vip-elector-follow@*.service' || true
-      systemctl stop vip-elector-is-active.socket 'vip-elector-is-active@*.service' || true
+      systemctl stop vip-elector-etcd.service vip-elector-is-active.socket 'vip-elector-is-active@*.service' || true
     fi
     ;;
   upgrade)

@@ -1,8 +1,10 @@
 //! Shell completions, generated from the daemon's own command-line definitions, and for names of hosts
 //! and groups the scripts in `packaging/completions`.
 
+use std::sync::LazyLock;
+
 use anyhow::Context;
-use clap::builder::PossibleValuesParser;
+use clap::builder::{PossibleValue, PossibleValuesParser};
 use clap::{Arg, ValueEnum, ValueHint};
 use clap_complete::Shell;
 use vip_elector::config::CHOICES;
@@ -14,8 +16,19 @@ const ZSH: &str = include_str!("../completions/names.zsh");
 /// Returns the completion script for a shell.
 pub fn script(shell: Shell) -> anyhow::Result<String> {
     let mut command = vip_elector::cli::command()
-        .mut_arg("command", |argument| argument.hide(false))
-        .mut_args(hinted);
+        .mut_arg("command", |it| it.hide(false).value_parser(commands()));
+    for flag in vip_elector::cli::setup_commands()
+        .iter()
+        .flat_map(|it| it.get_arguments())
+    {
+        if command
+            .get_arguments()
+            .all(|it| it.get_long() != flag.get_long())
+        {
+            command = command.arg(flag);
+        }
+    }
+    let mut command = command.mut_args(hinted);
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command, "vip-elector", &mut script);
     let script = String::from_utf8(script).context("the completions are no text")?;
@@ -73,16 +86,24 @@ fn named_in_zsh(script: &str) -> anyhow::Result<String> {
 
 /// Returns what clap_complete leaves out for fish: the values of an argument without a flag.
 fn commands_for_fish() -> String {
-    let line = |value: clap::builder::PossibleValue| {
+    let line = |value: PossibleValue| {
         let help = value.get_help().map(ToString::to_string);
         let help = help.unwrap_or_default().replace('\'', "\\'");
         let name = value.get_name();
         format!("complete -c vip-elector -n __fish_is_first_arg -f -a {name} -d '{help}'\n")
     };
-    let commands = vip_elector::cli::Command::value_variants().iter();
-    commands
+    commands().into_iter().map(line).collect()
+}
+
+fn commands() -> Vec<PossibleValue> {
+    static SETUP: LazyLock<Vec<clap::Command>> = LazyLock::new(vip_elector::cli::setup_commands);
+    let setup = SETUP.iter().map(|it| {
+        PossibleValue::new(it.get_name()).help(it.get_about().cloned().unwrap_or_default())
+    });
+    let others = vip_elector::cli::Command::value_variants().iter();
+    others
         .filter_map(ValueEnum::to_possible_value)
-        .map(line)
+        .chain(setup)
         .collect()
 }
 

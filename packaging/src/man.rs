@@ -13,6 +13,7 @@ pub fn page(release: &Release) -> String {
     PAGE.replace("@date@", &day(release.epoch))
         .replace("@version@", &release.version)
         .replace("@commands@\n", &commands())
+        .replace("@setup@\n", &setup())
         .replace("@options@\n", &options())
 }
 
@@ -27,6 +28,23 @@ fn commands() -> String {
             format!(".TP\n\\fB{name}\\fR\n{}", sentence(&help))
         })
         .collect()
+}
+
+/// Returns the commands that set machines up, each with its flags.
+fn setup() -> String {
+    let mut text = String::new();
+    for command in cli::setup_commands() {
+        let file = command.get_positionals().next().map_or("", |_| " FILE");
+        let about = sentence(&command.get_about().unwrap_or_default().to_string());
+        text += &format!(".SS {}{file}\n{about}", command.get_name());
+        text.extend(
+            command
+                .get_arguments()
+                .filter(|it| !it.is_positional())
+                .map(option),
+        );
+    }
+    text
 }
 
 /// Returns the section on flags. They stand below their headings, in the order of `--help`.

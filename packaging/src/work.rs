@@ -19,13 +19,10 @@ pub struct Work {
 impl Work {
     /// Creates the directory.
     pub fn begin(compression: u8) -> anyhow::Result<Self> {
-        let path = std::env::temp_dir().join(format!("vip-pack-{}", std::process::id()));
-        fs::create_dir(&path).with_context(|| {
-            format!(
-                "cannot make {} to work in; if it is there, remove it",
-                path.display()
-            )
-        })?;
+        let made = tempfile::Builder::new().prefix("vip-pack-").tempdir();
+        let path = made
+            .context("cannot make a directory to work in; name another place in TMPDIR")?
+            .keep();
         Ok(Self { path, compression })
     }
 

@@ -11,6 +11,9 @@ const USAGE: &str = "vip-elector [COMMAND [HOST] [GROUP...]] [OPTIONS]";
 /// What most hosts need: the flags of `-h`, which fits one screen. All others are in `--help`.
 const BRIEF: [&str; 3] = ["config", "health_unit", "manage_vip"];
 
+const BRIEF_SETUP: &str =
+    "  init, join, leave, import: set up machines without a store, or from a keepalived.conf";
+
 const BRIEF_END: &str = "More: vip-elector COMMAND --help, vip-elector --help, man vip-elector";
 
 const FULL_END: &str = "\
@@ -63,6 +66,7 @@ pub(super) fn brief(command: Command) -> Command {
         })
         .disable_version_flag(true)
         .arg(version.action(ArgAction::Version).hide(true))
+        .help_template(template(BRIEF_SETUP))
         .after_help(BRIEF_END)
 }
 
@@ -125,7 +129,8 @@ const fn page(command: super::Command) -> (&'static str, &'static str, &'static 
         ),
         Of::Switchover => (
             " [HOST [GROUP...]]",
-            "The leader takes the address off and hands over. The command waits for that, up to 15 s.",
+            "The leader takes the address off and hands over. The command waits for that, up to 15 s.\n\
+             While keepalived still has the address on HOST, and is off elsewhere, this prepares HOST to take it over.",
             &["config", "trigger_key", "daemon", "to", "force"],
         ),
         Of::Failover => (
@@ -192,14 +197,28 @@ const fn page(command: super::Command) -> (&'static str, &'static str, &'static 
     }
 }
 
-fn common(command: Command) -> Command {
+/// Returns the layout, with these lines for the commands that set machines up.
+fn template(setup: &str) -> String {
     let heading = Styles::styled();
     let heading = heading.get_header();
-    let template = format!(
-        "{{about-with-newline}}{{usage-heading}} {{usage}}\n\n{heading}Commands:{heading:#}\n{}\n\
+    format!(
+        "{{about-with-newline}}{{usage-heading}} {{usage}}\n\n{heading}Commands:{heading:#}\n{}{setup}\n\
          {{all-args}}{{after-help}}\n",
         commands()
-    );
+    )
+}
+
+fn common(command: Command) -> Command {
+    let line = |it: Command| {
+        format!(
+            "  {:12}  {}\n",
+            it.get_name(),
+            it.get_about().unwrap_or_default()
+        )
+    };
+    let template = template(&String::from_iter(
+        super::setup::commands().into_iter().map(line),
+    ));
     command
         .override_usage(USAGE)
         .help_template(template)

@@ -209,6 +209,18 @@ fn a_circle_is_seen() {
     assert_eq!(left.keys().collect::<Vec<_>>(), ["a", "b"]);
 }
 
+#[test]
+fn the_daemon_does_not_import_the_setup() {
+    let modules = modules(
+        &Path::new(env!("CARGO_MANIFEST_DIR")).join("src"),
+        "crate::",
+    );
+    assert!(modules["setup"].contains("config"));
+    for (module, named) in modules {
+        assert!(!named.contains("setup"), "{module}");
+    }
+}
+
 /// Checks that only these files name the library.
 fn only(library: &str, homes: &[&str]) {
     for (path, text) in sources("src base/src core/src store/src") {
@@ -253,6 +265,7 @@ fn every_library_has_one_home() {
             "src/doctor/gather",
             "src/logging.rs",
             "src/operate/failover/addresses.rs",
+            "src/setup/checks.rs",
         ],
     );
     only(
@@ -267,9 +280,10 @@ fn every_library_has_one_home() {
             "store/src/tls.rs",
             "store/src/validity.rs",
             "src/health/url.rs",
+            "src/setup/etcd.rs",
         ],
     );
-    only("anyhow", &["src/commands"]);
+    only("anyhow", &["src/commands", "src/setup"]);
     only("httparse", &["src/status/http.rs"]);
     only("caps", &["src/process/privileges.rs"]);
     only("serde_yaml", &["src/config"]);

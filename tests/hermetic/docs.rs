@@ -159,7 +159,7 @@ fn every_variable_of_a_store_is_named() {
 
 #[test]
 fn the_commands_of_the_manual_are_there() {
-    let command = cli::command();
+    let (command, setup) = (cli::command(), cli::setup_commands());
     let mut wrong = Vec::new();
     for (path, text) in pages() {
         let blocks = text.split("```").skip(1).step_by(2);
@@ -172,6 +172,8 @@ fn the_commands_of_the_manual_are_there() {
         });
         for call in calls {
             let words = call.split(['#', '|']).next().unwrap_or_default();
+            let own = setup.iter().find(|it| words.starts_with(it.get_name()));
+            let command = own.unwrap_or(&command);
             for word in words.split_whitespace() {
                 let Some(flag) = word.strip_prefix("--") else {
                     continue;
@@ -317,7 +319,9 @@ fn every_command_of_systemd_names_a_unit_that_its_reader_has() {
                         root().join(format!("systemd/{template}@.service")).exists()
                     }
                     None if unit == "vip-elector" => WITH_THE_PLAIN_UNIT.contains(&heading),
-                    None => root().join("systemd").join(&unit).exists(),
+                    None => ["", ".service"]
+                        .iter()
+                        .any(|it| root().join(format!("systemd/{unit}{it}")).exists()),
                 };
                 seen += 1;
                 if !is_there {

@@ -172,7 +172,7 @@ fn only_scripts_that_certainly_ask_the_same_become_options() {
 #[test]
 fn checks_that_all_have_a_weight_only_prefer() {
     let file = instance("track_script { s }") + "vrrp_script s {\nscript /bin/true\nweight 2\n}";
-    has(&settings(&import(file).unwrap()), &["health-mode: prefer"]);
+    has(&settings(&accepted(&file)), &["health-mode: prefer"]);
 }
 
 #[test]

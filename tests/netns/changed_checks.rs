@@ -13,7 +13,6 @@ use vip_lab::time::until;
 
 use crate::DAEMON;
 use crate::alone::{self, LIMIT, ends_with, lead, shown, until_up};
-use crate::takeover::until_all_stand;
 
 type Outcome = Result<(), Box<dyn Error>>;
 
@@ -162,8 +161,28 @@ fn hangs(_: &Cluster, host: &Host) -> Outcome {
     Ok(())
 }
 
+/// A daemon judges a reload by what it has seen, and that comes later than the keys in the store.
+fn until_all_know_each_other(cluster: &Cluster) -> Outcome {
+    Ok(until(
+        "each daemon to know the leader and a standby",
+        LIMIT,
+        || {
+            for reading in vip_lab::verdict::read(cluster) {
+                let knows = reading.verdict.as_ref().is_ok_and(|it| {
+                    ["ready", "at-risk"].contains(&it.state.as_str())
+                        && it.reasons.iter().all(|it| it.code != "no-standby")
+                });
+                if !knows {
+                    return Err(reading.to_string());
+                }
+            }
+            Ok(())
+        },
+    )?)
+}
+
 fn everywhere(cluster: &mut Cluster, leader: &str) -> Outcome {
-    until_all_stand(cluster, leader)?;
+    until_all_know_each_other(cluster)?;
     let (since, mut reloads) = (Instant::now(), Vec::new());
     for host in cluster.hosts() {
         configure(host, "health-port: 1")?;
@@ -189,7 +208,7 @@ fn everywhere(cluster: &mut Cluster, leader: &str) -> Outcome {
 }
 
 fn on_the_leader(cluster: &mut Cluster, leader: &str) -> Outcome {
-    until_all_stand(cluster, leader)?;
+    until_all_know_each_other(cluster)?;
     configure(cluster.host(leader)?, "health-port: 1")?;
     let (is_done, said) = ask(cluster.host(leader)?, &["reload"])?;
     assert!(is_done && said.contains(FAILS), "{said}");

@@ -1,4 +1,4 @@
-//! The two hosts of the manual's recipes, with a real systemd and a Consul agent, and a client.
+//! The hosts of the manual, with a real systemd, and a client.
 
 use std::error::Error;
 use std::fs;
@@ -17,9 +17,10 @@ use crate::site::{LIMIT, Outcome};
 
 /// The addresses of the page.
 const CLIENT: Ipv4Addr = Ipv4Addr::new(192, 168, 227, 1);
-const HOSTS: [Ipv4Addr; 2] = [
+const HOSTS: [Ipv4Addr; 3] = [
     Ipv4Addr::new(192, 168, 227, 11),
     Ipv4Addr::new(192, 168, 227, 12),
+    Ipv4Addr::new(192, 168, 227, 13),
 ];
 pub(crate) const VIP: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 168, 227, 200));
 
@@ -31,14 +32,20 @@ const SUDO: &str = "sudo() {
 }
 ";
 
+/// What the client has as an administrator's workstation.
+const WORKSTATION: &str = r#"mkdir -p /run/workstation; cd /run/workstation
+vip-elector() { "$DAEMON" "$@"; }
+scp() { cp $(printf '%s\n' "$@" | sed -E 's|^([a-z0-9]+):|/run/machines/\1/root/|'); }
+"#;
+
 /// The hosts of the page, and a client that is their gateway and runs the Consul server.
 pub(crate) struct Hosts {
     /// The page of the manual, and the names that it gives the hosts.
     pub(crate) page: &'static str,
-    pub(crate) names: [&'static str; 2],
+    pub(crate) names: Vec<&'static str>,
     pub(crate) machines: Vec<Machine>,
     pub(crate) client: Namespace,
-    _consul: Process,
+    _consul: Option<Process>,
     _switch: Switch,
 }
 
@@ -54,34 +61,16 @@ impl Hosts {
             (&consul, "consul"),
             (&vip_manager, "vip-manager"),
         ];
-        let switch = Switch::new("switch")?;
-        let client = Namespace::new("client")?;
-        switch.plug(&client, CLIENT)?;
-        let mut server = client.command(&consul);
+        let mut hosts = Self::bare(page, &names, &programs)?;
+        let mut server = hosts.client.command(&consul);
         server
             .args(["agent", "-server", "-bootstrap-expect=1", "-node=client"])
             .args([&format!("-bind={CLIENT}"), "-data-dir=/run/consul"]);
         let log = Path::new("/run/consul.log");
-        let server = Process::start(server, &Log::default(), log)?;
-        let mut machines = Vec::new();
+        hosts._consul = Some(Process::start(server, &Log::default(), log)?);
         for (name, address) in names.into_iter().zip(HOSTS) {
-            let machine = Machine::boot(name, &programs)?;
-            switch.plug(machine.network(), address)?;
-            let gateway = CLIENT.to_string();
-            machine
-                .network()
-                .ip(&["route", "add", "default", "via", &gateway])?;
-            install(&machine, name, address)?;
-            machines.push(machine);
+            install(hosts.machine(name)?, name, address)?;
         }
-        let hosts = Self {
-            page,
-            names,
-            machines,
-            client,
-            _consul: server,
-            _switch: switch,
-        };
         hosts.everywhere("systemctl daemon-reload; systemctl start consul")?;
         hosts.shows(
             names[0],
@@ -89,6 +78,35 @@ impl Hosts {
             &format!("... {} ...", names.join(" ... ")),
         )?;
         Ok(hosts)
+    }
+
+    /// Boots hosts that have only these programs.
+    pub(crate) fn bare(
+        page: &'static str,
+        names: &[&'static str],
+        programs: &[(&Path, &str)],
+    ) -> Result<Self, Box<dyn Error>> {
+        let switch = Switch::new("switch")?;
+        let client = Namespace::new("client")?;
+        switch.plug(&client, CLIENT)?;
+        let mut machines = Vec::new();
+        for (name, address) in names.iter().zip(HOSTS) {
+            let machine = Machine::boot(name, programs)?;
+            switch.plug(machine.network(), address)?;
+            let gateway = CLIENT.to_string();
+            machine
+                .network()
+                .ip(&["route", "add", "default", "via", &gateway])?;
+            machines.push(machine);
+        }
+        Ok(Self {
+            page,
+            names: names.to_vec(),
+            machines,
+            client,
+            _consul: None,
+            _switch: switch,
+        })
     }
 
     /// Returns a host by its name.
@@ -99,9 +117,15 @@ impl Hosts {
 
     /// Waits until a command prints what it should.
     pub(crate) fn shows(&self, host: &str, command: &str, output: &str) -> Outcome {
+        // A second try would hide that the first has failed.
+        let is_once = command.contains("vip-elector join");
         until(
             &format!("{command:?} on {host} to print\n{output}"),
-            LIMIT,
+            if is_once {
+                std::time::Duration::ZERO
+            } else {
+                LIMIT
+            },
             || {
                 let said = self.run(host, command).map_err(|error| error.to_string())?;
                 if matches(&said, output) {
@@ -114,9 +138,9 @@ impl Hosts {
         Ok(())
     }
 
-    /// Runs a script on both hosts, one after the other.
+    /// Runs a script on all hosts, one after the other.
     pub(crate) fn everywhere(&self, script: &str) -> Outcome {
-        for host in self.names {
+        for host in &self.names {
             self.run(host, script)?;
         }
         Ok(())
@@ -124,11 +148,15 @@ impl Hosts {
 
     /// Runs a script on a host or the client, and returns everything that it prints.
     pub(crate) fn run(&self, host: &str, script: &str) -> Result<String, Box<dyn Error>> {
-        let mut shell = match self.machine(host) {
-            Ok(machine) => machine.command("bash"),
-            Err(_) => self.client.command("bash"),
+        let (mut shell, tools) = match self.machine(host) {
+            Ok(machine) => (machine.command("bash"), ""),
+            Err(_) => (self.client.command("bash"), WORKSTATION),
         };
-        shell.args(["-e", "-c", &format!("exec 2>&1\n{SUDO}{script}")]);
+        shell.env("DAEMON", DAEMON).args([
+            "-e",
+            "-c",
+            &format!("exec 2>&1\n{SUDO}{tools}{script}"),
+        ]);
         let output = shell.stdin(Stdio::null()).output()?;
         let said = String::from_utf8_lossy(&output.stdout).into_owned();
         if output.status.success() {

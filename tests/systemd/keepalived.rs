@@ -1,20 +1,26 @@
 //! Runs docs/keepalived.md from top to bottom, on hosts that have the real keepalived and the shipped unit.
 
 use libtest_mimic::Trial;
+use vip_lab::parts::Part;
 
 use crate::hosts::Hosts;
 use crate::recipes::trial_of;
+use crate::setup;
 use crate::site::Outcome;
 
 pub(crate) fn trials() -> Vec<Trial> {
     let page = ("keepalived.md", ["web1", "web2"]);
     let name = "a_file_of_keepalived_is_carried_over_as_the_page_says";
-    vec![trial_of(
-        page,
-        name,
-        Some("/usr/sbin/keepalived"),
-        carried_over,
-    )]
+    vec![
+        trial_of(page, name, Some("/usr/sbin/keepalived"), carried_over),
+        setup::trial(
+            "bare_machines_take_over_from_a_running_keepalived",
+            ("keepalived.md", ["web1", "web2", "arb"]),
+            Part::Etcd,
+            "/usr/sbin/keepalived",
+            without_a_store,
+        ),
+    ]
 }
 
 /// HAProxy, and a second network.
@@ -24,9 +30,8 @@ ip link set eth1 up; ip link set wan up
 systemctl start haproxy
 mkdir -p /etc/keepalived";
 
-fn carried_over(hosts: &Hosts) -> Outcome {
-    hosts.everywhere(BEFORE)?;
-    let blocks = hosts.blocks("Write the file")?;
+fn start_keepalived(hosts: &Hosts) -> Outcome {
+    let blocks = hosts.blocks("The example")?;
     let file = blocks
         .iter()
         .find_map(|it| it.strip_prefix("text\n"))
@@ -40,6 +45,27 @@ fn carried_over(hosts: &Hosts) -> Outcome {
             .write("/etc/keepalived/keepalived.conf", &format!("{file}\n"))?;
         hosts.run(host, "systemctl enable --now keepalived")?;
     }
+    hosts.shows("web1", "ip -brief address", "...192.168.227.200...")
+}
+
+fn without_a_store(hosts: &mut Hosts) -> Outcome {
+    start_keepalived(hosts)?;
+    hosts.run(
+        "web2",
+        "vip-elector init --ip 192.168.227.200/24 --host backup=192.168.227.12",
+    )?;
+    hosts.shows(
+        "web2",
+        "! vip-elector join backup.join",
+        "...keepalived could add 192.168.227.200 here...",
+    )?;
+    hosts.stay_connected("Without a store")?;
+    hosts.follow("Try a failover")
+}
+
+fn carried_over(hosts: &Hosts) -> Outcome {
+    hosts.everywhere(BEFORE)?;
+    start_keepalived(hosts)?;
     hosts.follow("Write the file")?;
     let without_daemon = "vip-elector: no vip-elector runs on this host; using /etc/vip-elector/vip.yml ...nobody leads...";
     hosts.shows("web1", "vip-elector status || true", without_daemon)?;

@@ -14,6 +14,7 @@ mod patroni;
 mod recipes;
 mod renewal;
 mod service;
+mod setup;
 mod site;
 mod template;
 mod trouble;
@@ -28,8 +29,9 @@ use vip_lab::runner;
 const DAEMON: &str = env!("CARGO_BIN_EXE_vip-elector");
 
 fn main() -> ExitCode {
-    let trials = service::trials()
+    let trials = setup::trials()
         .into_iter()
+        .chain(service::trials())
         .chain(trouble::trials())
         .chain(walls::trials())
         .chain(no_root::trials())
@@ -48,6 +50,7 @@ fn main() -> ExitCode {
             Part::Nspawn,
             Part::Consul,
             Part::Etcd,
+            Part::Etcd34,
             Part::VipManager,
             Part::Patroni,
         ],

@@ -10,8 +10,10 @@ use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
 
 use libtest_mimic::Trial;
+use vip_lab::observer::measure;
 use vip_lab::observer::{Addresses, Clients, Greeter};
 use vip_lab::time::until;
 
@@ -181,7 +183,7 @@ impl Hosts {
         let _greeters = greeters.collect::<Result<Vec<_>, _>>()?;
         let clients = Clients::start(&self.client, VIP, 5)?;
         clients.wait_for(self.names[0], LIMIT)?;
-        let connected = clients.contacts();
+        let (connected, since) = (clients.contacts(), Instant::now());
         change()?;
         assert_eq!(clients.contacts(), connected);
         let events = addresses.events()?;
@@ -189,6 +191,9 @@ impl Hosts {
             .iter()
             .find(|event| event.address == VIP && &*event.host != self.names[0]);
         assert_eq!(elsewhere, None);
+        // A first leader that is not prepared takes 7 s.
+        let gap = measure::gap(&measure::tenures(&events, VIP), since..Instant::now());
+        assert!(gap.as_secs() < 3, "{gap:?}");
         Ok(())
     }
 
@@ -249,8 +254,6 @@ impl Hosts {
     pub(crate) fn follow(&self, section: &str) -> Outcome {
         for block in self.blocks(section)? {
             match block.split_once('\n') {
-                // A test has used this file already.
-                Some(("text", _)) if self.page == "keepalived.md" => {}
                 Some(("sh", script)) => self.script(script)?,
                 Some(("console", lines)) => self.session(lines)?,
                 _ => return Err(format!("the test cannot run this block:{block}").into()),
@@ -286,6 +289,7 @@ impl Hosts {
                 .iter()
                 .rev()
                 .try_for_each(|it| self.run(it, script).map(drop)),
+            Some("# on your workstation") => self.run("client", script).map(drop),
             Some("# on web1") => self.run("web1", script).map(drop),
             Some("# on web2") => self.run("web2", script).map(drop),
             _ => Err(format!("the first line does not say where this runs:\n{script}").into()),

@@ -94,12 +94,17 @@ fn add_failing(
     reports: &Reports<'_>,
     verdict: &mut Verdict,
 ) {
-    for entry in entries
+    let demoted = entries
         .candidates
         .iter()
-        .filter(|it| is_demoted(it.priority))
-    {
-        let host = entry.value.as_str();
+        .filter(|it| is_demoted(it.priority));
+    // A leader may have no entry.
+    let says_so = reports.get(leader).is_some_and(|it| it.failing.is_some());
+    for host in std::collections::BTreeSet::from_iter(
+        demoted
+            .map(|it| it.value.as_str())
+            .chain(says_so.then_some(leader)),
+    ) {
         let why = HostReport::why_failing(reports.get(host));
         let reason = |state: State, what| {
             state.because(

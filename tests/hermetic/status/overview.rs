@@ -106,11 +106,13 @@ fn only_browsers_get_the_page() {
         assert!(text.body.contains("/metrics  for Prometheus"));
     }
     for path in ["/status", "/livez", "/readyz", "/leader"] {
-        assert_eq!(
-            get(&board, path, accepts),
-            get(&board, path, "*/*"),
-            "{path}"
-        );
+        let [browser, program] = [accepts, "*/*"].map(|accept| {
+            let mut answer = get(&board, path, accept);
+            // The lease runs down between the two.
+            answer.body.retain(|it| !it.is_ascii_digit());
+            answer
+        });
+        assert_eq!(browser, program, "{path}");
     }
 }
 

@@ -100,6 +100,7 @@ pub struct Machine {
     network: Namespace,
     directory: PathBuf,
     cgroup: PathBuf,
+    programs: Vec<String>,
     console: Log,
     nspawn: Option<Process>,
     init: Pid,
@@ -119,13 +120,42 @@ impl Machine {
             network: Namespace::new(name)?,
             directory: Path::new("/run/machines").join(name),
             cgroup: control_group(name)?,
+            programs: Vec::from_iter(programs.iter().map(|(here, there)| {
+                format!("--bind-ro={}:/usr/local/bin/{there}", here.display())
+            })),
             console: Log::default(),
             nspawn: None,
             init: Pid::from_raw(0),
         };
         machine.furnish().map_err(failed("furnish the machine"))?;
-        machine.start(name, programs)?;
+        machine.power_on()?;
         Ok(machine)
+    }
+
+    /// Ends all its processes at once. Its files stay, and so does its network namespace.
+    pub fn power_off(&mut self) {
+        let init = std::mem::replace(&mut self.init, Pid::from_raw(0));
+        if init.as_raw() > 1 {
+            // When process 1 ends, the kernel ends everything inside.
+            let _ = kill(init, Signal::SIGKILL);
+        }
+        self.nspawn = None;
+        let _ = until("the control groups to be empty", END_LIMIT, || {
+            remove_groups(&self.cgroup).map_err(|error| error.to_string())
+        });
+    }
+
+    /// Boots it with an empty disk and another machine id.
+    pub fn reinstall(&mut self) -> Result<(), Error> {
+        self.erase();
+        self.furnish().map_err(failed("furnish the machine"))?;
+        self.power_on()
+    }
+
+    fn erase(&mut self) {
+        self.power_off();
+        let _ = umount2(&self.root().join("usr"), MntFlags::MNT_DETACH);
+        let _ = fs::remove_dir_all(&self.directory);
     }
 
     /// Returns its network namespace.
@@ -222,7 +252,8 @@ impl Machine {
             symlink("/dev/null", etc.join("systemd/system").join(unit))?;
         }
         // With a machine id, systemd does not take this for the first boot.
-        fs::write(etc.join("machine-id"), "b0a7ed0ff5e74e5ba5c0ffee5eed0001\n")?;
+        let id = fs::read_to_string("/proc/sys/kernel/random/uuid")?;
+        fs::write(etc.join("machine-id"), id.replace('-', ""))?;
         fs::write(
             etc.join("passwd"),
             "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/:/usr/sbin/nologin\n",
@@ -236,7 +267,10 @@ impl Machine {
         fs::write(etc.join("hosts"), "127.0.0.1 localhost\n")
     }
 
-    fn start(&mut self, name: &str, programs: &[(&Path, &str)]) -> Result<(), Error> {
+    /// Boots it from the files that it has.
+    pub fn power_on(&mut self) -> Result<(), Error> {
+        let name = self.network.name();
+        self.cgroup = control_group(name)?;
         let mut command = self.network.command("systemd-nspawn");
         command
             .args(["--quiet", "--boot", "--register=no", "--keep-unit"])
@@ -246,10 +280,7 @@ impl Machine {
             .arg(format!("--network-namespace-path=/run/netns/{name}"))
             .arg("--directory")
             .arg(self.root());
-        for (here, there) in programs {
-            let here = here.display();
-            command.arg(format!("--bind-ro={here}:/usr/local/bin/{there}"));
-        }
+        command.args(&self.programs);
         let members = fs::File::options()
             .write(true)
             .open(self.cgroup.join("cgroup.procs"))
@@ -284,16 +315,7 @@ impl Machine {
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        if self.init.as_raw() > 1 {
-            // When process 1 ends, the kernel ends everything inside.
-            let _ = kill(self.init, Signal::SIGKILL);
-        }
-        self.nspawn = None;
-        let _ = until("the control groups to be empty", END_LIMIT, || {
-            remove_groups(&self.cgroup).map_err(|error| error.to_string())
-        });
-        let _ = umount2(&self.root().join("usr"), MntFlags::MNT_DETACH);
-        let _ = fs::remove_dir_all(&self.directory);
+        self.erase();
     }
 }
 

@@ -1,0 +1,135 @@
+//! Pure: the command lines of `init`, `join`, `leave` and `import`. They take none of the daemon's flags.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+use clap::{Args, CommandFactory, Parser, Subcommand};
+
+#[derive(Debug, Parser)]
+#[command(name = "vip-elector", max_term_width = 100)]
+pub(crate) enum Setup {
+    /// Plan an address for machines without Consul or etcd: writes a file for each
+    #[command(after_help = EXAMPLES)]
+    Init(Box<Init>),
+    /// Set this machine up from its file: a private etcd, the configuration and the services
+    Join(Join),
+    /// Remove from this machine all that join has set up, with the data of its etcd
+    Leave {
+        /// Do it; without this, only list what would be removed
+        #[arg(long)]
+        force: bool,
+    },
+    /// Print the configuration for a keepalived.conf, and what could not be carried over
+    Import {
+        /// keepalived's file
+        file: PathBuf,
+        /// Print only this one of several groups
+        #[arg(long)]
+        name: Option<String>,
+    },
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  vip-elector init --ip 192.0.2.10/24 --health-unit haproxy \\
+    --host lb1=192.0.2.11 --host lb2=192.0.2.12 --witness arb=192.0.2.13
+  vip-elector init --update ca --output renewed";
+
+#[derive(Debug, Args)]
+pub(crate) struct Init {
+    /// The virtual IP, such as 192.0.2.10/24; several move together
+    #[arg(long, value_name = "ADDRESS")]
+    pub(crate) ip: Vec<String>,
+    /// Take addresses and checks from a keepalived.conf: one for all hosts, or one for each --host
+    #[arg(long, value_name = "FILE", conflicts_with = "ip")]
+    pub(crate) from: Vec<PathBuf>,
+    /// A machine that may hold the virtual IP, and its own address
+    #[arg(long, value_name = "NAME=ADDRESS")]
+    pub(crate) host: Vec<String>,
+    /// A machine that only counts for the quorum
+    #[arg(long, value_name = "NAME=ADDRESS")]
+    pub(crate) witness: Vec<String>,
+    /// The interface for the virtual IP [default: each host's in that network]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) interface: Option<String>,
+    /// The name of the virtual IP's file and service [default: vip]
+    #[arg(long)]
+    pub(crate) name: Option<String>,
+    /// The folder ca of an earlier init: renew its certificates, add an --ip, or change a machine's address
+    #[arg(long, value_name = "DIR")]
+    pub(crate) update: Option<PathBuf>,
+    /// Where to write the files
+    #[arg(long, value_name = "DIR", default_value = ".")]
+    pub(crate) output: PathBuf,
+    /// How long the machines' certificates last
+    #[arg(long, default_value_t = 3650, value_parser = clap::value_parser!(u32).range(1..=7300))]
+    pub(crate) days: u32,
+    /// etcd takes this TCP port and the next
+    #[arg(
+        long,
+        value_name = "PORT",
+        default_value_t = 8579,
+        conflicts_with = "update"
+    )]
+    pub(crate) etcd_port: u16,
+
+    /// Only lead while this systemd unit runs
+    #[arg(long, value_name = "UNIT", help_heading = "Health")]
+    health_unit: Vec<String>,
+    /// Only lead while this TCP port accepts
+    #[arg(long, value_name = "PORT", help_heading = "Health")]
+    health_port: Vec<String>,
+    /// Only lead while this interface is up
+    #[arg(long, value_name = "NAME", help_heading = "Health")]
+    health_interface: Vec<String>,
+    /// Only lead while this URL answers with 2xx
+    #[arg(long, value_name = "URL", help_heading = "Health")]
+    health_url: Option<String>,
+    /// Only lead while this command exits with 0
+    #[arg(long, value_name = "COMMAND", help_heading = "Health")]
+    health_command: Option<String>,
+    /// prefer: one host keeps the address even if the checks of all fail [default: require]
+    #[arg(long, value_name = "MODE", help_heading = "Health")]
+    health_mode: Option<String>,
+}
+
+impl Init {
+    /// Returns the health options that were typed, by their names in the configuration file.
+    pub(crate) fn health(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let all = [
+            ("health-unit", self.health_unit.as_slice()),
+            ("health-port", self.health_port.as_slice()),
+            ("health-interface", self.health_interface.as_slice()),
+            ("health-url", self.health_url.as_slice()),
+            ("health-command", self.health_command.as_slice()),
+            ("health-mode", self.health_mode.as_slice()),
+        ];
+        let typed = all.into_iter().filter(|(_, values)| !values.is_empty());
+        typed.map(|(option, values)| (option, values.join(",")))
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Join {
+    /// What init has written for this machine
+    pub(crate) file: PathBuf,
+    /// The interface for the virtual IP, if it is not the one in the file or in that network
+    #[arg(long, value_name = "NAME")]
+    pub(crate) interface: Option<String>,
+    /// Do not wait for machines that are off: you know that they have never joined
+    #[arg(long)]
+    pub(crate) first_time: bool,
+    /// Only write the files of a first set-up below this folder; needs no root
+    #[arg(long, value_name = "DIR")]
+    pub(crate) output: Option<PathBuf>,
+}
+
+/// Reads the arguments, if the first one behind the program's name is one of these commands.
+pub(crate) fn parse(arguments: &[OsString]) -> Option<Result<Setup, clap::Error>> {
+    Setup::has_subcommand(arguments.get(1)?.to_str()?).then(|| Setup::try_parse_from(arguments))
+}
+
+/// Returns their definitions, for the help, the manual page and the completions.
+pub fn commands() -> Vec<clap::Command> {
+    Setup::command().get_subcommands().cloned().collect()
+}

@@ -1,0 +1,80 @@
+//! Sets up machines that have no store: `init` plans them, and `join` installs a private etcd and the daemon's files on each.
+//! `import` reads keepalived's configuration. The daemon uses nothing of this.
+
+mod certificates;
+mod checks;
+mod etcd;
+mod files;
+mod group;
+mod init;
+mod join;
+mod keepalived;
+mod leave;
+mod membership;
+mod site;
+mod system;
+
+use std::ffi::OsString;
+use std::io::{self, Write};
+use std::process::ExitCode;
+
+use anyhow::Context;
+
+pub use self::keepalived::import_bytes;
+use crate::cli::setup::Setup;
+use crate::cli::{self, output};
+
+/// Runs the command, if it is one of these.
+pub fn run(arguments: &[OsString]) -> Option<ExitCode> {
+    Some(match cli::setup::parse(arguments)?.map(carry_out) {
+        Ok(Ok(())) => ExitCode::SUCCESS,
+        Ok(Err(error)) => {
+            let _ = writeln!(io::stderr(), "vip-elector: {error:#}");
+            ExitCode::FAILURE
+        }
+        Err(error) => {
+            let _ = error.print();
+            cli::exit_code(&error).into()
+        }
+    })
+}
+
+fn carry_out(command: Setup) -> anyhow::Result<()> {
+    crate::process::privileges::conceal_memory()?;
+    crate::daemon::unblock_hangup()?;
+    match command {
+        Setup::Init(flags) => init::run(&flags),
+        Setup::Join(flags) => tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?
+            .block_on(join::run(&flags)),
+        Setup::Leave { force } => leave::run(force),
+        Setup::Import { file, name } => {
+            let text = keepalived::import(&file)?.text(name.as_deref())?;
+            output::print(&text)
+                .map(drop)
+                .context("printing the result")
+        }
+    }
+}
+
+/// Prints a line. A reader that has gone is no reason to stop half way.
+fn say(line: impl std::fmt::Display) {
+    let _ = output::print(&format!("{line}\n"));
+}
+
+/// Fails with all problems at once, if there are any.
+fn refuse(problems: &[String]) -> anyhow::Result<()> {
+    let mut lines = Vec::new();
+    for problem in problems.iter().map(|it| vip_store::text::printable(it)) {
+        if !lines.contains(&problem) {
+            lines.push(problem);
+        }
+    }
+    anyhow::ensure!(
+        lines.is_empty(),
+        "nothing has changed:\n  - {}",
+        lines.join("\n  - ")
+    );
+    Ok(())
+}

@@ -1,0 +1,265 @@
+//! Applier: what `join` finds out before it changes anything.
+
+use std::net::{IpAddr, TcpListener, UdpSocket};
+use std::path::Path;
+
+use vip_netlink::{Netlink, Tables, is_covered};
+
+use super::group::Group;
+use super::site::JoinFile;
+use super::{files, keepalived, system};
+use crate::config::Vip;
+use crate::operate;
+
+/// Checks that this is the named machine, and chooses the interface of each of the `new` groups.
+pub(super) async fn network(
+    join: &JoinFile,
+    new: &mut [(usize, Group)],
+) -> anyhow::Result<Vec<String>> {
+    let (name, address) = (&join.machine.name, join.machine.address);
+    let look = |tables: &Tables| {
+        if tables.count(address) == 0 {
+            let instead = join.others().find(|it| tables.count(it.address) > 0);
+            let advice = instead.map_or_else(
+                || "run it there".to_owned(),
+                |it| format!("use {}.join here", it.name),
+            );
+            return vec![format!(
+                "the file is for {name} at {address}, and this machine does not have that address; {advice}"
+            )];
+        }
+        let mut problems = Vec::from_iter(wrong_source(join));
+        for (_, group) in new {
+            problems.extend(
+                choose_interface(join, group, tables)
+                    .err()
+                    .into_iter()
+                    .flatten(),
+            );
+        }
+        problems
+    };
+    Ok(Netlink::open()?.look(look).await?)
+}
+
+/// etcd refuses a peer that connects from an address that its certificate does not name.
+fn wrong_source(join: &JoinFile) -> Option<String> {
+    let own = join.machine.address;
+    join.others().find_map(|other| {
+        let socket = UdpSocket::bind(if own.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
+        socket.connect((other.address, join.site.etcd_port)).ok()?;
+        let source = socket.local_addr().ok()?.ip();
+        (source != own).then(|| {
+            format!("this machine reaches {} from {source}, and etcd would only accept {own}; name that address to init, or give the route `src {own}`", other.name)
+        })
+    })
+}
+
+fn choose_interface(
+    join: &JoinFile,
+    group: &mut Group,
+    tables: &Tables,
+) -> Result<(), Vec<String>> {
+    if join.machine.is_witness {
+        // The file needs one, and a witness does not use it.
+        group.interface.get_or_insert_with(|| "eth0".to_owned());
+        return vips(join, group).map(drop);
+    }
+    if let (None, Some(vip)) = (&group.interface, vips(join, group)?.first()) {
+        let links = tables
+            .links()
+            .filter(|it| is_covered(vip.address, tables.networks(it.index)));
+        match Vec::from_iter(links).as_slice() {
+            [only] => group.interface = Some(only.name.clone()),
+            links => {
+                let count = links.len();
+                return Err(vec![format!(
+                    "{count} interfaces are in the network of {}; name the right one with --interface",
+                    group.ip
+                )]);
+            }
+        }
+    }
+    let missing = vips(join, group)?
+        .into_iter()
+        .filter(|it| tables.link(&it.interface).is_none());
+    let problems = Vec::from_iter(missing.map(|it| {
+        format!(
+            "there is no interface {} for {}; name the right one with --interface",
+            it.interface, it.address
+        )
+    }));
+    if problems.is_empty() {
+        Ok(())
+    } else {
+        Err(problems)
+    }
+}
+
+fn vips(join: &JoinFile, group: &Group) -> Result<Vec<Vip>, Vec<String>> {
+    Ok(files::load(join, group)?
+        .groups
+        .iter()
+        .flat_map(|it| it.vips.clone())
+        .collect())
+}
+
+/// Checks the programs, and that nothing that belongs to something else would be replaced.
+pub(super) fn installation(join: &JoinFile, new: &[(usize, Group)]) -> Vec<String> {
+    let release = system::read(Path::new("/etc/os-release")).unwrap_or_default();
+    let mut problems = Vec::from_iter(unfit_etcd(system::run("etcd", &["--version"]), &release));
+    if !nix::unistd::geteuid().is_root() {
+        problems.push("join installs services, so run it with sudo".to_owned());
+    }
+    if !Path::new("/run/systemd/system").exists()
+        || system::run("systemd-sysusers", &["--version"]).is_err()
+    {
+        problems.push("join needs systemd, with systemd-sysusers; `join --output DIR` writes the files for another init system".to_owned());
+    } else if system::systemctl(&["cat", files::ETCD, &files::unit("vip")]).is_err() {
+        problems.push("the units of vip-elector are missing; install its package".to_owned());
+    }
+    let is_others = match system::read(Path::new(files::SETTINGS)) {
+        Ok(text) => !files::identity(join)
+            .lines()
+            .all(|line| text.lines().any(|it| it == line)),
+        Err(_) => system::has_data(),
+    };
+    if is_others {
+        problems.push(format!(
+            "this machine has joined with the file of another init, name or address, and join never discards {}; use that \
+             file or `init --update`, or first run `vip-elector leave`",
+            files::DATA
+        ));
+    }
+    let mut ports = Vec::new();
+    if !system::is_active(files::ETCD) {
+        for port in [join.site.etcd_port, join.site.peer_port()] {
+            ports.push((
+                "TCP",
+                port,
+                TcpListener::bind((join.machine.address, port)).err(),
+            ));
+        }
+    }
+    for (position, group) in new {
+        let (path, socket) = (
+            files::configuration(&group.name),
+            files::heartbeats(join, *position),
+        );
+        if operate::installed_files()
+            .iter()
+            .any(|it| it == Path::new(&path))
+        {
+            problems.push(format!("{path} is for another store; stop its service and move it away, or give init another --name"));
+        }
+        ports.push(("UDP", socket.port(), UdpSocket::bind(socket).err()));
+    }
+    for (protocol, port, error) in ports {
+        if error.is_some_and(|it| it.kind() == std::io::ErrorKind::AddrInUse) {
+            problems.push(format!(
+                "{protocol} port {port} is in use; `ss -lntup` shows by what"
+            ));
+        }
+    }
+    problems
+}
+
+/// Judges what `etcd --version` has printed, on the system of this os-release(5).
+fn unfit_etcd(printed: anyhow::Result<String>, release: &str) -> Option<String> {
+    let numbers =
+        |text: &str| Vec::from_iter(text.split('.').map_while(|it| it.parse::<u32>().ok()));
+    let field = |name| {
+        release
+            .lines()
+            .find_map(|it| it.strip_prefix(name))
+            .unwrap_or_default()
+            .trim_matches('"')
+    };
+    let why = match printed {
+        Ok(text) => match text
+            .lines()
+            .find_map(|it| it.strip_prefix("etcd Version: "))
+        {
+            Some(version) if numbers(version) >= vec![3, 4] => return None,
+            version => format!("this one is {}", version.unwrap_or("of an unknown version")),
+        },
+        Err(error) => format!("{error:#}"),
+    };
+    let how = match (field("ID="), numbers(field("VERSION_ID=")).first()) {
+        ("debian", None | Some(12..)) | ("ubuntu", Some(24..)) => {
+            "run `apt install etcd-server`; that also starts an etcd.service, which you may disable"
+        }
+        ("fedora", _) => "run `dnf install etcd`",
+        ("opensuse-leap" | "opensuse-tumbleweed", _) => "run `zypper install etcd`",
+        _ => "copy the program etcd from a release of the etcd project to /usr/local/bin",
+    };
+    Some(format!("etcd 3.4 or later is needed ({why}); {how}"))
+}
+
+/// Returns the groups whose addresses keepalived holds here. As a backup, it would take them when its master stops, and so would
+/// our first leader: that is a problem.
+pub(super) async fn keepalived<'a>(
+    join: &'a JoinFile,
+    problems: &mut Vec<String>,
+) -> anyhow::Result<Vec<&'a Group>> {
+    let (theirs, mut held) = (addresses_of_keepalived(), Vec::new());
+    for group in &join.machine.groups {
+        let ours = vips(join, group).into_iter().flatten().map(|it| it.address);
+        for address in ours.filter(|it| theirs.contains(it)) {
+            if join.machine.is_witness
+                || !system::is_active("keepalived")
+                || Netlink::open()?.look(|it| it.count(address)).await? == 0
+            {
+                problems.push(format!("keepalived could add {address} here at any time; first run `sudo systemctl disable --now keepalived`"));
+            } else if !held.contains(&group) {
+                held.push(group);
+            }
+        }
+    }
+    Ok(held)
+}
+
+fn addresses_of_keepalived() -> Vec<IpAddr> {
+    if !system::is_active("keepalived") && system::systemctl(&["is-enabled", "keepalived"]).is_err()
+    {
+        return Vec::new();
+    }
+    let path = Path::new("/etc/keepalived/keepalived.conf");
+    let text = match keepalived::import(path) {
+        Ok(import) => import.groups.iter().map(|it| it.file(&[], &[])).collect(),
+        // Every address in the file counts then, unless keepalived only balances load.
+        Err(_) => system::read(path)
+            .ok()
+            .filter(|it| it.contains("vrrp_instance"))
+            .unwrap_or_default(),
+    };
+    let words = text.split(|it: char| !it.is_ascii_hexdigit() && !".:".contains(it));
+    words.filter_map(|it| it.parse().ok()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_old_etcd_is_refused_with_the_advice_for_that_system() {
+        let judge = |version, release| {
+            unfit_etcd(
+                Ok(format!("etcd Version: {version}\nGit SHA: x\n")),
+                release,
+            )
+        };
+        for version in ["3.4.0", "3.6.0-rc.1", "3.10.1"] {
+            assert_eq!(judge(version, ""), None);
+        }
+        for (release, advice) in [
+            ("VERSION_ID=\"12\"\nID=debian", "apt install"),
+            ("VERSION_ID=\"22.04\"\nID=ubuntu", "/usr/local/bin"),
+            ("ID=fedora", "dnf install"),
+            ("ID=\"rocky\"", "/usr/local/bin"),
+        ] {
+            let said = judge("3.3.25", release).unwrap();
+            assert!(said.contains("3.3.25") && said.contains(advice), "{said}");
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! Applier: asks the members of a private etcd, and changes their list, through etcd's JSON gateway.
+
+use std::io;
+use std::time::Duration;
+
+use anyhow::{anyhow, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use futures_util::future::join_all;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use vip_store::access::{Identity, Tls};
+use vip_store::pool;
+use vip_store::text::shorten;
+use vip_store::tls::{Certificates, Server};
+
+use super::membership::{Answer, Member};
+use super::site::JoinFile;
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
+const MAX_BODY: usize = 64 * 1024;
+
+pub(super) struct Etcd<'a> {
+    join: &'a JoinFile,
+    client: reqwest::Client,
+}
+
+impl<'a> Etcd<'a> {
+    pub(super) fn new(join: &'a JoinFile) -> anyhow::Result<Self> {
+        let identity = Identity {
+            certificate: join.certificate.clone().into(),
+            key: join.key.clone().into(),
+        };
+        let tls = Tls {
+            verify: true,
+            roots: vec![join.site.ca.clone().into()],
+            identity: Some(identity),
+            server_name: None,
+        };
+        // As for any URL: the port for peers speaks no HTTP/2.
+        let certificates =
+            Certificates::new(Server::HealthUrl, &tls, None).map_err(|it| anyhow!(it))?;
+        let client = pool::builder(Some(&certificates))
+            .timeout(REQUEST_TIMEOUT)
+            .build()?;
+        Ok(Self { join, client })
+    }
+
+    /// Returns the answer of each other machine, in their order.
+    pub(super) async fn survey(&self) -> Vec<Answer> {
+        let is_closed = |error: &anyhow::Error| {
+            let cause = error.root_cause().downcast_ref::<io::Error>();
+            cause.is_some_and(|it| it.kind() == io::ErrorKind::ConnectionRefused)
+        };
+        join_all(self.join.others().map(async |machine| {
+            let url = self.join.site.peer_url(machine);
+            match self.members(&url).await {
+                Ok(members) => Answer::Members(members),
+                Err(error) if is_closed(&error) => Answer::Closed,
+                Err(error) => {
+                    Answer::Unknown(format!("{} ({url}: {})", machine.name, error.root_cause()))
+                }
+            }
+        }))
+        .await
+    }
+
+    /// A member answers this without a quorum, too.
+    pub(super) async fn members(&self, peer_url: &str) -> anyhow::Result<Vec<Member>> {
+        send(self.client.get(format!("{peer_url}/members"))).await
+    }
+
+    /// Reads a key, which fails without a quorum.
+    pub(super) async fn check_quorum(&self) -> anyhow::Result<()> {
+        self.post("kv/range", json!({"key": "AA=="}))
+            .await
+            .map(drop)
+    }
+
+    /// Fails unless the host has an entry in the group.
+    pub(super) async fn check_runs(&self, group: &str, host: &str) -> anyhow::Result<()> {
+        for folder in ["candidates", "members"] {
+            let key = BASE64_STANDARD.encode(format!("{group}/{folder}/{host}"));
+            if self.post("kv/range", json!({"key": key})).await?["kvs"]
+                .get(0)
+                .is_some()
+            {
+                return Ok(());
+            }
+        }
+        Err(anyhow!("{host} does not run {group}"))
+    }
+
+    pub(super) async fn remove(&self, member: &Member) -> anyhow::Result<()> {
+        self.post(
+            "cluster/member/remove",
+            json!({"ID": member.id.to_string()}),
+        )
+        .await
+        .map(drop)
+    }
+
+    pub(super) async fn add_this_machine(&self) -> anyhow::Result<()> {
+        self.post(
+            "cluster/member/add",
+            json!({"peerURLs": [self.join.peer_url()]}),
+        )
+        .await
+        .map(drop)
+    }
+
+    /// Tries one other machine after the next. etcd refuses a change of its members that it has made already.
+    async fn post(&self, call: &str, body: Value) -> anyhow::Result<Value> {
+        let mut failures = Vec::new();
+        for machine in self.join.others() {
+            let url = format!("{}/v3/{call}", self.join.site.client_url(machine));
+            match send(self.client.post(url).body(body.to_string())).await {
+                Ok(answer) => return Ok(answer),
+                Err(error) => failures.push(format!("{}: {}", machine.name, error.root_cause())),
+            }
+        }
+        Err(anyhow!(failures.join("; ")))
+    }
+}
+
+async fn send<T: DeserializeOwned>(request: reqwest::RequestBuilder) -> anyhow::Result<T> {
+    let (mut answer, mut body) = (request.send().await?, Vec::new());
+    while let Some(chunk) = answer.chunk().await? {
+        body.extend(chunk);
+        ensure!(body.len() <= MAX_BODY, "the answer is too long");
+    }
+    ensure!(answer.status().is_success(), "{}", shorten(&body));
+    Ok(serde_json::from_slice(&body)?)
+}

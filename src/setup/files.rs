@@ -1,0 +1,199 @@
+//! Pure: the files that `join` installs.
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::Path;
+
+use serde_json::Value;
+
+use super::group::{self, Group, heartbeat_port};
+use super::site::JoinFile;
+use crate::cli;
+use crate::config::{self, Config, Sources};
+
+/// The name of etcd's unit, of its user, and of the group that may read the key.
+pub(super) const ETCD: &str = "vip-elector-etcd";
+pub(super) const FOLDER: &str = "/etc/vip-elector/etcd";
+pub(super) const SETTINGS: &str = "/etc/vip-elector/etcd/etcd.env";
+pub(super) const CA: &str = "/etc/vip-elector/etcd/ca.pem";
+const CERTIFICATE: &str = "/etc/vip-elector/etcd/cert.pem";
+pub(super) const KEY: &str = "/etc/vip-elector/etcd/key.pem";
+pub(super) const DATA: &str = "/var/lib/vip-elector-etcd";
+pub(super) const USER: &str = "/etc/sysusers.d/vip-elector-etcd.conf";
+pub(super) const DROP_IN: &str = "/etc/systemd/system/vip-elector@.service.d/private-etcd.conf";
+/// The unit starts an etcd without data only with this file, and deletes it.
+pub(super) const FIRST_START: &str = "/run/vip-elector-etcd.env";
+
+/// A path and its text.
+pub(super) type File = (String, String);
+
+pub(super) fn unit(group: &str) -> String {
+    format!("vip-elector@{group}")
+}
+
+pub(super) fn configuration(group: &str) -> String {
+    format!("/etc/vip-elector/{group}.yml")
+}
+
+pub(super) fn scripts_drop_in(group: &str) -> String {
+    format!("/etc/systemd/system/{}.service.d/scripts.conf", unit(group))
+}
+
+pub(super) fn user() -> File {
+    (
+        USER.to_owned(),
+        format!("u {ETCD} - \"The etcd of vip-elector\"\n"),
+    )
+}
+
+/// Returns what each `join` writes anew.
+pub(super) fn access(join: &JoinFile) -> [File; 4] {
+    let drop_in = format!(
+        "# The daemon stops before its etcd does, and may read {KEY}.\n\
+         [Unit]\nAfter={ETCD}.service\n\n[Service]\nSupplementaryGroups={ETCD}\n"
+    );
+    [
+        (DROP_IN, &drop_in),
+        (CA, &join.site.ca),
+        (KEY, &join.key),
+        (CERTIFICATE, &join.certificate),
+    ]
+    .map(|(path, text)| (path.to_owned(), text.clone()))
+}
+
+/// Returns the lines of etcd's settings that say whose its data is.
+pub(super) fn identity(join: &JoinFile) -> String {
+    format!(
+        "ETCD_NAME={}\nETCD_INITIAL_CLUSTER_TOKEN={}\nETCD_INITIAL_ADVERTISE_PEER_URLS={}",
+        join.machine.name,
+        join.site.token,
+        join.peer_url()
+    )
+}
+
+pub(super) fn settings(join: &JoinFile) -> File {
+    let (identity, peers, clients) = (
+        identity(join),
+        join.peer_url(),
+        join.site.client_url(&join.machine),
+    );
+    let text = format!(
+        "# For {ETCD}.service. After a change, restart it on one machine at a time.
+{identity}
+ETCD_LISTEN_PEER_URLS={peers}
+ETCD_LISTEN_CLIENT_URLS={clients}
+ETCD_ADVERTISE_CLIENT_URLS={clients}
+ETCD_DATA_DIR={DATA}
+# A member that has lost its data must not form a cluster. `vip-elector join` brings it back.
+ETCD_INITIAL_CLUSTER_STATE=existing
+
+# Only the machines of this CA are served.
+ETCD_CLIENT_CERT_AUTH=true
+ETCD_TRUSTED_CA_FILE={CA}
+ETCD_CERT_FILE={CERTIFICATE}
+ETCD_KEY_FILE={KEY}
+ETCD_PEER_CLIENT_CERT_AUTH=true
+ETCD_PEER_TRUSTED_CA_FILE={CA}
+ETCD_PEER_CERT_FILE={CERTIFICATE}
+ETCD_PEER_KEY_FILE={KEY}
+
+# Milliseconds. etcd has a new leader before the lock-delay of a dead host is over.
+ETCD_HEARTBEAT_INTERVAL=50
+ETCD_ELECTION_TIMEOUT=400
+ETCD_PRE_VOTE=true
+
+# These bound the memory and the disk.
+ETCD_AUTO_COMPACTION_MODE=revision
+ETCD_AUTO_COMPACTION_RETENTION=1000
+ETCD_QUOTA_BACKEND_BYTES=134217728
+ETCD_SNAPSHOT_COUNT=5000
+ETCD_MAX_WALS=2
+
+ETCD_LOGGER=zap
+ETCD_LOG_LEVEL=warn
+"
+    );
+    (SETTINGS.to_owned(), text)
+}
+
+/// Returns a group's files. The configuration comes last, because it marks the group as installed.
+pub(super) fn of_group(join: &JoinFile, position: usize, group: &Group) -> Vec<File> {
+    let top = [
+        ("trigger-value", join.machine.name.as_str().into()),
+        ("dcs-type", "etcd".into()),
+        ("dcs-endpoints", endpoints(join)),
+    ];
+    let mut own = vec![
+        ("etcd-ca-file", CA.into()),
+        ("etcd-cert-file", CERTIFICATE.into()),
+        ("etcd-key-file", KEY.into()),
+        ("peer-listen", heartbeats(join, position).to_string().into()),
+    ];
+    own.extend(join.machine.is_witness.then(|| ("witness", true.into())));
+    let text = format!(
+        "# After a change: sudo systemctl reload {}\n# `vip-elector join` only rewrites the line with the endpoints.\n{}",
+        unit(&group.name),
+        group.file(&top, &own)
+    );
+    let scripts = include_str!("../../systemd/vip-elector.service.d/scripts.conf");
+    let scripts = group
+        .runs_as_root
+        .then(|| (scripts_drop_in(&group.name), scripts.to_owned()));
+    scripts
+        .into_iter()
+        .chain([(configuration(&group.name), text)])
+        .collect()
+}
+
+pub(super) fn heartbeats(join: &JoinFile, position: usize) -> SocketAddr {
+    let port = heartbeat_port(position).try_into().unwrap_or(u16::MAX);
+    SocketAddr::new(join.machine.address, port)
+}
+
+/// Returns an installed configuration with the present endpoints, unless somebody has given them another form.
+pub(super) fn with_endpoints(join: &JoinFile, text: &str) -> Option<String> {
+    let is_ours =
+        |line: &&str| line.starts_with("dcs-endpoints: [") && line.trim_end().ends_with(']');
+    let old = text.split_inclusive('\n').find(is_ours)?;
+    Some(text.replace(old, &group::line("dcs-endpoints", &endpoints(join))))
+}
+
+/// The machine's own member comes first.
+fn endpoints(join: &JoinFile) -> Value {
+    let all = [&join.machine].into_iter().chain(join.others());
+    all.map(|it| join.site.client_url(it)).collect()
+}
+
+/// Loads a group as its daemon will, before any file exists.
+pub(super) fn load(join: &JoinFile, group: &Group) -> Result<Config, Vec<String>> {
+    let mut group = group.clone();
+    group.interface.get_or_insert_with(|| "eth0".to_owned());
+    let files = Vec::from_iter(access(join).into_iter().chain(of_group(join, 0, &group)));
+    let read = |path: &Path| {
+        let found = files.iter().find(|(it, _)| Path::new(it) == path);
+        found
+            .map(|(_, text)| text.clone().into_bytes())
+            .ok_or_else(|| io::ErrorKind::NotFound.into())
+    };
+    let sources = Sources {
+        environment: &|_| None,
+        read: &read,
+        list: &|_| Ok(Vec::new()),
+        interface_exists: &|_| true,
+        networks: &[],
+        host_name: &join.machine.name,
+    };
+    let typed =
+        cli::parse(["vip-elector", "--config", &configuration(&group.name)].map(Into::into));
+    config::load(&typed.map_err(|it| vec![it.to_string()])?, &sources).map_err(|problems| {
+        // Without the line of a file that does not exist yet.
+        let words = |it| {
+            config::Problem {
+                origin: config::Origin::Default,
+                ..it
+            }
+            .to_string()
+        };
+        problems.0.into_iter().map(words).collect()
+    })
+}

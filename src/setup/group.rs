@@ -1,0 +1,102 @@
+//! Pure: a group that is to be set up, and the text of its configuration file.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// Keys of a configuration file with their values, in the order in which they are written.
+pub(super) type Keys = Vec<(String, Value)>;
+
+/// The addresses that move together. One file and one service run them.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Group {
+    /// The file is `NAME.yml`, and the service `vip-elector@NAME`. See [`is_name`].
+    pub(super) name: String,
+    /// The first address, with its prefix length.
+    pub(super) ip: String,
+    /// Without one, `join` looks for the interface in the address's network.
+    pub(super) interface: Option<String>,
+    /// What stands below `vip-elector:`, other than `manage-vip`, `peer-listen` and the store's options.
+    pub(super) options: Keys,
+    /// Whether its commands need the drop-in `scripts.conf`.
+    pub(super) runs_as_root: bool,
+}
+
+impl Group {
+    pub(super) fn trigger_key(&self) -> String {
+        format!("vip/{}", self.name)
+    }
+
+    /// Returns its file, with further keys at the top and below `vip-elector:`.
+    pub(super) fn file(&self, top: &[(&str, Value)], own: &[(&str, Value)]) -> String {
+        let mut text = line("ip", &self.ip.as_str().into());
+        if let Some(interface) = &self.interface {
+            text += &line("interface", &interface.as_str().into());
+        }
+        text += &line("trigger-key", &self.trigger_key().into());
+        text.extend(top.iter().map(|(key, value)| line(key, value)));
+        text += "\nvip-elector:\n  manage-vip: true\n";
+        let own = own.iter().map(|(key, value)| (*key, value));
+        let options = self.options.iter().map(|(key, value)| (&**key, value));
+        for (key, value) in own.chain(options) {
+            text += &format!("  {}", line(key, value));
+        }
+        text
+    }
+}
+
+/// Returns whether a text can name a file, a unit, a key and a member of etcd as it is.
+pub(super) fn is_name(text: &str) -> bool {
+    text.len() <= 63
+        && text.starts_with(|it: char| it.is_ascii_alphanumeric())
+        && !text.contains("..")
+        && text
+            .chars()
+            .all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it))
+}
+
+/// Returns the UDP port of a host's group at this position. The manual keeps 8548 for the status page.
+pub(super) const fn heartbeat_port(position: usize) -> usize {
+    if position == 0 { 8547 } else { 8548 + position }
+}
+
+/// Returns one line of YAML.
+pub(super) fn line(key: &str, value: &Value) -> String {
+    format!("{key}: {}\n", yaml(value))
+}
+
+/// JSON is YAML too, so whatever could be misread is written as JSON.
+fn yaml(value: &Value) -> String {
+    match value {
+        Value::String(text) if is_plain(text) => text.clone(),
+        Value::Array(all) => format!("[{}]", Vec::from_iter(all.iter().map(yaml)).join(", ")),
+        Value::Object(all) => {
+            let pairs = all.iter().map(|(key, it)| format!("{key}: {}", yaml(it)));
+            format!("{{{}}}", Vec::from_iter(pairs).join(", "))
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {
+            value.to_string().chars().map(escaped).collect()
+        }
+    }
+}
+
+/// JSON leaves some characters as they are that YAML refuses, or reads as the end of a line.
+fn escaped(character: char) -> String {
+    match character {
+        '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}' => {
+            format!("\\u{:04x}", u32::from(character))
+        }
+        _ => character.into(),
+    }
+}
+
+fn is_plain(text: &str) -> bool {
+    let words = ["null", "true", "false", "yes", "no", "on", "off"];
+    text.starts_with(|it: char| it.is_ascii_alphanumeric() || it == '/')
+        && !text.ends_with(':')
+        && !text.starts_with('0')
+        && text.parse::<f64>().is_err()
+        && !words.contains(&text.to_lowercase().as_str())
+        && text
+            .chars()
+            .all(|it| it.is_ascii_alphanumeric() || "-_./:@".contains(it))
+}

@@ -1,0 +1,297 @@
+//! Driver: `init`, from the command line to a file for each machine.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+
+use super::certificates::KeyPair;
+use super::group::{Group, heartbeat_port};
+use super::site::{FORMAT, JoinFile, Machine, Site};
+use super::{files, keepalived, refuse, say, system};
+use crate::cli::setup::Init;
+
+const CA_KEY: &str = "ca-key.pem";
+const SITE: &str = "site.json";
+
+pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
+    let (mut site, ca) = match &flags.update {
+        Some(folder) => {
+            read_site(folder).context("--update takes the folder ca of the last init")?
+        }
+        None => new_site(flags.etcd_port)?,
+    };
+    let (mut problems, mut notes) = (add_machines(&mut site, flags), Vec::new());
+    let groups = groups(flags, &mut notes, &mut problems)?;
+    problems.extend(add_groups(&mut site, &groups));
+    problems.extend(site.problems());
+
+    let mut written = vec![
+        (flags.output.join("ca").join(CA_KEY), ca.to_pem()?.1),
+        (
+            flags.output.join("ca").join(SITE),
+            serde_json::to_string_pretty(&site)? + "\n",
+        ),
+    ];
+    for machine in site.machines.iter().filter(|it| it.problems().is_empty()) {
+        let (certificate, key) = ca
+            .issue(&machine.name, machine.address, flags.days)?
+            .to_pem()?;
+        let join = JoinFile {
+            machine: machine.clone(),
+            site: site.clone(),
+            has_cluster: flags.update.is_some(),
+            certificate,
+            key,
+        };
+        problems.extend(configuration_problems(&join));
+        let path = flags.output.join(format!("{}.join", machine.name));
+        written.push((path, serde_json::to_string_pretty(&join)? + "\n"));
+    }
+    if let Some((path, _)) = written
+        .iter()
+        .find(|(path, _)| path.symlink_metadata().is_ok())
+    {
+        problems.push(format!(
+            "{} exists, and init overwrites nothing; name a new folder with --output",
+            path.display()
+        ));
+    }
+    refuse(&problems)?;
+    create_all(&flags.output, &written)?;
+    for note in notes {
+        say(format!("note: {note}"));
+    }
+    say(next_steps(&site, flags));
+    Ok(())
+}
+
+fn new_site(etcd_port: u16) -> anyhow::Result<(Site, KeyPair)> {
+    let mut random = [0; 8];
+    openssl::rand::rand_bytes(&mut random)?;
+    let token = format!("vip-elector-{:016x}", u64::from_be_bytes(random));
+    let ca = KeyPair::new_ca(&token).context("making the CA")?;
+    let site = Site {
+        format: FORMAT,
+        token,
+        etcd_port,
+        machines: Vec::new(),
+        ca: ca.to_pem()?.0,
+    };
+    Ok((site, ca))
+}
+
+fn read_site(folder: &Path) -> anyhow::Result<(Site, KeyPair)> {
+    let site: Site = system::read_json(&folder.join(SITE))?;
+    let ca = KeyPair::from_pem(&site.ca, &system::read(&folder.join(CA_KEY))?)?;
+    Ok((site, ca))
+}
+
+/// Adds the machines that were typed, or with `--update` changes their addresses. Returns the problems.
+fn add_machines(site: &mut Site, flags: &Init) -> Vec<String> {
+    let mut problems = Vec::new();
+    for (flag, all, is_witness) in [
+        ("host", &flags.host, false),
+        ("witness", &flags.witness, true),
+    ] {
+        for typed in all {
+            let Some((name, Ok(address))) =
+                typed.split_once('=').map(|(name, it)| (name, it.parse()))
+            else {
+                problems.push(format!(
+                    "--{flag} {typed}: write a name and an IP address, such as lb1=192.0.2.11"
+                ));
+                continue;
+            };
+            if flags.update.is_none() {
+                site.machines.push(Machine {
+                    name: name.to_owned(),
+                    address,
+                    is_witness,
+                    groups: Vec::new(),
+                });
+            } else if let Some(known) = site
+                .machines
+                .iter_mut()
+                .find(|it| it.name == name && it.is_witness == is_witness)
+            {
+                known.address = address;
+            } else {
+                problems.push(format!("there is no {flag} {name}; a machine takes the name of the one that it replaces, whatever its host name"));
+            }
+        }
+    }
+    problems
+}
+
+/// Returns the new groups: one list for all hosts, or one for each.
+fn groups(
+    flags: &Init,
+    notes: &mut Vec<String>,
+    problems: &mut Vec<String>,
+) -> anyhow::Result<Vec<Vec<Group>>> {
+    let mut lists = Vec::new();
+    for file in &flags.from {
+        let import = keepalived::import(file)?;
+        notes.extend(import.notes);
+        lists.push(import.groups);
+    }
+    if lists.len() == 1 {
+        notes.push("all hosts get the priority of this one file; to keep their own, give --from once for each --host".to_owned());
+    }
+    if let Some((ip, more)) = flags.ip.split_first() {
+        if let Some(bare) = flags.ip.iter().find(|it| !it.contains('/')) {
+            problems.push(format!(
+                "--ip {bare}: add the prefix length of its network, as in 192.0.2.10/24"
+            ));
+        }
+        let options =
+            Vec::from_iter((!more.is_empty()).then(|| ("addresses".to_owned(), more.into())));
+        lists.push(vec![Group {
+            name: "vip".to_owned(),
+            ip: ip.clone(),
+            options,
+            ..Group::default()
+        }]);
+    }
+    let describes_a_group =
+        flags.name.is_some() || flags.interface.is_some() || flags.health().next().is_some();
+    if lists.is_empty() && flags.update.is_none() {
+        problems.push("name the virtual IP with --ip, or keepalived's file with --from".to_owned());
+    } else if lists.is_empty() && describes_a_group {
+        problems.push("--name, --interface and --health-* belong to a new --ip; to change an installed one, edit its file in /etc/vip-elector".to_owned());
+    }
+    for group in lists.iter_mut().flatten() {
+        group.name = flags.name.as_ref().unwrap_or(&group.name).clone();
+        group.interface = flags.interface.clone().or_else(|| group.interface.take());
+        for (option, value) in flags.health() {
+            group.options.retain(|(it, _)| it != option);
+            group.options.push((option.to_owned(), value.into()));
+        }
+        if !group
+            .options
+            .iter()
+            .any(|(it, _)| it.starts_with("health-"))
+        {
+            notes.push(format!(
+                "{} has no health check, so it stays on a host whose service has stopped",
+                group.ip
+            ));
+        }
+    }
+    Ok(lists)
+}
+
+fn add_groups(site: &mut Site, lists: &[Vec<Group>]) -> Option<String> {
+    let (first, hosts) = (
+        lists.first()?,
+        site.machines.iter().filter(|it| !it.is_witness).count(),
+    );
+    if ![1, hosts].contains(&lists.len()) {
+        return Some("give --from once, or once for each --host, in their order".to_owned());
+    }
+    // Under two names, one address would have two leaders.
+    let addresses = |list: &[Group]| {
+        let more = |group: &Group| {
+            group
+                .options
+                .iter()
+                .find(|(it, _)| it == "addresses")
+                .cloned()
+        };
+        Vec::from_iter(
+            list.iter()
+                .map(|it| (it.name.clone(), it.ip.clone(), more(it))),
+        )
+    };
+    if lists.iter().any(|it| addresses(it) != addresses(first)) {
+        return Some("the files of --from differ in their instances or addresses; make those the same, or name only one file".to_owned());
+    }
+    // The hosts come before the witnesses.
+    for (position, machine) in site.machines.iter_mut().enumerate() {
+        for mut group in lists.get(position).unwrap_or(first).iter().cloned() {
+            if machine.is_witness {
+                group
+                    .options
+                    .retain(|(it, _)| ["addresses", "lock-delay"].contains(&it.as_str()));
+                group.runs_as_root = false;
+            }
+            machine.groups.push(group);
+        }
+    }
+    None
+}
+
+fn configuration_problems(join: &JoinFile) -> Vec<String> {
+    let mut taken = BTreeSet::from_iter(join.site.machines.iter().map(|it| it.address));
+    let mut problems = Vec::new();
+    for group in &join.machine.groups {
+        match files::load(join, group) {
+            Ok(config) => {
+                let addresses = config
+                    .groups
+                    .iter()
+                    .flat_map(|it| &it.vips)
+                    .map(|it| it.address);
+                let twice = addresses.filter(|it| !taken.insert(*it));
+                problems.extend(twice.map(|it| format!("{it} is a machine's own address, or a virtual IP already; choose a free one")));
+            }
+            Err(more) => problems.extend(more),
+        }
+    }
+    problems
+}
+
+/// Creates all files or none.
+fn create_all(folder: &Path, files: &[(PathBuf, String)]) -> anyhow::Result<()> {
+    let folder = folder.join("ca");
+    let made = fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(&folder);
+    made.with_context(|| format!("creating {}", folder.display()))?;
+    for (done, (path, text)) in files.iter().enumerate() {
+        if let Err(error) = system::create_private(path, text) {
+            for (path, _) in &files[..done] {
+                let _ = fs::remove_file(path);
+            }
+            return Err(error).with_context(|| format!("writing {}", path.display()));
+        }
+    }
+    Ok(())
+}
+
+fn next_steps(site: &Site, flags: &Init) -> String {
+    let groups = site.machines.first().map_or(0, |it| it.groups.len());
+    let udp = Vec::from_iter((0..groups).map(|it| heartbeat_port(it).to_string())).join(", ");
+    let commands = site
+        .machines
+        .iter()
+        .map(|it| format!("     {}$ sudo vip-elector join {0}.join\n", it.name));
+    let order = match flags.from.is_empty() {
+        true => "   The order does not matter.",
+        false => {
+            "   First stop keepalived where the address is not. Join the host with the address last:\n   \
+             join says when to stop keepalived there."
+        }
+    };
+    let alone = match site.machines.len() {
+        1 => "\n\nOne machine is only for a trial: nothing can take over from it.",
+        _ => "",
+    };
+    format!(
+        "Wrote a file for each machine into {folder}/. Next:
+
+1. Each machine needs vip-elector, and etcd 3.4 or later (Debian: apt install etcd-server).
+2. Open TCP {}, {} and UDP {udp} between the machines.
+3. Copy each file to its machine and join. Delete it afterwards: it holds a private key.
+{}{order}
+4. Keep {folder}/ca/ in a safe place, away from these machines. You need it for `init --update`.{alone}",
+        site.etcd_port,
+        site.peer_port(),
+        String::from_iter(commands),
+        folder = flags.output.components().as_path().display(),
+    )
+}

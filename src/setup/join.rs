@@ -1,0 +1,315 @@
+//! Driver: `join`. Each step looks at what is there, so the command can be interrupted and run again.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, bail, ensure};
+use tokio::time::{Instant, sleep};
+
+use super::certificates::KeyPair;
+use super::etcd::Etcd;
+use super::files::{self, ETCD, File};
+use super::group::Group;
+use super::membership::{self, Answer, Step};
+use super::site::JoinFile;
+use super::system::{self, systemctl};
+use super::{checks, refuse, say};
+use crate::cli::setup::Join;
+
+/// How long the command waits for any one thing.
+const WAIT_LIMIT: Duration = Duration::from_secs(30);
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+pub(super) async fn run(flags: &Join) -> anyhow::Result<()> {
+    let mut join: JoinFile = system::read_json(&flags.file)?;
+    refuse(&[join.site.problems(), join.machine.problems()].concat())?;
+    KeyPair::from_pem(&join.certificate, &join.key)
+        .map_err(|why| anyhow!("the file's certificate cannot be used: {why}; set the clock, or make a new file with `init --update`"))?;
+
+    let installed = system::installed_groups();
+    // That is the last step of a join.
+    join.has_cluster |= installed
+        .keys()
+        .any(|it| systemctl(&["is-enabled", &files::unit(it)]).is_ok());
+    let mut new = Vec::from_iter(join.machine.groups.iter().cloned().enumerate());
+    new.retain(|(_, it)| flags.output.is_some() || !installed.contains_key(&it.name));
+    for (_, group) in &mut new {
+        group.interface = flags.interface.clone().or_else(|| group.interface.take());
+    }
+    let mut problems = checks::network(&join, &mut new).await?;
+    if let Some(root) = &flags.output {
+        refuse(&problems)?;
+        return write_below(root, &join, &new);
+    }
+    problems.extend(checks::installation(&join, &new));
+    let of_keepalived = checks::keepalived(&join, &mut problems).await?;
+    refuse(&problems)?;
+    let etcd = Etcd::new(&join)?;
+    if !system::has_data() {
+        check_cluster(&join, &etcd, flags.first_time)
+            .await
+            .context("nothing has changed")?;
+    }
+
+    let set_up = async {
+        install(&join, &new)?;
+        start_etcd(&join, &etcd, flags.first_time).await?;
+        start_daemons()
+    };
+    set_up
+        .await
+        .map_err(|error| anyhow!("{error:#}\nmend that, and run the same command again"))?;
+    report(&join, &etcd, &of_keepalived).await
+}
+
+fn write_below(root: &Path, join: &JoinFile, groups: &[(usize, Group)]) -> anyhow::Result<()> {
+    let first_start =
+        (!join.has_cluster).then(|| (files::FIRST_START.to_owned(), membership::new_cluster(join)));
+    let all = [files::user(), files::settings(join)]
+        .into_iter()
+        .chain(first_start)
+        .chain(files::access(join));
+    for (path, text) in all.chain(
+        groups
+            .iter()
+            .flat_map(|(at, it)| files::of_group(join, *at, it)),
+    ) {
+        let mode = if path == files::KEY { 0o600 } else { 0o644 };
+        let path = root.join(path.trim_start_matches('/'));
+        system::write(&path, &text, mode, None)?;
+        say(format!("wrote {}", path.display()));
+    }
+    Ok(())
+}
+
+/// Checks that a machine without data can become a member.
+async fn check_cluster(
+    join: &JoinFile,
+    etcd: &Etcd<'_>,
+    is_first_time: bool,
+) -> anyhow::Result<()> {
+    let mut last = Vec::new();
+    let step = retry(async || match membership::next(join, &etcd.survey().await, is_first_time) {
+        Step::Wait(whom) => {
+            if last.len() != whom.len() {
+                say(format!("waiting for {}", whom.join(", ")));
+            }
+            last = whom;
+            bail!(
+                "a cluster may exist on {}, so no new one is begun; start {ETCD} there, open the port, and use the files of one init \
+                 everywhere; if it has never joined, you can go on with --first-time",
+                last.join(" or ")
+            )
+        }
+        step @ (Step::Remove(_) | Step::Add | Step::Start(_)) => Ok(step),
+    })
+    .await?;
+    if let Step::Remove(old) = &step {
+        for url in old.peer_urls.iter().filter(|it| **it != join.peer_url()) {
+            ensure!(
+                etcd.members(url).await.is_err(),
+                "{} still runs at {url}; first run `vip-elector leave` there",
+                join.machine.name
+            );
+        }
+    }
+    if !matches!(step, Step::Start(_))
+        && let Err(why) = etcd.check_quorum().await
+    {
+        bail!(
+            "the other machines have no quorum that could admit this one ({why}); bring them back, or if most are lost for good, run \
+             `vip-elector leave` on the rest and begin again with init"
+        );
+    }
+    Ok(())
+}
+
+fn install(join: &JoinFile, new: &[(usize, Group)]) -> anyhow::Result<()> {
+    put(&files::user())?;
+    system::run("systemd-sysusers", &[files::USER])?;
+    if !Path::new(files::SETTINGS).exists() {
+        put(&files::settings(join))?;
+    }
+    files::access(join).iter().try_for_each(put)?;
+    for (name, text) in system::installed_groups() {
+        let path = files::configuration(&name);
+        match files::with_endpoints(join, &text) {
+            Some(text) => put(&(path, text))?,
+            None => say(format!(
+                "warning: dcs-endpoints in {path} was edited; keep it up to date yourself"
+            )),
+        }
+    }
+    for (position, group) in new {
+        files::of_group(join, *position, group)
+            .iter()
+            .try_for_each(put)?;
+    }
+    systemctl(&["daemon-reload"])
+}
+
+/// Writes a file, unless it has that text.
+fn put((path, text): &File) -> anyhow::Result<()> {
+    if system::read(path.as_ref()).is_ok_and(|it| it == *text) {
+        return Ok(());
+    }
+    if path == files::KEY {
+        let group = nix::unistd::Group::from_name(ETCD)?
+            .with_context(|| format!("there is no group {ETCD}"))?;
+        system::write(path.as_ref(), text, 0o640, Some(group.gid.into()))?;
+    } else {
+        system::write(path.as_ref(), text, 0o644, None)?;
+    }
+    say(format!("wrote {path}"));
+    Ok(())
+}
+
+async fn start_etcd(join: &JoinFile, etcd: &Etcd<'_>, is_first_time: bool) -> anyhow::Result<()> {
+    // It may still run, if its data was deleted under it.
+    if !system::has_data() {
+        systemctl(&["stop", ETCD])?;
+    }
+    systemctl(&["enable", ETCD])?;
+    // A first start fails if the list of members changes under it, as when all machines join at once.
+    retry(async || {
+        if !system::is_active(ETCD) {
+            if !system::has_data() {
+                let settings = become_member(join, etcd, is_first_time).await?;
+                system::write(files::FIRST_START.as_ref(), &settings, 0o644, None)?;
+            }
+            systemctl(&["restart", ETCD])?;
+        }
+        let answer = etcd.members(&join.peer_url()).await.map(drop);
+        answer.map_err(|why| {
+            anyhow!(
+                "etcd does not answer ({}); see `journalctl -u {ETCD}`",
+                why.root_cause()
+            )
+        })
+    })
+    .await?;
+    say(format!("{ETCD} runs"));
+    Ok(())
+}
+
+/// Takes one step. Returns the settings for the first start, or else an error, so that the members are asked again.
+async fn become_member(
+    join: &JoinFile,
+    etcd: &Etcd<'_>,
+    is_first_time: bool,
+) -> anyhow::Result<String> {
+    match membership::next(join, &etcd.survey().await, is_first_time) {
+        Step::Start(settings) => return Ok(settings),
+        Step::Wait(whom) => bail!("there is no answer from {}", whom.join(", ")),
+        Step::Remove(old) => {
+            etcd.remove(&old)
+                .await
+                .context("removing the lost member from etcd")?;
+            say(format!(
+                "removed the earlier {} from etcd, because its data is gone",
+                join.machine.name
+            ));
+        }
+        Step::Add => etcd
+            .add_this_machine()
+            .await
+            .context("adding a member to etcd, for which all others have to run")?,
+    }
+    bail!("etcd's list of members still changes")
+}
+
+fn start_daemons() -> anyhow::Result<()> {
+    for unit in system::installed_groups().keys().map(|it| files::unit(it)) {
+        systemctl(&["enable", &unit])?;
+        systemctl(&["reload-or-restart", &unit])?;
+        say(format!("{unit} runs"));
+    }
+    Ok(())
+}
+
+/// Prints the verdict. It waits for `ready` only if the operator has nothing left to do.
+async fn report(join: &JoinFile, etcd: &Etcd<'_>, of_keepalived: &[&Group]) -> anyhow::Result<()> {
+    let absent =
+        join.others()
+            .zip(etcd.survey().await)
+            .filter_map(|(machine, answer)| match answer {
+                Answer::Members(_) => None,
+                Answer::Closed => Some(machine.name.clone()),
+                Answer::Unknown(why) => Some(why),
+            });
+    let absent = Vec::from_iter(absent);
+    let is_complete = absent.is_empty();
+    if is_complete && !of_keepalived.is_empty() {
+        return prepare_takeover(join, etcd, of_keepalived).await;
+    }
+    if is_complete {
+        say("all machines have joined; waiting for the verdict");
+    }
+    let line = retry(async || {
+        let asked = Command::new(std::env::current_exe()?)
+            .args(["status", "--check"])
+            .output()?;
+        let line = String::from_utf8_lossy(&asked.stdout).trim().to_owned();
+        // One machine never gets beyond `at risk`.
+        let best = i32::from(join.site.machines.len() == 1);
+        ensure!(!is_complete || asked.status.code() == Some(best), "{line}");
+        Ok(line)
+    });
+    say(line.await.unwrap_or_else(|it| it.to_string()));
+    if !absent.is_empty() {
+        say(format!(
+            "This machine is set up, and waits for {} to join.",
+            absent.join(" and ")
+        ));
+    }
+    if !of_keepalived.is_empty() {
+        say("Leave keepalived running here, and repeat this command when they have.");
+    }
+    Ok(())
+}
+
+/// Names this host as the first leader. Each other host must run the group, because its `join` has then seen that keepalived is off there.
+async fn prepare_takeover(
+    join: &JoinFile,
+    etcd: &Etcd<'_>,
+    groups: &[&Group],
+) -> anyhow::Result<()> {
+    for group in groups {
+        for host in join.others().filter(|it| !it.is_witness) {
+            let runs =
+                retry(async || etcd.check_runs(&group.trigger_key(), &host.name).await).await;
+            runs.map_err(|why| anyhow!("{why}; leave keepalived running here, join {} with its newest file, and repeat this command", host.name))?;
+        }
+    }
+    say("all machines have joined; preparing to take over from keepalived");
+    let program = std::env::current_exe()?;
+    for group in groups {
+        let arguments = [
+            "switchover",
+            &join.machine.name,
+            "--daemon",
+            &group.trigger_key(),
+        ];
+        let asked = retry(async || system::run(&program.to_string_lossy(), &arguments)).await;
+        asked.map_err(|error| {
+            anyhow!("{error:#}\nleave keepalived running, mend that, and run join again")
+        })?;
+    }
+    say(
+        "keepalived still has the address. If it is off on all other machines, stop it here: sudo systemctl disable --now keepalived\n\
+         Then take the address out of keepalived.conf on all machines, or put that file aside.",
+    );
+    Ok(())
+}
+
+/// Returns the first success, or the last failure.
+async fn retry<T>(mut attempt: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    let deadline = Instant::now() + WAIT_LIMIT;
+    loop {
+        match attempt().await {
+            Err(_) if Instant::now() < deadline => sleep(RETRY_PAUSE).await,
+            result => return result,
+        }
+    }
+}

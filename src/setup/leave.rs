@@ -1,0 +1,83 @@
+//! Applier: `leave` undoes `join` on this machine. To the others, it is then a machine that has died.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, ensure};
+
+use super::files::{self, ETCD};
+use super::say;
+use super::system::{self, systemctl};
+
+pub(super) fn run(is_forced: bool) -> anyhow::Result<()> {
+    let groups = Vec::from_iter(system::installed_groups().into_keys());
+    // The daemons go first, so that they can hand over.
+    let units = Vec::from_iter(
+        groups
+            .iter()
+            .map(|it| files::unit(it))
+            .chain([ETCD.to_owned()]),
+    );
+    let of_groups = groups
+        .iter()
+        .flat_map(|it| [files::scripts_drop_in(it), files::configuration(it)]);
+    let of_etcd = [
+        files::FIRST_START,
+        files::DATA,
+        files::FOLDER,
+        files::DROP_IN,
+        files::USER,
+    ];
+    let paths = Vec::from_iter(
+        of_groups
+            .chain(of_etcd.map(String::from))
+            .filter(|it| Path::new(it).exists()),
+    );
+    if paths.is_empty() {
+        say("this machine has not joined");
+        return Ok(());
+    }
+    ensure!(
+        is_forced && nix::unistd::geteuid().is_root(),
+        "this would stop {}, and delete\n  {}\nOnce half of the machines are gone, no host has the address. To do it: sudo vip-elector leave --force",
+        units.join(" and "),
+        paths.join("\n  ")
+    );
+    for unit in &units {
+        systemctl(&["disable", "--now", unit])?;
+    }
+    if nix::unistd::User::from_name(ETCD)?.is_some()
+        && let Err(why) = system::run("userdel", &[ETCD])
+    {
+        say(format!("warning: the user {ETCD} stays: {why:#}"));
+    }
+    // userdel takes the user's group along only where login.defs says so.
+    if nix::unistd::Group::from_name(ETCD)?.is_some()
+        && let Err(why) = system::run("groupdel", &[ETCD])
+    {
+        say(format!("warning: the group {ETCD} stays: {why:#}"));
+    }
+    for path in paths.into_iter().map(PathBuf::from) {
+        let removed = if path.is_dir() {
+            fs::remove_dir_all(&path)
+        } else {
+            fs::remove_file(&path)
+        };
+        removed.with_context(|| format!("removing {}", path.display()))?;
+        say(format!("removed {}", path.display()));
+        if let Some(drop_ins) = path.parent().filter(|it| it.starts_with("/etc/systemd")) {
+            // Fails unless it is empty.
+            let _ = fs::remove_dir(drop_ins);
+        }
+    }
+    if groups.iter().any(|it| it == "vip") {
+        let as_packaged = include_str!("../../packaging/vip.yml");
+        system::write(
+            files::configuration("vip").as_ref(),
+            as_packaged,
+            0o644,
+            None,
+        )?;
+    }
+    systemctl(&["daemon-reload"])
+}

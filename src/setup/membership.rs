@@ -1,0 +1,207 @@
+//! Pure: how a machine without data becomes a member of etcd.
+//!
+//! Two clusters would elect two leaders, so a new one is begun only with the first files, on a machine that has never joined, and if
+//! every other machine has shown that it runs none. A member
+//! that has lost its data has forgotten its votes, so it never comes back as itself: it is removed, and added as a new one.
+
+use serde::Deserialize;
+
+use super::site::JoinFile;
+
+/// A member, as etcd lists it to its peers.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq)]
+#[serde(default)]
+pub(super) struct Member {
+    pub(super) id: u64,
+    name: String,
+    #[serde(rename = "peerURLs")]
+    pub(super) peer_urls: Vec<String>,
+    #[serde(rename = "clientURLs")]
+    client_urls: Vec<String>,
+}
+
+/// What another machine says at the port for peers.
+#[derive(Clone, Debug)]
+pub(super) enum Answer {
+    Members(Vec<Member>),
+    /// The machine is up, and runs no member.
+    Closed,
+    /// Says which machine it is, and what has failed.
+    Unknown(String),
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    /// For these machines, which may have a cluster.
+    Wait(Vec<String>),
+    Remove(Member),
+    Add,
+    /// With these settings.
+    Start(String),
+}
+
+impl Member {
+    /// A member publishes its client URLs through the cluster's log, which needs a quorum.
+    const fn has_served(&self) -> bool {
+        !self.client_urls.is_empty()
+    }
+}
+
+/// Returns the next step. `is_first_time` is the operator's word that the machines that do not answer have never joined.
+pub(super) fn next(join: &JoinFile, answers: &[Answer], is_first_time: bool) -> Step {
+    let (mut clusters, mut unknown) = (Vec::new(), Vec::new());
+    for (machine, answer) in join.others().zip(answers) {
+        match answer {
+            Answer::Members(all) if all.iter().any(Member::has_served) => clusters.push(all),
+            Answer::Unknown(why) if !is_first_time => unknown.push(why.clone()),
+            Answer::Members(_) | Answer::Closed if join.has_cluster && !is_first_time => {
+                unknown.push(machine.name.clone())
+            }
+            Answer::Members(_) | Answer::Closed | Answer::Unknown(_) => {}
+        }
+    }
+    let Some(members) = clusters.first() else {
+        return if unknown.is_empty() {
+            Step::Start(new_cluster(join))
+        } else {
+            Step::Wait(unknown)
+        };
+    };
+    let url = join.peer_url();
+    let is_here = |it: &Member| it.peer_urls.contains(&url);
+    // In any list, because one may be behind.
+    let mut listed = clusters.iter().copied().flatten();
+    if let Some(old) =
+        listed.find(|it| it.name == join.machine.name && (it.has_served() || !is_here(it)))
+    {
+        return Step::Remove(old.clone());
+    }
+    // A member has no name between its addition and its start.
+    if !members.iter().any(|it| is_here(it) && !it.has_served()) {
+        return Step::Add;
+    }
+    let entries = members.iter().flat_map(|member| {
+        // etcd compares only the URLs of the others.
+        let name = if is_here(member) {
+            join.machine.name.clone()
+        } else {
+            format!("{:x}", member.id)
+        };
+        member
+            .peer_urls
+            .iter()
+            .map(move |url| format!("{name}={url}"))
+    });
+    Step::Start(first_start("existing", entries))
+}
+
+pub(super) fn new_cluster(join: &JoinFile) -> String {
+    let machines = join.site.machines.iter();
+    first_start(
+        "new",
+        machines.map(|it| format!("{}={}", it.name, join.site.peer_url(it))),
+    )
+}
+
+fn first_start(state: &str, members: impl Iterator<Item = String>) -> String {
+    let members = Vec::from_iter(members).join(",");
+    format!("ETCD_INITIAL_CLUSTER_STATE={state}\nETCD_INITIAL_CLUSTER={members}\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::Answer::{Closed, Members, Unknown};
+    use super::*;
+
+    /// What the first of three machines does.
+    fn step(answers: [Answer; 2], is_first_time: bool) -> Step {
+        next(&first_file(), &answers, is_first_time)
+    }
+
+    fn first_file() -> JoinFile {
+        let machines = [1, 2, 3].map(|it| json!({"name": format!("m{it}"), "address": format!("10.0.0.{it}"), "is_witness": false, "groups": []}));
+        let site =
+            json!({"format": 1, "token": "t", "etcd_port": 1, "machines": machines, "ca": ""});
+        let join = json!({"machine": machines[0], "site": site, "certificate": "", "key": ""});
+        serde_json::from_value(join).unwrap()
+    }
+
+    #[test]
+    fn closed_ports_are_no_proof_once_there_has_been_a_cluster() {
+        let join = JoinFile {
+            has_cluster: true,
+            ..first_file()
+        };
+        assert_eq!(
+            next(&join, &[Closed, Closed], false),
+            Step::Wait(vec!["m2".into(), "m3".into()])
+        );
+        assert!(matches!(
+            next(&join, &[Closed, Closed], true),
+            Step::Start(_)
+        ));
+    }
+
+    fn member(id: u64, name: &str, has_served: bool) -> Member {
+        Member {
+            id,
+            name: name.to_owned(),
+            peer_urls: vec![format!("https://10.0.0.{id}:2")],
+            client_urls: Vec::from_iter(has_served.then(String::new)),
+        }
+    }
+
+    fn cluster_with(own: Member) -> Answer {
+        Members(vec![own, member(2, "m2", true)])
+    }
+
+    #[test]
+    fn a_cluster_is_begun_only_if_no_other_machine_can_have_one() {
+        let (waiting, off) = (
+            || Members(vec![member(2, "m2", false)]),
+            || Unknown("m3".to_owned()),
+        );
+        let begins = |step| matches!(step, Step::Start(it) if it.contains("STATE=new"));
+        assert!(begins(step([Closed, Closed], false)));
+        assert!(begins(step([waiting(), Closed], false)));
+        assert!(begins(step([waiting(), off()], true)));
+        for other in [Closed, waiting()] {
+            assert_eq!(
+                step([other, off()], false),
+                Step::Wait(vec!["m3".to_owned()])
+            );
+        }
+        assert_eq!(
+            step([waiting(), cluster_with(member(3, "m3", true))], true),
+            Step::Add
+        );
+    }
+
+    #[test]
+    fn a_member_that_has_lost_its_data_or_its_address_is_removed_first() {
+        for old in [
+            member(1, "m1", true),
+            member(9, "m1", true),
+            member(9, "m1", false),
+        ] {
+            let behind = cluster_with(member(1, "m1", false));
+            assert_eq!(
+                step([behind, cluster_with(old.clone())], true),
+                Step::Remove(old)
+            );
+        }
+    }
+
+    #[test]
+    fn a_member_that_is_listed_and_has_never_served_only_starts() {
+        let settings = "ETCD_INITIAL_CLUSTER_STATE=existing\nETCD_INITIAL_CLUSTER=m1=https://10.0.0.1:2,2=https://10.0.0.2:2\n";
+        for name in ["m1", ""] {
+            assert_eq!(
+                step([cluster_with(member(1, name, false)), Closed], false),
+                Step::Start(settings.to_owned())
+            );
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! Pure: the machines that share a private etcd, as `init` writes them down and `join` reads them.
+
+use std::net::{IpAddr, SocketAddr};
+
+use serde::{Deserialize, Serialize};
+
+use super::group::{Group, is_name};
+
+/// The format of `ca/site.json` and `NAME.join`.
+pub(super) const FORMAT: u32 = 1;
+
+/// etcd's advice: each further member slows every write.
+const MOST_MACHINES: usize = 7;
+
+/// The content of `ca/site.json`.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Site {
+    pub(super) format: u32,
+    /// etcd's cluster token, which no other site has.
+    pub(super) token: String,
+    /// For clients. The next one is for peers.
+    pub(super) etcd_port: u16,
+    pub(super) machines: Vec<Machine>,
+    pub(super) ca: String,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Machine {
+    pub(super) name: String,
+    pub(super) address: IpAddr,
+    pub(super) is_witness: bool,
+    pub(super) groups: Vec<Group>,
+}
+
+/// The content of `NAME.join`. It has no `Debug`, because of the key.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct JoinFile {
+    pub(super) machine: Machine,
+    pub(super) site: Site,
+    /// Whether the cluster is known to have been formed, as for a file of `init --update`. No new one is begun then.
+    #[serde(default)]
+    pub(super) has_cluster: bool,
+    pub(super) certificate: String,
+    pub(super) key: String,
+}
+
+impl Site {
+    pub(super) const fn peer_port(&self) -> u16 {
+        self.etcd_port.saturating_add(1)
+    }
+
+    pub(super) fn client_url(&self, machine: &Machine) -> String {
+        format!(
+            "https://{}",
+            SocketAddr::new(machine.address, self.etcd_port)
+        )
+    }
+
+    pub(super) fn peer_url(&self, machine: &Machine) -> String {
+        format!(
+            "https://{}",
+            SocketAddr::new(machine.address, self.peer_port())
+        )
+    }
+
+    pub(super) fn problems(&self) -> Vec<String> {
+        let mut problems = Vec::new();
+        if self.format != FORMAT || !is_name(&self.token) {
+            problems.push(
+                "this version cannot use the file; install the version that has written it"
+                    .to_owned(),
+            );
+        }
+        if !(1024..u16::MAX).contains(&self.etcd_port) {
+            problems.push("--etcd-port must be from 1024 to 65534".to_owned());
+        }
+        if self.machines.iter().all(|it| it.is_witness) {
+            problems.push(
+                "name each machine that may hold the address: --host NAME=ADDRESS".to_owned(),
+            );
+        }
+        if self.machines.len() == 2 {
+            problems.push(
+                "two machines are not enough: neither could tell the other's death from a broken network, so there would be no \
+                 failover; add any small third one with --witness NAME=ADDRESS".to_owned(),
+            );
+        }
+        if self.machines.len() > MOST_MACHINES {
+            problems.push(format!(
+                "each machine runs a member of etcd, so name at most {MOST_MACHINES}"
+            ));
+        }
+        for (position, machine) in self.machines.iter().enumerate() {
+            problems.extend(machine.problems());
+            for earlier in &self.machines[..position] {
+                let both = format!("{} and {}", earlier.name, machine.name);
+                if earlier.name.eq_ignore_ascii_case(&machine.name)
+                    || earlier.address == machine.address
+                {
+                    problems.push(format!(
+                        "{both} each need a name and an address of their own"
+                    ));
+                }
+                let kind = |it: IpAddr| (it.is_ipv4(), it.is_loopback());
+                if kind(earlier.address) != kind(machine.address) {
+                    problems.push(format!("{both} cannot reach each other; name addresses of one kind, IPv4 or IPv6, and no loopback"));
+                }
+            }
+        }
+        problems
+    }
+}
+
+impl Machine {
+    pub(super) fn problems(&self) -> Vec<String> {
+        let names = self.groups.iter().map(|it| &it.name).chain([&self.name]);
+        let advice =
+            |it| format!("'{it}' cannot be a name; use up to 63 letters, digits, '-', '_' and '.'");
+        let mut problems = Vec::from_iter(names.filter(|it| !is_name(it)).map(advice));
+        let address = self.address;
+        let needs_a_zone = matches!(address, IpAddr::V6(it) if it.is_unicast_link_local());
+        if address.is_unspecified() || address.is_multicast() || needs_a_zone {
+            problems.push(format!(
+                "{} cannot be reached at {address}; name its own, permanent address",
+                self.name
+            ));
+        }
+        for (position, Group { name, .. }) in self.groups.iter().enumerate() {
+            if self.groups[..position].iter().any(|it| it.name == *name) {
+                problems.push(format!(
+                    "an address is called '{name}' already; give the new one another --name"
+                ));
+            }
+        }
+        problems
+    }
+}
+
+impl JoinFile {
+    pub(super) fn others(&self) -> impl Iterator<Item = &Machine> {
+        self.site
+            .machines
+            .iter()
+            .filter(|it| it.name != self.machine.name)
+    }
+
+    pub(super) fn peer_url(&self) -> String {
+        self.site.peer_url(&self.machine)
+    }
+}

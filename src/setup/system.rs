@@ -1,0 +1,122 @@
+//! Applier: this machine's files and programs.
+
+use std::collections::BTreeMap;
+use std::fs::{self, Permissions};
+use std::io::{Read, Write};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, fchown};
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, anyhow, ensure};
+use nix::sys::stat::{Mode, umask};
+use serde::de::DeserializeOwned;
+
+use super::files;
+use crate::config::list_directory;
+
+/// Where systemd looks for a service's programs.
+const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+const MAX_FILE: u64 = 4 << 20;
+
+/// Runs a program, and returns what it has printed.
+pub(super) fn run(program: &str, arguments: &[&str]) -> anyhow::Result<String> {
+    let line = format!("{program} {}", arguments.join(" "));
+    let mut command = Command::new(program);
+    command
+        .args(arguments)
+        .env("PATH", PATH)
+        .stdin(Stdio::null());
+    let output = command
+        .output()
+        .with_context(|| format!("running `{line}`"))?;
+    ensure!(
+        output.status.success(),
+        "`{line}` has failed: {}",
+        String::from_utf8_lossy(&output.stderr).trim()
+    );
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+pub(super) fn systemctl(arguments: &[&str]) -> anyhow::Result<()> {
+    run("systemctl", arguments).map(drop)
+}
+
+pub(super) fn is_active(unit: &str) -> bool {
+    systemctl(&["is-active", unit]).is_ok()
+}
+
+/// etcd creates this folder in one step.
+pub(super) fn has_data() -> bool {
+    Path::new(files::DATA).join("member/wal").exists()
+}
+
+/// Returns the name and the configuration of each group that uses the private etcd.
+pub(super) fn installed_groups() -> BTreeMap<String, String> {
+    let paths = list_directory(Path::new("/etc/vip-elector")).unwrap_or_default();
+    let groups = paths.iter().filter_map(|path| {
+        let name = path.file_name()?.to_str()?.strip_suffix(".yml")?;
+        let text = fs::read_to_string(path).ok()?;
+        let uses_it = text.lines().any(|it| {
+            it.split('#')
+                .next()
+                .is_some_and(|it| it.contains(files::CA))
+        });
+        uses_it.then(|| (name.to_owned(), text))
+    });
+    groups.collect()
+}
+
+pub(super) fn read(path: &Path) -> anyhow::Result<String> {
+    let mut bytes = Vec::new();
+    fs::File::open(path)
+        .and_then(|it| it.take(MAX_FILE).read_to_end(&mut bytes))
+        .with_context(|| format!("reading {}", path.display()))?;
+    Ok(vip_base::encoding::decode(&bytes)
+        .unwrap_or_else(|| String::from_utf8_lossy(&bytes))
+        .into_owned())
+}
+
+pub(super) fn read_json<T: DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
+    // The parser's message could quote the key.
+    serde_json::from_str(&read(path)?).map_err(|error| {
+        anyhow!(
+            "{} is not as `vip-elector init` has written it (line {}); copy it again",
+            path.display(),
+            error.line()
+        )
+    })
+}
+
+/// Replaces a file in one step, so that an interruption or a loss of power leaves the old one or the new one.
+pub(super) fn write(path: &Path, text: &str, mode: u32, group: Option<u32>) -> anyhow::Result<()> {
+    let (folder, new) = (
+        path.parent().unwrap_or(path),
+        path.with_extension("partial"),
+    );
+    // The services' users have to get through the folders, also where root's umask is strict.
+    umask(Mode::S_IWGRP | Mode::S_IWOTH);
+    let _ = fs::remove_file(&new);
+    let written = fs::create_dir_all(folder).and_then(|()| {
+        let file = create_private(&new, text)?;
+        fchown(&file, None, group)?;
+        file.set_permissions(Permissions::from_mode(mode))?;
+        fs::rename(&new, path)?;
+        fs::File::open(folder)?.sync_all()
+    });
+    written.with_context(|| format!("writing {}", path.display()))
+}
+
+/// Creates a file that only its owner may read. Fails if there is one.
+pub(super) fn create_private(path: &Path, text: &str) -> std::io::Result<fs::File> {
+    let mut file = fs::File::options()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path)?;
+    let written = file
+        .write_all(text.as_bytes())
+        .and_then(|()| file.sync_all());
+    written
+        .map(|()| file)
+        .inspect_err(|_| drop(fs::remove_file(path)))
+}
