@@ -6,7 +6,6 @@ use std::process::Command;
 use std::time::Duration;
 
 use libtest_mimic::Failed;
-use vip_lab::chain;
 use vip_lab::cluster::{Cluster, Host, Setup};
 use vip_lab::process::{Log, Process};
 use vip_lab::time::until;
@@ -26,9 +25,8 @@ pub(crate) fn run(test: Test) -> Result<(), Failed> {
 
 /// Runs a test on the only host of a cluster with a special setup.
 pub(crate) fn run_on(setup: Setup, test: Test) -> Result<(), Failed> {
-    let cluster = setup.hosts(1).start().map_err(|error| chain(&error))?;
-    let host = cluster.host("web1").map_err(|error| chain(&error))?;
-    test(&cluster, host).map_err(|error| Failed::from(chain(error.as_ref())))
+    let on_host = |cluster: &mut Cluster| test(cluster, cluster.host("web1")?);
+    setup.hosts(1).run_unsettled(on_host).map_err(Failed::from)
 }
 
 /// A running daemon and its log.

@@ -10,7 +10,7 @@ use vip_lab::cluster::{Cluster, Host, Network, Program, Setup, Trouble};
 use vip_lab::time::until;
 
 use crate::DAEMON;
-use crate::takeover::until_all_stand;
+use crate::takeover::{until_all_stand, until_voter};
 
 type Test = fn(&mut Cluster, &str) -> Result<(), Box<dyn Error>>;
 
@@ -246,6 +246,7 @@ fn one_of_two(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>>
     cluster.stop_daemon(&third)?;
     let last = cluster.others(leader).find(|host| host.name() != third);
     let last = last.ok_or("nobody is left")?.name().to_owned();
+    until_voter(cluster, &last)?;
     let since = Instant::now();
     cluster.crash(leader)?;
     let log = cluster.host(&last)?.log();

@@ -135,7 +135,7 @@ fn routes(_: &Cluster, host: &Host) -> Tried {
         "{shown}"
     );
 
-    ip("address flush to 10.88.0.5")?;
+    ip("address del 10.88.0.5/32 dev eth0")?;
     until_there(3)?;
     ip("route del 203.0.113.0/24 table 9 proto 118")?;
     until_there(3)?;
@@ -173,7 +173,8 @@ fn hook(_: &Cluster, host: &Host) -> Tried {
     };
     let _daemon = lead(host, &[&note("leader"), &note("address")])?;
     until_noted("leader;address;")?;
+    // `flush` repeats until it finds nothing, so it may also delete the address that the daemon has put back.
     host.namespace()
-        .ip(&["address", "flush", "to", "10.77.0.200"])?;
+        .ip(&["address", "del", "10.77.0.200/32", "dev", "eth0"])?;
     Ok(until_noted("leader;address;address;")?)
 }

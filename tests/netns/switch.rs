@@ -14,7 +14,7 @@ use vip_lab::cluster::{Cluster, Program, Setup};
 
 use crate::alone::LIMIT;
 use crate::doctor::doctor;
-use crate::takeover::until_all_stand;
+use crate::takeover::{until_all_stand, until_voter};
 use crate::{DAEMON, failover};
 
 type Tried<T> = Result<T, Box<dyn Error>>;
@@ -136,6 +136,7 @@ fn proxy_arp(cluster: &mut Cluster, leader: &str) -> Tried<()> {
     until_all_stand(cluster, leader)?;
     let others = Vec::from_iter(cluster.others(leader).map(|host| host.name().to_owned()));
     cluster.stop_daemon(&others[1])?;
+    until_voter(cluster, &others[0])?;
     sleep(Duration::from_secs(1));
     let proxy = cluster.host(&others[1])?.namespace();
     proxy.sysctl("net/ipv4/neigh/eth0/proxy_delay", "1")?;

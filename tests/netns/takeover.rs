@@ -84,6 +84,20 @@ pub(crate) fn until_all_stand(cluster: &Cluster, leader: &str) -> Result<(), Box
     })?)
 }
 
+/// Waits until `host` is a voter. A leader's first list may name only the host that answered first, and a host
+/// that has never heard the leader does not miss it. So a test that leaves only one standby waits for this.
+pub(crate) fn until_voter(cluster: &Cluster, host: &str) -> Result<(), Box<dyn Error>> {
+    let store = cluster.host(host)?.store_client();
+    Ok(until(&format!("{host} to be a voter"), LIMIT, || {
+        let list = store.key(&format!("{}/voters", cluster.key()));
+        let list = list.map_err(|error| error.to_string())?;
+        let list = list.and_then(|key| key.value).unwrap_or_default();
+        list.contains(&format!("{host:?}"))
+            .then_some(())
+            .ok_or(list)
+    })?)
+}
+
 fn holder(cluster: &Cluster, through: &str) -> Result<Option<String>, Box<dyn Error>> {
     let key = cluster.host(through)?.agent().key(cluster.key())?;
     Ok(key.and_then(|key| key.value))
