@@ -1,6 +1,6 @@
 //! The answers of etcd: every call of the election, a stream of events, and what commands ask get arbitrary answers.
 //!
-//! The first byte of an input chooses the call. [The answers](member) follow.
+//! The first byte of an input chooses the call. The answers follow, as `member` reads them.
 
 mod member;
 
@@ -35,12 +35,12 @@ pub(crate) fn take(input: &[u8]) {
     }
 }
 
-/// Each input has a client of its own, because a client remembers its cluster.
+/// Makes one call. Each input has a client of its own, because a client remembers its cluster.
 #[expect(
     clippy::unwrap_in_result,
     reason = "only a failure of the client is a result"
 )]
-fn run(choice: u8, answers: &[u8]) -> Result<(), Failure> {
+pub fn run(choice: u8, answers: &[u8]) -> Result<(), Failure> {
     let runtime = Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {
         let url = format!("http://{}", member::start(answers).await);
@@ -92,18 +92,4 @@ async fn ask(client: Client, choice: u8) -> Result<(), Failure> {
         }
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// If no answer got through, every input would pass.
-    #[test]
-    fn the_client_reads_what_an_input_says() {
-        let input = include_bytes!("../corpus/etcd/read-held");
-        assert_eq!(run(input[0], &input[1..]), Ok(()));
-        let refused = run(input[0], b"7 permission denied").unwrap_err();
-        assert!(refused.message.contains("acl-policy"), "{refused:?}");
-    }
 }

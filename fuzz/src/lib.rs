@@ -6,13 +6,13 @@
 //! that it has found are kept in `corpus/`, and `cargo test` runs all of them.
 #![forbid(unsafe_code)]
 
+pub mod etcd;
 pub mod memory;
 
 mod configuration;
 mod consul;
 mod datagram;
 mod election;
-mod etcd;
 mod frames;
 mod http;
 mod keepalived;

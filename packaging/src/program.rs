@@ -11,8 +11,8 @@ use crate::{files, tool};
 /// standard library needs no older one.
 const OLDEST_GLIBC: &str = "2.17";
 
-/// Builds the program in the same way as `cargo build --release`, and returns its path. What that
-/// has built is not built again.
+/// Builds the program in the same way as `cargo build --release --package vip-elector`, and returns its path.
+/// What that has built is not built again.
 pub fn for_this_machine() -> anyhow::Result<PathBuf> {
     tool::watch(cargo().arg("build").args(arguments()), "a Rust toolchain")?;
     // This command is an example, and was built with the same profile: in `examples/`, beside the

@@ -305,6 +305,8 @@ struct Package {
 struct Target {
     name: String,
     kind: Vec<String>,
+    /// Whether plain `cargo test` runs it.
+    test: bool,
 }
 
 fn metadata() -> Metadata {
@@ -314,13 +316,19 @@ fn metadata() -> Metadata {
 /// Otherwise no command of the README would run it, and neither would CI.
 #[test]
 fn every_test_binary_is_in_one_tier() {
-    let aliases = include_str!("../../.cargo/config.toml").split(" --test ");
-    let names = aliases.skip(1).filter_map(|it| it.split([' ', '"']).next());
-    let mut named = Vec::from_iter(names);
-    named.sort_unstable();
-    let targets = metadata().packages.into_iter().flat_map(|it| it.targets);
-    let tests = targets.filter(|it| it.kind == ["test"]).map(|it| it.name);
-    assert_eq!(named, Vec::from_iter(BTreeSet::from_iter(tests)));
+    for (alias, is_quick) in [("test-quick", true), ("test-real", false)] {
+        let mut lines = include_str!("../../.cargo/config.toml").lines();
+        let line = lines.find(|it| it.starts_with(alias)).unwrap();
+        let names = line.split(" --test ").skip(1);
+        let named = names.filter_map(|it| it.split([' ', '"']).next().map(str::to_owned));
+        let targets = metadata().packages.into_iter().flat_map(|it| it.targets);
+        let tests = targets.filter(|it| it.kind == ["test"] && it.test == is_quick);
+        assert_eq!(
+            BTreeSet::from_iter(named),
+            tests.map(|it| it.name).collect(),
+            "{alias}"
+        );
+    }
 }
 
 /// `cargo install --git URL` refuses a repository in which several packages have programs.

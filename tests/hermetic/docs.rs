@@ -15,8 +15,8 @@ fn root() -> &'static Path {
 
 /// Returns every page with its path.
 fn pages() -> Vec<(PathBuf, String)> {
-    let entries = fs::read_dir(root().join("docs")).unwrap();
-    let docs = entries.map(|entry| entry.unwrap().path());
+    let entries = ["docs", "docs/design"].map(|it| fs::read_dir(root().join(it)).unwrap());
+    let docs = entries.into_iter().flatten().map(|entry| entry.unwrap().path());
     let others = [
         "README.md",
         "ARCHITECTURE.md",
@@ -82,6 +82,23 @@ fn every_link_leads_somewhere() {
         }
     }
     assert!(dead.is_empty(), "{dead:#?}");
+}
+
+#[test]
+fn the_places_that_released_messages_name_are_there() {
+    assert!(anchors(&page("docs/stores.md")).contains("restore-the-store"));
+    assert!(page("docs/safety.md").contains("](design/safety.md)"));
+    assert!(root().join("docs/keepalived.md").exists());
+}
+
+#[test]
+fn the_manual_stays_short() {
+    let words = |text: &str| text.split_whitespace().count();
+    let (pages, docs) = (pages(), root().join("docs"));
+    let manual = pages.iter().filter(|(path, _)| path.parent() == Some(&docs));
+    let manual: usize = manual.map(|(_, text)| words(text)).sum();
+    let argument = words(&page("docs/design/safety.md"));
+    assert!(manual <= 25_000 && argument <= 8_000, "{manual}, {argument}");
 }
 
 /// Returns the options of the configuration file, as an error message lists them.

@@ -15,7 +15,7 @@ pub(crate) fn fetch() -> Result<PathBuf, String> {
     fetched().map_err(|error| {
         format!(
             "cannot fetch {} as Debian's packages: {error:#}; these tests want a Debian with a network, and \
-             `cargo test --workspace -- --skip without_a_trace` is for others",
+             `cargo test-real -- --skip without_a_trace` is for others",
             WANTED.join(", ")
         )
     })

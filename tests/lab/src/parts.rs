@@ -97,7 +97,7 @@ pub enum Error {
     /// No source could provide the program.
     #[error(
         "cannot get {program}: it is not on PATH, and {tried}; install it and set {variable} to its \
-         path, or run only what needs nothing: cargo test-quick"
+         path, or run only what needs nothing: cargo test"
     )]
     Unavailable {
         /// The program's name.

@@ -13,7 +13,7 @@ pub(super) fn advice(cause: Errno) -> Option<String> {
     )
     .then(|| {
         format!(
-            "{}; or run only what needs no namespaces: cargo test-quick",
+            "{}; or run only what needs no namespaces: cargo test",
             reason()
         )
     })

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::{fs, panic};
 
-use vip_fuzz::TARGETS;
 use vip_fuzz::memory::Allocator;
+use vip_fuzz::{TARGETS, etcd};
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
@@ -13,6 +13,7 @@ static ALLOCATOR: Allocator = Allocator;
 /// nothing else runs.
 #[test]
 fn every_kept_input_does_nothing_but_what_it_may() {
+    the_client_of_etcd_reads_what_an_input_says();
     let mut bad = Vec::new();
     for target in TARGETS {
         let inputs = inputs(target.name);
@@ -39,6 +40,14 @@ fn every_directory_of_inputs_is_of_a_target() {
     }
 }
 
+/// If no answer got through, every input would pass.
+fn the_client_of_etcd_reads_what_an_input_says() {
+    let input = include_bytes!("../fuzz/corpus/etcd/read-held");
+    assert_eq!(etcd::run(input[0], &input[1..]), Ok(()));
+    let refused = etcd::run(input[0], b"7 permission denied").expect_err("a refusal");
+    assert!(refused.message.contains("acl-policy"), "{refused:?}");
+}
+
 fn inputs(target: &str) -> Vec<PathBuf> {
     let mut inputs: Vec<PathBuf> = fs::read_dir(corpus().join(target))
         .expect("a directory of inputs for each target")
@@ -49,5 +58,5 @@ fn inputs(target: &str) -> Vec<PathBuf> {
 }
 
 fn corpus() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus")
 }
