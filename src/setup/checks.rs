@@ -152,6 +152,7 @@ pub(super) fn installation(join: &JoinFile, new: &[(usize, Group)]) -> Vec<Strin
         {
             problems.push(format!("{path} is for another store; stop its service and move it away, or give init another --name"));
         }
+        problems.extend(missing_units(group));
         ports.push(("UDP", socket.port(), UdpSocket::bind(socket).err()));
     }
     for (protocol, port, error) in ports {
@@ -162,6 +163,24 @@ pub(super) fn installation(join: &JoinFile, new: &[(usize, Group)]) -> Vec<Strin
         }
     }
     problems
+}
+
+/// A host whose `health-unit` is misspelt would never lead.
+fn missing_units(group: &Group) -> impl Iterator<Item = String> {
+    let options = group.options.iter().filter(|(it, _)| it == "health-unit");
+    let values = options.flat_map(|(_, it)| {
+        it.as_array()
+            .map_or(std::slice::from_ref(it), Vec::as_slice)
+    });
+    let units = values
+        .filter_map(|it| it.as_str())
+        .flat_map(|it| it.split(','))
+        .map(str::trim);
+    let is_missing = |unit: &&str| {
+        system::run("systemctl", &["show", "--property=LoadState", "--", unit])
+            .is_ok_and(|it| it.trim() == "LoadState=not-found")
+    };
+    units.filter(is_missing).map(|it| format!("there is no unit {it} for the health check; install it, or run init again with the right name"))
 }
 
 /// Judges what `etcd --version` has printed, on the system of this os-release(5).

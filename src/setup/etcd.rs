@@ -1,5 +1,6 @@
 //! Applier: asks the members of a private etcd, and changes their list, through etcd's JSON gateway.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use super::membership::{Answer, Member};
 use super::site::JoinFile;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
-const MAX_BODY: usize = 64 * 1024;
+const MAX_BODY: usize = 4 << 20;
 
 pub(super) struct Etcd<'a> {
     join: &'a JoinFile,
@@ -57,7 +58,11 @@ impl<'a> Etcd<'a> {
                 Ok(members) => Answer::Members(members),
                 Err(error) if is_closed(&error) => Answer::Closed,
                 Err(error) => {
-                    Answer::Unknown(format!("{} ({url}: {})", machine.name, error.root_cause()))
+                    let why = error.root_cause().to_string().replace(
+                        "UnknownIssuer",
+                        "it has joined with the file of another init",
+                    );
+                    Answer::Unknown(format!("{} ({url}: {why})", machine.name))
                 }
             }
         }))
@@ -76,18 +81,25 @@ impl<'a> Etcd<'a> {
             .map(drop)
     }
 
-    /// Fails unless the host has an entry in the group.
-    pub(super) async fn check_runs(&self, group: &str, host: &str) -> anyhow::Result<()> {
-        for folder in ["candidates", "members"] {
-            let key = BASE64_STANDARD.encode(format!("{group}/{folder}/{host}"));
-            if self.post("kv/range", json!({"key": key})).await?["kvs"]
-                .get(0)
-                .is_some()
+    /// Returns the hosts that have an entry in each group, by the group's name.
+    pub(super) async fn running(&self) -> anyhow::Result<BTreeMap<String, BTreeSet<String>>> {
+        let [key, end] = ["vip/", "vip0"].map(|it| BASE64_STANDARD.encode(it));
+        let range = json!({"key": key, "range_end": end, "keys_only": true});
+        let answer = self.post("kv/range", range).await?;
+        let mut groups = BTreeMap::<_, BTreeSet<_>>::new();
+        for entry in answer["kvs"].as_array().into_iter().flatten() {
+            let key = BASE64_STANDARD.decode(entry["key"].as_str().unwrap_or_default())?;
+            let key = String::from_utf8_lossy(&key);
+            if let [_, group, "candidates" | "members" | "witnesses", host] =
+                Vec::from_iter(key.split('/'))[..]
             {
-                return Ok(());
+                groups
+                    .entry(group.to_owned())
+                    .or_default()
+                    .insert(host.to_owned());
             }
         }
-        Err(anyhow!("{host} does not run {group}"))
+        Ok(groups)
     }
 
     pub(super) async fn remove(&self, member: &Member) -> anyhow::Result<()> {

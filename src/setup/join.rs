@@ -256,7 +256,13 @@ async fn report(join: &JoinFile, etcd: &Etcd<'_>, of_keepalived: &[&Group]) -> a
         ensure!(!is_complete || asked.status.code() == Some(best), "{line}");
         Ok(line)
     });
-    say(line.await.unwrap_or_else(|it| it.to_string()));
+    // Without a quorum there is no verdict yet.
+    if absent.len() * 2 < join.site.machines.len() {
+        say(line.await.unwrap_or_else(|it| it.to_string()));
+    }
+    if is_complete {
+        compare_groups(join, etcd).await;
+    }
     if !absent.is_empty() {
         say(format!(
             "This machine is set up, and waits for {} to join.",
@@ -269,6 +275,24 @@ async fn report(join: &JoinFile, etcd: &Etcd<'_>, of_keepalived: &[&Group]) -> a
     Ok(())
 }
 
+/// Says which machine lacks a group that another one runs, because its file is older.
+async fn compare_groups(join: &JoinFile, etcd: &Etcd<'_>) {
+    let installed = system::installed_groups();
+    for (group, hosts) in etcd.running().await.unwrap_or_default() {
+        let lacking = join.others().filter(|it| !hosts.contains(&it.name));
+        let lacking = Vec::from_iter(lacking.map(|it| it.name.as_str())).join(" and ");
+        if !installed.contains_key(&group) {
+            say(format!(
+                "warning: the others also run {group:?}, which this file lacks; make a new one with `init --update` from the newest folder ca"
+            ));
+        } else if !lacking.is_empty() {
+            say(format!(
+                "{group} does not run on {lacking} yet; join there with the newest file."
+            ));
+        }
+    }
+}
+
 /// Names this host as the first leader. Each other host must run the group, because its `join` has then seen that keepalived is off there.
 async fn prepare_takeover(
     join: &JoinFile,
@@ -277,8 +301,21 @@ async fn prepare_takeover(
 ) -> anyhow::Result<()> {
     for group in groups {
         for host in join.others().filter(|it| !it.is_witness) {
-            let runs =
-                retry(async || etcd.check_runs(&group.trigger_key(), &host.name).await).await;
+            let runs = retry(async || {
+                let hosts = etcd
+                    .running()
+                    .await?
+                    .remove(&group.name)
+                    .unwrap_or_default();
+                ensure!(
+                    hosts.contains(&host.name),
+                    "{} does not run {}",
+                    host.name,
+                    group.trigger_key()
+                );
+                Ok(())
+            })
+            .await;
             runs.map_err(|why| anyhow!("{why}; leave keepalived running here, join {} with its newest file, and repeat this command", host.name))?;
         }
     }

@@ -78,6 +78,7 @@ pub(super) fn run(is_forced: bool) -> anyhow::Result<()> {
             0o644,
             None,
         )?;
+        say("put the package's example back as vip.yml");
     }
     systemctl(&["daemon-reload"])
 }

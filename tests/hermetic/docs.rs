@@ -16,7 +16,10 @@ fn root() -> &'static Path {
 /// Returns every page with its path.
 fn pages() -> Vec<(PathBuf, String)> {
     let entries = ["docs", "docs/design"].map(|it| fs::read_dir(root().join(it)).unwrap());
-    let docs = entries.into_iter().flatten().map(|entry| entry.unwrap().path());
+    let docs = entries
+        .into_iter()
+        .flatten()
+        .map(|entry| entry.unwrap().path());
     let others = [
         "README.md",
         "ARCHITECTURE.md",
@@ -95,10 +98,15 @@ fn the_places_that_released_messages_name_are_there() {
 fn the_manual_stays_short() {
     let words = |text: &str| text.split_whitespace().count();
     let (pages, docs) = (pages(), root().join("docs"));
-    let manual = pages.iter().filter(|(path, _)| path.parent() == Some(&docs));
+    let manual = pages
+        .iter()
+        .filter(|(path, _)| path.parent() == Some(&docs));
     let manual: usize = manual.map(|(_, text)| words(text)).sum();
     let argument = words(&page("docs/design/safety.md"));
-    assert!(manual <= 25_000 && argument <= 8_000, "{manual}, {argument}");
+    assert!(
+        manual <= 25_000 && argument <= 8_000,
+        "{manual}, {argument}"
+    );
 }
 
 /// Returns the options of the configuration file, as an error message lists them.

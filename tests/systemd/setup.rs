@@ -178,6 +178,18 @@ fn whole_life(hosts: &mut Hosts) -> Outcome {
     hosts.machines[1].power_on()?;
     until_ready(hosts)?;
 
+    // A file from before the second address.
+    hosts.run("client", "scp renewed/lb1.join lb1:")?;
+    hosts.run(
+        "lb1",
+        "systemctl disable --now vip-elector@api; rm /etc/vip-elector/api.yml",
+    )?;
+    hosts.shows(
+        "lb1",
+        "vip-elector join lb1.join",
+        "...the others also run \"api\"...",
+    )?;
+
     assert!(hosts.run("lb2", "vip-elector leave").is_err());
     hosts.run("lb2", "systemctl is-active vip-elector-etcd")?;
     hosts.follow("Remove everything")?;
@@ -254,6 +266,8 @@ fn refusals(hosts: &mut Hosts) -> Outcome {
     init(hosts)?;
     hosts.run("client", "scp lb2.join lb1:; vip-elector init --ip 192.168.227.201/24 --host one=192.168.227.12 --output one; scp one/one.join lb2:")?;
     is_refused(hosts, "lb1", "lb2.join", &["use lb1.join here"])?;
+    hosts.run("lb1", "sed s/haproxy/haproxi/ lb1.join >typo.join")?;
+    is_refused(hosts, "lb1", "typo.join", &["there is no unit haproxi"])?;
     let _taken = hosts.machines[0]
         .network()
         .enter(|| std::net::TcpListener::bind("0.0.0.0:8580"))??;

@@ -270,7 +270,14 @@ fn other_addresses(entries: &GroupRead) -> Option<Reason> {
     };
     let others = Vec::from_iter(others.map(name)).join(", ");
     (!others.is_empty()).then(|| {
-        let what = format!("{} and {others} have different virtual IPs for this key, and do not hand over to each other", name(first));
-        AtRisk.because(code::OTHER_ADDRESS, what, "compare `ip` and `addresses` in their files")
+        let what = format!(
+            "{} and {others} have different virtual IPs for this key",
+            name(first)
+        );
+        AtRisk.because(
+            code::OTHER_ADDRESS,
+            what,
+            "compare `ip` and `addresses` in their files",
+        )
     })
 }
