@@ -20,6 +20,7 @@ mod group;
 mod hooks;
 mod ignored_checks;
 mod layers;
+mod misplaced;
 pub(crate) mod options;
 mod origin;
 mod peers;

@@ -14,10 +14,10 @@ use super::access::patroni;
 use super::describe::Lines;
 use super::duration::Go;
 use super::layers::ConfigLayers;
-use super::options::{self, LOCK_DELAY, PEER_SECRET_FILE};
+use super::misplaced::refuse;
+use super::options::{LOCK_DELAY, MANAGE_VIP, PEER_SECRET_FILE, ROWS, Role};
 use super::origin::{Origin, Sourced, Written};
 use super::report::{Fault, Findings, WarningKind};
-use super::store::{Places, set};
 use super::{group, peers};
 
 /// The paths at which only Patroni's leader answers 200.
@@ -33,26 +33,6 @@ const OF_THE_LEADER: [&str; 7] = [
 
 /// The least length of the secret, in bytes.
 const LEAST_SECRET: usize = 16;
-
-/// The options of an election.
-const OF_ELECTION: [&str; 16] = [
-    options::CHECK_ID.name,
-    options::CHECK_MODE.name,
-    options::GIVE_UP_WHEN_UNREACHABLE.name,
-    options::HEALTH_MODE.name,
-    options::KERNEL_LEASE.name,
-    options::LIVENESS_TTL.name,
-    options::MANAGE_VIP.name,
-    options::PEER_INTERVAL.name,
-    options::PREEMPT.name,
-    options::PREEMPT_DELAY.name,
-    options::PRIORITY.name,
-    options::SERVICE_PORT.name,
-    options::SPREAD.name,
-    options::TTL.name,
-    options::VOUCH.name,
-    options::WITNESS.name,
-];
 
 /// What a follower has beside the settings of its group.
 #[derive(Clone, Debug)]
@@ -88,11 +68,14 @@ impl Draft {
         findings: &mut Findings,
         lines: &mut Lines,
     ) -> Option<Self> {
-        let Some(source) = layers.follows else {
-            refuse(of_follower(layers), || Fault::OfFollower, findings);
-            return None;
-        };
-        refuse(of_election(layers), || Fault::OfElection, findings);
+        // A follower always manages its address, so it may be told to.
+        let is_implied = layers.flags.manage_vip.as_deref() == Some("true");
+        refuse(layers, findings, |option| match option.scope.role? {
+            Role::Elector if is_implied && option.name == MANAGE_VIP.name => None,
+            Role::Elector => layers.follows.is_some().then_some(Fault::OfElection),
+            Role::Follower => layers.follows.is_none().then_some(Fault::OfFollower),
+        });
+        let source = layers.follows?;
         let manager = layers.for_follower("manager-type", findings);
         lines.add("manager-type", manager.as_ref(), Clone::clone);
         let is_hetzner = manager.as_ref().is_some_and(|it| it.value == "hetzner");
@@ -172,9 +155,12 @@ impl Draft {
 impl Follow {
     /// Takes out the lines about an election.
     pub(super) fn describe(&self, lines: &mut Lines) {
-        for name in OF_ELECTION.into_iter().chain([LOCK_DELAY.name]) {
-            lines.remove(name);
+        for option in ROWS {
+            if option.scope.role == Some(Role::Elector) {
+                lines.remove(option.name);
+            }
         }
+        lines.remove(LOCK_DELAY.name);
         let lock_delay = Sourced::new(self.terms.lock_delay, self.lock_delay_origin.clone());
         lines.add_to_group(LOCK_DELAY.name, Some(&lock_delay), |it| Go(*it).to_string());
     }
@@ -217,54 +203,4 @@ fn secret(
         Err(_) => Err(Fault::NotText),
     });
     Some(findings.accept(PEER_SECRET_FILE.name, &file, secret)?.value)
-}
-
-fn refuse(
-    options: impl IntoIterator<Item = Places>,
-    fault: impl Fn() -> Fault,
-    findings: &mut Findings,
-) {
-    for (name, origins) in options {
-        for origin in origins {
-            findings.problem_at(name, &origin, fault());
-        }
-    }
-}
-
-fn of_election(layers: &ConfigLayers<'_>) -> [Places; OF_ELECTION.len()] {
-    // A follower always manages its address, so it may be told to.
-    let is_implied = layers.flags.manage_vip.as_deref() == Some("true");
-    [
-        set(layers, &options::CHECK_ID),
-        set(layers, &options::CHECK_MODE),
-        set(layers, &options::GIVE_UP_WHEN_UNREACHABLE),
-        set(layers, &options::HEALTH_MODE),
-        set(layers, &options::KERNEL_LEASE),
-        set(layers, &options::LIVENESS_TTL),
-        if is_implied {
-            Places::default()
-        } else {
-            set(layers, &options::MANAGE_VIP)
-        },
-        set(layers, &options::PEER_INTERVAL),
-        set(layers, &options::PREEMPT),
-        set(layers, &options::PREEMPT_DELAY),
-        set(layers, &options::PRIORITY),
-        set(layers, &options::SERVICE_PORT),
-        set(layers, &options::SPREAD),
-        set(layers, &options::TTL),
-        set(layers, &options::VOUCH),
-        set(layers, &options::WITNESS),
-    ]
-}
-
-fn of_follower(layers: &ConfigLayers<'_>) -> [Places; 5] {
-    let all = [
-        options::PATRONI_CA_FILE,
-        options::PATRONI_CERT_FILE,
-        options::PATRONI_KEY_FILE,
-        options::PATRONI_URL,
-        PEER_SECRET_FILE,
-    ];
-    all.map(|option| set(layers, &option))
 }

@@ -1,25 +1,15 @@
-//! Pure: which store holds the locks, and the options that only the other one has.
+//! Pure: which store holds the locks.
 
-use secrecy::SecretString;
 use vip_core::follow::Source;
 use vip_store::access::StoreKind;
 
 use super::describe::Lines;
 use super::file::File;
 use super::layers::ConfigLayers;
-use super::options::{
-    ADDR, CA_FILE, CA_PATH, CHECK_ID, CHECK_MODE, CLIENT_CERT, CLIENT_KEY, DCS_TYPE, ETCD_CA_FILE,
-    ETCD_CERT_FILE, ETCD_ENDPOINTS, ETCD_KEY_FILE, ETCD_PASSWORD, ETCD_PASSWORD_FILE, ETCD_USER,
-    FlagOnly, HTTP_AUTH_FILE, NAMESPACE, OwnOption, PARTITION, TOKEN, TOKEN_FILE,
-};
-use super::origin::{Origin, Sourced, Written};
+use super::misplaced::refuse;
+use super::options::DCS_TYPE;
+use super::origin::{Sourced, Written};
 use super::report::{Fault, Findings, WarningKind};
-
-// What etcd has in place of an option of Consul's.
-const PROBE: &str = "etcd runs no checks, so use --health-url or --health-command; the drop-in etcd.conf takes \
-                     --check-id out of vip-elector.service";
-const PREFIX: &str = "begin the trigger key with a prefix of your own instead";
-const USER: &str = "use --etcd-user with --etcd-password-file, or a client certificate";
 
 /// Returns the store of the process. After a problem it is Consul, so that the other settings are still checked.
 pub(super) fn resolve(
@@ -35,7 +25,10 @@ pub(super) fn resolve(
     match store {
         Some(store) if store.value == StoreKind::Etcd => {
             lines.add(DCS_TYPE.name, Some(&store), |it| it.name().to_owned());
-            refuse_consuls(layers, findings);
+            refuse(layers, findings, |option| {
+                let instead = option.scope.instead_on_etcd?;
+                Some(Fault::NotOnEtcd { instead })
+            });
             StoreKind::Etcd
         }
         Some(_) | None => {
@@ -45,7 +38,10 @@ pub(super) fn resolve(
                 .iter()
                 .any(|it| it.setting == DCS_TYPE.name);
             if !is_in_doubt {
-                refuse_etcds(layers, findings);
+                refuse(layers, findings, |option| {
+                    let instead = option.scope.instead_on_consul?;
+                    Some(Fault::NotOnConsul { instead })
+                });
             }
             StoreKind::Consul
         }
@@ -127,65 +123,4 @@ fn may_mean_etcd(layers: &ConfigLayers<'_>, file: &File, findings: &mut Findings
     let in_file = || Some(file.setting("dcs-endpoints")?.items.clone());
     let endpoints = variable.map(|it| vec![it]).or_else(in_file);
     endpoints.is_some_and(|endpoints| !endpoints.iter().any(is_consuls))
-}
-
-fn refuse_consuls(layers: &ConfigLayers<'_>, findings: &mut Findings) {
-    let given = [
-        (set(layers, &ADDR), "use --etcd-endpoints or dcs-endpoints"),
-        (set(layers, &CA_FILE), "use --etcd-ca-file"),
-        (set(layers, &CA_PATH), "use --etcd-ca-file"),
-        (set(layers, &CHECK_ID), PROBE),
-        (set(layers, &CHECK_MODE), PROBE),
-        (set(layers, &CLIENT_CERT), "use --etcd-cert-file"),
-        (set(layers, &CLIENT_KEY), "use --etcd-key-file"),
-        (set(layers, &HTTP_AUTH_FILE), USER),
-        (set(layers, &NAMESPACE), PREFIX),
-        (set(layers, &PARTITION), PREFIX),
-        (typed(&TOKEN, &layers.flags.token), USER),
-        (set(layers, &TOKEN_FILE), USER),
-    ];
-    for ((name, origins), instead) in given {
-        for origin in origins {
-            findings.problem_at(name, &origin, Fault::NotOnEtcd { instead });
-        }
-    }
-}
-
-fn refuse_etcds(layers: &ConfigLayers<'_>, findings: &mut Findings) {
-    let user = FlagOnly::new(ETCD_USER.flag);
-    let given = [
-        (set(layers, &ETCD_CA_FILE), CA_FILE.flag),
-        (set(layers, &ETCD_CERT_FILE), CLIENT_CERT.flag),
-        (set(layers, &ETCD_ENDPOINTS), ADDR.flag),
-        (set(layers, &ETCD_KEY_FILE), CLIENT_KEY.flag),
-        (
-            typed(&ETCD_PASSWORD, &layers.flags.etcd_password),
-            TOKEN_FILE.flag,
-        ),
-        (set(layers, &ETCD_PASSWORD_FILE), TOKEN_FILE.flag),
-        (typed(&user, &layers.flags.etcd_user), TOKEN_FILE.flag),
-        (set(layers, &ETCD_USER), TOKEN_FILE.flag),
-    ];
-    for ((name, origins), instead) in given {
-        for origin in origins {
-            findings.problem_at(name, &origin, Fault::NotOnConsul { instead });
-        }
-    }
-}
-
-/// The name of an option, and each place where it is set. The values are left out, because some are secrets.
-pub(super) type Places = (&'static str, Vec<Origin>);
-
-pub(super) fn set<T>(layers: &ConfigLayers<'_>, option: &OwnOption<T>) -> Places {
-    let flag = layers.flag(option).filter(|it| !it.value.is_empty());
-    let in_file = |file: &File| file.own(option.name)?.single_value();
-    let all = flag
-        .into_iter()
-        .chain(layers.files.iter().filter_map(in_file));
-    (option.name, all.map(|it| it.origin).collect())
-}
-
-fn typed(flag: &FlagOnly, secret: &Option<SecretString>) -> Places {
-    let written = super::layers::secret_flag(flag.flag, secret.as_ref());
-    (flag.name, Vec::from_iter(written.map(|it| it.origin)))
 }

@@ -1,5 +1,6 @@
 //! Pure: what a row of the option table holds, and the macro that writes the rows.
 
+use super::scope::Scope;
 use crate::cli::Flags;
 use crate::config::report::Fault;
 
@@ -12,6 +13,7 @@ pub(in crate::config) struct OwnOption<T: 'static = ()> {
     /// Returns the value of the flag; always `None` for an option that has no flag.
     pub(in crate::config) typed: fn(&Flags) -> Option<&String>,
     pub(in crate::config) reload: Reload,
+    pub(in crate::config) scope: Scope,
     pub(super) words: &'static [&'static str],
     /// The meaning of each word.
     pub(super) meanings: &'static [T],
@@ -70,13 +72,10 @@ impl FlagOnly {
     }
 }
 
-/// The name and the words of a row, and what a reload does.
-pub(super) type Summary = (&'static str, &'static [&'static str], Reload);
-
 /// Returns how many rows have words.
-pub(super) const fn count_choices(mut rows: &[Summary]) -> usize {
+pub(super) const fn count_choices(mut rows: &[OwnOption]) -> usize {
     let mut count = 0;
-    while let [(_, words, _), rest @ ..] = rows {
+    while let [OwnOption { words, .. }, rest @ ..] = rows {
         count += !words.is_empty() as usize;
         rows = rest;
     }
@@ -85,11 +84,11 @@ pub(super) const fn count_choices(mut rows: &[Summary]) -> usize {
 
 /// Returns the rows that have words. `N` is what [`count_choices`] returns.
 pub(super) const fn choices<const N: usize>(
-    mut rows: &[Summary],
+    mut rows: &[OwnOption],
 ) -> [(&'static str, &'static [&'static str]); N] {
     let mut choices: [(&str, &[&str]); N] = [("", &[]); N];
     let mut count = 0;
-    while let [(name, words, _), rest @ ..] = rows {
+    while let [OwnOption { name, words, .. }, rest @ ..] = rows {
         if !words.is_empty() {
             choices[count] = (name, words);
             count += 1;
@@ -102,7 +101,7 @@ pub(super) const fn choices<const N: usize>(
 /// Defines a constant for each row, and the lists `OWN_OPTIONS` and `ROWS` of all rows.
 macro_rules! option_table {
     ($(
-        $constant:ident = $name:literal $(in $field:ident)?, $reload:expr
+        $constant:ident = $name:literal $(in $field:ident)?, $reload:expr, $scope:expr
         $(, $type:ty { $($word:literal => $meaning:expr),+ })?;
     )*) => {
         $(pub(super) const $constant: OwnOption$(<$type>)? = OwnOption {
@@ -110,6 +109,7 @@ macro_rules! option_table {
             flag: concat!("--", $name),
             typed: typed_by!($($field)?),
             reload: $reload,
+            scope: $scope,
             words: &[$($($word),+)?],
             meanings: &[$($($meaning),+)?],
             listed: list_words!($($($word),+)?),
@@ -118,7 +118,11 @@ macro_rules! option_table {
         /// The keys that are allowed in the `vip-elector:` mapping.
         pub(super) const OWN_OPTIONS: &[&str] = &[$($name),*];
 
-        const ROWS: &[row::Summary] = &[$(($name, $constant.words, $constant.reload)),*];
+        /// All rows, without the meanings of their words, because those differ in type.
+        pub(super) const ROWS: &[OwnOption] = &[$({
+            let OwnOption { name, flag, typed, reload, scope, words, listed, .. } = $constant;
+            OwnOption { name, flag, typed, reload, scope, words, listed, meanings: &[] }
+        }),*];
     };
 }
 

@@ -54,11 +54,12 @@ fn with(name: &str, value: &str) -> Option<Config> {
 /// `change.rs` compares the fields by hand, and could leave one out.
 #[test]
 fn a_reload_does_with_each_option_what_its_row_says() {
-    for (name, words, reload) in ROWS {
+    for row in ROWS {
+        let (name, words, reload) = (row.name, row.words, row.reload);
         let values = words.iter().chain(&VALUES);
         let mut valid = values.filter_map(|value| with(name, value));
         let (Some(before), Some(after)) = (valid.next(), valid.next()) else {
-            assert_eq!(*reload, Reload::Applies, "{name} needs two of VALUES");
+            assert_eq!(reload, Reload::Applies, "{name} needs two of VALUES");
             continue;
         };
         let of_process = before.restart_for(&after);

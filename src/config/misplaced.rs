@@ -1,0 +1,37 @@
+//! Pure: refuses the options that are set where they do not apply.
+
+use super::file::File;
+use super::layers::{ConfigLayers, secret_flag};
+use super::options::{
+    ETCD_PASSWORD, ETCD_PASSWORD_FILE, ETCD_USER, FlagOnly, OwnOption, ROWS, TOKEN, TOKEN_FILE,
+};
+use super::report::{Fault, Findings};
+
+/// Reports each place where an option is set that has a `fault`. The values are left out, because some are secrets.
+pub(super) fn refuse(
+    layers: &ConfigLayers<'_>,
+    findings: &mut Findings,
+    fault: impl Fn(&OwnOption) -> Option<Fault>,
+) {
+    // No row reads a flag that holds a secret. Each applies where the option beside it does.
+    let flags = layers.flags;
+    let secrets = [
+        (ETCD_PASSWORD_FILE, ETCD_PASSWORD, &flags.etcd_password),
+        (ETCD_USER, FlagOnly::new(ETCD_USER.flag), &flags.etcd_user),
+        (TOKEN_FILE, TOKEN, &flags.token),
+    ];
+    for option in ROWS.iter().filter(|it| fault(it).is_some()) {
+        let secret = secrets
+            .iter()
+            .filter(|(beside, ..)| beside.name == option.name)
+            .filter_map(|(_, it, typed)| Some((it.name, secret_flag(it.flag, typed.as_ref())?)));
+        let in_file = |file: &File| file.own(option.name)?.single_value();
+        let in_files = layers.files.iter().filter_map(in_file);
+        let own = layers.filled_flag(option).into_iter().chain(in_files);
+        for (name, written) in secret.chain(own.map(|it| (option.name, it))) {
+            if let Some(fault) = fault(option) {
+                findings.problem_at(name, &written.origin, fault);
+            }
+        }
+    }
+}
