@@ -106,7 +106,9 @@ pub(crate) fn run_with_probes<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
         snapshot_tx: snapshot,
         turns,
     } = world;
-    let (machine, actions) = Machine::start_paced(params, Arc::clone(&pacing), clock.now(), seed);
+    let (mut machine, actions) =
+        Machine::start_paced(params, Arc::clone(&pacing), clock.now(), seed);
+    machine.set_words(&wording::store().core);
     let mut runner = ActionRunner::new(group, store, memory, peers, probes);
     runner.carry_out(actions);
     runner.write_note();
@@ -337,10 +339,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             return self.publish_lease();
         }
         self.published_at = now;
-        let mut status = self.machine.status();
-        if let Some(trouble) = &mut status.trouble {
-            trouble.message = wording::of_core(&trouble.message);
-        }
+        let status = self.machine.status();
         let leader = status.holder.as_ref().filter(|_| !status.cut_off);
         let (rank, standbys) = self.machine.rank_among_standbys(leader);
         self.runner.peers.set_rank(rank, standbys);

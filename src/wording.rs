@@ -3,11 +3,11 @@
 //! A process works with one store at a time, and a reload cannot change it. So the words are chosen once, where the
 //! configuration is read, and are not handed to each function that writes a sentence. Nothing but text depends on them.
 
-use std::fmt::Display;
 use std::sync::Mutex;
 use std::time::Duration;
 
 use vip_base::lock::lock;
+use vip_core::election::words::{Sentence, StoreWords};
 use vip_store::admin::READ_SESSIONS;
 
 /// The parts of messages that differ between the stores.
@@ -44,8 +44,8 @@ pub(crate) struct Wording {
     pub(crate) election: Duration,
     /// Whether the log of the Go tool says lease for session.
     pub(crate) go_says_lease: bool,
-    /// Phrases in the messages of [`vip_core`], which are written for Consul, and what stands for them.
-    for_core: &'static [(&'static str, &'static str)],
+    /// The words in the messages of [`vip_core`].
+    pub(crate) core: StoreWords,
 }
 
 pub(crate) const CONSUL: Wording = Wording {
@@ -69,7 +69,7 @@ pub(crate) const CONSUL: Wording = Wording {
     show_servers: "if that lasts, give the token node_prefix \"\" read",
     election: Duration::from_secs(30),
     go_says_lease: false,
-    for_core: &[],
+    core: StoreWords::CONSUL,
 };
 
 const GRANT_ROLE: &str = "grant what `vip-elector acl-policy` prints";
@@ -96,16 +96,11 @@ pub(crate) const ETCD: Wording = Wording {
     show_servers: "if that lasts, name all members in dcs-endpoints",
     election: Duration::from_secs(5),
     go_says_lease: true,
-    // Whole phrases, because a message may also name a host that is called consul.
-    for_core: &[
-        ("an answer from consul", "an answer from etcd"),
-        ("consul ended the session", "etcd ended the session"),
-        (", a check went critical,", ","),
-        ("consul's answers", "etcd's answers"),
-        ("consul answers after", "etcd answers after"),
-        ("why consul is slow", "why etcd is slow"),
-        ("the token may not", "the user may not"),
-    ],
+    core: StoreWords {
+        store: "etcd",
+        account: "user",
+        session_ends: "its ttl ran out, or it was destroyed",
+    },
 };
 
 /// For a follower that asks Patroni itself.
@@ -135,8 +130,8 @@ pub(crate) fn store() -> &'static Wording {
 }
 
 /// Returns a message of [`vip_core`] in these words.
-pub(crate) fn of_core(message: impl Display) -> String {
-    store().reword(message.to_string())
+pub(crate) fn of_core(message: &impl Sentence) -> String {
+    store().say(message)
 }
 
 impl Wording {
@@ -146,9 +141,11 @@ impl Wording {
         format!("{command} {key}{value}")
     }
 
-    fn reword(&self, message: String) -> String {
-        let phrases = self.for_core.iter();
-        phrases.fold(message, |text, (from, to)| text.replace(from, to))
+    fn say(&self, message: &impl Sentence) -> String {
+        let mut text = String::new();
+        // Writing to a string cannot fail.
+        let _ = message.write(&mut text, &self.core);
+        text
     }
 }
 
@@ -159,31 +156,29 @@ mod tests {
 
     use super::*;
 
-    /// The source is searched, so that a message that is added there is not forgotten here.
     #[test]
-    fn no_message_of_the_core_names_consul_on_etcd() {
-        for source in [
-            include_str!("../core/src/election/status.rs"),
-            include_str!("../core/src/election/target.rs"),
-            include_str!("../core/src/election/machine/troubles.rs"),
+    fn the_sentences_of_the_core_name_etcd_on_etcd() {
+        for ending in [
+            Ending::LeaseExpired,
+            Ending::KeyDeleted,
+            Ending::Unlocked,
+            Ending::Blocked(Blocker::SlowConsul),
         ] {
-            let code = source.lines().filter(|it| !it.trim().starts_with("//"));
-            for line in code.map(|line| ETCD.reword(line.to_owned())) {
-                assert!(!line.contains("consul"), "{line}");
-            }
+            let said = ETCD.say(&ending);
+            assert!(said.contains("etcd"), "{said}");
+            assert_eq!(said, ending.to_string().replace("consul", "etcd"));
         }
+        assert_eq!(
+            ETCD.say(&Ending::SessionGone),
+            "etcd ended the session: its ttl ran out, or it was destroyed"
+        );
+        let not_allowed = ETCD.say(&NoVotersReason::NotAllowed);
+        assert!(not_allowed.starts_with("the user may not"), "{not_allowed}");
     }
 
     #[test]
-    fn only_the_words_about_the_store_change() {
-        let on_etcd = |message: &dyn Display| ETCD.reword(message.to_string());
-        assert_eq!(
-            on_etcd(&Ending::SessionGone),
-            "etcd ended the session: its ttl ran out, or it was destroyed"
-        );
-        assert!(on_etcd(&Blocker::SlowConsul).starts_with("etcd's answers"));
-        assert!(on_etcd(&NoVotersReason::NotAllowed).starts_with("the user "));
+    fn a_host_that_is_called_consul_keeps_its_name() {
         let named = Ending::Preempted("consul".to_owned());
-        assert_eq!(on_etcd(&named), named.to_string());
+        assert_eq!(ETCD.say(&named), named.to_string());
     }
 }

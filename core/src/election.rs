@@ -1,7 +1,7 @@
 //! Pure: the election of one group. No clock, no I/O, no async, and no randomness except from a
 //! seed.
 //!
-//! The *store* is the service that keeps the group's lock: Consul.
+//! The *store* is the service that keeps the group's lock: Consul or etcd.
 
 pub mod backoff;
 pub mod balance;
@@ -22,3 +22,5 @@ pub mod status;
 pub mod target;
 pub mod time;
 pub mod voters;
+#[doc(hidden)]
+pub mod words;

@@ -140,7 +140,7 @@ impl fmt::Display for NotLeading<'_> {
             Self::Adopting => f.write_str("it looks for the session of the process before"),
             Self::Clearing => f.write_str("it takes off the address that the process before left"),
             Self::Joining => f.write_str("it is getting a session"),
-            Self::Resigning(Some(ending)) => write!(f, "it gives up: {}", wording::of_core(ending)),
+            Self::Resigning(Some(ending)) => write!(f, "it gives up: {}", wording::of_core(*ending)),
             Self::Resigning(None) => f.write_str("it gives its session up"),
             Self::Stopped(outcome) => f.write_str(&stopped(outcome)),
             Self::NotALock(NotALock { mark, delete, .. }) => write!(
@@ -153,13 +153,13 @@ impl fmt::Display for NotLeading<'_> {
             }
             Self::Unhealthy(reason) => write!(f, "this host is not healthy: {reason}"),
             Self::Blocked(blocker) => {
-                write!(f, "the address cannot be held here: {}", wording::of_core(blocker))
+                write!(f, "the address cannot be held here: {}", wording::of_core(*blocker))
             }
             Self::WasBlocked(blocker) => write!(
                 f,
                 "it {PAUSES} for up to 10 minutes, or until `vip-elector switchover` names it, because it lost the \
                  address several times; the last time, {}",
-                wording::of_core(blocker)
+                wording::of_core(*blocker)
             ),
             Self::Prepared => f.write_str(PREPARED),
             Self::Occupied(occupant) => write!(f, "nobody has led by this trigger key, and {occupant}"),
@@ -182,7 +182,7 @@ impl fmt::Display for NotLeading<'_> {
             Self::Free(Some(ending)) => write!(
                 f,
                 "nobody leads, and this host asks for the lock; it led last until: {}",
-                wording::of_core(ending)
+                wording::of_core(*ending)
             ),
         }
     }

@@ -1,11 +1,11 @@
-//! Pure: how long a leader may act without an answer from the store (Consul).
+//! Pure: how long a leader may act without an answer from the store.
 //!
 //! # The argument
 //!
 //! Let D be the lock-delay. Let c be the instant at which the leader *sent* the newest request
 //! whose answer proved that our session holds the key. However the lock is lost after that, nobody
 //! else can get it before `c + D`. A standby of ours waits for D, counted from the *answer* of a
-//! consistent read that shows the key as lost. Consul carried out that read after our proof. The
+//! consistent read that shows the key as lost. The store carried out that read after our proof. The
 //! standby then acquires the lock only if nothing has happened to the key since that read.
 //!
 //! Nothing here relies on Consul's own lock-delay, which may be shorter
@@ -130,9 +130,9 @@ impl LeaseTerms {
         }
     }
 
-    /// Returns the terms of a group whose address is moved by another program that watches Consul.
+    /// Returns the terms of a group whose address is moved by another program that watches the store.
     ///
-    /// This daemon has no address to protect then. So it leads for as long as Consul says so, until
+    /// This daemon has no address to protect then. So it leads for as long as the store says so, until
     /// its session may have died without its knowledge.
     pub const fn companion(lock_delay: Duration, ttl: Duration) -> Self {
         Self {

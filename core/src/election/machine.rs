@@ -86,6 +86,7 @@ use crate::election::status::Outcome;
 use crate::election::target::{VipOrder, VipTarget};
 use crate::election::time::Timestamp;
 use crate::election::voters::LOYALTY;
+use crate::election::words::StoreWords;
 
 /// The timeout of most requests. Confirms, renewals, watches and a few others have their own.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -160,6 +161,12 @@ impl Machine {
         machine.settle(now);
         let actions = machine.core.take_actions();
         (machine, actions)
+    }
+
+    /// Sets the words for the store in later messages. [`Params`] is released, so it cannot get a field for them.
+    #[doc(hidden)]
+    pub fn set_words(&mut self, words: &'static StoreWords) {
+        self.core.words = words;
     }
 
     /// Applies one event and returns everything the driver must do because of it.

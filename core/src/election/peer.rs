@@ -1,5 +1,5 @@
 //! Pure: the datagrams that hosts send each other, so that they notice a dead leader sooner than
-//! Consul does.
+//! the store does.
 //!
 //! A host that considers a leader dead may end its session: a wrong guess costs a failover, but
 //! never leads to a second holder. Only a leader that the store does not answer relies on other

@@ -61,7 +61,7 @@ pub enum Rule {
     /// considers the leader dead. That costs a healthy leader its address, but does not give the
     /// address to another host too early.
     CutOffDeposesNobody,
-    /// What Consul shows after it was restored from a snapshot is not acted on before a lock-delay
+    /// What the store shows after it was restored from a snapshot is not acted on before a lock-delay
     /// has passed, and a wait that was over before the restore does not count. If broken, it is
     /// trusted like anything else.
     RestoredStateIsWaitedOut,

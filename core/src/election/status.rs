@@ -16,6 +16,7 @@ use crate::election::lock::NotALock;
 use crate::election::session::SessionId;
 use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
+use crate::election::words::{Sentence, StoreWords};
 
 /// The state of one group. The driver compares it before and after each step, and logs the
 /// difference. The default is the state of a machine that has not started.
@@ -171,10 +172,22 @@ pub enum NoVotersReason {
 
 impl fmt::Display for NoVotersReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write(f, &StoreWords::CONSUL)
+    }
+}
+
+impl Sentence for NoVotersReason {
+    fn write(&self, f: &mut dyn fmt::Write, words: &StoreWords) -> fmt::Result {
+        let account = words.account;
         match self {
-            Self::Off => f.write_str("it is off here (--vouch, --peer-watch, no machine id, or more than 2,000 groups)"),
+            Self::Off => f.write_str(
+                "it is off here (--vouch, --peer-watch, no machine id, or more than 2,000 groups)",
+            ),
             Self::NotAllowed => {
-                f.write_str("the token may not write below the trigger key; `vip-elector acl-policy` has the rules")
+                write!(
+                    f,
+                    "the {account} may not write below the trigger key; `vip-elector acl-policy` has the rules"
+                )
             }
             Self::CannotVouch(host) => write!(
                 f,
@@ -289,19 +302,29 @@ impl Ending {
 
 impl fmt::Display for Ending {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write(f, &StoreWords::CONSUL)
+    }
+}
+
+impl Sentence for Ending {
+    fn write(&self, f: &mut dyn fmt::Write, words: &StoreWords) -> fmt::Result {
+        let store = words.store;
         match self {
-            Self::LeaseExpired => f.write_str("the lease ran out without an answer from consul"),
-            Self::SessionGone => f.write_str(
-                "consul ended the session: its ttl ran out, a check went critical, or it was destroyed",
+            Self::LeaseExpired => write!(f, "the lease ran out without an answer from {store}"),
+            Self::SessionGone => write!(f, "{store} ended the session: {}", words.session_ends),
+            Self::KeyDeleted => write!(
+                f,
+                "the trigger key is gone: {store} ended the session and deleted it, or somebody did"
             ),
-            Self::KeyDeleted => f.write_str(
-                "the trigger key is gone: consul ended the session and deleted it, or somebody did",
-            ),
-            Self::Unlocked => f.write_str(
-                "the trigger key is no longer locked: consul ended the session, or somebody unlocked it",
+            Self::Unlocked => write!(
+                f,
+                "the trigger key is no longer locked: {store} ended the session, or somebody unlocked it"
             ),
             Self::TakenBy(holder) => write!(f, "{} holds the lock", holder.value),
-            Self::Blocked(blocker) => write!(f, "the address cannot be held here: {blocker}"),
+            Self::Blocked(blocker) => {
+                f.write_str("the address cannot be held here: ")?;
+                blocker.write(f, words)
+            }
             Self::Unhealthy(reason) => write!(f, "this host is not healthy: {reason}"),
             Self::Drained => f.write_str("drained"),
             Self::Switchover(to) => write!(f, "switchover to {to} was asked for"),

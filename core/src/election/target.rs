@@ -7,6 +7,7 @@ use alloc::string::String;
 use core::fmt;
 
 use crate::election::lease::Lease;
+use crate::election::words::{Sentence, StoreWords};
 
 /// What should be true of the address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,12 +68,19 @@ pub enum Blocker {
     Refused(String),
     /// The address is an IPv6 address, and IPv6 is disabled on the interface.
     Ipv6Disabled,
-    /// Consul's answers come too late to hold the address on them.
+    /// The store's answers come too late to hold the address on them.
     SlowConsul,
 }
 
 impl fmt::Display for Blocker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write(f, &StoreWords::CONSUL)
+    }
+}
+
+impl Sentence for Blocker {
+    fn write(&self, f: &mut dyn fmt::Write, words: &StoreWords) -> fmt::Result {
+        let store = words.store;
         match self {
             Self::InterfaceMissing => f.write_str("the interface does not exist"),
             Self::InterfaceDown => f.write_str("the interface is down or has no carrier"),
@@ -84,8 +92,9 @@ impl fmt::Display for Blocker {
             Self::Ipv6Disabled => f.write_str(
                 "IPv6 is disabled on the interface (disable_ipv6=1); `vip-elector doctor` has the command that enables it",
             ),
-            Self::SlowConsul => f.write_str(
-                "consul's answers come too late for this lock-delay; find out why consul is slow, or raise --lock-delay",
+            Self::SlowConsul => write!(
+                f,
+                "{store}'s answers come too late for this lock-delay; find out why {store} is slow, or raise --lock-delay"
             ),
         }
     }

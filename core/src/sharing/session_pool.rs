@@ -262,7 +262,7 @@ impl SessionPool {
         }
     }
 
-    /// Records that a session holds a lock. If it had ended, Consul was restored from a snapshot.
+    /// Records that a session holds a lock. If it had ended, the store was restored from a snapshot.
     pub(super) fn lives(&mut self, session: &SessionId) {
         self.ended.retain(|ended| ended != session);
     }

@@ -1,6 +1,6 @@
 //! Pure: how to react when another machine claims an address of ours.
 //!
-//! This follows RFC 5227 section 2.4, except for its outcome: Consul decides who holds the address.
+//! This follows RFC 5227 section 2.4, except for its outcome: the store decides who holds the address.
 //! So a conflict neither makes a host give the address up nor makes it keep the address. It is
 //! logged, counted, and answered at intervals.
 //!

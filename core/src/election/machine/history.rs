@@ -1,13 +1,13 @@
-//! Pure: what was seen of the key, and whether Consul has gone back in time.
+//! Pure: what was seen of the key, and whether the store has gone back in time.
 //!
-//! A Consul that was restored from a snapshot shows the key as it once was. A host that has got the
+//! A store that was restored from a snapshot shows the key as it once was. A host that has got the
 //! lock since then goes on acting until its lease ends, as after any other loss. So nothing that
-//! such a Consul shows is acted on before a lock-delay is over: neither that the last leader
+//! such a store shows is acted on before a lock-delay is over: neither that the last leader
 //! released the lock after its address was off, nor that the lock is ours. The list of voters that it
 //! shows may be an old one, too. A leader may go on for much longer if its own list has not this host
 //! on it, so a host that was on an older list only waits for as long as one that is on none.
 //!
-//! A Consul that has lost everything counts from zero. What it writes from then on has lower indexes
+//! A store that has lost everything counts from zero. What it writes from then on has lower indexes
 //! than were seen before, but belongs to a key that was created anew.
 
 mod sessions;
@@ -53,7 +53,7 @@ pub(super) struct History {
     highest: VecDeque<Version>,
     /// The last states of the key, in a store whose indexes alone do not tell them from later ones.
     states: VecDeque<LockState>,
-    /// The state that Consul has gone back to, until a leader that it has forgotten is over.
+    /// The state that the store has gone back to, until a leader that it has forgotten is over.
     restored: Option<Restored>,
     /// The number of the list of voters that guarded the lock in that newest state.
     guarded_by: Option<ListNumber>,
@@ -80,12 +80,12 @@ pub(super) struct History {
 /// How many keys, lists and sessions are remembered. A snapshot that is older than that costs some time.
 const REMEMBERED: usize = 16;
 
-/// Consul shows an older state of the key again.
+/// The store shows an older state of the key again.
 #[derive(Debug)]
 struct Restored {
     /// The highest index of the key that it shows.
     index: u64,
-    /// Until when a leader that Consul has forgotten may still act.
+    /// Until when a leader that the store has forgotten may still act.
     until: Timestamp,
     /// When that was noticed.
     since: Timestamp,
@@ -381,11 +381,11 @@ impl MachineContext {
         }
     }
 
-    /// Waits for a leader that Consul has forgotten.
+    /// Waits for a leader that the store has forgotten.
     fn wait_for_forgotten_leader(&mut self, now: Timestamp, index: u64) {
         let mut wait = self.longest_wait();
         if self.question.is_open() {
-            // A holder was seen, and its lock-delay may be any. The restored Consul does not know it.
+            // A holder was seen, and its lock-delay may be any. The restored store does not know it.
             wait = wait.max(MAX_LOCK_DELAY + WAIT_EXTRA);
         }
         // A leader that puts an overwritten key back takes the guard off, and relies on its list until its next proof.
@@ -430,7 +430,7 @@ impl MachineContext {
     }
 
     /// Checks an acquire of this host that was carried out, and that was only to be carried out if the
-    /// key was still as it was at `index`. If another host has led since, Consul has gone back to that
+    /// key was still as it was at `index`. If another host has led since, the store has gone back to that
     /// state in between, and that host may still act.
     pub(super) fn record_acquire(&mut self, now: Timestamp, index: u64) {
         self.history.has_trace = true;
@@ -454,7 +454,7 @@ impl MachineContext {
         restored.is_unlisted.then_some(restored.until)
     }
 
-    /// Returns whether this state of the key may end the wait for a forgotten leader: a host has got the lock since Consul
+    /// Returns whether this state of the key may end the wait for a forgotten leader: a host has got the lock since the store
     /// went back, or an operator has ended the wait.
     pub(super) fn is_over(&self, state: &LockState) -> bool {
         let Some(restored) = &self.history.restored else {

@@ -15,8 +15,8 @@
 //! - This process itself was running all the time.
 //! - No other candidate that answers hears the leader. If none answers, this host is not the one
 //!   that is cut off ([`HeartbeatMonitor`]).
-//! - Consul has shown the leader as such during this silence, by a consistent read. A host that is
-//!   cut off from Consul is cut off from the leader, too, and its request would be carried out only
+//! - The store has shown the leader as such during this silence, by a consistent read. A host that is
+//!   cut off from the store is cut off from the leader, too, and its request would be carried out only
 //!   when all is well again.
 //!
 //! A host that has ended a session, or whose own session was ended, does not end another one for a
@@ -75,7 +75,7 @@ pub(super) struct Peers {
     proven_at: Timestamp,
     /// Whether a proof is wanted.
     look: bool,
-    /// Whether Consul has left a read unanswered since the last proof.
+    /// Whether the store has left a read unanswered since the last proof.
     lost_consul: bool,
     /// The sequence number of each candidate's newest question.
     questions: BTreeMap<SessionId, u64>,
@@ -129,7 +129,7 @@ impl Peers {
     /// Records that a consistent read, sent at `sent_at`, has shown another host as the leader.
     pub(super) fn proven(&mut self, sent_at: Timestamp) {
         self.proven_at = sent_at;
-        // What kept Consul's answers from us may have kept the leader's heartbeats from us, too,
+        // What kept the store's answers from us may have kept the leader's heartbeats from us, too,
         // and has only just ended.
         if core::mem::take(&mut self.lost_consul)
             && let Some(hearing) = &mut self.hearing

@@ -35,12 +35,14 @@ use crate::election::status::{self, Ending, Feature, Holder, StoreOperation, Sto
 use crate::election::target::{Blocker, VipOrder, VipReport, VipTarget};
 use crate::election::time::Timestamp;
 use crate::election::voters::ListNumber;
+use crate::election::words::StoreWords;
 
 /// The state that all roles share.
 #[derive(Debug)]
 pub(super) struct MachineContext {
     pub(super) params: Params,
     pub(super) pacing: Arc<Pacing>,
+    pub(super) words: &'static StoreWords,
     pub(super) rng: fastrand::Rng,
     pub(super) ops: u64,
     pub(super) sessions: u64,
@@ -138,6 +140,7 @@ impl MachineContext {
             list_beside_twin: None,
             params,
             pacing,
+            words: &StoreWords::CONSUL,
             rng: fastrand::Rng::with_seed(seed),
             ops: 0,
             sessions: 0,

@@ -332,7 +332,7 @@ impl Standby {
             // acquire of ours was never answered.
             LockState::Missing => self.view = View::Unknown,
             LockState::Held { .. } if ours => self.view = View::Unknown,
-            // A proof of this begins or ends the wait for a leader that Consul has forgotten.
+            // A proof of this begins or ends the wait for a leader that the store has forgotten.
             _ if core.is_old(read) || core.is_over(state) => self.view = View::Unknown,
             LockState::Abandoned { .. } if !self.waits_out(state) => self.view = View::Unknown,
             // These need no proof now: an acquire checks the index, and the other states are only
@@ -384,7 +384,7 @@ impl Standby {
     }
 
     /// Forgets the abandoned lock that was seen, because something else has happened since. If
-    /// Consul brings that state back from a snapshot, it must be waited out anew.
+    /// the store brings that state back from a snapshot, it must be waited out anew.
     fn forget_ending(&mut self, core: &MachineContext) {
         let terms = &core.params.terms;
         if terms.keeps(Rule::EachEndingWaitedOut) && terms.keeps(Rule::RestoredStateIsWaitedOut) {

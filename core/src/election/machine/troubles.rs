@@ -11,9 +11,10 @@ impl MachineContext {
     /// Records that an answer took so long that a leader could not hold the address on it.
     pub(super) fn record_slow_answer(&mut self, took: Duration) {
         let (doing, kind) = (StoreOperation::Reading, FailureKind::Refused);
+        let store = self.words.store;
         let message = format!(
-            "consul answers after {} ms, and with this lock-delay the address can be held on answers that take {} ms at \
-             most; find out why consul is slow, or raise --lock-delay",
+            "{store} answers after {} ms, and with this lock-delay the address can be held on answers that take {} ms at \
+             most; find out why {store} is slow, or raise --lock-delay",
             took.as_millis(),
             self.params.terms.longest_answer().as_millis()
         );
@@ -46,7 +47,7 @@ impl MachineContext {
             | FailureKind::Changed => {
                 self.troubles.remove(&doing);
             }
-            // A watch is only a hint. Whether Consul is reachable shows in the requests that must
+            // A watch is only a hint. Whether the store is reachable shows in the requests that must
             // be answered.
             FailureKind::Unavailable if doing == StoreOperation::Watching => {}
             FailureKind::CheckMissing

@@ -17,7 +17,7 @@ impl MachineContext {
         self.history.sessions.contains(session)
     }
 
-    /// Ends a session of this host that Consul has brought back, if it holds the lock again. Nobody
+    /// Ends a session of this host that the store has brought back, if it holds the lock again. Nobody
     /// uses it any more, and everybody would wait for its TTL.
     pub(super) fn end_restored_session(
         &mut self,
@@ -30,7 +30,7 @@ impl MachineContext {
         }
     }
 
-    /// Ends a session of this host that Consul has brought back, if it holds this host's candidate
+    /// Ends a session of this host that the store has brought back, if it holds this host's candidate
     /// entry again.
     pub(in crate::election::machine) fn end_restored_candidate(
         &mut self,
@@ -48,7 +48,7 @@ impl MachineContext {
         }
     }
 
-    /// Returns whether a session was this host's. If Consul was restored, it may be that of an earlier
+    /// Returns whether a session was this host's. If the store was restored, it may be that of an earlier
     /// process, whose candidate entry names this host.
     fn was_ours(&self, session: &SessionId) -> bool {
         let names_us = || {

@@ -156,6 +156,10 @@ fn who_hears_too_late_for_its_lease_gives_the_lock_to_somebody_else() {
         let mut bench = Bench::with(options(), candidates);
         bench.answer("Watch {", Ok(Answer::Lock(held(9, "ours"))));
         let mut slow = Slow::new(bench, ms(800));
+        slow.bench.machine.set_words(&StoreWords {
+            store: "etcd",
+            ..StoreWords::CONSUL
+        });
         slow.pass(ms(700));
         assert!(slow.bench.asks("Read"));
         slow.pass(ms(4000));
@@ -168,7 +172,11 @@ fn who_hears_too_late_for_its_lease_gives_the_lock_to_somebody_else() {
         } else {
             assert_eq!(status.phase, Phase::Standby, "nobody else would have it");
             let trouble = status.trouble.unwrap().message;
-            assert!(trouble.contains("raise --lock-delay"), "{trouble}");
+            assert!(trouble.starts_with("etcd answers after"), "{trouble}");
+            assert!(
+                trouble.ends_with("why etcd is slow, or raise --lock-delay"),
+                "{trouble}"
+            );
             slow.late = ms(100);
             slow.pass(ms(6000));
             assert!(slow.bench.leads());
