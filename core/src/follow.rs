@@ -17,7 +17,7 @@
 //! - A lease is **inherited** from this host's last process if the kernel still answers for its address after something that would
 //!   have prolonged it.
 //!
-//! docs/safety.md says where this ends.
+//! docs/design/safety.md says where this ends.
 
 #[doc(hidden)]
 pub mod heartbeat;

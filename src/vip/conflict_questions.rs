@@ -3,6 +3,11 @@
 //! A machine that has the address and stays quiet is not noticed otherwise. Nobody waits for the
 //! answers here: the conflict monitor hears them. The questions change no neighbour's entry for the
 //! address, nor do the answers, which only this host receives.
+//!
+//! `a_holder_asks_who_else_has_its_address_and_keeps_its_clients` in `vip-netlink` tests that.
+//!
+//! A machine that also answers for this host's own address counts as one that answers for every address. So somebody
+//! on the network can hide such answers from the operator, but not claims.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};

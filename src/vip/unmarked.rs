@@ -3,6 +3,9 @@
 //! The kernel stamps each address with its time of creation, and a record keeps that stamp for the next process. But
 //! the stamp is only known after the add, and a process that took its own leftover for somebody else's would hand the
 //! lock over while the address is up. So there is a record without a stamp before.
+//!
+//! By such a record, an address counts as ours only if its whole lifetime is at most 16 s, and began after the record
+//! was written.
 
 use std::sync::{Arc, Mutex};
 use std::time::SystemTime;

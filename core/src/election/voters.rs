@@ -23,6 +23,18 @@
 //!
 //! A voter must be the very machine that has vouched. A clone has its name and its machine id, so the list
 //! also has the address that the leader sends its questions to.
+//!
+//! # Deliberate choices
+//!
+//! - An acquire deletes the list instead of writing one, except within a tenure. The leader relies on none until a proof
+//!   shows its own.
+//! - A leader without voters removes the guard, so that a returning host waits only for D.
+//! - The last leader waits for D like a voter, which is safe without knowing which process led.
+//! - Proofs and lists are not saved, so a restart while the store is unavailable costs the address.
+//! - A list counts even beside an unguarded lock, because the guard may have been overwritten.
+//! - The raft leader's host need not be listed beside a witness, which frees the lock for it.
+//! - Twins do not turn vouching off, because their addresses tell them apart.
+//! - Candidate entries without a session are not deleted. Nobody reads them, and each name has at most one.
 
 use alloc::string::String;
 use alloc::sync::Arc;

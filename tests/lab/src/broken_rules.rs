@@ -1,5 +1,4 @@
-//! Applier: breaks each rule of the election in turn, and prints how soon the simulation notices it: the
-//! tables of `docs/safety.md`.
+//! Applier: breaks each rule of the election in turn, and prints how soon the simulation notices it.
 
 use std::io::{self, Write};
 use std::ops::Range;

@@ -11,8 +11,8 @@
 //!
 //! The model leaves out a process that is stopped after it has looked at the lease and before the
 //! kernel receives the request that follows. In that case, the address is up for one netlink round
-//! trip after the process goes on, until the process has looked at the lease again. This is hole H2
-//! of `docs/safety.md`.
+//! trip after the process goes on, until the process has looked at the lease again. This is hazard H2
+//! of `docs/design/safety.md`.
 
 use std::time::Duration;
 

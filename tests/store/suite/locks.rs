@@ -1,4 +1,4 @@
-//! Tests of what docs/safety.md assumes of the sessions and the lock of one group.
+//! Tests of what docs/design/safety.md assumes of the sessions and the lock of one group.
 
 use std::num::NonZero;
 use std::time::Duration;

@@ -11,6 +11,9 @@
 //! - If no candidate answers, another machine on that network must have answered this host, and
 //!   none on the leader's host. Otherwise this host is the one that is cut off, or nobody can tell,
 //!   and Consul's own detection decides.
+//!
+//! A consistent read that another machine has answered through the interface of the address counts as an answer from
+//! that network. A host that has lost the store, or the address at which others reach it, counts the silence anew.
 
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;

@@ -3,6 +3,9 @@
 //! The last leader sends its successor a *notice*, because a watch would show the new lock later. In a large process, the
 //! successor sends a *receipt* when it has the address. Only then is it the turn of another group to hand over: a
 //! host that gave thousands of addresses up faster than the next one adds them would leave them on no host.
+//!
+//! A notice is accepted only from the session that is seen as the leader. That session never leads again, so a
+//! replayed notice means nothing.
 
 use core::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Pure: tells the overlaps that docs/safety.md allows from all others.
+//! Pure: tells the overlaps that docs/design/safety.md allows from all others.
 
 use std::time::Duration;
 
