@@ -88,7 +88,7 @@ pub(crate) fn nothing_is_below_usr_local(root: &Root) -> Result<(), String> {
     root.run("test -f /usr/lib/systemd/system/vip-elector-is-active.socket")?;
     for line in started
         .lines()
-        .filter(|it| !it.contains("$(systemctl is-active "))
+        .filter(|it| !it.contains("$(systemctl is-active ") && !it.contains("exec etcd;"))
     {
         assert!(
             line.starts_with("ExecStart=/usr/bin/vip-elector "),

@@ -53,14 +53,21 @@ fn main() -> ExitCode {
         true => Err("not asked to run".to_owned()),
         false => tools::fetch().and_then(|tools| Ok((tools, build::daemon()?))),
     };
-    let trials = TESTS.into_iter().map(|(name, test)| {
+    let trial = |(name, test): (&str, Test)| {
         let ready = ready.clone();
         Trial::test(name, move || {
             let (tools, daemon) = ready.map_err(Failed::from)?;
             let root = Root::new(&tools)?;
             Ok(test(&root, &Builder { daemon })?)
         })
-    });
+    };
+    let released = trial((
+        "an_upgrade_from_a_released_package_keeps_the_address",
+        upgrade::from_released,
+    ))
+    .with_kind(format!("needs ${}", upgrade::RELEASED))
+    .with_ignored_flag(std::env::var_os(upgrade::RELEASED).is_none());
+    let trials = TESTS.map(trial).into_iter().chain([released]);
     vip_lab::runner::main(
         &[Part::Nspawn, Part::Consul, Part::Etcd, Part::Etcdctl],
         trials.collect(),

@@ -15,6 +15,41 @@ const OTHER: &str = "vip-elector.service";
 const VIP: &str = "10.77.0.200";
 const FILE: &str = "/etc/vip-elector/vip.yml";
 
+/// The variable with the path of a released version's deb.
+pub(crate) const RELEASED: &str = "VIP_RELEASED_DEB";
+
+pub(crate) fn from_released(root: &Root, builder: &Builder) -> Outcome<()> {
+    let released = fs::read(std::env::var(RELEASED).map_err(text)?).map_err(text)?;
+    let new = root.path(&builder.build(root, "deb", "/srv")?);
+    let site = Site::boot(&released)?;
+    fs::copy(new, site.0.path("/srv/new.deb")).map_err(text)?;
+    replace_released(&site).map_err(|error| format!("{error}\n\nits journal:\n{}", site.journal()))
+}
+
+fn replace_released(site: &Site) -> Outcome<()> {
+    let dpkg = "dpkg --force-depends --refuse-downgrade --force-confold --install";
+    site.run(&format!("{dpkg} /srv/vip-elector.deb 2>&1"))?;
+    site.write(FILE, &group("service/vip", VIP))?;
+    site.run(&format!(
+        "install -D -m 644 {EXAMPLES}/manage-vip.conf /etc/systemd/system/vip-elector@.service.d/manage-vip.conf
+         systemctl daemon-reload; systemctl start {HOLDER}"
+    ))?;
+    site.wait_for_leader(HOLDER)?;
+    let state = format!("cat {FILE}; consul kv get -detailed service/vip | grep ^Session");
+    let (process, before) = (site.process(HOLDER)?, site.run(&state)?);
+    site.run(&format!("{dpkg} /srv/new.deb 2>&1"))?;
+    site.wait_for_another(HOLDER, &process)?;
+    site.wait_for_leader(HOLDER)?;
+    let version = site.run(&format!(
+        "/proc/{}/exe --version",
+        site.process(HOLDER)?.trim()
+    ))?;
+    assert!(version.contains(env!("CARGO_PKG_VERSION")), "{version}");
+    assert!(site.has(VIP)?);
+    assert_eq!(site.run(&state)?, before, "{}", site.journal());
+    Ok(())
+}
+
 pub(crate) fn checks_first(root: &Root, builder: &Builder) -> Outcome<()> {
     let deb = fs::read(root.path(&builder.build(root, "deb", "/srv")?)).map_err(text)?;
     let rpm = builder.build(root, "rpm", "/srv")?;
