@@ -10,6 +10,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use std::{fs, iter};
 
+use nix::sys::stat::makedev;
 use nix::sys::statvfs::statvfs;
 use nix::time::{ClockId, clock_gettime};
 use nix::unistd::{AccessFlags, Uid, access};
@@ -257,31 +258,45 @@ pub(super) fn processes() -> Vec<SeenProcess> {
     entries.flatten().filter_map(process).collect()
 }
 
-/// Returns the locked files by inode, each with the process that holds the lock (`/proc/locks`,
+/// The device and the inode of a file. The inode alone also names files on other file systems.
+type FileId = (u64, u64);
+
+/// Returns the locked files, each with the process that holds the lock (`/proc/locks`,
 /// proc(5)). Trying to take a lock instead could keep a daemon that starts at that moment from
 /// getting it.
-fn locked_files() -> io::Result<Vec<(u64, u32)>> {
+fn locked_files() -> io::Result<Vec<(FileId, u32)>> {
     let table = fs::read_to_string("/proc/locks")?;
     Ok(table.lines().filter_map(flock).collect())
 }
 
 /// Parses a line such as `1: FLOCK  ADVISORY  WRITE 1234 08:01:5678 0 EOF`.
-fn flock(line: &str) -> Option<(u64, u32)> {
+fn flock(line: &str) -> Option<(FileId, u32)> {
     let mut words = line.split_whitespace().skip(1);
     if words.next() != Some("FLOCK") {
         return None;
     }
     let pid = words.nth(2)?.parse().ok()?;
-    let inode = words.next()?.rsplit(':').next()?.parse().ok()?;
-    Some((inode, pid))
+    let mut numbers = words.next()?.split(':');
+    let mut next = |radix| u64::from_str_radix(numbers.next()?, radix).ok();
+    Some(((makedev(next(16)?, next(16)?), next(10)?), pid))
 }
 
-fn holder(lock: &Path, locked: &[(u64, u32)]) -> io::Result<Option<u32>> {
-    let inode = match fs::metadata(lock) {
+fn holder(lock: &Path, locked: &[(FileId, u32)]) -> io::Result<Option<u32>> {
+    let id = |path: &Path| fs::metadata(path).map(|it| (it.dev(), it.ino()));
+    let file = match id(lock) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        data => data?.ino(),
+        file => file?,
     };
-    let holder = locked.iter().find(|(locked, _)| *locked == inode);
+    // On Btrfs, the table has another device than stat(2).
+    let has_open = |pid: u32| {
+        let open = fs::read_dir(format!("/proc/{pid}/fd"))
+            .into_iter()
+            .flatten();
+        open.flatten().any(|it| id(&it.path()).ok() == Some(file))
+    };
+    let holder = locked
+        .iter()
+        .find(|(it, pid)| *it == file || it.1 == file.1 && has_open(*pid));
     Ok(holder.map(|(_, pid)| *pid))
 }
 
@@ -368,8 +383,8 @@ mod tests {
 
     #[test]
     fn a_lock_is_read_as_the_kernel_writes_it() {
-        let line = "1: FLOCK  ADVISORY  WRITE 1234 08:01:5678 0 EOF";
-        assert_eq!(flock(line), Some((5678, 1234)));
+        let line = "1: FLOCK  ADVISORY  WRITE 1234 fd:1a:5678 0 EOF";
+        assert_eq!(flock(line), Some(((0xfd1a, 5678), 1234)));
         assert_eq!(
             flock("2: POSIX  ADVISORY  WRITE 1234 08:01:5678 0 EOF"),
             None
@@ -384,9 +399,19 @@ mod tests {
         let lock = directory.path().join("k.lock");
         assert!(matches!(holder(&lock, &[]), Ok(None)), "there is none");
         fs::write(&lock, "").unwrap();
-        let inode = fs::metadata(&lock).unwrap().ino();
-        assert!(matches!(holder(&lock, &[(inode, 7)]), Ok(Some(7))));
         holder(&lock.join("below"), &[]).unwrap_err();
+    }
+
+    #[test]
+    fn a_lock_on_another_file_system_is_not_the_daemons() {
+        let lock = tempfile::NamedTempFile::new().unwrap();
+        let about = fs::metadata(&lock).unwrap();
+        let [here, elsewhere] = [0, 1].map(|it| (about.dev() + it, about.ino()));
+        let of = |locked: &[_]| holder(lock.path(), locked).unwrap();
+        assert_eq!(of(&[(elsewhere, u32::MAX), (here, 7)]), Some(7));
+        assert_eq!(of(&[(elsewhere, u32::MAX)]), None);
+        let has_it_open = std::process::id();
+        assert_eq!(of(&[(elsewhere, has_it_open)]), Some(has_it_open));
     }
 
     #[test]
