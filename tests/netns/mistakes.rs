@@ -10,6 +10,7 @@ use vip_lab::time::until;
 
 use crate::DAEMON;
 use crate::failover::{FORCE, LIMIT, Outcome, run, set_address};
+use crate::takeover::{until_agent_syncs, until_voter};
 
 /// A test gets the leader, the host with the mistake, and the third one.
 type Test = fn(&mut Cluster, [&str; 3]) -> Outcome;
@@ -94,6 +95,7 @@ fn wrong_address(cluster: &mut Cluster, [leader, wrong, right]: [&str; 3]) -> Ou
 }
 
 fn wrong_key(cluster: &mut Cluster, [leader, wrong, right]: [&str; 3]) -> Outcome {
+    until_voter(cluster, right)?;
     let began = start_with_key(cluster, wrong, "typo")?;
     wait_until_named(cluster, wrong, leader)?;
     // This failover takes longer than the first wait of a new key.
@@ -117,6 +119,7 @@ fn starts_in_failover(cluster: &mut Cluster, [leader, wrong, right]: [&str; 3]) 
 }
 
 fn starts_in_slow_failover(cluster: &mut Cluster, [leader, wrong, right]: [&str; 3]) -> Outcome {
+    until_agent_syncs(cluster.host(leader)?)?;
     cluster.kill_daemon(leader)?;
     // Otherwise the address would answer for the rest of its lifetime.
     let vip = cluster.vip().to_string();

@@ -13,6 +13,7 @@ use vip_lab::cluster::{Cluster, Program, Setup};
 
 use crate::DAEMON;
 use crate::failover::{LIMIT, Outcome, run};
+use crate::takeover::until_voter;
 
 /// A test gets the leader, the standby, and a machine at an address that the standby has never met.
 type Test = fn(&mut Cluster, [&str; 3]) -> Outcome;
@@ -59,6 +60,7 @@ pub(crate) fn trials() -> Vec<Trial> {
                 let others = Vec::from_iter(cluster.others(leader).map(|it| it.name().to_owned()));
                 cluster.stop_daemon(&others[1])?;
                 cluster.renumber(&others[1], [10, 77, 0, 77].into())?;
+                until_voter(cluster, &others[0])?;
                 test(cluster, [leader, &others[0], &others[1]])
             })?)
         })

@@ -6,6 +6,7 @@ use std::error::Error;
 use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
+use serde_json::Value;
 use vip_lab::cluster::{Cluster, Fault, Host, Program, Setup};
 use vip_lab::drill;
 use vip_lab::time::until;
@@ -195,7 +196,28 @@ fn flapping(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
+/// Waits until the servers learn of a check that expires on this host. An agent that has just started may keep
+/// that to itself until its next attempt at a full sync.
+pub(crate) fn until_agent_syncs(host: &Host) -> Result<(), Box<dyn Error>> {
+    let agent = host.agent();
+    let check = r#"{"Name": "expires", "TTL": "100ms", "Status": "passing"}"#;
+    agent.put("/v1/agent/check/register", check)?;
+    until("the agent to report a check", LIMIT * 2, || {
+        let critical: Value = agent
+            .get("/v1/health/state/critical")
+            .map_err(|error| error.to_string())?;
+        let critical = critical.to_string();
+        critical
+            .contains(r#""expires""#)
+            .then_some(())
+            .ok_or(critical)
+    })?;
+    agent.put("/v1/agent/check/deregister/expires", "")?;
+    Ok(())
+}
+
 fn killed(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
+    until_agent_syncs(cluster.host(leader)?)?;
     let start = Instant::now();
     cluster.kill_daemon(leader)?;
     let answer = cluster.wait_for_successor(start, leader, LIMIT)?;
