@@ -427,9 +427,8 @@ fn all_at_once(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>
         let moves = events.iter().filter(arrived).count();
         assert_eq!(moves, 1, "{}", cluster.logs());
         let outage = cluster.outage(start..Instant::now());
-        // Without a handover, the next leader would wait for the lock-delay.
         assert!(
-            outage < Duration::from_secs(3),
+            outage < Duration::from_secs(1),
             "{outage:?}\n{}",
             cluster.logs()
         );
