@@ -8,3 +8,5 @@ pub mod conflict;
 pub mod pace;
 pub mod reconcile;
 pub mod timetable;
+#[doc(hidden)]
+pub mod watchdog;
