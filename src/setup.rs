@@ -42,13 +42,15 @@ pub fn run(arguments: &[OsString]) -> Option<ExitCode> {
 fn carry_out(command: Setup) -> anyhow::Result<()> {
     crate::process::privileges::conceal_memory()?;
     crate::daemon::unblock_hangup()?;
+    let runtime = || {
+        tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+    };
     match command {
         Setup::Init(flags) => init::run(&flags),
-        Setup::Join(flags) => tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?
-            .block_on(join::run(&flags)),
-        Setup::Leave { force } => leave::run(force),
+        Setup::Join(flags) => runtime()?.block_on(join::run(&flags)),
+        Setup::Leave { force } => runtime()?.block_on(leave::run(force)),
         Setup::Import { file, name } => {
             let text = keepalived::import(&file)?.text(name.as_deref())?;
             output::print(&text)

@@ -19,6 +19,7 @@ pub mod shared_kernel;
 pub(crate) mod takeover;
 pub mod task;
 pub(crate) mod unmarked;
+pub(crate) mod watchdog;
 
 #[doc(hidden)]
 pub use crate::compat::renamed::vip::*;

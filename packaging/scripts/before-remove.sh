@@ -10,12 +10,4 @@ case "$1" in
       systemctl stop vip-elector-etcd.service vip-elector-is-active.socket 'vip-elector-is-active@*.service' || true
     fi
     ;;
-  upgrade)
-    # The installation of an earlier version kills what runs. The address of a killed leader is soon muted, and
-    # earlier versions do not know how to end that. So another host takes over first.
-    installed=$(dpkg-query --show --showformat='${Version}' vip-elector)
-    if [ -d /run/systemd/system ] && dpkg --compare-versions "$2" lt "$installed"; then
-      systemctl try-restart 'vip-elector.service' 'vip-elector@*.service' || true
-    fi
-    ;;
 esac

@@ -21,6 +21,7 @@ use crate::vip::conflict_monitor::MonitoredGroup;
 use crate::vip::kernel::LinkKernel;
 use crate::vip::shared_kernel::SharedKernel;
 use crate::vip::task;
+use crate::vip::watchdog::Watched;
 
 /// The addresses of one group, before their task runs.
 pub(super) struct GroupAddresses {
@@ -29,6 +30,8 @@ pub(super) struct GroupAddresses {
     pub(super) id: GroupId,
     /// `None` if this daemon does not manage the addresses. Then no task runs.
     pub(super) kernel: Option<Arc<SharedKernel>>,
+    /// Whether the group has a watchdog, and with that a fence at every lock-delay.
+    pub(super) is_watched: bool,
     pub(super) directory: RuntimeDirectory,
     pub(super) reservation: AddressReservation,
 }
@@ -53,14 +56,23 @@ impl GroupAddresses {
             group,
             id,
             kernel,
+            is_watched,
             directory,
             reservation,
         } = self;
         let name = group.name().to_owned();
         let mut tasks = JoinSet::new();
         let link = kernel.map(|shared| {
-            let (orders, orders_seen) = watch::channel(first);
+            let (mut orders, orders_seen) = watch::channel(first);
             let (reports, reports_seen) = watch::channel(None);
+            if is_watched {
+                let watched = Watched {
+                    addresses: group.addresses(),
+                    fence: shared.fence.clone(),
+                    orders: std::mem::replace(&mut orders, watch::Sender::new(first)),
+                };
+                tasks.spawn(watched.run(orders.subscribe()));
+            }
             if let Some(clients) = &shared.clients {
                 let of_group = clients::Group {
                     id,
@@ -93,7 +105,13 @@ impl GroupAddresses {
             };
             let (name, clock) = (name.clone(), shared.clock.clone());
             let turns = shared.add_turns.clone();
-            let task = async move { task::run(&name, kernels, turns, clock, ends).await };
+            let (fence, addresses) = (shared.fence.clone(), group.addresses());
+            let task = async move {
+                task::run(&name, kernels, turns, clock, ends).await;
+                if let Some(fence) = fence {
+                    fence.hand_back(&addresses).await;
+                }
+            };
             tasks.spawn_on(task, &shared.runtime);
             Link {
                 orders,

@@ -159,6 +159,7 @@ impl ProcessContext {
                 group: Arc::clone(&plan.configured),
                 id: group_id(plan.configured.name()),
                 kernel: self.kernel.clone(),
+                is_watched: plan.wants_fence,
                 directory: self.directory.clone(),
                 reservation,
             },

@@ -191,6 +191,7 @@ pub(super) async fn supervise(
         group,
         id,
         kernel,
+        is_watched: true,
         directory,
         reservation,
     };

@@ -53,6 +53,8 @@ pub(super) struct GroupPlan {
     pub(super) group: Arc<Group>,
     pub(super) pacing: Arc<Pacing>,
     pub(super) terms: LeaseTerms,
+    /// Whether its addresses are behind the fence, where there is one.
+    pub(super) wants_fence: bool,
     /// The setting that rules a short lease out, if one does.
     pub(super) obstacle: Option<ShortLeaseObstacle>,
     /// The machine's options, without this host's contact and health: those are known when it starts.
@@ -119,7 +121,7 @@ impl GroupPlan {
         let machine = host.machine.filter(|_| pacing.vouches);
         let obstacle = ShortLeaseObstacle::of(config, &group, pacing.allows_short_lease);
         let usual = terms(config, &group);
-        // Hundreds of long leases that end together would each wait for a change of nftables.
+        // Hundreds of addresses that move together would each wait for a change of nftables.
         let wants_fence = pacing.allows_short_lease || !usual.kernel_suffices();
         let terms = match (
             host.has_fence && wants_fence,
@@ -141,6 +143,7 @@ impl GroupPlan {
             group,
             pacing,
             terms,
+            wants_fence,
             obstacle,
         }
     }

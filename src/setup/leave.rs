@@ -8,8 +8,9 @@ use anyhow::{Context, ensure};
 use super::files::{self, ETCD};
 use super::say;
 use super::system::{self, systemctl};
+use crate::vip::fence::leftovers;
 
-pub(super) fn run(is_forced: bool) -> anyhow::Result<()> {
+pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
     let groups = Vec::from_iter(system::installed_groups().into_keys());
     // The daemons go first, so that they can hand over.
     let units = Vec::from_iter(
@@ -45,6 +46,10 @@ pub(super) fn run(is_forced: bool) -> anyhow::Result<()> {
     );
     for unit in &units {
         systemctl(&["disable", "--now", unit])?;
+    }
+    // A daemon that stops leaves none, but one may have been killed. A kernel that cannot be asked has no fence.
+    for leftover in leftovers::find().await.unwrap_or_default() {
+        leftovers::remove(leftover.address)?;
     }
     if nix::unistd::User::from_name(ETCD)?.is_some()
         && let Err(why) = system::run("userdel", &[ETCD])

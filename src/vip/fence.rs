@@ -1,11 +1,14 @@
 //! Applier: mutes our addresses when their leases end, through the fence of `vip-netlink`.
 //!
-//! A change to the fence waits while another program changes nftables, which may take some 100 ms. So
+//! A change to the fence waits while another program changes nftables, which may take seconds. So
 //! one thread makes all changes, one after the other, and the elections go on meanwhile. It also puts
 //! the fence back whenever another program has removed it. [`AddressFence::open`] starts it, and it
 //! ends with the last reference to the fence. Renewals never wait, and need no thread.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod keeper;
+mod leases;
+pub(crate) mod leftovers;
+
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
@@ -13,18 +16,19 @@ use std::time::Duration;
 
 use tokio::runtime::Builder;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::{Instant, sleep_until, timeout};
-use tracing::{info, warn};
+use tokio::time::timeout;
 use vip_base::clock;
 use vip_base::error_chain::Chain;
 use vip_base::lock::lock;
 use vip_core::election::time::Timestamp;
 use vip_netlink::{Error, Fence, Link, Operation};
 
+use self::keeper::{Change, Keeper, report_missing};
+use self::leases::{Leases, Stage};
 use crate::process::privileges;
 
-/// The pause before the fence is put back again, if that has not worked.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// The kernel takes no renewal for less.
+const SHORTEST_RENEWAL: Duration = Duration::from_millis(20);
 
 /// The kernel's fence.
 pub trait KernelFence: Send + Sync + 'static {
@@ -48,6 +52,11 @@ pub trait KernelFence: Send + Sync + 'static {
     ///
     /// Those of [`Fence::renew`].
     fn renew(&self, address: IpAddr, left: &dyn Fn() -> Duration) -> Result<bool, Error>;
+
+    #[doc(hidden)]
+    fn revive(&self, address: IpAddr, left: &dyn Fn() -> Duration) -> Result<bool, Error> {
+        self.renew(address, left)
+    }
 
     /// As [`Fence::release`].
     ///
@@ -80,6 +89,10 @@ impl KernelFence for Fence {
         self.renew(address, left)
     }
 
+    fn revive(&self, address: IpAddr, left: &dyn Fn() -> Duration) -> Result<bool, Error> {
+        self.revive(address, left)
+    }
+
     fn release(&self, address: IpAddr) -> Result<(), Error> {
         self.release(address)
     }
@@ -96,15 +109,9 @@ impl KernelFence for Fence {
 /// The fence, and the addresses of this process that are in it.
 pub struct AddressFence<K = Fence> {
     kernel: Arc<K>,
-    leases: Arc<Leases>,
+    leases: Arc<Mutex<Leases>>,
     changes: mpsc::UnboundedSender<Change>,
-    trouble: watch::Receiver<Option<String>>,
-}
-
-/// A change that the thread is to make. It says when it has.
-enum Change {
-    Hold(Link, IpAddr, oneshot::Sender<Result<(), Error>>),
-    Release(IpAddr, oneshot::Sender<()>),
+    trouble: watch::Sender<Option<String>>,
 }
 
 impl AddressFence {
@@ -126,9 +133,10 @@ impl AddressFence {
 impl<K: KernelFence> AddressFence<K> {
     /// Starts the thread, which opens the fence.
     fn start(open: impl FnOnce() -> Result<K, Error> + Send + 'static) -> Result<Self, String> {
-        let leases = Arc::new(Leases::default());
+        let leases = Arc::default();
         let (changes, todo) = mpsc::unbounded_channel();
-        let (trouble_tx, trouble) = watch::channel(None);
+        let trouble = watch::Sender::new(None);
+        let trouble_tx = trouble.clone();
         let (opened_tx, opened) = std::sync::mpsc::channel();
         let of_thread = Arc::clone(&leases);
         let work = move || {
@@ -169,18 +177,24 @@ impl<K: KernelFence> AddressFence<K> {
         })
     }
 
-    /// Returns why the fence is not there at present, if somebody has removed it and it cannot be put
-    /// back.
+    /// Returns why the fence is not there at present, if somebody has removed it.
     pub fn trouble(&self) -> watch::Receiver<Option<String>> {
-        self.trouble.clone()
+        self.trouble.subscribe()
     }
 
     /// Returns whether an address is in the fence, and has no lease of this process that lasts.
     pub(super) fn has_ended(&self, address: IpAddr) -> bool {
-        self.leases
-            .lock()
+        let leases = self.leases();
+        let lease = leases.fenced.get(&address);
+        lease.is_some_and(|lease| lease.stage > Stage::Outside) && leases.left(address).is_zero()
+    }
+
+    /// Returns how often an address has stayed up from one lease to another. Another host may have had it in between.
+    pub(super) fn revivals(&self, address: IpAddr) -> u32 {
+        self.leases()
+            .fenced
             .get(&address)
-            .is_some_and(|it| it.is_there && it.end <= clock::now())
+            .map_or(0, |lease| lease.revivals)
     }
 
     /// Records an address that an earlier process has put on this interface. If that process had it
@@ -188,7 +202,28 @@ impl<K: KernelFence> AddressFence<K> {
     /// that end, and the address is mute until it has a lease again.
     pub fn inherit(&self, link: &Link, address: IpAddr) {
         let is_there = self.kernel.has(address).unwrap_or(true);
-        self.leases.inherit(link, address, is_there);
+        let stage = if is_there {
+            Stage::Inherited
+        } else {
+            Stage::Outside
+        };
+        self.leases().entry(link, address).reach(stage);
+    }
+
+    /// Lets the lease of an address end at `end`, whatever the other methods are told from now on. Never waits.
+    pub(super) fn order(&self, address: IpAddr, end: Timestamp) {
+        self.leases().ordered.insert(address, end);
+        self.renew(address);
+    }
+
+    /// Returns the end that was last [ordered](Self::order), unless the fence is known not to work.
+    pub(super) fn ordered_end(&self, address: IpAddr) -> Option<Timestamp> {
+        let leases = self.leases();
+        leases
+            .ordered
+            .get(&address)
+            .copied()
+            .filter(|_| !leases.has_failed)
     }
 
     /// Lets an address on this interface be used until `end`, and no longer, whatever happens to this
@@ -198,60 +233,121 @@ impl<K: KernelFence> AddressFence<K> {
     ///
     /// Those of [`Fence::hold`], or [`Error::NoAnswer`] if the kernel has not done it before `end`.
     pub async fn mute_at(&self, link: &Link, address: IpAddr, end: Timestamp) -> Result<(), Error> {
-        let left = || end.since(clock::now());
-        // A renewal costs little. If it fails, somebody has removed the fence, or the last lease is
-        // over.
-        if self.leases.put(link, address, end)
-            && matches!(self.kernel.renew(address, &left), Ok(true))
-        {
+        let is_confirmed = {
+            let mut leases = self.leases();
+            let lease = leases.entry(link, address);
+            lease.end = end;
+            lease.reach(Stage::Requested);
+            lease.stage == Stage::Confirmed
+        };
+        if is_confirmed && self.trouble.borrow().is_none() && self.renew(address) {
             return Ok(());
         }
         let (done_tx, done) = oneshot::channel();
         let _ = self
             .changes
-            .send(Change::Hold(link.clone(), address, done_tx));
-        let Ok(Ok(held)) = timeout(left(), done).await else {
+            .send(Change::Hold(link.clone(), address, Some(done_tx)));
+        let Ok(Ok(held)) = timeout(end.since(clock::now()), done).await else {
             let operation = Operation::Fence(address, link.name.clone());
             return Err(Error::NoAnswer { operation });
         };
         held?;
-        self.leases.confirm(address);
+        self.leases().entry(link, address).reach(Stage::Confirmed);
+        // The lease may have run out during the wait, and have been prolonged.
+        self.renew(address);
         Ok(())
     }
 
-    /// Does the same for an address that is up. It stays up even if the fence cannot be put back:
+    /// Does the same for an address that is up, and never waits. The address stays up while the fence is missing:
     /// [`trouble`](Self::trouble) says so, and the leader then has the others wait for longer.
     ///
     /// # Errors
     ///
-    /// Those of [`mute_at`](Self::mute_at), while the fence is there or is being put back.
+    /// [`Error::NoAnswer`] if too little is left of the lease.
     pub async fn prolong(&self, link: &Link, address: IpAddr, end: Timestamp) -> Result<(), Error> {
-        let muted = self.mute_at(link, address, end).await;
-        match self.trouble.borrow().is_some() {
-            true => Ok(()),
-            false => muted,
+        let is_given = {
+            let mut leases = self.leases();
+            let lease = leases.entry(link, address);
+            lease.end = end;
+            let given = lease.given;
+            given == leases.end(address)
+        };
+        if is_given || self.renew(address) || self.trouble.borrow().is_some() {
+            return Ok(());
         }
+        let operation = Operation::Fence(address, link.name.clone());
+        Err(Error::NoAnswer { operation })
     }
 
-    /// Takes an address out that stays up, because the kernel removes it in time by itself. It is kept out when somebody
-    /// loads a saved ruleset that has it.
-    pub(super) async fn exempt(&self, address: IpAddr) {
-        lock(&self.leases.exempt).insert(address);
-        self.take_out(address).await;
+    /// Gives the kernel what is left of a lease, if the address is to be in the fence. Returns whether the address is live.
+    fn renew(&self, address: IpAddr) -> bool {
+        let end = {
+            let mut leases = self.leases();
+            let Some(lease) = leases.fenced.get_mut(&address) else {
+                return false;
+            };
+            if lease.reach(Stage::Requested) {
+                let _ = self
+                    .changes
+                    .send(Change::Hold(lease.link.clone(), address, None));
+            }
+            leases.end(address)
+        };
+        let left = || self.leases().left(address);
+        let was_live = matches!(self.kernel.renew(address, &left), Ok(true));
+        let is_live = was_live || matches!(self.kernel.revive(address, &left), Ok(true));
+        // The kernel tells of a flush only when all that came with it is done.
+        let has_time =
+            end.is_some_and(|end| end.since(clock::now()).min(left()) >= SHORTEST_RENEWAL);
+        if !is_live && has_time && report_missing(&self.trouble) {
+            let _ = self.changes.send(Change::Restore);
+        }
+        if let Some(lease) = self.leases().fenced.get_mut(&address) {
+            let is_revived = is_live && !was_live && lease.given.is_some();
+            lease.revivals = lease.revivals.wrapping_add(is_revived.into());
+            lease.given = if is_live {
+                end
+            } else {
+                lease.given.map(|_| Timestamp::ZERO)
+            };
+        }
+        is_live
+    }
+
+    /// Takes an address out that is gone, or that has to do without the fence, whichever process has put it there. It is kept
+    /// out when somebody loads a saved ruleset that has it. Never waits.
+    pub(super) fn exempt(&self, address: IpAddr) {
+        let mut leases = self.leases();
+        leases.fenced.remove(&address);
+        if leases.exempt.insert(address) {
+            let _ = self.changes.send(Change::Release(address));
+        }
     }
 
     /// Forgets an address that is off.
     pub async fn release(&self, address: IpAddr) {
-        lock(&self.leases.exempt).remove(&address);
-        self.take_out(address).await;
+        let lease = self.leases().fenced.remove(&address);
+        if lease.is_some_and(|lease| lease.stage > Stage::Outside) {
+            let _ = self.changes.send(Change::Release(address));
+        }
+        self.hand_back(&[address]).await;
     }
 
-    async fn take_out(&self, address: IpAddr) {
-        if self.leases.remove(address) {
-            let (done_tx, done) = oneshot::channel();
-            let _ = self.changes.send(Change::Release(address, done_tx));
-            let _ = done.await;
+    /// Leaves addresses to whichever process manages them next, once all changes are made. One that may be up stays mute.
+    pub(crate) async fn hand_back(&self, addresses: &[IpAddr]) {
+        for address in addresses {
+            let mut leases = self.leases();
+            leases.exempt.remove(address);
+            leases.ordered.remove(address);
+            leases.fenced.remove(address);
         }
+        let (done_tx, done) = oneshot::channel();
+        let _ = self.changes.send(Change::Tell(done_tx));
+        let _ = done.await;
+    }
+
+    fn leases(&self) -> MutexGuard<'_, Leases> {
+        lock(&self.leases)
     }
 }
 
@@ -271,186 +367,6 @@ fn why_not(error: &Error) -> String {
         format!("{capability} is missing")
     } else {
         Chain(error).to_string()
-    }
-}
-
-/// The addresses of this process.
-#[derive(Default)]
-struct Leases {
-    /// Those that are in the fence, or are being put there.
-    fenced: Mutex<BTreeMap<IpAddr, FencedLease>>,
-    /// Those that are up, and must not be in the fence.
-    exempt: Mutex<BTreeSet<IpAddr>>,
-}
-
-#[derive(Clone)]
-struct FencedLease {
-    link: Link,
-    /// Zero if an earlier process gave the lease.
-    end: Timestamp,
-    /// Whether the address may be in the fence.
-    is_there: bool,
-    /// Whether the kernel has said that it mutes the address.
-    is_confirmed: bool,
-}
-
-impl Leases {
-    /// Records a lease. Returns whether the kernel knows of an earlier one.
-    fn put(&self, link: &Link, address: IpAddr, end: Timestamp) -> bool {
-        lock(&self.exempt).remove(&address);
-        let mut leases = self.lock();
-        let before = leases.get(&address);
-        let is_confirmed = before.is_some_and(|before| before.is_confirmed);
-        let lease = FencedLease {
-            link: link.clone(),
-            end,
-            is_there: true,
-            is_confirmed,
-        };
-        leases.insert(address, lease);
-        is_confirmed
-    }
-
-    fn inherit(&self, link: &Link, address: IpAddr, is_there: bool) {
-        let lease = FencedLease {
-            link: link.clone(),
-            end: Timestamp::ZERO,
-            is_there,
-            is_confirmed: false,
-        };
-        self.lock().entry(address).or_insert(lease);
-    }
-
-    fn confirm(&self, address: IpAddr) {
-        if let Some(lease) = self.lock().get_mut(&address) {
-            lease.is_confirmed = true;
-        }
-    }
-
-    /// Forgets an address. Returns whether it may be in the fence.
-    fn remove(&self, address: IpAddr) -> bool {
-        let lease = self.lock().remove(&address);
-        lease.is_some_and(|lease| lease.is_there)
-    }
-
-    /// Returns what is left of a lease by now.
-    fn left(&self, address: IpAddr) -> Duration {
-        let end = self.lock().get(&address).map(|lease| lease.end);
-        end.map_or(Duration::ZERO, |end| end.since(clock::now()))
-    }
-
-    /// Returns all addresses, to be put into the fence. One whose
-    /// lease is over may still be on its interface.
-    fn all(&self) -> Vec<(Link, IpAddr)> {
-        let mut leases = self.lock();
-        let all = leases.iter_mut().map(|(address, lease)| {
-            lease.is_there = true;
-            (lease.link.clone(), *address)
-        });
-        all.collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<IpAddr, FencedLease>> {
-        lock(&self.fenced)
-    }
-}
-
-/// What the thread does.
-struct Keeper<K> {
-    kernel: Arc<K>,
-    leases: Arc<Leases>,
-    trouble: watch::Sender<Option<String>>,
-    /// When to put the fence back again, if that has not worked.
-    restore_at: Option<Instant>,
-}
-
-impl<K: KernelFence> Keeper<K> {
-    async fn run(mut self, mut todo: mpsc::UnboundedReceiver<Change>) {
-        loop {
-            let broken = async {
-                match self.restore_at {
-                    Some(at) => sleep_until(at).await,
-                    None => self.kernel.broken().await,
-                }
-            };
-            tokio::select! {
-                change = todo.recv() => match change {
-                    Some(change) => self.carry_out(change),
-                    None => return,
-                },
-                () = broken => self.restore(),
-            }
-        }
-    }
-
-    fn carry_out(&self, change: Change) {
-        match change {
-            Change::Hold(link, address, done) => {
-                let held = self
-                    .kernel
-                    .hold(&link, address, &|| self.leases.left(address));
-                let _ = done.send(held);
-            }
-            Change::Release(address, done) => {
-                if let Err(error) = self.kernel.release(address) {
-                    warn!(
-                        %address,
-                        error = %Chain(&error),
-                        "this host may get no packets from the address for some seconds"
-                    );
-                }
-                let _ = done.send(());
-            }
-        }
-    }
-
-    /// Puts the fence back after another program has removed it. Until that is done, only this process
-    /// takes the addresses off in time.
-    fn restore(&mut self) {
-        let restored = self.kernel.restore(&[]).and_then(|()| self.hold_all());
-        self.restore_at = restored.is_err().then(|| Instant::now() + RETRY_PAUSE);
-        let Err(error) = restored else {
-            self.keep_exempt_out();
-            self.trouble.send_replace(None);
-            return info!("somebody had removed the nftables table vip-elector, and it is back");
-        };
-        let is_news = self.trouble.borrow().is_none();
-        let why = match error.is_permission() {
-            // This thread has the capability.
-            true => "another program owns a table of that name".to_owned(),
-            false => why_not(&error),
-        };
-        if is_news {
-            warn!(
-                error = why,
-                "somebody has removed the nftables table vip-elector, and it cannot be put back"
-            );
-        }
-        self.trouble.send_replace(Some(format!(
-            "somebody has removed the nftables table vip-elector, and it cannot be put back: {why}"
-        )));
-    }
-
-    /// A saved ruleset has the addresses that were in the fence when it was saved. One that is fenced again meanwhile is
-    /// put in by this thread, so after this.
-    fn keep_exempt_out(&self) {
-        let exempt = lock(&self.leases.exempt).clone();
-        for address in exempt {
-            if self.kernel.has(address).unwrap_or(true) {
-                let _ = self.kernel.release(address);
-            }
-        }
-    }
-
-    /// Gives each address what is left of its lease at that moment, also if that fails for another one.
-    fn hold_all(&self) -> Result<(), Error> {
-        let hold = |(link, address)| {
-            self.kernel
-                .hold(&link, address, &|| self.leases.left(address))
-        };
-        Vec::from_iter(self.leases.all().into_iter().map(hold))
-            .into_iter()
-            .collect()
     }
 }
 

@@ -1,5 +1,7 @@
 //! Applier: one virtual IP on one interface, through `vip-netlink`.
 
+mod lifetime;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,29 +10,27 @@ use tracing::warn;
 use vip_base::clock;
 use vip_base::error_chain::Chain;
 use vip_base::lock::lock;
-use vip_core::election::lease::{KernelLifetime, muted_lifetime};
+use vip_core::election::lease::KernelLifetime;
 use vip_core::election::time::Timestamp;
 use vip_core::vip::announce::is_routine;
 use vip_core::vip::carrier::Carrier;
 use vip_core::vip::reconcile::{Observed, ObservedLink, ObservedVip, Step, VipState};
 use vip_netlink::{
-    Address, Changes, Error, Ipv6Options, Label, Lifetime, Link, Route, Tables, Vip, ipv6_disabled,
+    Address, Changes, Error, Ipv6Options, Label, Link, Route, Tables, Vip, ipv6_disabled,
     is_covered,
 };
 
+use self::lifetime::{Given, Request};
 use crate::config;
 use crate::runtime::address::AddressFile;
 use crate::vip::announcement_queue::Urgency;
 use crate::vip::conflict_monitor::MonitoredGroup;
+use crate::vip::fence::leftovers;
 use crate::vip::own_routes::OwnRoutes;
 use crate::vip::route::needs_route;
 use crate::vip::shared_kernel::SharedKernel;
 use crate::vip::task::Kernel;
 use crate::vip::unmarked::UnmarkedAddress;
-
-/// An address that the kernel keeps for this much longer than its lease is not prolonged: the kernel may
-/// remove it 20 ms early.
-const SPARE: Duration = Duration::from_millis(40);
 
 /// A virtual IP, the interface that it belongs on, and what is known of both.
 pub struct LinkKernel {
@@ -55,8 +55,8 @@ pub struct LinkKernel {
     is_here: bool,
     /// Whether the kernel was last given the address for a limited time.
     is_lent: bool,
-    /// The interface on which the kernel keeps the address that it mutes, and until when at least.
-    kept: Option<(u32, Timestamp)>,
+    /// The interface on which the kernel keeps the address, and for how long.
+    kept: Option<(u32, Given)>,
     /// Whether this host reaches the network of the address only by a route of ours.
     needs_route: bool,
     /// Whether a route of ours may exist. An earlier process may have left one.
@@ -218,21 +218,37 @@ impl Kernel for LinkKernel {
             if let Some(unmarked) = &mut self.unmarked {
                 unmarked.look(tables, &self.vip, self.placed);
             }
-            self.read(tables)
+            (
+                self.read(tables),
+                leftovers::is_gone(tables, self.vip.address),
+            )
         });
+        let (view, is_gone) = sight.await.map_err(describe)?;
         let KernelView {
             placed,
             link,
             has_carrier,
             needs_route,
             mut observed,
-        } = sight.await.map_err(describe)?;
+        } = view;
+        let mut revivals = 0;
+        if let Some(fence) = &self.shared.fence {
+            match (observed.is_held(), &link) {
+                (true, Some(link)) if !self.is_here => fence.inherit(link, self.vip.address),
+                (false, _) if is_gone => fence.exempt(self.vip.address),
+                (_, _) => {}
+            }
+            revivals = fence.revivals(self.vip.address);
+        }
         // A lost carrier is tolerated only while the address is here: otherwise, nothing is lost if
         // another host has the address.
         let bears = self.carrier.seen(clock::now(), has_carrier) && observed.is_held();
         if let Some(link) = &mut observed.link {
             link.up &= has_carrier || bears;
-            link.moves = link.moves.wrapping_add(self.carrier.returns());
+            link.moves = link
+                .moves
+                .wrapping_add(self.carrier.returns())
+                .wrapping_add(revivals);
         }
         if self.link != link {
             self.urgency = Urgency::News;
@@ -242,15 +258,7 @@ impl Kernel for LinkKernel {
         self.link = link;
         self.needs_route = needs_route;
         self.keep_routes(observed.is_held());
-        if let (true, false, Some(link), Some(fence)) = (
-            observed.is_held(),
-            self.is_here,
-            &self.link,
-            &self.shared.fence,
-        ) {
-            fence.inherit(link, self.vip.address);
-        }
-        self.set_here(observed.is_held()).await;
+        self.set_here(observed.is_held());
         let is_altered = |vip: &ObservedVip| vip.state == VipState::Changed;
         if !observed.is_held() || observed.vips.iter().any(is_altered) {
             self.kept = None;
@@ -273,21 +281,26 @@ impl Kernel for LinkKernel {
                 self.vip.interface
             ));
         };
-        let done = self.carry_out(step, &link).await;
+        let muted_at = self.muted_at(step);
+        let done = self.carry_out(step, &link, muted_at).await;
         if done.is_ok() && matches!(step, Step::Add { .. }) {
             self.keep_routes(true);
         }
         match (step, &done) {
-            (Step::Add { lifetime, .. } | Step::Refresh { lifetime, .. }, Ok(())) => {
-                let is_fenced = matches!(lifetime, KernelLifetime::MutedAt(_));
-                if let (false, Some(fence)) = (is_fenced, &self.shared.fence) {
-                    fence.exempt(self.vip.address).await;
+            (Step::Add { .. } | Step::Refresh { .. }, Ok(())) => {
+                match (&self.shared.fence, muted_at) {
+                    (Some(fence), None) => fence.exempt(self.vip.address),
+                    // The last process may have had a fence. If this one cannot look, the kernel has none.
+                    (None, _) if self.monitored_on.is_none() => {
+                        drop(leftovers::remove(self.vip.address))
+                    }
+                    (_, _) => {}
                 }
-                self.set_here(true).await;
+                self.set_here(true);
                 self.guard(link.index);
             }
             (Step::Remove { .. }, Ok(())) => {
-                self.set_here(false).await;
+                self.set_here(false);
                 self.leave();
             }
             (Step::Announce | Step::Ask, Ok(())) | (_, Err(_)) => {}
@@ -324,11 +337,8 @@ impl Kernel for LinkKernel {
 impl LinkKernel {
     /// Records whether the address is here. When it has gone, tells `Clients`, because nobody is
     /// connected to it any more.
-    async fn set_here(&mut self, is_here: bool) {
+    fn set_here(&mut self, is_here: bool) {
         let was_here = std::mem::replace(&mut self.is_here, is_here);
-        if let (false, Some(fence)) = (is_here, &self.shared.fence) {
-            fence.release(self.vip.address).await;
-        }
         if let (true, false, Some(clients)) = (was_here, is_here, &self.shared.clients) {
             clients.left(self.vip.address);
         }
@@ -379,7 +389,25 @@ impl LinkKernel {
         }
     }
 
-    async fn carry_out(&mut self, step: Step, link: &Link) -> Result<(), String> {
+    /// Returns when the fence is to mute the address that a step gives to the kernel. A lifetime that ends within the lease
+    /// needs that only while the kernel is busy, and does without a fence that has failed.
+    fn muted_at(&self, step: Step) -> Option<Timestamp> {
+        let (Step::Add { lifetime, .. } | Step::Refresh { lifetime, .. }) = step else {
+            return None;
+        };
+        match lifetime {
+            KernelLifetime::MutedAt(end) => Some(end),
+            KernelLifetime::Seconds(_) => self.shared.fence.as_ref()?.ordered_end(self.vip.address),
+            KernelLifetime::Unlimited => None,
+        }
+    }
+
+    async fn carry_out(
+        &mut self,
+        step: Step,
+        link: &Link,
+        muted_at: Option<Timestamp>,
+    ) -> Result<(), String> {
         let options = self.shared.options;
         let manner = Ipv6Options {
             detects: options.ipv6_dad,
@@ -391,58 +419,48 @@ impl LinkKernel {
                 .map(|vip| vip.with_ipv6_options(manner))
                 .ok_or_else(|| format!("{} has no prefix length {prefix}", self.vip.address))
         };
-        let limited = |seconds| {
-            Lifetime::seconds(seconds).ok_or_else(|| format!("{seconds} s is no lifetime"))
-        };
-        let mut muted_at = None;
-        if let Step::Add { lifetime, .. } | Step::Refresh { lifetime, .. } = step
-            && let (KernelLifetime::MutedAt(end), Some(fence)) = (lifetime, &self.shared.fence)
-        {
-            let prolongs = matches!(step, Step::Refresh { .. });
+        let prolongs = matches!(step, Step::Refresh { .. });
+        if let (Some(end), Some(fence)) = (muted_at, &self.shared.fence) {
             let muted = if prolongs {
                 fence.prolong(link, self.vip.address, end).await
             } else {
                 fence.mute_at(link, self.vip.address, end).await
             };
             muted.map_err(describe)?;
-            let stays = |(on, until): (u32, Timestamp)| on == link.index && end + SPARE < until;
-            if prolongs && self.kept.is_some_and(stays) {
-                return Ok(());
-            }
-            muted_at = Some(end);
         }
-        // After the wait for the fence: the lifetime must not outlast the time for which that keeps the address mute.
         let now = clock::now();
-        let has_fence = self.no_fence.borrow().is_none();
-        let seconds = |end: Timestamp| {
-            seconds_beside_fence(end.since(now), has_fence)
-                .ok_or("the lease has ended while the fence was renewed")
+        let request = |lifetime| Request {
+            lifetime,
+            now,
+            has_fence: muted_at.is_some() && self.no_fence.borrow().is_none(),
         };
-        let lease = |lifetime| match lifetime {
-            KernelLifetime::Seconds(seconds) => limited(seconds),
-            KernelLifetime::MutedAt(end) => limited(seconds(end)?),
-            KernelLifetime::Unlimited => Ok(Lifetime::unlimited()),
-        };
-        let lasts = muted_at.map(seconds).transpose()?;
-        let keeps = lasts.map(|lasts| (link.index, now + Duration::from_secs(lasts)));
         let netlink = &self.shared.netlink;
         match step {
             Step::Add { prefix, lifetime } => {
-                let added = netlink.add(link, vip(prefix)?, lease(lifetime)?);
+                let given = request(lifetime).grant()?;
+                let added = netlink.add(link, vip(prefix)?, given.lifetime);
                 if let (Ok(()) | Err(Error::NoAnswer { .. }), Some(unmarked)) =
                     (&added, &mut self.unmarked)
                 {
                     unmarked.added();
                 }
                 added.map_err(describe)?;
-                self.kept = keeps;
+                self.kept = Some((link.index, given));
                 Ok(())
             }
             Step::Refresh { prefix, lifetime } => {
+                let request = request(lifetime);
+                if self
+                    .kept
+                    .is_some_and(|(on, given)| on == link.index && request.is_met_by(given))
+                {
+                    return Ok(());
+                }
+                let given = request.grant()?;
                 netlink
-                    .refresh(link, vip(prefix)?, lease(lifetime)?)
+                    .refresh(link, vip(prefix)?, given.lifetime)
                     .map_err(describe)?;
-                self.kept = keeps;
+                self.kept = Some((link.index, given));
                 Ok(())
             }
             Step::Remove { prefix } => netlink
@@ -511,13 +529,6 @@ impl Drop for LinkKernel {
     }
 }
 
-/// Returns the lifetime of an address that is to be mute when `left` has passed, or `None` if the lease is over. While the
-/// fence is missing, nothing mutes the address, so it gets the shortest lifetime that there is.
-fn seconds_beside_fence(left: Duration, has_fence: bool) -> Option<u64> {
-    let seconds = if has_fence { muted_lifetime(left) } else { 1 };
-    (!left.is_zero()).then_some(seconds)
-}
-
 /// Returns whether the kernel stores `IFA_PROTO` with an address (Linux 5.18). If it does, records
 /// in files are ignored.
 pub fn marks_addresses() -> bool {
@@ -541,21 +552,4 @@ pub(crate) fn is_at_least(version: (u32, u32)) -> bool {
 
 fn describe(error: Error) -> String {
     Chain(&error).to_string()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_address_outlasts_its_lease_only_behind_a_fence() {
-        let left = Duration::from_millis(1900);
-        assert_eq!(seconds_beside_fence(left, true), Some(3));
-        assert_eq!(seconds_beside_fence(left, false), Some(1));
-    }
-
-    #[test]
-    fn no_address_is_added_after_its_lease() {
-        assert_eq!(seconds_beside_fence(Duration::ZERO, true), None);
-    }
 }

@@ -30,6 +30,7 @@ pub(super) const SET_ELEM_LIST_TABLE: u16 = 1;
 pub(super) const SET_ELEM_LIST_SET: u16 = 2;
 pub(super) const SET_ELEM_LIST_ELEMENTS: u16 = 3;
 pub(super) const SET_ELEM_KEY: u16 = 1;
+pub(super) const SET_ELEM_TIMEOUT: u16 = 4;
 pub(super) const SET_ELEM_EXPIRATION: u16 = 5;
 
 /// Each entry of a list.
@@ -44,6 +45,7 @@ pub(super) const VERDICT_CHAIN: u16 = 2;
 
 pub(super) const META_DREG: u16 = 1;
 pub(super) const META_KEY: u16 = 2;
+pub(super) const META_SREG: u16 = 3;
 pub(super) const PAYLOAD_DREG: u16 = 1;
 pub(super) const PAYLOAD_BASE: u16 = 2;
 pub(super) const PAYLOAD_OFFSET: u16 = 3;

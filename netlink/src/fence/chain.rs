@@ -24,22 +24,14 @@ pub(super) struct Chain {
 impl Chain {
     /// Returns the messages that add the chain, if it is not there, and give it exactly its rules.
     pub(super) fn make(&self) -> Vec<Message> {
-        let name = [
-            Attribute::text(at::CHAIN_TABLE, TABLE),
-            Attribute::text(at::CHAIN_NAME, self.name),
-        ];
         let hooked = self.hook.iter().flat_map(|_| {
             [
                 Attribute::number(at::CHAIN_POLICY, libc::NF_ACCEPT as u32),
                 Attribute::text(at::CHAIN_TYPE, "filter"),
             ]
         });
-        let add = Message {
-            family: self.family,
-            kind: libc::NFT_MSG_NEWCHAIN,
-            flags: NLM_F_CREATE,
-            attributes: name.into_iter().chain(self.hook()).chain(hooked).collect(),
-        };
+        let mut add = self.message(libc::NFT_MSG_NEWCHAIN, NLM_F_CREATE);
+        add.attributes.extend(self.hook().chain(hooked));
         let rules = self.rules.iter().map(|rule| {
             let expressions = Attribute::nested(at::RULE_EXPRESSIONS, rule.clone());
             Message {
@@ -50,6 +42,31 @@ impl Chain {
             }
         });
         [add, self.flush()].into_iter().chain(rules).collect()
+    }
+
+    pub(super) fn ask(&self) -> Message {
+        self.message(libc::NFT_MSG_GETCHAIN, 0)
+    }
+
+    /// Returns the messages that delete the chain, also if another process has just done so.
+    pub(super) fn delete(&self) -> [Message; 3] {
+        [
+            self.message(libc::NFT_MSG_NEWCHAIN, NLM_F_CREATE),
+            self.flush(),
+            self.message(libc::NFT_MSG_DELCHAIN, 0),
+        ]
+    }
+
+    fn message(&self, kind: i32, flags: u16) -> Message {
+        Message {
+            family: self.family,
+            kind,
+            flags,
+            attributes: vec![
+                Attribute::text(at::CHAIN_TABLE, TABLE),
+                Attribute::text(at::CHAIN_NAME, self.name),
+            ],
+        }
     }
 
     fn flush(&self) -> Message {

@@ -1,4 +1,4 @@
-//! Pure: the messages that ask for an address in the fence, and take it out.
+//! Pure: the messages that ask for an address in the fence, pin it, and take it out.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -20,7 +20,7 @@ pub(super) struct Elements {
 
 impl Elements {
     /// Returns those in each table that has the address, first in the one that decides whether it is served.
-    pub(super) fn of(address: IpAddr) -> impl Iterator<Item = Self> {
+    pub(super) fn of(address: IpAddr) -> impl Iterator<Item = Self> + Clone {
         Table::of(address).iter().map(move |table| Self {
             address,
             family: table.family(),
@@ -42,56 +42,83 @@ impl Elements {
         }
     }
 
+    pub(super) fn anywhere(address: IpAddr) -> impl Iterator<Item = Self> + Clone {
+        Self::of(address).chain([Self::earlier(address)])
+    }
+
     /// Returns the requests for the element of `held` and of `live`. There is an answer only if it is there.
     pub(super) fn ask(self) -> [Message; 2] {
         self.sets
-            .map(|set| self.message(libc::NFT_MSG_GETSETELEM, set))
+            .map(|set| self.message(libc::NFT_MSG_GETSETELEM, set, None))
     }
 
-    /// Returns the messages after which the address is held, and not live. A removal fails if the element is not there, so it is
-    /// added first; all of a batch becomes visible at once.
+    /// Returns the messages after which the address is held until it is taken out. No rule can give that element a timeout.
+    pub(super) fn pin(self) -> Vec<Message> {
+        let never = Attribute::long(at::SET_ELEM_TIMEOUT, 0);
+        let pinned = self.message(libc::NFT_MSG_NEWSETELEM, self.sets[0], Some(never));
+        [self.delete(self.sets[0]), vec![pinned]].concat()
+    }
+
+    /// Returns the messages after which the address is pinned, and not live.
     pub(super) fn mute(self) -> Vec<Message> {
-        let added = self
-            .sets
-            .map(|set| self.message(libc::NFT_MSG_NEWSETELEM, set));
-        [
-            &added[..],
-            &[self.message(libc::NFT_MSG_DELSETELEM, self.sets[1])],
-        ]
-        .concat()
+        [self.pin(), self.delete(self.sets[1])].concat()
     }
 
     pub(super) fn remove(self) -> Vec<Message> {
-        [
-            self.mute(),
-            vec![self.message(libc::NFT_MSG_DELSETELEM, self.sets[0])],
-        ]
-        .concat()
+        self.sets.map(|set| self.delete(set)).concat()
     }
 
-    fn message(self, kind: i32, set: &str) -> Message {
+    /// A removal fails if the element is not there, so it is added first; all of a batch becomes visible at once.
+    fn delete(self, set: &str) -> Vec<Message> {
+        let kinds = [libc::NFT_MSG_NEWSETELEM, libc::NFT_MSG_DELSETELEM];
+        kinds.map(|kind| self.message(kind, set, None)).into()
+    }
+
+    fn message(self, kind: i32, set: &str, timeout: Option<Attribute>) -> Message {
         let key = match self.address {
             IpAddr::V4(address) => Attribute::bytes(at::DATA_VALUE, &address.octets()),
             IpAddr::V6(address) => Attribute::bytes(at::DATA_VALUE, &address.octets()),
         };
-        let element = Attribute::nested(
-            at::LIST_ELEM,
-            vec![Attribute::nested(at::SET_ELEM_KEY, vec![key])],
-        );
-        Message {
-            family: self.family,
-            kind,
-            flags: if kind == libc::NFT_MSG_NEWSETELEM {
-                NLM_F_CREATE
-            } else {
-                0
-            },
-            attributes: vec![
-                Attribute::text(at::SET_ELEM_LIST_TABLE, TABLE),
-                Attribute::text(at::SET_ELEM_LIST_SET, set),
-                Attribute::nested(at::SET_ELEM_LIST_ELEMENTS, vec![element]),
-            ],
-        }
+        let key = Attribute::nested(at::SET_ELEM_KEY, vec![key]);
+        let element = Attribute::nested(at::LIST_ELEM, [key].into_iter().chain(timeout).collect());
+        let mut message = about_set(self.family, kind, set);
+        let elements = Attribute::nested(at::SET_ELEM_LIST_ELEMENTS, vec![element]);
+        message.attributes.push(elements);
+        message
+    }
+}
+
+/// Returns the request for a listing of `held`.
+pub(super) fn listing(table: Table) -> Message {
+    about_set(table.family(), libc::NFT_MSG_GETSETELEM, HELD)
+}
+
+/// Returns the addresses in one part of that listing.
+pub(super) fn listed(shown: &[u8]) -> impl Iterator<Item = IpAddr> {
+    values(shown, at::SET_ELEM_LIST_ELEMENTS)
+        .flat_map(|elements| values(elements, at::LIST_ELEM))
+        .flat_map(|element| values(element, at::SET_ELEM_KEY))
+        .flat_map(|key| values(key, at::DATA_VALUE))
+        .filter_map(|key| {
+            let ipv4 = <[u8; 4]>::try_from(key).map(IpAddr::from);
+            ipv4.or_else(|_| <[u8; 16]>::try_from(key).map(IpAddr::from))
+                .ok()
+        })
+}
+
+fn about_set(family: i32, kind: i32, set: &str) -> Message {
+    Message {
+        family,
+        kind,
+        flags: if kind == libc::NFT_MSG_NEWSETELEM {
+            NLM_F_CREATE
+        } else {
+            0
+        },
+        attributes: vec![
+            Attribute::text(at::SET_ELEM_LIST_TABLE, TABLE),
+            Attribute::text(at::SET_ELEM_LIST_SET, set),
+        ],
     }
 }
 

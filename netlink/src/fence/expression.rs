@@ -21,18 +21,41 @@ fn expression(name: &str, data: Vec<Attribute>) -> Attribute {
 
 /// The packet comes from `lo` (`NFT_META_IIF`) or goes there (`NFT_META_OIF`), or it does not.
 pub(super) fn is_local(direction: i32, is_local: bool) -> [Attribute; 2] {
+    meta_is(direction, LOOPBACK, is_local)
+}
+
+/// The packet has this [`tag`], or it has not.
+pub(super) fn has_tag(tag: u32, has_tag: bool) -> [Attribute; 2] {
+    meta_is(libc::NFT_META_PRIORITY, tag, has_tag)
+}
+
+/// Leaves a note on the packet for a later chain, in its priority. Its mark belongs to the host's firewall and routing.
+pub(super) fn tag(tag: u32) -> [Attribute; 2] {
+    let value = vec![Attribute::bytes(at::DATA_VALUE, &tag.to_ne_bytes())];
+    let load = vec![
+        Attribute::number(at::IMMEDIATE_DREG, REGISTER),
+        Attribute::nested(at::IMMEDIATE_DATA, value),
+    ];
+    let store = vec![
+        Attribute::number(at::META_SREG, REGISTER),
+        Attribute::number(at::META_KEY, libc::NFT_META_PRIORITY as u32),
+    ];
+    [expression("immediate", load), expression("meta", store)]
+}
+
+fn meta_is(key: i32, value: u32, is_equal: bool) -> [Attribute; 2] {
     let load = vec![
         Attribute::number(at::META_DREG, REGISTER),
-        Attribute::number(at::META_KEY, direction as u32),
+        Attribute::number(at::META_KEY, key as u32),
     ];
-    let operator = if is_local {
+    let operator = if is_equal {
         libc::NFT_CMP_EQ
     } else {
         libc::NFT_CMP_NEQ
     };
     [
         expression("meta", load),
-        compare(operator, &LOOPBACK.to_ne_bytes()),
+        compare(operator, &value.to_ne_bytes()),
     ]
 }
 
@@ -83,24 +106,24 @@ fn look(set: &str, flags: u32) -> Attribute {
     )
 }
 
-/// Lets the element live for this long from now on.
+/// Lets the element live for this long from now on, unless it has no timeout.
 pub(super) fn update(set: &str, timeout: Duration) -> Attribute {
-    let timeout = Attribute::long(at::DYNSET_TIMEOUT, timeout.as_millis() as u64);
-    change(set, libc::NFT_DYNSET_OP_UPDATE, Some(timeout))
+    change(set, libc::NFT_DYNSET_OP_UPDATE, timeout)
 }
 
-/// Adds the element with the timeout of its set, unless it is there.
-pub(super) fn add(set: &str) -> Attribute {
-    change(set, libc::NFT_DYNSET_OP_ADD, None)
+/// Adds the element, unless it is there.
+pub(super) fn add(set: &str, timeout: Duration) -> Attribute {
+    change(set, libc::NFT_DYNSET_OP_ADD, timeout)
 }
 
-fn change(set: &str, operation: i32, timeout: Option<Attribute>) -> Attribute {
-    let about = [
+fn change(set: &str, operation: i32, timeout: Duration) -> Attribute {
+    let about = vec![
         Attribute::text(at::DYNSET_SET_NAME, set),
         Attribute::number(at::DYNSET_OP, operation as u32),
         Attribute::number(at::DYNSET_SREG_KEY, REGISTER),
+        Attribute::long(at::DYNSET_TIMEOUT, timeout.as_millis() as u64),
     ];
-    expression("dynset", about.into_iter().chain(timeout).collect())
+    expression("dynset", about)
 }
 
 pub(super) fn drop() -> Attribute {

@@ -5,7 +5,7 @@
 //! serves nobody.
 //!
 //! A renewal cannot tell our rule's drop from that of the host's firewall, and does not see a lost frame. So what it
-//! [believes](Renewals::live) is compared with the sets, well before `held` would forget an address.
+//! [believes](Renewals::live) is compared with the sets once a second.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -40,6 +40,8 @@ pub(super) struct Renewals {
     arp: OwnedFd,
     /// Until when each address of this process is live for sure.
     ends: Mutex<BTreeMap<IpAddr, Instant>>,
+    /// Held from a look at the lease until its step is sent, so that no thread undoes what another has shortened.
+    turn: Mutex<()>,
 }
 
 impl Renewals {
@@ -57,6 +59,7 @@ impl Renewals {
             ipv4: raw(AddressFamily::Inet)?,
             ipv6: raw(AddressFamily::Inet6),
             ends: Mutex::default(),
+            turn: Mutex::default(),
         })
     }
 
@@ -70,6 +73,7 @@ impl Renewals {
         purpose: Purpose,
         left: impl Fn() -> Duration,
     ) -> io::Result<bool> {
+        let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
         let mut has_given = false;
         for _ in 0..TRIES {
             let Some(step @ (_, length)) = steps::within(left()) else {

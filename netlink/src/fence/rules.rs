@@ -1,21 +1,28 @@
 //! Pure: the fence's tables, their sets, chains and rules. They need nothing that Linux 4.18 lacks.
 //!
-//! The families `ip`, `ip6` and `arp` each have a table with two sets. `held` has the addresses that this host has on an
-//! interface, and `live` those whose lease lasts. An address that is held and not live is mute: a packet to it or from it is
-//! dropped on every interface but `lo`. There is no table in `inet`, which is where people keep and save their own rules.
+//! The families `ip`, `ip6` and `arp` each have a table with two sets. `held` has the addresses that this host may have on an
+//! interface, and `live` those whose lease lasts. An address that is held and not live is mute: this host neither takes a packet
+//! for it nor sends one in its name, by a socket or by NAT, on any interface but `lo`. What it passes on unchanged is between
+//! others, so a dead process may leave an address mute for ever. There is no table in `inet`, which is where people keep and save
+//! their own rules.
 //!
 //! ```text
 //! table ip vip-elector {
-//!   chain renew { type filter hook output priority -500;
-//!     ip protocol 254 ip daddr 127.0.0.1 add @live { ip saddr } add @held { ip saddr } goto steps
-//!     ip protocol 253 ip daddr 127.0.0.1 goto steps }
-//!   chain steps {
+//!   chain lease { hook output priority -501;
+//!     ip protocol 254 ip daddr 127.0.0.1 add @live { ip saddr } add @held { ip saddr } goto lease-steps
+//!     ip protocol 253 ip daddr 127.0.0.1 goto lease-steps }
+//!   chain lease-steps {
 //!     ip ttl 2 ip saddr @live update @live { ip saddr timeout 40ms } update @held { ip saddr timeout 3040ms } drop }
-//!   chain incoming { type filter hook prerouting priority -500;
-//!     iif != "lo" ip daddr @held ip daddr != @live drop }
-//!   chain outgoing { type filter hook postrouting priority 500; … }
+//!   chain before-dnat { hook prerouting priority -500;  iif != "lo" (daddr is mute) meta priority set TO_MUTE }
+//!   chain after-dnat { hook prerouting priority 500;    meta priority TO_MUTE ip daddr != @held drop }
+//!   chain to-host { hook input priority -500;           iif != "lo" (daddr is mute) drop }
+//!   chain before-snat { hook forward priority -500;     iif != "lo" (saddr is mute) meta priority set FROM_OTHERS }
+//!   chain from-host { hook postrouting priority 500;    oif != "lo" (saddr is mute) meta priority != FROM_OTHERS drop }
 //! }
 //! ```
+//!
+//! Version 0.4 has the same sets and packets, so after a downgrade it renews and releases what we have left. Its chains have
+//! other names, and it leaves ours alone.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
@@ -24,9 +31,11 @@ use netlink_packet_core::NLM_F_CREATE;
 
 use super::attribute as at;
 use super::chain::{Chain, Rule, TABLE};
-use super::expression::{add, drop, equal, field, goto, is_in, is_local, is_not_in, update};
+use super::expression::{
+    add, drop, equal, field, goto, has_tag, is_in, is_local, is_not_in, tag, update,
+};
 use super::message::{Attribute, Message};
-use super::steps::{self, Purpose, held_for, operation};
+use super::steps::{self, Purpose, operation};
 
 /// What `nft list ruleset` shows beside a table.
 const COMMENT: &str = "mutes the address of a vip-elector that has died; do not save it";
@@ -37,9 +46,17 @@ pub(super) const LIVE: &str = "live";
 /// How many addresses a set has room for.
 const SIZE: u32 = 4096;
 
-/// The timeout of the sets, so that no element is without one, whoever adds it. No step is longer: the kernel refuses an
-/// element that expires after more than its timeout, and with it the whole file into which somebody has saved a listing.
-const LONGEST: Duration = Duration::from_secs(6);
+/// The timeout of the sets, which an element gets that comes from a saved ruleset without one.
+const TIMEOUT: Duration = Duration::from_secs(6);
+
+/// How much longer than its lease an address is held while its element has a timeout: until it is pinned, and for version 0.4.
+const HELD_LONGER: Duration = Duration::from_secs(3);
+
+/// The tags of a packet that has arrived for a mute address, and from one. Their last four bits choose the usual queue.
+const TO_MUTE: u32 = 0x7669_0010;
+const FROM_OTHERS: u32 = 0x7669_0020;
+
+const STEPS: &str = "lease-steps";
 
 /// Before connection tracking and DNAT, and after SNAT: the rules see the addresses that are on the wire.
 const FIRST: i32 = -500;
@@ -131,7 +148,7 @@ impl Table {
                 name,
                 // Without `NFT_SET_EVAL`: old kernels let no rule look into such a set.
                 Attribute::number(at::SET_FLAGS, libc::NFT_SET_TIMEOUT as u32),
-                Attribute::long(at::SET_TIMEOUT, LONGEST.as_millis() as u64),
+                Attribute::long(at::SET_TIMEOUT, TIMEOUT.as_millis() as u64),
                 Attribute::number(at::SET_KEY_TYPE, kind),
                 Attribute::number(at::SET_KEY_LEN, length),
                 Attribute::nested(
@@ -143,49 +160,80 @@ impl Table {
             messages.push(self.message(libc::NFT_MSG_NEWSET, NLM_F_CREATE, about));
         }
         messages.extend(self.chains().iter().flat_map(Chain::make));
+        let earlier = self.earlier_chains().filter(|chain| is_there(&chain.ask()));
+        messages.extend(earlier.flat_map(|chain| chain.delete()));
         messages
     }
 
-    pub(super) fn chains(self) -> [Chain; 4] {
-        let (renew, incoming, outgoing) = match self {
-            Self::Ip | Self::Ip6 => (
-                libc::NF_INET_LOCAL_OUT,
-                libc::NF_INET_PRE_ROUTING,
-                libc::NF_INET_POST_ROUTING,
-            ),
-            Self::Arp => (libc::NF_ARP_IN, libc::NF_ARP_IN, libc::NF_ARP_OUT),
-        };
+    /// Returns the chains of version 0.4, which also drop what the host only passes on. Ours do their work.
+    pub(super) fn earlier_chains(self) -> impl Iterator<Item = Chain> {
+        let names = ["incoming", "outgoing", "renew", "steps"].into_iter();
+        names.map(move |name| self.chain(name, None, Vec::new()))
+    }
+
+    pub(super) fn chains(self) -> Vec<Chain> {
+        use libc::{NF_INET_FORWARD, NF_INET_LOCAL_IN, NF_INET_POST_ROUTING, NF_INET_PRE_ROUTING};
         let (source, destination) = self.addresses();
-        let chain = |name, hook, rules| Chain {
+        let is_mute = |direction, place| {
+            let looks = [field(place), is_in(HELD), field(place), is_not_in(LIVE)];
+            [&is_local(direction, false)[..], &looks].concat()
+        };
+        let comes_for = is_mute(libc::NFT_META_IIF, destination);
+        let comes_from = is_mute(libc::NFT_META_IIF, source);
+        let leaves_from = is_mute(libc::NFT_META_OIF, source);
+        let hooked =
+            |name, hook, rule: &[&[Attribute]]| self.chain(name, Some(hook), vec![rule.concat()]);
+        let steps = self.chain(STEPS, None, self.steps());
+        // Before the chain of version 0.4, which lacks the long steps.
+        let lease = |hook| self.chain("lease", Some((hook, FIRST - 1)), self.entry());
+        let dropped = [drop()];
+        if self == Self::Arp {
+            let from_host = hooked(
+                "from-host",
+                (libc::NF_ARP_OUT, LAST),
+                &[&leaves_from, &dropped],
+            );
+            return vec![steps, lease(libc::NF_ARP_IN), from_host];
+        }
+        let is_translated = [field(destination), is_not_in(HELD)];
+        vec![
+            steps,
+            lease(libc::NF_INET_LOCAL_OUT),
+            hooked(
+                "before-dnat",
+                (NF_INET_PRE_ROUTING, FIRST),
+                &[&comes_for, &tag(TO_MUTE)],
+            ),
+            hooked(
+                "after-dnat",
+                (NF_INET_PRE_ROUTING, LAST),
+                &[&has_tag(TO_MUTE, true), &is_translated, &dropped],
+            ),
+            hooked(
+                "to-host",
+                (NF_INET_LOCAL_IN, FIRST),
+                &[&comes_for, &dropped],
+            ),
+            hooked(
+                "before-snat",
+                (NF_INET_FORWARD, FIRST),
+                &[&comes_from, &tag(FROM_OTHERS)],
+            ),
+            hooked(
+                "from-host",
+                (NF_INET_POST_ROUTING, LAST),
+                &[&leaves_from, &has_tag(FROM_OTHERS, false), &dropped],
+            ),
+        ]
+    }
+
+    fn chain(self, name: &'static str, hook: Option<(i32, i32)>, rules: Vec<Rule>) -> Chain {
+        Chain {
             name,
             family: self.family(),
             hook,
             rules,
-        };
-        let mute = |direction, place| {
-            let looks = [
-                field(place),
-                is_in(HELD),
-                field(place),
-                is_not_in(LIVE),
-                drop(),
-            ];
-            vec![[&is_local(direction, false)[..], &looks].concat()]
-        };
-        [
-            chain("steps", None, self.steps()),
-            chain("renew", Some((renew, FIRST)), self.entry()),
-            chain(
-                "incoming",
-                Some((incoming, FIRST)),
-                mute(libc::NFT_META_IIF, destination),
-            ),
-            chain(
-                "outgoing",
-                Some((outgoing, LAST)),
-                mute(libc::NFT_META_OIF, source),
-            ),
-        ]
+        }
     }
 
     /// Reads the address that a packet of [`steps`] is about.
@@ -200,13 +248,14 @@ impl Table {
 
     /// Returns the rules that find our packets. Nothing from the network gets to them, and to send one takes `CAP_NET_RAW`.
     fn entry(self) -> Vec<Rule> {
-        // The same packet gives both elements their time, in `steps`.
+        // The same packet gives both elements their time, in `steps`. No step is longer than these timeouts: the kernel refuses
+        // an element that expires after more than its timeout, and with it the whole file into which somebody has saved a listing.
         let hold = [
             self.subject(),
-            add(LIVE),
+            add(LIVE, steps::LONGEST),
             self.subject(),
-            add(HELD),
-            goto("steps"),
+            add(HELD, TIMEOUT),
+            goto(STEPS),
         ];
         let is_for = |purpose: Purpose| {
             let to = |loopback: &[u8]| [field(self.addresses().1), equal(loopback)];
@@ -228,7 +277,7 @@ impl Table {
         };
         vec![
             [&is_for(Purpose::Hold)[..], &hold].concat(),
-            [&is_for(Purpose::Renew)[..], &[goto("steps")]].concat(),
+            [&is_for(Purpose::Renew)[..], &[goto(STEPS)]].concat(),
         ]
     }
 
@@ -244,7 +293,7 @@ impl Table {
             let renewal = [
                 is_in(LIVE),
                 update(LIVE, timeout),
-                update(HELD, held_for(timeout)),
+                update(HELD, (timeout + HELD_LONGER).min(TIMEOUT)),
             ];
             is_step
                 .into_iter()
@@ -253,15 +302,5 @@ impl Table {
                 .collect()
         });
         rules.collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn no_renewal_lasts_longer_than_the_timeout() {
-        assert!(steps::all().all(|(_, length)| held_for(length) <= LONGEST));
     }
 }

@@ -7,15 +7,18 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
 /// The timeouts in milliseconds. They are close together where leases are short. The kernel counts
-/// in ticks of up to 10 ms, and all of these are whole ticks.
-const STEPS: [u64; 48] = [
+/// in ticks of up to 10 ms, and all of these are whole ticks. Version 0.4 sends the numbers of the first 48.
+const STEPS: [u64; 62] = [
     20, 40, 60, 80, 100, 120, 140, 160, 180, 200, 220, 240, 260, 280, 300, 320, 340, 360, 380, 400,
     420, 440, 460, 480, 500, 540, 580, 620, 660, 700, 760, 820, 880, 940, 1000, 1100, 1200, 1300,
-    1400, 1500, 1600, 1800, 2000, 2200, 2400, 2600, 2800, 3000,
+    1400, 1500, 1600, 1800, 2000, 2200, 2400, 2600, 2800, 3000, 3400, 3800, 4200, 4800, 5400, 6000,
+    6800, 7600, 8600, 9600, 10_800, 12_000, 13_400, 15_000,
 ];
 
 /// The shortest step, which takes back what was given too much: old kernels let no rule delete an element.
 pub(super) const MUTE: (u8, Duration) = (1, Duration::from_millis(STEPS[0]));
+
+pub(super) const LONGEST: Duration = Duration::from_millis(STEPS[STEPS.len() - 1]);
 
 /// Where our ARP operations begin. Earlier versions have those from 1000 on.
 const ARP_OPERATIONS: u16 = 1100;
@@ -26,16 +29,6 @@ pub(super) enum Purpose {
     /// It counts only while the address is live.
     Renew = 253,
     Hold = 254,
-}
-
-/// How much longer an address is held than its lease lasts. The kernel removes the address before
-/// that, because its lifetime ends; afterwards, this host may need the packets to the address, which
-/// another one has.
-const HELD_LONGER: Duration = Duration::from_secs(3);
-
-/// Returns how long an address stays in `held` if its lease lasts this long.
-pub(super) fn held_for(left: Duration) -> Duration {
-    left.saturating_add(HELD_LONGER)
 }
 
 /// Returns the number and the length of each step.
@@ -100,7 +93,7 @@ mod tests {
             (445, Some((22, 440))),
             (2999, Some((47, 2800))),
             (3000, Some((48, 3000))),
-            (u64::MAX, Some((48, 3000))),
+            (u64::MAX, Some((62, 15_000))),
         ];
         for (left, expected) in cases {
             assert_eq!(step(left), expected, "{left}");

@@ -22,8 +22,7 @@ const TRIES: usize = 3;
 
 /// Returns whether an element was seen to be added, renewed and ended, and to stay so. That takes some 20 ms.
 pub(super) fn passes(commits: &Commits, renewals: &Renewals) -> io::Result<bool> {
-    // No host has an address in 0.0.0.0/8, and no other process has this port.
-    let address = IpAddr::V4(Ipv4Addr::from_bits(commits.port & 0x7f_ffff | 0x80_0000));
+    let address = stand_in(commits, Ipv4Addr::UNSPECIFIED.into());
     let becomes = |is_right: &dyn Fn(Option<Duration>) -> bool| {
         for _ in 0..LOOKS {
             let shown = Elements::of(address).map(|it| commits.get(&it.ask()[1]));
@@ -53,6 +52,15 @@ pub(super) fn passes(commits: &Commits, renewals: &Renewals) -> io::Result<bool>
         }
     }
     Ok(false)
+}
+
+/// Returns an address of the same family for trials. No host has one in 0.0.0.0/8, and no other process has this port.
+pub(super) fn stand_in(commits: &Commits, like: IpAddr) -> IpAddr {
+    let address = Ipv4Addr::from_bits(commits.port & 0x7f_ffff | 0x80_0000);
+    match like {
+        IpAddr::V4(_) => address.into(),
+        IpAddr::V6(_) => address.to_ipv6_compatible().into(),
+    }
 }
 
 /// Does something in a network namespace of its own, which goes with it. Returns `None` if this process may make none.

@@ -1,6 +1,7 @@
 //! Tests that an address is mute as soon as its lease is over, seen from the other end of the cable.
 
 pub(crate) mod beside;
+pub(crate) mod leftover;
 mod nftables;
 mod traffic;
 
@@ -227,7 +228,7 @@ pub(crate) async fn put_back(world: World) -> Outcome {
     // Everything of everybody, as `nft flush ruleset` does it; our table; the rules of one chain.
     let everything = change(libc::NFT_MSG_DELTABLE, libc::NFPROTO_UNSPEC, &[]);
     let table = change(libc::NFT_MSG_DELTABLE, libc::NFPROTO_IPV4, &["vip-elector"]);
-    let chain = ["vip-elector", "outgoing"];
+    let chain = ["vip-elector", "from-host"];
     let chain = change(libc::NFT_MSG_DELRULE, libc::NFPROTO_ARP, &chain);
     for damage in [everything, table, chain] {
         assert!(fence.is_intact()?);

@@ -163,6 +163,27 @@ fn main() -> ExitCode {
             "a_fence_that_does_not_renew_is_not_used",
             fence::beside::tried,
         )),
+        trial(
+            "an_address_stays_mute_until_it_is_released",
+            fence::leftover::stays_mute,
+        ),
+        trial("a_long_lease_needs_no_renewal", fence::leftover::long_lease),
+        trial(
+            "a_leftover_harms_no_client_on_the_host_or_behind_it",
+            fence::leftover::clients,
+        ),
+        with_nft(trial(
+            "the_rules_of_0_4_do_not_shorten_the_muting",
+            fence::leftover::beside_earlier,
+        )),
+        with_nft(trial(
+            "a_saved_fence_without_a_daemon_ends_or_is_listed",
+            fence::leftover::saved,
+        )),
+        with_nft(trial(
+            "a_fence_that_has_failed_is_back_only_when_it_works",
+            fence::leftover::failed,
+        )),
         trial("renewals_cost_little", fence::cost),
     ];
     vip_lab::runner::main(&[], trials)

@@ -166,9 +166,11 @@ async fn a_fence_that_cannot_be_put_back_is_told_until_it_is() {
     fence.mute_at(&eth0(), address(), end).await.unwrap();
     let mut trouble = fence.trouble();
     assert_eq!(*trouble.borrow(), None);
+    let is_final =
+        |told: &Option<String>| told.as_ref().is_some_and(|told| told.contains("cannot"));
     kernel.0.is_forbidden.store(true, Ordering::Relaxed);
     kernel.0.removed.notify_one();
-    let told = timeout(PATIENCE, trouble.wait_for(Option::is_some)).await;
+    let told = timeout(PATIENCE, trouble.wait_for(is_final)).await;
     let told = told.unwrap().unwrap().clone().unwrap();
     assert!(
         told.ends_with("cannot be put back: another program owns a table of that name"),
@@ -215,17 +217,18 @@ async fn an_address_that_needs_no_fence_is_taken_out_of_a_saved_ruleset() {
     let (kernel, fence) = open();
     let [gone, fenced_again] = ["192.0.2.10", "192.0.2.11"].map(|it| it.parse().unwrap());
     for address in [address(), gone, fenced_again] {
-        fence.exempt(address).await;
+        fence.exempt(address);
     }
     fence.release(gone).await;
     let end = clock::now() + PATIENCE;
     fence.mute_at(&eth0(), fenced_again, end).await.unwrap();
-    kernel.0.has_more.store(true, Ordering::Relaxed);
+    kernel.0.made.lock().unwrap().clear();
     let mut trouble = fence.trouble();
     kernel.0.removed.notify_one();
     timeout(PATIENCE, trouble.changed()).await.unwrap().unwrap();
+    fence.hand_back(&[]).await;
     let expected = ["restore", "hold 192.0.2.11", "release 192.0.2.9"];
-    assert_eq!(kernel.made()[1..], expected);
+    assert_eq!(kernel.made(), expected);
 }
 
 /// Each change takes milliseconds, and a process may have a thousand addresses.

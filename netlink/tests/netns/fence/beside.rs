@@ -38,7 +38,7 @@ pub(crate) async fn second_interface(world: World) -> Outcome {
             .peer
             .ip(&["neighbour", "delete", ADDRESSES[0], "dev", "eth0"])?;
         frames.from(vip.address())?;
-        // More would fill the socket, which then blocks until the fence has forgotten the address.
+        // More would fill the socket, which then blocks.
         let _ = traffic.peer.take_error();
         traffic.peer.send(b"who are you")?;
         std::thread::sleep(millis(300));

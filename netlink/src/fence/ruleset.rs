@@ -1,0 +1,270 @@
+//! Applier: reads and changes the fence's tables. A change waits while another program changes nftables, and a look does not.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::IpAddr;
+
+use super::chain;
+use super::commit::{Commits, Refusal};
+use super::elements::{self, Elements};
+use super::message::{Message, are_shown};
+use super::rules::Table;
+use crate::error::{Error, Operation};
+
+/// How often a change is tried when elements come or end while it is being made.
+const TRIES: usize = 4;
+
+/// The fence's tables, whoever has made them. Everything needs `CAP_NET_ADMIN`.
+#[derive(Debug)]
+pub struct Ruleset {
+    pub(super) commits: Commits,
+}
+
+/// What one table has of an address.
+#[derive(Clone, Copy)]
+pub(super) struct Entry {
+    pub(super) is_held: bool,
+    /// Whether it is held without a timeout.
+    pub(super) is_pinned: bool,
+    pub(super) is_live: bool,
+}
+
+impl Ruleset {
+    /// Opens a socket, and changes nothing.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Unsupported`] or [`Error::Refused`].
+    pub fn open() -> Result<Self, Error> {
+        let commits = Commits::open().map_err(no_socket)?;
+        Ok(Self { commits })
+    }
+
+    /// Returns the addresses that are mute, and stay so by themselves.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Permission`] or [`Error::Refused`].
+    pub fn muted(&self) -> Result<BTreeSet<IpAddr>, Error> {
+        let mut muted = BTreeSet::new();
+        for table in Table::ALL {
+            let parts = match self.commits.list(&elements::listing(table)) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                listed => listed.map_err(unchecked)?,
+            };
+            for address in parts.iter().flat_map(|part| elements::listed(part)) {
+                if self.finds(Elements::of(address), |entry| {
+                    entry.is_pinned && !entry.is_live
+                })? {
+                    muted.insert(address);
+                }
+            }
+        }
+        Ok(muted)
+    }
+
+    /// Takes an address out of every table that has it.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Permission`] or [`Error::Refused`].
+    pub fn release(&self, address: IpAddr) -> Result<(), Error> {
+        self.remove(Elements::anywhere(address), address)
+    }
+
+    pub(super) fn remove(
+        &self,
+        tables: impl Iterator<Item = Elements> + Clone,
+        address: IpAddr,
+    ) -> Result<(), Error> {
+        let is_there = |entry: Entry| entry.is_held || entry.is_live;
+        match self.change_while(tables, is_there, Elements::remove, || {
+            Operation::Unfence(address)
+        }) {
+            Err(Error::NoFence { .. }) => Ok(()),
+            done => done,
+        }
+    }
+
+    /// Makes a change in the tables that need it, until none does. A renewal that meets a change adds a second element.
+    pub(super) fn change_while(
+        &self,
+        tables: impl Iterator<Item = Elements> + Clone,
+        is_needed: fn(Entry) -> bool,
+        change: fn(Elements) -> Vec<Message>,
+        operation: impl Fn() -> Operation,
+    ) -> Result<(), Error> {
+        for _ in 0..TRIES {
+            let mut messages = Vec::new();
+            for elements in tables.clone() {
+                if is_needed(self.look(elements)?) {
+                    messages.extend(change(elements));
+                }
+            }
+            if messages.is_empty() {
+                return Ok(());
+            }
+            self.commit(&messages, &operation)?;
+        }
+        let source = io::Error::other("the kernel takes the change, and does not show it");
+        Err(Error::refused(operation(), source))
+    }
+
+    /// Returns whether an address is as `wanted` in one of these tables.
+    pub(super) fn finds(
+        &self,
+        mut tables: impl Iterator<Item = Elements>,
+        wanted: fn(Entry) -> bool,
+    ) -> Result<bool, Error> {
+        tables.try_fold(false, |is_found, elements| {
+            Ok(is_found || wanted(self.look(elements)?))
+        })
+    }
+
+    fn look(&self, elements: Elements) -> Result<Entry, Error> {
+        let [held, live] = elements
+            .ask()
+            .map(|request| self.commits.get(&request).map_err(unchecked));
+        let expiry = held?.map(|shown| elements::expiry(&shown));
+        Ok(Entry {
+            is_held: expiry.is_some(),
+            is_pinned: expiry == Some(None),
+            is_live: live?.is_some(),
+        })
+    }
+
+    pub(super) fn is_intact(&self) -> Result<bool, Error> {
+        for table in Table::ALL {
+            let shown = self.commits.get(&table.ask()).map_err(unchecked)?;
+            let listed = self
+                .commits
+                .list(&chain::listing(table.family()))
+                .map_err(unchecked)?;
+            if !(shown.is_some_and(|it| are_shown(&[Table::awake()], &it))
+                && table.chains().iter().all(|it| it.is_among(&listed)))
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    pub(super) fn has_earlier_chains(&self) -> bool {
+        let mut chains = Table::ALL.into_iter().flat_map(Table::earlier_chains);
+        chains.any(|chain| self.shows(&chain.ask()))
+    }
+
+    /// Makes the tables, or puts their rules back. The elements of their sets stay.
+    pub(super) fn make(&self, operation: impl Fn() -> Operation) -> Result<(), Error> {
+        self.commit(&self.tables(), operation)
+    }
+
+    /// Has the kernel check the tables, and undo them.
+    pub(super) fn try_out(&self) -> Result<(), Error> {
+        let messages = self.tables();
+        let tried = self.commits.try_out(&messages);
+        tried.map_err(|refusal| explain(&messages, refusal, Operation::OpenFence))
+    }
+
+    fn tables(&self) -> Vec<Message> {
+        Table::ALL
+            .map(|table| table.make(|request| self.shows(request)))
+            .concat()
+    }
+
+    fn shows(&self, request: &Message) -> bool {
+        matches!(self.commits.get(request), Ok(Some(_)))
+    }
+
+    pub(super) fn commit(
+        &self,
+        messages: &[Message],
+        operation: impl Fn() -> Operation,
+    ) -> Result<(), Error> {
+        let first = messages.first().map(|message| message.kind);
+        let makes_table = first == Some(libc::NFT_MSG_NEWTABLE);
+        let mut tries = 1;
+        loop {
+            let Err(refusal) = self.commits.carry_out(messages) else {
+                return Ok(());
+            };
+            let is_missing = refusal.source.raw_os_error() == Some(libc::ENOENT);
+            let kind = refusal.of(messages);
+            // Linux before 6.8 may find that an element has ended since the message before.
+            if is_missing && kind == Some(libc::NFT_MSG_DELSETELEM) && tries < TRIES {
+                tries += 1;
+            } else if is_missing && !makes_table && !matches!(self.is_intact(), Ok(true)) {
+                let operation = operation();
+                return Err(Error::NoFence { operation });
+            } else {
+                return Err(explain(messages, refusal, operation()));
+            }
+        }
+    }
+}
+
+pub(super) fn no_socket(source: io::Error) -> Error {
+    match source.raw_os_error() {
+        Some(libc::EPROTONOSUPPORT | libc::EAFNOSUPPORT) => lacks(Operation::OpenFence, NF_TABLES),
+        _ => Error::refused(Operation::OpenFence, source),
+    }
+}
+
+pub(super) fn unchecked(source: io::Error) -> Error {
+    Error::refused(Operation::CheckFence, source)
+}
+
+/// Returns the error for a batch that was refused.
+fn explain(messages: &[Message], refusal: Refusal, operation: Operation) -> Error {
+    let is_unknown = matches!(
+        refusal.source.raw_os_error(),
+        Some(libc::EOPNOTSUPP | libc::EAFNOSUPPORT | libc::ENOENT)
+    );
+    match refusal.of(messages) {
+        None if is_unknown => lacks(operation, NF_TABLES),
+        Some(libc::NFT_MSG_NEWTABLE | libc::NFT_MSG_NEWCHAIN) if is_unknown => {
+            lacks(operation, FAMILIES)
+        }
+        Some(libc::NFT_MSG_NEWSET | libc::NFT_MSG_NEWRULE) if is_unknown => {
+            lacks(operation, TIMEOUTS)
+        }
+        _ => Error::refused(operation, refusal.source),
+    }
+}
+
+const NF_TABLES: &str = "nf_tables (CONFIG_NF_TABLES)";
+const FAMILIES: &str = "nf_tables for IPv4, IPv6 or ARP (CONFIG_NF_TABLES_IPV4, _IPV6, _ARP)";
+pub(super) const TIMEOUTS: &str =
+    "sets of nf_tables whose timeouts a rule can renew (Linux 4.18, CONFIG_NF_TABLES_SET)";
+
+pub(super) fn lacks(operation: Operation, missing: &'static str) -> Error {
+    Error::Unsupported { operation, missing }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_the_kernel_lacks_is_named() {
+        let messages = Table::Arp.make(|_| false);
+        let first = |kind| messages.iter().position(|it| it.kind == kind);
+        for (message, errno, expected) in [
+            (None, libc::EOPNOTSUPP, NF_TABLES),
+            (first(libc::NFT_MSG_NEWCHAIN), libc::ENOENT, FAMILIES),
+            (first(libc::NFT_MSG_NEWRULE), libc::EOPNOTSUPP, TIMEOUTS),
+            (None, libc::EPERM, "CAP_NET_ADMIN is missing"),
+        ] {
+            let source = io::Error::from_raw_os_error(errno);
+            let text =
+                explain(&messages, Refusal { message, source }, Operation::OpenFence).to_string();
+            assert!(text.contains(expected), "{text}");
+        }
+        let text = no_socket(io::Error::from_raw_os_error(libc::EPROTONOSUPPORT)).to_string();
+        assert_eq!(
+            text,
+            "making the nftables table vip-elector: the kernel has no nf_tables (CONFIG_NF_TABLES); \
+             without it, an address may answer for up to 1.3 s after its lifetime"
+        );
+    }
+}

@@ -1,0 +1,149 @@
+//! Applier: the thread that changes the fence, and puts it back.
+
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{Instant, sleep_until};
+use tracing::{info, warn};
+use vip_base::error_chain::Chain;
+use vip_base::lock::lock;
+use vip_netlink::{Error, Link};
+
+use super::leases::{Leases, Stage};
+use super::{KernelFence, why_not};
+
+/// The pause before the fence is put back again, if that has not worked.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+const REMOVED: &str = "somebody has removed the nftables table vip-elector";
+
+/// What the thread is to do, in this order.
+pub(super) enum Change {
+    Hold(Link, IpAddr, Option<oneshot::Sender<Result<(), Error>>>),
+    Release(IpAddr),
+    Restore,
+    /// Say that all earlier changes are made.
+    Tell(oneshot::Sender<()>),
+}
+
+pub(super) struct Keeper<K> {
+    pub(super) kernel: Arc<K>,
+    pub(super) leases: Arc<Mutex<Leases>>,
+    pub(super) trouble: watch::Sender<Option<String>>,
+    /// When to put the fence back again, if that has not worked.
+    pub(super) restore_at: Option<Instant>,
+}
+
+/// Says that nothing may rely on the fence until it is back. Returns whether that is news.
+pub(super) fn report_missing(trouble: &watch::Sender<Option<String>>) -> bool {
+    trouble.send_if_modified(|trouble| {
+        let is_news = trouble.is_none();
+        trouble.get_or_insert_with(|| format!("{REMOVED}, and it is being put back"));
+        is_news
+    })
+}
+
+impl<K: KernelFence> Keeper<K> {
+    pub(super) async fn run(mut self, mut todo: mpsc::UnboundedReceiver<Change>) {
+        loop {
+            let broken = async {
+                match self.restore_at {
+                    Some(at) => sleep_until(at).await,
+                    None => self.kernel.broken().await,
+                }
+            };
+            tokio::select! {
+                change = todo.recv() => match change {
+                    Some(change) => self.carry_out(change),
+                    None => return,
+                },
+                () = broken => self.restore(),
+            }
+        }
+    }
+
+    fn carry_out(&mut self, change: Change) {
+        match change {
+            Change::Hold(link, address, done) => {
+                let held = self.hold(&link, address).or_else(|error| {
+                    self.restore();
+                    self.restore_at.map_or(Ok(()), |_| Err(error))
+                });
+                if let Some(done) = done {
+                    let _ = done.send(held);
+                }
+            }
+            Change::Release(address) => {
+                if let Err(error) = self.kernel.release(address) {
+                    warn!(
+                        %address,
+                        error = %Chain(&error),
+                        "the address stays mute on this host, also if another program adds it; see vip-elector doctor"
+                    );
+                }
+            }
+            Change::Restore if self.trouble.borrow().is_none() => {}
+            Change::Restore => self.restore(),
+            Change::Tell(done) => drop(done.send(())),
+        }
+    }
+
+    /// Puts the fence back after another program has removed it. Until that is done, only this process
+    /// takes the addresses off in time.
+    fn restore(&mut self) {
+        report_missing(&self.trouble);
+        let restored = self.kernel.restore(&[]).and_then(|()| self.hold_all());
+        self.restore_at = restored.is_err().then(|| Instant::now() + RETRY_PAUSE);
+        let had_failed = std::mem::replace(&mut lock(&self.leases).has_failed, restored.is_err());
+        let Err(error) = restored else {
+            self.keep_exempt_out();
+            self.trouble.send_replace(None);
+            return info!("somebody had removed the nftables table vip-elector, and it is back");
+        };
+        let why = match error.is_permission() {
+            // This thread has the capability.
+            true => "another program owns a table of that name".to_owned(),
+            false => why_not(&error),
+        };
+        if !had_failed {
+            warn!(
+                error = why,
+                "somebody has removed the nftables table vip-elector, and it cannot be put back"
+            );
+        }
+        self.trouble
+            .send_replace(Some(format!("{REMOVED}, and it cannot be put back: {why}")));
+    }
+
+    /// A saved ruleset has the addresses that were in the fence when it was saved. One that is fenced again meanwhile is
+    /// put in by this thread, so after this.
+    fn keep_exempt_out(&self) {
+        let exempt = lock(&self.leases).exempt.clone();
+        for address in exempt {
+            let _ = self.kernel.release(address);
+        }
+    }
+
+    /// Gives each address what is left of its lease at that moment, also if that fails for another one. One whose lease is
+    /// over may still be on its interface.
+    fn hold_all(&self) -> Result<(), Error> {
+        let all = Vec::from_iter(
+            lock(&self.leases)
+                .fenced
+                .iter_mut()
+                .map(|(address, lease)| {
+                    lease.reach(Stage::Requested);
+                    (lease.link.clone(), *address)
+                }),
+        );
+        let held = all.iter().map(|(link, address)| self.hold(link, *address));
+        Vec::from_iter(held).into_iter().collect()
+    }
+
+    fn hold(&self, link: &Link, address: IpAddr) -> Result<(), Error> {
+        self.kernel
+            .hold(link, address, &|| lock(&self.leases).left(address))
+    }
+}

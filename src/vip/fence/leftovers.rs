@@ -1,0 +1,41 @@
+//! Applier: what a process that was killed has left in the fence. That mutes the address on this host, whoever adds it.
+
+use std::net::IpAddr;
+
+use vip_netlink::fence::Ruleset;
+use vip_netlink::{Error, Netlink, Tables};
+
+/// An address that is mute, although no daemon's copy of it is here.
+pub(crate) struct Leftover {
+    pub(crate) address: IpAddr,
+    /// Whether somebody else has added it.
+    pub(crate) is_up: bool,
+}
+
+/// Returns all leftovers of this host.
+pub(crate) async fn find() -> Result<Vec<Leftover>, Error> {
+    let muted = Ruleset::open()?.muted()?;
+    let read = |tables: &Tables| {
+        let left = muted
+            .into_iter()
+            .filter(|address| is_gone(tables, *address));
+        Vec::from_iter(left.map(|address| Leftover {
+            address,
+            is_up: tables.count(address) > 0,
+        }))
+    };
+    Netlink::open()?.look(read).await
+}
+
+/// Takes an address out of the fence, without opening that.
+pub(crate) fn remove(address: IpAddr) -> Result<(), Error> {
+    Ruleset::open()?.release(address)
+}
+
+/// Returns whether no copy of an address is here that a daemon may have added. Old kernels mark none, so the lifetime counts, too.
+pub(crate) fn is_gone(tables: &Tables, address: IpAddr) -> bool {
+    let mut copies = tables
+        .links()
+        .flat_map(|link| tables.at(link.index, address));
+    copies.all(|copy| !copy.is_ours() && copy.outlasts_leases())
+}

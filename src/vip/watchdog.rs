@@ -1,0 +1,55 @@
+//! Driver: stands between a group's election and its VIP task, and does what cannot wait for the kernel.
+//! [`vip_core::vip::watchdog`] has the argument.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::timeout;
+use vip_core::election::target::{VipOrder, VipTarget};
+use vip_core::election::time::Timestamp;
+use vip_core::vip::watchdog::mute_at;
+
+use crate::vip::fence::AddressFence;
+
+/// The longest pause between two renewals. The fence's steps are coarse for a long lease, and none is as long as the longest.
+const RENEWAL_PAUSE: Duration = Duration::from_secs(1);
+
+/// The addresses of one group, and the way to their task.
+pub(crate) struct Watched {
+    pub(crate) addresses: Vec<IpAddr>,
+    pub(crate) fence: Option<Arc<AddressFence>>,
+    pub(crate) orders: watch::Sender<VipOrder>,
+}
+
+impl Watched {
+    /// Gives each order to the fence and then to the VIP task, until the driver is gone.
+    pub(crate) async fn run(self, mut orders: watch::Receiver<VipOrder>) {
+        loop {
+            let order = *orders.borrow_and_update();
+            if let Some(end) = mute_at(&order) {
+                self.mute_at(end);
+            }
+            self.orders
+                .send_if_modified(|last| std::mem::replace(last, order) != order);
+            let changed = match order.target {
+                VipTarget::HeldUntil(_) => timeout(RENEWAL_PAUSE, orders.changed())
+                    .await
+                    .unwrap_or(Ok(())),
+                VipTarget::Absent | VipTarget::Kept => orders.changed().await,
+            };
+            if changed.is_err() {
+                return self.mute_at(Timestamp::ZERO);
+            }
+        }
+    }
+
+    fn mute_at(&self, end: Timestamp) {
+        if let Some(fence) = &self.fence {
+            for address in &self.addresses {
+                fence.order(*address, end);
+            }
+        }
+    }
+}
