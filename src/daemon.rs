@@ -61,6 +61,7 @@ use self::threads::WorkerThreads;
 pub use self::threads::set_up_heap;
 use crate::config::{Config, FenceNeed, KernelLease, WarningKind};
 use crate::health;
+use crate::interfaces;
 use crate::logging::Logging;
 use crate::peers::own;
 use crate::process::orphans;
@@ -161,7 +162,7 @@ pub fn run(mut config: Config, reread: Reread, logging: Logging) -> Result<(), E
     let ended = runtime.block_on(async {
         let services = Services::open(&mut config, reread, logging)?;
         match config.follow.clone() {
-            Some(follow) => follow::supervise(config, follow, services).await,
+            Some(follow) => follow::supervise(config, follow, threads, services).await,
             None => supervise(config, threads, services).await,
         }
     });
@@ -171,11 +172,20 @@ pub fn run(mut config: Config, reread: Reread, logging: Logging) -> Result<(), E
     ended
 }
 
-/// Opens the access to the kernel. Its tasks, and those of all addresses, run on this thread if there is one.
-fn open_kernel(config: &Config, thread: Option<&RuntimeThread>) -> Result<SharedKernel, Error> {
-    let _on_thread = thread.map(|thread| thread.runtime().enter());
-    let clock = BootClock::open().map_err(setup("a timer"))?;
-    SharedKernel::open(config.address_options, config.kernel_lease, clock).map_err(Error::Netlink)
+/// Opens the access to the kernel, if there is a thread for the addresses. Its tasks run there.
+async fn open_kernel(
+    config: &Config,
+    lease: KernelLease,
+    thread: Option<RuntimeThread>,
+) -> Result<Option<Arc<SharedKernel>>, Error> {
+    let open = |thread: RuntimeThread| {
+        let _on_thread = thread.runtime().enter();
+        let clock = BootClock::open().map_err(setup("a timer"))?;
+        SharedKernel::open(config.address_options, lease, clock).map_err(Error::Netlink)
+    };
+    let kernel = thread.map(open).transpose()?.map(Arc::new);
+    interfaces::follow(kernel.as_ref().map(|kernel| Arc::clone(&kernel.netlink))).await;
+    Ok(kernel)
 }
 
 async fn supervise(
@@ -202,10 +212,7 @@ async fn supervise(
     let checks = health::GroupChecks::default();
     // Background tasks. They end with this function, or before.
     let mut beside = JoinSet::new();
-    let kernel = match config.manage_vip {
-        true => Some(Arc::new(open_kernel(&config, addresses.as_ref())?)),
-        false => None,
-    };
+    let kernel = open_kernel(&config, config.kernel_lease, addresses).await?;
     if let Some(why) = kernel.as_ref().and_then(|it| it.no_fence.borrow().clone()) {
         match FenceNeed::of(&config) {
             FenceNeed::Required => return Err(Error::NoFence(why)),
@@ -260,7 +267,7 @@ async fn supervise(
         store: store.clone(),
         process: group_runtime::random(),
         machine: machine(&config),
-        kernel,
+        kernel: kernel.clone(),
         clock: BootClock::open().map_err(setup("a timer"))?,
         peer_network,
         health,
@@ -332,7 +339,10 @@ async fn supervise(
             }
             order = shutdown.next_order() => match order {
                 Order::Stop => shutdown.begin(groups.stop()),
-                Order::LeaveAtOnce => return Err(Error::LeftAtOnce),
+                Order::LeaveAtOnce => {
+                    settle(kernel.as_deref()).await;
+                    return Err(Error::LeftAtOnce);
+                }
             },
         }
         if ended.is_err() && !shutdown.has_begun() {
@@ -348,6 +358,20 @@ async fn supervise(
     };
     tokio::join!(shutdown.finish(clients, groups.finish_hooks()), last_write);
     ended
+}
+
+/// Waits for what the kernel has been asked to do. No process ends while one of its threads waits for a lock there, and an
+/// address that goes meanwhile would stay in the fence.
+async fn settle(kernel: Option<&SharedKernel>) {
+    if let Some(SharedKernel {
+        runtime,
+        fence: Some(fence),
+        ..
+    }) = kernel
+    {
+        let _ = runtime.spawn(tokio::task::yield_now()).await;
+        fence.hand_back(&[]).await;
+    }
 }
 
 /// Blocks SIGHUP until [`unblock_hangup`] is called. It would end a process that has no handler for it

@@ -16,6 +16,7 @@ mod follow;
 pub mod health;
 mod history;
 pub mod hooks;
+mod interfaces;
 pub mod logging;
 pub mod operate;
 pub mod peers;

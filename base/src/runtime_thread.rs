@@ -1,6 +1,6 @@
-//! Driver: a thread for what must not wait for the elections of hundreds of groups.
+//! Driver: a thread for what must not wait for the elections, or must not hold them up.
 //!
-//! These may all be due at the same time, and whatever shares a thread with them waits until each has had
+//! Hundreds of them may all be due at the same time, and whatever shares a thread with them waits until each has had
 //! its turn. A request takes several steps, so its answer would come too late: it would be asked for again,
 //! and the host would lose its addresses although the store has answered. Heartbeats would come too late as
 //! well, and other hosts would consider this one dead. And the kernel would remove addresses that were not

@@ -26,6 +26,7 @@ pub mod claim;
 pub mod connections;
 pub mod error;
 pub mod fence;
+mod flags;
 mod forwarded;
 pub mod heap;
 pub mod link;
@@ -54,6 +55,8 @@ pub use claim::Claim;
 pub use connections::{Connection, Connections};
 pub use error::{Error, Operation};
 pub use fence::Fence;
+#[doc(hidden)]
+pub use flags::is_running;
 pub use forwarded::list_forwarded;
 pub use link::{Link, Mac};
 pub use listen::{Interest, Listener};

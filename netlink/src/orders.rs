@@ -6,7 +6,7 @@
 //! continues, long after the check of the clock on which it is based: an address that has expired
 //! would come back. So nothing waits here. The calling thread sends the message within the call;
 //! the kernel carries it out within the send, and queues its answer before the send returns
-//! (netlink(7)).
+//! (netlink(7)). The send itself waits for as long as something holds rtnl: only the fence covers that.
 
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};

@@ -65,11 +65,14 @@ impl GroupAddresses {
         let link = kernel.map(|shared| {
             let (mut orders, orders_seen) = watch::channel(first);
             let (reports, reports_seen) = watch::channel(None);
+            let counters = Arc::clone(&snapshot_tx.borrow().about.address_counters);
             if is_watched {
                 let watched = Watched {
                     addresses: group.addresses(),
                     fence: shared.fence.clone(),
                     orders: std::mem::replace(&mut orders, watch::Sender::new(first)),
+                    reports: reports.clone(),
+                    counters: Arc::clone(&counters),
                 };
                 tasks.spawn(watched.run(orders.subscribe()));
             }
@@ -81,7 +84,6 @@ impl GroupAddresses {
                 };
                 clients.set_addresses(of_group, group.addresses());
             }
-            let counters = Arc::clone(&snapshot_tx.borrow().about.address_counters);
             let monitored = MonitoredGroup {
                 group: name.as_str().into(),
                 counters: Arc::clone(&counters),

@@ -21,7 +21,8 @@ use super::ownership::Ownership;
 use super::reservations::AddressReservations;
 use super::services::Services;
 use super::stop::Stop;
-use super::{Error, checks, presence, setup, store};
+use super::threads::WorkerThreads;
+use super::{Error, checks, open_kernel, presence, settle, setup, store};
 use crate::config::{Config, Follow, Group, KernelLease};
 use crate::follow::answers::Answers;
 use crate::follow::memory::Memory;
@@ -40,12 +41,12 @@ use crate::status::snapshot::{About, Snapshot};
 use crate::status::socket::StatusSocket;
 use crate::status::takeover::Obstacles;
 use crate::systemd::Notification;
-use crate::vip::shared_kernel::SharedKernel;
 
 /// Runs until a signal stops the follower.
 pub(super) async fn supervise(
     config: Config,
     follow: Follow,
+    threads: WorkerThreads,
     services: Services,
 ) -> Result<(), Error> {
     let (directory, settings) = (services.directory.clone(), &services.settings);
@@ -88,19 +89,12 @@ pub(super) async fn supervise(
     ));
     info!(name: code::GROUP_STARTED, group = name, value = group.trigger_value, ?lock_delay, "following Patroni");
 
-    // A process that needs no fence opens it all the same: the last one may have left its address there.
     let kernel_lease = if follow.is_for_replicas {
         KernelLease::Off
     } else {
         KernelLease::Auto
     };
-    let open = || SharedKernel::open(config.address_options, kernel_lease, clock.clone());
-    let kernel = config
-        .manage_vip
-        .then(open)
-        .transpose()
-        .map_err(Error::Netlink)?
-        .map(Arc::new);
+    let kernel = open_kernel(&config, kernel_lease, threads.addresses).await?;
     let clients = kernel.as_ref().and_then(|kernel| kernel.clients.clone());
     match &kernel {
         Some(kernel) => {
@@ -190,7 +184,7 @@ pub(super) async fn supervise(
     let addresses = GroupAddresses {
         group,
         id,
-        kernel,
+        kernel: kernel.clone(),
         is_watched: true,
         directory,
         reservation,
@@ -225,7 +219,10 @@ pub(super) async fn supervise(
     let _ = stop_tx.send(());
     tokio::select! {
         ended = running => ended?,
-        _ = shutdown.next_order() => return Err(Error::FollowerLeftAtOnce),
+        _ = shutdown.next_order() => {
+            settle(kernel.as_deref()).await;
+            return Err(Error::FollowerLeftAtOnce);
+        }
     }
     shutdown.progress();
     shutdown.finish(clients, hooked.join_next()).await;

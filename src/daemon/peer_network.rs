@@ -243,7 +243,7 @@ impl PeerNetwork {
         let look = async move {
             loop {
                 if let Ok(Some(leader)) = own.store.store_leader(STORE_LEADER_INTERVAL).await {
-                    looks.set_beside_store_leader(own.has_address(leader));
+                    looks.set_beside_store_leader(own::has_address(leader));
                 }
                 clock::tick(STORE_LEADER_INTERVAL).await;
             }
@@ -253,13 +253,6 @@ impl PeerNetwork {
 }
 
 impl OwnContact {
-    /// Returns whether this host has an address. A copy of the kernel's tables spares a listing of all interfaces.
-    fn has_address(&self, address: IpAddr) -> bool {
-        let managed = self.managed.as_ref();
-        let known = managed.and_then(|(netlink, _)| netlink.glance(|it| it.count(address) > 0));
-        known.unwrap_or_else(|| own::has_address(address))
-    }
-
     /// Returns the addresses that this host's own one is looked up by. A witness may have its Consul
     /// on the same machine and no default route, but it reaches the hosts that have the virtual IP.
     fn towards(&self) -> Vec<IpAddr> {

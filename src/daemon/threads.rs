@@ -40,11 +40,11 @@ const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 const TRIM_INTERVAL: Duration = Duration::from_secs(1);
 const TRIM_REST: u32 = 1000;
 
-/// The threads of a process that has too many groups to do their work in between. A reload does not change them.
+/// The threads beside that of the elections. A reload does not change them.
 pub(super) struct WorkerThreads {
-    /// Talks to the store and to the other hosts.
+    /// Talks to the store and to the other hosts, if there are too many groups to do that in between.
     pub(super) network: Option<RuntimeThread>,
-    /// Adds, prolongs, announces and removes the addresses.
+    /// Adds, prolongs, announces and removes the addresses. It stands still while something holds rtnl.
     pub(super) addresses: Option<RuntimeThread>,
 }
 
@@ -54,13 +54,11 @@ impl WorkerThreads {
         let are_needed = config.pacing().has_worker_threads;
         let network =
             || RuntimeThread::start("network", runtime()?, privileges::drop_thread_capabilities);
-        // It keeps the capabilities. Its only work that blocks is to close packet sockets.
+        // It keeps the capabilities. Its second thread closes packet sockets, and records addresses on old kernels.
         let addresses = || RuntimeThread::start("addresses", runtime_with(1)?, || ());
         Ok(Self {
             network: are_needed.then(network).transpose()?,
-            addresses: (are_needed && config.manage_vip)
-                .then(addresses)
-                .transpose()?,
+            addresses: config.manage_vip.then(addresses).transpose()?,
         })
     }
 }

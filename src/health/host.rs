@@ -40,6 +40,9 @@ pub(super) async fn local_port(number: u16, timeout: Duration) -> ProbeResult {
 }
 
 pub(super) fn interface(name: &str) -> ProbeResult {
+    if crate::interfaces::is_running(name) {
+        return ProbeResult::Answered(Ok(()));
+    }
     let found = match getifaddrs() {
         Ok(mut all) => all.find(|it| it.interface_name == name),
         Err(error) => return ProbeResult::NotAsked(format!("cannot be looked at: {error}")),

@@ -9,6 +9,8 @@ use thiserror::Error;
 use vip_core::election::candidate::Secret;
 use vip_core::election::voters::MachineId;
 
+use crate::interfaces::glance;
+
 /// The kernel provided no random numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("the kernel gives no random numbers for a secret")]
@@ -54,17 +56,27 @@ pub fn goes_through(interface: &str, address: IpAddr) -> bool {
         return false;
     };
     let has = |one: &InterfaceAddress| one.interface_name == interface && ip(one) == Some(source);
-    getifaddrs().is_ok_and(|mut all| all.any(|one| has(&one)))
+    glance(|tables| {
+        tables
+            .link(interface)
+            .is_some_and(|link| tables.at(link.index, source).next().is_some())
+    })
+    .unwrap_or_else(|| getifaddrs().is_ok_and(|mut all| all.any(|one| has(&one))))
 }
 
 /// Returns whether this host has an address.
 pub fn has_address(address: IpAddr) -> bool {
-    getifaddrs().is_ok_and(|mut all| all.any(|one| ip(&one) == Some(address)))
+    finds(address) == Some(true)
 }
 
 /// Returns whether the kernel says that this host does not have an address.
 pub(crate) fn lacks_address(address: IpAddr) -> bool {
-    getifaddrs().is_ok_and(|mut all| all.all(|one| ip(&one) != Some(address)))
+    finds(address) == Some(false)
+}
+
+fn finds(address: IpAddr) -> Option<bool> {
+    glance(|tables| tables.count(address) > 0)
+        .or_else(|| Some(getifaddrs().ok()?.any(|one| ip(&one) == Some(address))))
 }
 
 fn ip(one: &InterfaceAddress) -> Option<IpAddr> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use tokio::sync::Notify;
@@ -84,6 +84,8 @@ pub struct AddressCounters {
     pub connections_ended: AtomicU64,
     /// For each address that a provider routes: whether that has said that it comes here, or why not.
     pub(crate) routes: Mutex<BTreeMap<IpAddr, Result<(), String>>>,
+    /// Whether the VIP task waits for the kernel to add an address.
+    pub(crate) is_adding: AtomicBool,
     /// Tells the hooks that an address has been added.
     pub(crate) added: Notify,
     /// For each address, one of its routes that is missing, as a sentence.
@@ -108,6 +110,7 @@ impl AddressCounters {
             clients_reset,
             clients_left,
             connections_ended,
+            is_adding: _,
             added: _,
             routes: _,
             refused_routes: _,

@@ -89,7 +89,9 @@ pub async fn run<K: Kernel, C: Clock>(
         .iter()
         .all(|hand| hand.failed_looks < MAX_FAILED_LOOKS)
     {
-        let order = *link.orders.borrow_and_update();
+        link.orders.mark_unchanged();
+        // A step may wait for the kernel for longer than a lease lasts.
+        let order = || *link.orders.borrow();
         // Boxed to keep the task's future small, because most of the time it only waits.
         let wake_at = Box::pin(task.pass(&clock, &link, &order)).await;
         let sleep = async {
@@ -107,7 +109,7 @@ pub async fn run<K: Kernel, C: Clock>(
     }
     let version = link.orders.borrow().version + 1;
     let target = VipTarget::Absent;
-    let order = VipOrder { version, target };
+    let order = || VipOrder { version, target };
     for _ in 0..LAST_PASSES {
         let wake_at = Box::pin(task.pass(&clock, &link, &order)).await;
         let off = |report: &VipReport| report.version == version && !report.held;
@@ -119,6 +121,9 @@ pub async fn run<K: Kernel, C: Clock>(
             .await;
     }
 }
+
+/// Returns the newest order.
+type Newest<'a> = &'a (dyn Fn() -> VipOrder + Sync);
 
 struct Task<K> {
     addresses: Vec<ManagedAddress<K>>,
@@ -133,7 +138,7 @@ impl<K: Kernel> Task<K> {
         &mut self,
         clock: &C,
         link: &Link,
-        order: &VipOrder,
+        order: Newest<'_>,
     ) -> Option<Timestamp> {
         for hand in &mut self.addresses {
             hand.reconciler.begin();
@@ -165,13 +170,13 @@ impl<K: Kernel> Task<K> {
         &mut self,
         clock: &C,
         link: &Link,
-        order: &VipOrder,
+        order: Newest<'_>,
     ) -> Option<Timestamp> {
         let mut wake_at: Option<Timestamp> = None;
         for number in 0..self.addresses.len() {
             let (before, after) = self.reports.split_at(number);
             let others = before.iter().chain(after.iter().skip(1));
-            let own = aggregate::order_for(order, others);
+            let own = || aggregate::order_for(&order(), others.clone());
             let (report, at) = self.addresses[number]
                 .pass(clock, link, &own, &mut self.turn)
                 .await;
@@ -216,10 +221,11 @@ impl<K: Kernel> ManagedAddress<K> {
         &mut self,
         clock: &C,
         link: &Link,
-        order: &VipOrder,
+        order: Newest<'_>,
         turn: &mut AddPermit,
     ) -> (Option<VipReport>, Option<Timestamp>) {
         for _ in 0..STEPS_PER_PASS {
+            let order = &order();
             match self.reconciler.next(clock.now(), order) {
                 Next::Look => match self.kernel.observe().await {
                     Ok(seen) => {
@@ -241,7 +247,10 @@ impl<K: Kernel> ManagedAddress<K> {
                     );
                 }
                 Next::Do(step) => {
+                    let is_adding = &link.counters.is_adding;
+                    is_adding.store(matches!(step, Step::Add { .. }), Ordering::Relaxed);
                     let result = self.kernel.apply(step).await;
+                    is_adding.store(false, Ordering::Relaxed);
                     count(&link.counters, step, &result);
                     self.journal.done(step, result.as_ref().err());
                     self.reconciler.done(clock.now(), order, step, result);

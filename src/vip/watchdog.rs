@@ -3,14 +3,17 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::timeout;
-use vip_core::election::target::{VipOrder, VipTarget};
+use vip_base::clock;
+use vip_core::election::target::{VipOrder, VipReport, VipTarget};
 use vip_core::election::time::Timestamp;
-use vip_core::vip::watchdog::mute_at;
+use vip_core::vip::watchdog::{Watchdog, mute_at};
 
+use crate::status::counters::AddressCounters;
 use crate::vip::fence::AddressFence;
 
 /// The longest pause between two renewals. The fence's steps are coarse for a long lease, and none is as long as the longest.
@@ -21,11 +24,14 @@ pub(crate) struct Watched {
     pub(crate) addresses: Vec<IpAddr>,
     pub(crate) fence: Option<Arc<AddressFence>>,
     pub(crate) orders: watch::Sender<VipOrder>,
+    pub(crate) reports: watch::Sender<Option<VipReport>>,
+    pub(crate) counters: Arc<AddressCounters>,
 }
 
 impl Watched {
     /// Gives each order to the fence and then to the VIP task, until the driver is gone.
     pub(crate) async fn run(self, mut orders: watch::Receiver<VipOrder>) {
+        let mut watchdog = Watchdog::default();
         loop {
             let order = *orders.borrow_and_update();
             if let Some(end) = mute_at(&order) {
@@ -33,6 +39,11 @@ impl Watched {
             }
             self.orders
                 .send_if_modified(|last| std::mem::replace(last, order) != order);
+            self.reports.send_if_modified(|last| {
+                let is_adding = self.counters.is_adding.load(Ordering::Relaxed);
+                let overdue = watchdog.check(clock::now(), &order, last.as_ref(), is_adding);
+                overdue.is_some() && std::mem::replace(last, overdue) != *last
+            });
             let changed = match order.target {
                 VipTarget::HeldUntil(_) => timeout(RENEWAL_PAUSE, orders.changed())
                     .await

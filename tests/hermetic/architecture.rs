@@ -263,6 +263,7 @@ fn every_library_has_one_home() {
             "src/vip/conflict_questions.rs",
             "src/daemon",
             "src/doctor/gather",
+            "src/interfaces.rs",
             "src/logging.rs",
             "src/operate/failover/addresses.rs",
             "src/setup/checks.rs",

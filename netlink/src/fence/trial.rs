@@ -2,8 +2,7 @@
 //! changes back.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, UdpSocket};
-use std::os::fd::AsRawFd;
+use std::net::{IpAddr, Ipv4Addr};
 use std::thread::{self, sleep};
 use std::time::Duration;
 
@@ -13,6 +12,7 @@ use super::commit::Commits;
 use super::elements::{Elements, expiry};
 use super::renewal::Renewals;
 use super::steps::{MUTE, Purpose};
+use crate::flags::bring_lo_up;
 
 /// How often an element is looked at, a millisecond apart, until it is as it should be.
 const LOOKS: usize = 300;
@@ -72,29 +72,5 @@ pub(super) fn apart<T: Send>(work: impl FnOnce() -> T + Send) -> Option<T> {
             .ok()?
             .join()
             .ok()?
-    })
-}
-
-#[expect(
-    unsafe_code,
-    reason = "nix has no safe way to set the flags of an interface"
-)]
-fn bring_lo_up() -> bool {
-    let mut request = libc::ifreq {
-        ifr_name: [0; libc::IFNAMSIZ],
-        ifr_ifru: libc::__c_anonymous_ifr_ifru {
-            ifru_flags: libc::IFF_UP as _,
-        },
-    };
-    [request.ifr_name[0], request.ifr_name[1]] = [b'l' as _, b'o' as _];
-    UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).is_ok_and(|socket| {
-        // SAFETY: the socket is open, and the pointer is to a whole `ifreq` that lives through the call, which only reads it.
-        unsafe {
-            libc::ioctl(
-                socket.as_raw_fd(),
-                libc::SIOCSIFFLAGS as _,
-                &raw const request,
-            ) == 0
-        }
     })
 }

@@ -142,7 +142,17 @@ impl Takeover {
     }
 
     async fn take_over(&self, vip: &Vip) -> Result<(), String> {
-        if takeover::take_over(&self.kernel.netlink, vip, &self.named(), self.lifetime).await? {
+        let (netlink, taken) = (Arc::clone(&self.kernel.netlink), vip.clone());
+        let (named, lifetime) = (self.named(), self.lifetime);
+        // This waits for rtnl.
+        let taking = async move { takeover::take_over(&netlink, &taken, &named, lifetime).await };
+        if self
+            .kernel
+            .runtime
+            .spawn(taking)
+            .await
+            .map_err(|error| error.to_string())??
+        {
             info!(group = self.group.name(), address = %vip.address, "took over the address that another program has added");
         }
         Ok(())

@@ -1,0 +1,38 @@
+//! Applier: the flags of an interface, by ioctl. To read them in that way does not wait for rtnl.
+
+use std::net::{Ipv4Addr, UdpSocket};
+use std::os::fd::AsRawFd;
+
+/// Returns whether an interface is up, and can carry packets (`IFF_RUNNING`).
+pub fn is_running(interface: &str) -> bool {
+    flags(interface, None).is_some_and(|flags| flags & libc::IFF_RUNNING != 0)
+}
+
+pub(crate) fn bring_lo_up() -> bool {
+    flags("lo", Some(libc::IFF_UP)).is_some()
+}
+
+/// Sets the flags to `new`, or else reads them.
+#[expect(
+    unsafe_code,
+    reason = "nix has no safe way to the flags of one interface"
+)]
+fn flags(interface: &str, new: Option<i32>) -> Option<i32> {
+    let mut request = libc::ifreq {
+        ifr_name: [0; libc::IFNAMSIZ],
+        ifr_ifru: libc::__c_anonymous_ifr_ifru {
+            ifru_flags: new.unwrap_or_default() as _,
+        },
+    };
+    for (place, byte) in request.ifr_name.iter_mut().zip(interface.bytes()) {
+        *place = byte as _;
+    }
+    let operation = new.map_or(libc::SIOCGIFFLAGS, |_| libc::SIOCSIFFLAGS);
+    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
+    // SAFETY: the socket is open, and the pointer is to a whole `ifreq` that lives through the call. The kernel ends the name
+    // itself. The flags are the member of the union that was written above, and that both operations use.
+    unsafe {
+        (libc::ioctl(socket.as_raw_fd(), operation as _, &raw mut request) == 0)
+            .then(|| request.ifr_ifru.ifru_flags.into())
+    }
+}
