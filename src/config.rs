@@ -119,6 +119,8 @@ pub struct Config {
     pub log: Log,
     /// Settings that can be used, but are probably not what the operator meant.
     pub warnings: Vec<Warning>,
+    /// The least lifetime of an address behind the fence, in whole seconds, if one was chosen.
+    pub(crate) address_lifetime: Option<Duration>,
     /// How the files of [`Config::access`] are read again.
     pub(crate) renewal: Renewal,
     pub(crate) health_tls: HealthTls,
@@ -390,6 +392,7 @@ fn load_up_to(
     let kernel_lease = process.kernel_lease.as_ref().map(|lease| lease.value);
     let check_mode = process.check_mode.as_ref().map(|mode| mode.value);
     let Findings { problems, warnings } = findings.without_repetitions();
+    let address_lifetime = address_options.lifetime();
     let whole = (
         groups,
         access,
@@ -429,6 +432,7 @@ fn load_up_to(
             manage_vip: manage_vip && !is_routed,
             kernel_lease,
             address_options,
+            address_lifetime,
             probe: probe.filter(|_| !is_witness).map(|probe| probe.value),
             hooks,
             keeps_privileges,

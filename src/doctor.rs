@@ -51,7 +51,6 @@ use crate::follow::Source;
 use crate::operate::{self, CommandContext, Consent};
 use crate::status::GroupReport;
 use crate::status::verdict::Verdict;
-use crate::vip::fence::leftovers;
 
 /// The process id of the daemon that runs for a group, `None` if none runs, or the reason why that
 /// cannot be determined.
@@ -109,8 +108,7 @@ pub(crate) fn run_with(
         .map_err(Error::Runtime)?;
     let client = store?;
     let open_at = runtime.block_on(gather::open_store::look(config));
-    // Who may not look is told so with the finding about the takeover.
-    let leftovers = runtime.block_on(leftovers::find()).unwrap_or_default();
+    let of_fence = runtime.block_on(gather::fence::look(config));
     if let Some(source) = Source::of(config, client.clone()) {
         let facts = runtime.block_on(gather::follow::look(config, &source));
         runtime.shutdown_background();
@@ -119,7 +117,7 @@ pub(crate) fn run_with(
         judge_loading(config, facts.daemon.as_ref(), &mut findings);
         judge_endpoints(config, &mut findings);
         follow::judge(&facts, &mut findings);
-        fence::judge(&leftovers, &mut findings);
+        fence::judge(&of_fence, &mut findings);
         for verdict in verdicts(config).values() {
             verdict::judge(verdict, false, &mut findings);
         }
@@ -175,7 +173,7 @@ pub(crate) fn run_with(
         health::judge_lack(&mut shared);
     }
     host::judge(&facts.host, &mut shared);
-    fence::judge(&leftovers, &mut shared);
+    fence::judge(&of_fence, &mut shared);
     if let (
         FenceNeed::Required,
         Some(host::Takeover::KernelLacks(_) | host::Takeover::Refused(_)),

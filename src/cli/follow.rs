@@ -20,6 +20,12 @@ pub struct FollowFlags {
     #[arg(long, value_name = "FILE", help_heading = None::<&str>, display_order = 0)]
     pub(crate) config: Vec<PathBuf>,
 
+    // Flags for everybody stand here, too, if they are newer than `Flags`, which programs may build field by field.
+    /// Lifetime of the address behind the fence, in whole seconds up to 15s. It is renewed at half of that, and
+    /// outlasts a dead daemon for as long [default: as short as possible]
+    #[arg(long, value_name = "DURATION", help_heading = "Address")]
+    pub(crate) address_lifetime: Option<String>,
+
     /// For status, doctor, check-config and acl-policy: the file or the flags are a follower's
     #[arg(long)]
     pub(crate) follow: bool,

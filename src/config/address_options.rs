@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
+use vip_core::election::lease::MAX_KERNEL_LIFETIME;
+
 use super::describe::Lines;
 use super::layers::ConfigLayers;
 use super::options::{
-    CARRIER_DELAY, GIVE_UP_WHEN_UNREACHABLE, IPV6_DAD, MANAGE_VIP, PROBE_BEFORE_TAKEOVER,
-    RESET_CLIENTS, VIP_SOURCE, VOUCH, WITNESS,
+    ADDRESS_LIFETIME, CARRIER_DELAY, GIVE_UP_WHEN_UNREACHABLE, IPV6_DAD, MANAGE_VIP,
+    PROBE_BEFORE_TAKEOVER, RESET_CLIENTS, VIP_SOURCE, VOUCH, WITNESS,
 };
 use super::origin::Sourced;
-use super::report::Findings;
+use super::report::{Fault, Findings};
 use super::resolver::{Resolver, Time, boolean, time_within};
 
 /// How the virtual IPs of this host behave.
@@ -49,6 +51,8 @@ pub(super) struct Draft {
     vouch: Option<Sourced<bool>>,
     witness: Option<Sourced<bool>>,
     give_up: Option<Sourced<bool>>,
+    /// Also `None` if it is not set.
+    lifetime: Option<Sourced<Time>>,
 }
 
 const DEFAULT_CARRIER_DELAY: Duration = Duration::from_millis(300);
@@ -82,6 +86,11 @@ impl Draft {
             vouch: resolver.choice(&VOUCH, true),
             witness: resolver.option(&WITNESS, false, boolean),
             give_up: resolver.option(&GIVE_UP_WHEN_UNREACHABLE, false, boolean),
+            lifetime: resolver.text(&ADDRESS_LIFETIME).and_then(|written| {
+                resolver
+                    .findings
+                    .accept(ADDRESS_LIFETIME.name, &written, lifetime(&written.value))
+            }),
         };
         if manage_vip {
             asked.describe(lines);
@@ -96,6 +105,7 @@ impl Draft {
             resolver.warn_without_effect(WITNESS.name, asked.witness.as_ref(), without);
             let give_up = asked.give_up.as_ref();
             resolver.warn_without_effect(GIVE_UP_WHEN_UNREACHABLE.name, give_up, without);
+            resolver.warn_without_effect(ADDRESS_LIFETIME.name, asked.lifetime.as_ref(), without);
         }
         asked
     }
@@ -103,6 +113,10 @@ impl Draft {
     /// Returns whether this host never has the address.
     pub(super) fn is_witness(&self) -> bool {
         self.witness.as_ref().is_some_and(|witness| witness.value)
+    }
+
+    pub(super) fn lifetime(&self) -> Option<Duration> {
+        Some(self.lifetime.as_ref()?.value.duration)
     }
 
     fn describe(&self, lines: &mut Lines) {
@@ -119,6 +133,7 @@ impl Draft {
         lines.add(WITNESS.name, self.witness.as_ref(), bool::to_string);
         let give_up = self.give_up.as_ref();
         lines.add(GIVE_UP_WHEN_UNREACHABLE.name, give_up, bool::to_string);
+        lines.add(ADDRESS_LIFETIME.name, self.lifetime.as_ref(), Time::show);
     }
 
     /// Returns the options, or `None` if a problem was reported.
@@ -140,5 +155,16 @@ impl Draft {
             is_witness: self.witness.as_ref()?.value,
             gives_up_unanswered: self.give_up.as_ref()?.value,
         })
+    }
+}
+
+fn lifetime(text: &str) -> Result<Time, Fault> {
+    let time =
+        time_within(Duration::from_secs(1)..=Duration::from_secs(MAX_KERNEL_LIFETIME))(text)?;
+    match time.duration.subsec_nanos() {
+        0 => Ok(time),
+        _ => Err(Fault::NotOneOf {
+            known: "a whole number of seconds",
+        }),
     }
 }

@@ -40,6 +40,7 @@ impl Config {
             manage_vip,
             kernel_lease,
             address_options,
+            address_lifetime,
             probe: _,
             hooks: _,
             keeps_privileges,
@@ -81,6 +82,11 @@ impl Config {
         if *manage_vip && next.manage_vip {
             changes.choice(&options::KERNEL_LEASE, *kernel_lease, next.kernel_lease);
             changes.address_options(address_options, &next.address_options);
+            changes.time(
+                &options::ADDRESS_LIFETIME,
+                *address_lifetime,
+                next.address_lifetime,
+            );
         }
         let (from, to) = (peers.is_some(), next.peers.is_some());
         changes.choice(&options::PEER_WATCH, from, to);

@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -32,6 +33,8 @@ pub(super) struct GroupAddresses {
     pub(super) kernel: Option<Arc<SharedKernel>>,
     /// Whether the group has a watchdog, and with that a fence at every lock-delay.
     pub(super) is_watched: bool,
+    /// The value of `address-lifetime`.
+    pub(super) lifetime: Option<Duration>,
     pub(super) directory: RuntimeDirectory,
     pub(super) reservation: AddressReservation,
 }
@@ -57,6 +60,7 @@ impl GroupAddresses {
             id,
             kernel,
             is_watched,
+            lifetime,
             directory,
             reservation,
         } = self;
@@ -91,7 +95,8 @@ impl GroupAddresses {
             let kernels = group.vips.iter().cloned().map(|vip| {
                 let (address, announcing) = (vip.address, vip.announcing);
                 let file = AddressFile::of(&directory, &name, address);
-                let kernel = LinkKernel::new(vip, Arc::clone(&shared), file, monitored.clone());
+                let kernel = LinkKernel::new(vip, Arc::clone(&shared), file, monitored.clone())
+                    .with_lifetime(lifetime);
                 let routes = group.routes.iter().filter(|(owner, _)| *owner == address);
                 (
                     address,

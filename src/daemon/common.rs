@@ -160,6 +160,7 @@ impl ProcessContext {
                 id: group_id(plan.configured.name()),
                 kernel: self.kernel.clone(),
                 is_watched: plan.wants_fence,
+                lifetime: self.config.address_lifetime,
                 directory: self.directory.clone(),
                 reservation,
             },

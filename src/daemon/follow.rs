@@ -161,6 +161,7 @@ pub(super) async fn supervise(
         source_tx.send_replace(Arc::new(source));
         reach_tx.send_replace(reach);
     };
+    let lifetime = config.address_lifetime;
     let mut shutdown = services.serve(&mut beside, config, prepare, replace);
     beside.spawn(async move {
         let _ = timeout(lock_delay, snapshot.wait_for(|it| it.role != Role::Joining)).await;
@@ -186,6 +187,7 @@ pub(super) async fn supervise(
         id,
         kernel: kernel.clone(),
         is_watched: true,
+        lifetime,
         directory,
         reservation,
     };

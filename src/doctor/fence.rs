@@ -1,10 +1,30 @@
-//! Pure: judges what is left in the fence.
+//! Pure: judges what is left in the fence, and the lifetime behind it.
+
+use std::time::Duration;
 
 use super::report::Findings;
 use crate::vip::fence::leftovers::Leftover;
 
-pub(super) fn judge(leftovers: &[Leftover], findings: &mut Findings) {
-    for Leftover { address, is_up } in leftovers {
+/// ntpd looks for new addresses 2 s after the last change of any, so half of the lifetime has to be longer.
+const QUIET_ENOUGH: Duration = Duration::from_secs(6);
+
+pub(super) struct Facts {
+    pub(super) leftovers: Vec<Leftover>,
+    /// Whether ntpd runs on a host that may get the address with a lifetime.
+    pub(super) disturbs_ntpd: bool,
+    /// The value of `address-lifetime`.
+    pub(super) lifetime: Option<Duration>,
+}
+
+pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
+    if facts.disturbs_ntpd && facts.lifetime < Some(QUIET_ENOUGH) {
+        findings.warning(
+            "lifetime",
+            "ntpd runs here, and each renewal of the address puts off its search for new ones: it may never answer on the virtual IP",
+            "if it should, set address-lifetime: 10s and restart; a dead daemon's address then stays on the interface that long, mute",
+        );
+    }
+    for Leftover { address, is_up } in &facts.leftovers {
         let delete = |family| format!("delete element {family} vip-elector held {{ {address} }}");
         let commands = match address.is_ipv4() {
             true => format!("{}; {}", delete("ip"), delete("arp")),

@@ -6,6 +6,7 @@ mod agent;
 mod consul;
 mod election;
 mod etcd;
+pub(super) mod fence;
 pub(super) mod follow;
 pub(super) mod health;
 mod host;

@@ -57,6 +57,8 @@ pub struct LinkKernel {
     is_lent: bool,
     /// The interface on which the kernel keeps the address, and for how long.
     kept: Option<(u32, Given)>,
+    /// The value of `address-lifetime`.
+    chosen_lifetime: Option<Duration>,
     /// Whether this host reaches the network of the address only by a route of ours.
     needs_route: bool,
     /// Whether a route of ours may exist. An earlier process may have left one.
@@ -95,6 +97,7 @@ impl LinkKernel {
             is_here: false,
             is_lent: true,
             kept: None,
+            chosen_lifetime: None,
             needs_route: false,
             has_route: true,
             own_routes: OwnRoutes::default(),
@@ -109,6 +112,12 @@ impl LinkKernel {
         self
     }
 
+    /// Gives the address at least this lifetime while it is behind the fence.
+    pub(crate) fn with_lifetime(mut self, lifetime: Option<Duration>) -> Self {
+        self.chosen_lifetime = lifetime;
+        self
+    }
+
     /// Whether this process or an earlier one has added this address.
     fn is_ours(&self, address: &Address) -> bool {
         address.is_ours() || self.unmarked.as_ref().is_some_and(|it| it.is_ours(address))
@@ -120,11 +129,13 @@ impl LinkKernel {
         // may depend on it, and would be removed together with it.
         let is_wide = vip.prefix < Vip::host(address).prefix();
         let stands_free = || !is_covered(address, tables.networks(index));
+        let has_lost_fence = self.kept.is_some_and(|(_, given)| given.needs_fence)
+            && self.no_fence.borrow().is_some();
         if vip.dad_failed {
             VipState::Duplicate
         } else if vip.tentative {
             VipState::Tentative
-        } else if self.is_lent && vip.outlasts_leases() {
+        } else if self.is_lent && vip.outlasts_leases() || has_lost_fence {
             VipState::Changed
         } else if is_wide && stands_free() || tables.comes_first(index, address) {
             VipState::Misplaced
@@ -432,6 +443,7 @@ impl LinkKernel {
         let request = |lifetime| Request {
             lifetime,
             now,
+            chosen: self.chosen_lifetime,
             has_fence: muted_at.is_some() && self.no_fence.borrow().is_none(),
         };
         let netlink = &self.shared.netlink;

@@ -101,13 +101,13 @@ pub(super) const fn choices<const N: usize>(
 /// Defines a constant for each row, and the lists `OWN_OPTIONS` and `ROWS` of all rows.
 macro_rules! option_table {
     ($(
-        $constant:ident = $name:literal $(in $field:ident)?, $reload:expr, $scope:expr
+        $constant:ident = $name:literal $(in $($field:ident).+)?, $reload:expr, $scope:expr
         $(, $type:ty { $($word:literal => $meaning:expr),+ })?;
     )*) => {
         $(pub(super) const $constant: OwnOption$(<$type>)? = OwnOption {
             name: $name,
             flag: concat!("--", $name),
-            typed: typed_by!($($field)?),
+            typed: typed_by!($($($field).+)?),
             reload: $reload,
             scope: $scope,
             words: &[$($($word),+)?],
@@ -130,8 +130,8 @@ macro_rules! typed_by {
     () => {
         |_| None
     };
-    ($field:ident) => {
-        |flags| flags.$field.as_ref()
+    ($($field:ident).+) => {
+        |flags| flags.$($field).+.as_ref()
     };
 }
 

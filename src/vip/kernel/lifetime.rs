@@ -15,6 +15,8 @@ const SPARE: Duration = Duration::from_millis(40);
 pub(super) struct Request {
     pub(super) lifetime: KernelLifetime,
     pub(super) now: Timestamp,
+    /// The value of `address-lifetime`.
+    pub(super) chosen: Option<Duration>,
     /// Whether the address is behind a fence that works.
     pub(super) has_fence: bool,
 }
@@ -23,30 +25,51 @@ pub(super) struct Request {
 #[derive(Clone, Copy)]
 pub(super) struct Given {
     pub(super) lifetime: Lifetime,
+    /// Whether it is the chosen one, which has to be shortened if the fence is lost.
+    pub(super) needs_fence: bool,
     at: Timestamp,
 }
 
 impl Request {
     pub(super) fn grant(self) -> Result<Given, String> {
+        let least = self.chosen().unwrap_or_default().as_secs();
         let lifetime = match self.lifetime {
             KernelLifetime::Unlimited => Some(Lifetime::unlimited()),
-            KernelLifetime::Seconds(seconds) => Lifetime::seconds(seconds),
+            KernelLifetime::Seconds(seconds) => Lifetime::seconds(seconds.max(least)),
             KernelLifetime::MutedAt(end) if end <= self.now => None,
             KernelLifetime::MutedAt(end) if self.has_fence => {
-                Lifetime::seconds(muted_lifetime(end.since(self.now)))
+                Lifetime::seconds(muted_lifetime(end.since(self.now)).max(least))
             }
             // Nothing mutes the address, so it gets the shortest lifetime that there is.
             KernelLifetime::MutedAt(_) => Lifetime::seconds(1),
         };
         Ok(Given {
             lifetime: lifetime.ok_or("the lease has ended while the fence was renewed")?,
+            needs_fence: self.chosen().is_some(),
             at: self.now,
         })
     }
 
     /// Returns whether the kernel need not be told.
     pub(super) fn is_met_by(self, given: Given) -> bool {
-        matches!(self.lifetime, KernelLifetime::MutedAt(end) if given.outlasts(end))
+        // The halves are counted from boot, so all addresses are renewed together, and who watches them has long pauses.
+        let half = |at: Timestamp| {
+            (2 * at.since_boot().as_millis()).checked_div(self.chosen()?.as_millis())
+        };
+        let end = match self.lifetime {
+            KernelLifetime::MutedAt(end) => end,
+            KernelLifetime::Seconds(seconds) if given.needs_fence => {
+                self.now + Duration::from_secs(seconds)
+            }
+            KernelLifetime::Seconds(_) | KernelLifetime::Unlimited => return false,
+        };
+        given.outlasts(end)
+            && half(given.at) == half(self.now)
+            && given.needs_fence == self.chosen().is_some()
+    }
+
+    fn chosen(self) -> Option<Duration> {
+        self.chosen.filter(|_| self.has_fence)
     }
 }
 
@@ -69,6 +92,7 @@ mod tests {
         Request {
             lifetime: KernelLifetime::MutedAt(at(now + left)),
             now: at(now),
+            chosen: None,
             has_fence,
         }
     }
@@ -81,6 +105,40 @@ mod tests {
     fn an_address_outlasts_its_lease_only_behind_a_fence() {
         assert_eq!(seconds(request(0, 1900, true)), Some(3));
         assert_eq!(seconds(request(0, 1900, false)), Some(1));
+    }
+
+    fn quiet(now: u64, has_fence: bool) -> [Request; 2] {
+        let chosen = Some(Duration::from_secs(10));
+        let short = Request {
+            chosen,
+            ..request(now, 790, has_fence)
+        };
+        let lifetime = KernelLifetime::Seconds(1);
+        [short, Request { lifetime, ..short }]
+    }
+
+    #[test]
+    fn a_chosen_lifetime_is_renewed_at_its_halves_whenever_the_address_was_added() {
+        for (added, lease) in [(100, 0), (4900, 0), (100, 1), (4900, 1)] {
+            let mut given = quiet(added, true)[lease].grant().unwrap();
+            let mut renewed = Vec::new();
+            for now in (added..16_000).step_by(100) {
+                let request = quiet(now, true)[lease];
+                if !request.is_met_by(given) {
+                    given = request.grant().unwrap();
+                    renewed.push(now);
+                }
+            }
+            assert_eq!(renewed, [5000, 10_000, 15_000]);
+        }
+    }
+
+    #[test]
+    fn a_chosen_lifetime_ends_with_the_fence() {
+        for (before, after) in quiet(0, true).into_iter().zip(quiet(100, false)) {
+            assert!(!after.is_met_by(before.grant().unwrap()));
+            assert_eq!([before, after].map(seconds), [Some(10), Some(1)]);
+        }
     }
 
     #[test]
