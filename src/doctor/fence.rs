@@ -50,3 +50,35 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::doctor::report::Level;
+
+    fn levels(is_up: &[bool], disturbs_ntpd: bool, seconds: Option<u64>) -> Vec<Level> {
+        let address = [192, 0, 2, 9].into();
+        let facts = Facts {
+            leftovers: Vec::from_iter(is_up.iter().map(|&is_up| Leftover { address, is_up })),
+            disturbs_ntpd,
+            lifetime: seconds.map(Duration::from_secs),
+        };
+        let mut findings = Findings::of(None);
+        judge(&facts, &mut findings);
+        findings.done().iter().map(|found| found.level).collect()
+    }
+
+    #[test]
+    fn a_leftover_is_a_problem_once_it_mutes_an_address() {
+        assert_eq!(
+            levels(&[false, true], false, None),
+            [Level::Warning, Level::Problem]
+        );
+    }
+
+    #[test]
+    fn a_long_lifetime_is_advised_beside_ntpd() {
+        let advice = [None, Some(4), Some(10)].map(|seconds| levels(&[], true, seconds).len());
+        assert_eq!(advice, [1, 1, 0]);
+    }
+}

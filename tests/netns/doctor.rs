@@ -55,7 +55,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     trials
 }
 
-fn doctor_of_file(host: &Host) -> Result<Found, Box<dyn Error>> {
+pub(crate) fn doctor_of_file(host: &Host) -> Result<Found, Box<dyn Error>> {
     let file = host.directory().join("vip-manager.yml");
     run_doctor(
         host.command(DAEMON)
@@ -330,7 +330,7 @@ fn run_doctor(command: &mut Command) -> Result<Found, Box<dyn Error>> {
     Ok((output.status.code(), findings.clone()))
 }
 
-fn has(found: &[Value], level: &str, about: &str, words: &str) {
+pub(crate) fn has(found: &[Value], level: &str, about: &str, words: &str) {
     let is = |finding: &Value| {
         finding["level"] == level
             && finding["about"] == about

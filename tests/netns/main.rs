@@ -9,6 +9,7 @@ mod adoption;
 mod alone;
 mod answers;
 mod balancer;
+mod busy_kernel;
 mod certificates;
 mod changed_checks;
 mod checks;
@@ -82,6 +83,7 @@ fn main() -> ExitCode {
         .chain(takeover::trials())
         .chain(pauses::trials())
         .chain(cut_off::trials())
+        .chain(busy_kernel::trials())
         .chain(fence::trials())
         .chain(members::trials())
         .chain(checks::trials())

@@ -1,6 +1,7 @@
 //! Tests that an address is mute as soon as its lease is over, seen from the other end of the cable.
 
 pub(crate) mod beside;
+pub(crate) mod busy;
 pub(crate) mod leftover;
 mod nftables;
 mod traffic;

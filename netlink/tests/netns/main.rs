@@ -184,6 +184,16 @@ fn main() -> ExitCode {
             "a_fence_that_has_failed_is_back_only_when_it_works",
             fence::leftover::failed,
         )),
+        trial(
+            "the_fence_and_the_tables_are_right_while_rtnl_is_held",
+            fence::busy::rtnl,
+        )
+        .with_kind("needs cargo lab --kernel")
+        .with_ignored_flag(!vip_lab::busy::may_hold_rtnl()),
+        trial(
+            "the_fence_and_the_tables_are_right_while_nftables_is_held",
+            fence::busy::held_nftables,
+        ),
         trial("renewals_cost_little", fence::cost),
     ];
     vip_lab::runner::main(&[], trials)

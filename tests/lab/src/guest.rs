@@ -12,13 +12,11 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use kernel::Kernel;
 use root::Root;
+use vip_lab::busy::GUEST_DAEMON;
 use vip_lab::parts;
 
 use crate::compile::{self, Profile};
 use crate::screen::Screen;
-
-/// The environment variable that has the daemon's path in a guest, where nothing can be built.
-const DAEMON: &str = "VIP_LAB_GUEST_DAEMON";
 
 /// What is measured without a command. A death costs about 0.9 s with the fence, and 3.6 s without.
 const DEATHS: &str = "bench --light --store etcd --stacks ours,keepalived \
@@ -60,7 +58,7 @@ impl Arguments {
 
 /// Returns the daemon's path if this process runs in a guest.
 pub(super) fn daemon() -> Option<PathBuf> {
-    std::env::var_os(DAEMON).map(PathBuf::from)
+    std::env::var_os(GUEST_DAEMON).map(PathBuf::from)
 }
 
 /// Boots `kernel`, and returns whether everything succeeded there. `command` has the arguments of
@@ -125,7 +123,7 @@ fn furnish(
     for program in programs.iter().chain([&daemon]).chain(&tests) {
         root.add_program(program)?;
     }
-    let mut lines = vec![format!("export {DAEMON}={}", quoted(daemon))];
+    let mut lines = vec![format!("export {GUEST_DAEMON}={}", quoted(daemon))];
     if let Some(tests) = tests {
         let tests = quoted(std::path::absolute(tests)?);
         lines.push(format!("step {tests} --test-threads=1"));

@@ -1,0 +1,120 @@
+//! Tries to falsify what the safety argument assumes of a kernel whose rtnl or nftables is held for 10 s.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, sleep};
+use std::time::{Duration, Instant};
+
+use vip_lab::busy::hold_rtnl;
+use vip_netlink::{Fence, Lifetime, Netlink, Vip};
+
+use super::nftables::{change, nftables};
+use super::traffic::{Frames, Lease, Traffic, assert_ends, millis};
+use super::{ADDRESSES, take};
+use crate::world::{Outcome, World, host, link, seconds};
+
+const HELD: Duration = Duration::from_secs(10);
+
+/// Sees that an address is revived, renewed and muted on time, and that a look at the fence says so.
+fn keeps_time(fence: &Fence, vip: Vip, traffic: &Traffic) -> Outcome {
+    let (address, mut lease) = (vip.address(), Lease::of(500));
+    assert!(fence.revive(address, || lease.left())?);
+    let stop = Instant::now() + millis(700);
+    let sent = traffic.run(millis(1500), || {
+        if Instant::now() < stop {
+            lease = Lease::of(500);
+            assert!(fence.renew(address, || lease.left())?);
+        }
+        Ok(())
+    })?;
+    assert_ends(&sent, lease);
+    assert!(fence.mutes(address)? && fence.is_intact()?);
+    Ok(())
+}
+
+pub(crate) async fn rtnl(world: World) -> Outcome {
+    let (netlink, fence) = (Netlink::open()?, Fence::open()?);
+    let eth0 = link(&netlink, "eth0").await?;
+    for (address, late) in ADDRESSES.into_iter().zip(["192.0.2.10", "2001:db8::10"]) {
+        let (vip, late) = (host(address)?, host(late)?);
+        let (traffic, to_late) = (
+            Traffic::new(&world, vip.address())?,
+            Traffic::new(&world, late.address())?,
+        );
+        let is_seen = |vip: Vip| netlink.glance(|tables| tables.count(vip.address()) > 0);
+        take(&fence, &netlink, &eth0, vip, Lease::of(500))?;
+        // The kernel finishes an IPv6 address in a thread that needs rtnl.
+        sleep(millis(100));
+        netlink.refresh(&eth0, vip, seconds(1)?)?;
+        thread::scope(|scope| -> Outcome {
+            let held = hold_rtnl()?;
+            fence.hold(&eth0, late.address(), || millis(500))?;
+            let adding = scope.spawn(|| netlink.add(&eth0, late, Lifetime::MAX));
+            keeps_time(&fence, vip, &traffic)?;
+            let sent = traffic.run(HELD, || Ok(()))?;
+            assert!(sent.iter().all(|(_, arrived)| !arrived), "{address}");
+            // Its lifetime is long over.
+            keeps_time(&fence, vip, &traffic)?;
+            assert_eq!([vip, late].map(is_seen), [Some(true), Some(false)]);
+            assert!(vip_netlink::is_running("eth0") && !adding.is_finished());
+            drop(held);
+            Ok(adding.join().map_err(|_| "the add has panicked")??)
+        })?;
+        assert_eq!(is_seen(late), Some(true));
+        let sent = to_late.run(millis(1500), || Ok(()))?;
+        assert!(sent.iter().all(|(_, arrived)| !arrived), "{late}");
+        assert_eq!(
+            (is_seen(vip), world.shown_address(vip)?),
+            (Some(false), None)
+        );
+    }
+    Ok(())
+}
+
+/// The kernel undoes a batch without an end, and holds nftables while it waits for all processors. So a queue of them keeps it held.
+pub(crate) async fn held_nftables(world: World) -> Outcome {
+    const QUEUE: usize = 200;
+    const END_OF_BATCH: usize = 20;
+    let (netlink, fence) = (Netlink::open()?, Fence::open()?);
+    let (eth0, vip) = (link(&netlink, "eth0").await?, host(ADDRESSES[0])?);
+    let (traffic, frames) = (Traffic::new(&world, vip.address())?, Frames::open(&world)?);
+    take(&fence, &netlink, &eth0, vip, Lease::of(500))?;
+    let batch = change(libc::NFT_MSG_NEWTABLE, libc::NFPROTO_INET, &["own"]);
+    let (unfinished, _) = batch.split_at(batch.len() - END_OF_BATCH);
+    let (start, is_over) = (Instant::now(), AtomicBool::new(false));
+    thread::scope(|scope| {
+        for _ in 0..QUEUE {
+            scope.spawn(|| {
+                while !is_over.load(Ordering::Relaxed) && start.elapsed() < 2 * HELD {
+                    nftables(unfinished).expect("a new table");
+                }
+            });
+        }
+        let waiting = scope.spawn(|| {
+            let asked = Instant::now();
+            nftables(unfinished).map(|()| asked.elapsed())
+        });
+        while start.elapsed() < HELD {
+            keeps_time(&fence, vip, &traffic)?;
+            netlink.remove(&eth0, vip)?;
+            assert_eq!(
+                netlink.glance(|tables| tables.count(vip.address())),
+                Some(0)
+            );
+            netlink.add(&eth0, vip, Lifetime::MAX)?;
+        }
+        world
+            .peer
+            .ip(&["neighbour", "delete", ADDRESSES[0], "dev", "eth0"])?;
+        frames.from(vip.address())?;
+        traffic.peer.send(b"who are you")?;
+        sleep(millis(100));
+        assert_eq!(frames.from(vip.address())?, 0, "answers to ARP");
+        is_over.store(true, Ordering::Relaxed);
+        let waited = waiting.join().map_err(|_| "the change has panicked")??;
+        assert!(
+            waited > millis(500),
+            "nftables was held for only {waited:?}; is /sys/kernel/rcu_expedited set?"
+        );
+        Ok(())
+    })
+}

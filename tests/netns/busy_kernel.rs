@@ -1,0 +1,225 @@
+//! Tests of a daemon whose addresses wait for the kernel, and of what a dead one leaves in the fence. A long
+//! `address-lifetime` stands for a kernel that lets nothing expire.
+
+use std::error::Error;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use libtest_mimic::{Failed, Trial};
+use serde_json::Value;
+use vip_lab::busy::StalledAddresses;
+use vip_lab::cluster::{Cluster, Host, Program, Setup, VIP};
+use vip_lab::time::until;
+
+use crate::DAEMON;
+use crate::alone::LIMIT;
+use crate::doctor::{doctor_of_file, has};
+use crate::takeover::until_all_stand;
+
+type Tried<T = ()> = Result<T, Box<dyn Error>>;
+type Test = fn(&mut Cluster, &str) -> Tried;
+
+/// Longer than a lease.
+const WHILE: Duration = Duration::from_secs(4);
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let lacks_nft = std::process::Command::new("nft")
+        .arg("--version")
+        .output()
+        .is_err();
+    // Each with its lock-delay, and whether it needs nft.
+    let tests: [(&str, &str, bool, Test); 7] = [
+        ("a_healthy_leader_stays", "2s", false, stays),
+        (
+            "a_healthy_leader_with_a_long_lease_stays",
+            "3s",
+            false,
+            stays,
+        ),
+        (
+            "a_leader_that_gives_up_is_mute_and_waited_out",
+            "2s",
+            false,
+            gives_up,
+        ),
+        (
+            "a_successor_that_cannot_add_the_address_is_replaced",
+            "2s",
+            false,
+            cannot_add,
+        ),
+        (
+            "a_stop_that_is_cut_short_leaves_nothing_in_the_fence",
+            "2s",
+            true,
+            stop,
+        ),
+        (
+            "a_dead_leader_stays_mute_until_a_daemon_sees_its_address_gone",
+            "3s",
+            true,
+            dead,
+        ),
+        (
+            "the_chosen_lifetime_goes_and_returns_with_the_fence",
+            "3s",
+            true,
+            lost_fence,
+        ),
+    ];
+    let trial = |(name, delay, needs_nft, test): (&str, &str, bool, Test)| {
+        let program = Program::manager(DAEMON)
+            .args(["--address-lifetime=15s", &format!("--lock-delay={delay}")]);
+        let setup = Setup::new().servers(1).daemon(program);
+        let checked = move |cluster: &mut Cluster, leader: &str| {
+            until_all_stand(cluster, leader)?;
+            let start = Instant::now();
+            test(cluster, leader)?;
+            assert_eq!(cluster.breach(start..Instant::now())?, Duration::ZERO);
+            Ok(())
+        };
+        Trial::test(format!("busy_kernel::{name}"), move || {
+            setup.run(checked).map_err(Failed::from)
+        })
+        .with_ignored_flag(needs_nft && lacks_nft)
+    };
+    tests.map(trial).into()
+}
+
+fn stays(cluster: &mut Cluster, leader: &str) -> Tried {
+    let start = Instant::now();
+    let stalled = stall(cluster.host(leader)?)?;
+    sleep(WHILE);
+    cluster.wait_for_answers(Instant::now(), Duration::from_secs(1))?;
+    drop(stalled);
+    assert!(
+        cluster
+            .wait_for_successor(start, leader, Duration::from_secs(1))
+            .is_err()
+    );
+    assert!(!cluster.has_lost_an_address(start..Instant::now())?);
+    Ok(())
+}
+
+fn gives_up(cluster: &mut Cluster, leader: &str) -> Tried {
+    let stalled = stall(cluster.host(leader)?)?;
+    let start = Instant::now();
+    cluster.switch_over("")?;
+    let took = cluster.wait_for_successor(start, leader, LIMIT)?.at - start;
+    assert!(took > Duration::from_secs(1), "it has released the lock");
+    sleep(WHILE);
+    assert!(lifetime(cluster.host(leader)?)?.is_some());
+    drop(stalled);
+    Ok(cluster.wait_for_removal(leader, LIMIT)?)
+}
+
+fn cannot_add(cluster: &mut Cluster, leader: &str) -> Tried {
+    let next = cluster
+        .others(leader)
+        .next()
+        .ok_or("no standby")?
+        .name()
+        .to_owned();
+    let daemon = cluster.host(&next)?.daemon().id().ok_or("no daemon")?;
+    let _stalled = StalledAddresses::of(daemon)?;
+    cluster.switch_over(&next)?;
+    cluster.wait_for_removal(leader, LIMIT)?;
+    cluster.wait_for_successor(Instant::now() + Duration::from_millis(100), &next, LIMIT)?;
+    assert!(
+        cluster
+            .host(&next)?
+            .log()
+            .tail(100)
+            .contains("has not added the address")
+    );
+    Ok(())
+}
+
+fn stop(cluster: &mut Cluster, leader: &str) -> Tried {
+    let stalled = stall(cluster.host(leader)?)?;
+    cluster.begin_to_stop_daemon(leader)?;
+    let log = cluster.host(leader)?.log();
+    wait("the stop to be cut short", || {
+        Ok(log.tail(100).contains("cut short"))
+    })?;
+    drop(stalled);
+    cluster.wait_for_daemon(leader)?;
+    assert_eq!(lifetime(cluster.host(leader)?)?, None);
+    assert!(!is_in_fence(cluster.host(leader)?)?);
+    Ok(())
+}
+
+fn dead(cluster: &mut Cluster, leader: &str) -> Tried {
+    until_renewed(cluster.host(leader)?)?;
+    let start = Instant::now();
+    cluster.kill_daemon(leader)?;
+    cluster.wait_for_successor(start, leader, LIMIT)?;
+    cluster.wait_for_removal(leader, LIMIT)?;
+    let host = cluster.host(leader)?;
+    has(
+        &doctor_of_file(host)?.1,
+        "warning",
+        "fence",
+        "if another program adds it",
+    );
+    cluster.start_daemon(leader)?;
+    wait("an empty fence", || {
+        Ok(!is_in_fence(cluster.host(leader)?)?)
+    })
+}
+
+fn lost_fence(cluster: &mut Cluster, leader: &str) -> Tried {
+    let host = cluster.host(leader)?;
+    until_renewed(host)?;
+    let start = Instant::now();
+    // The daemon cannot use this set, and leaves it alone.
+    nft(
+        host,
+        "flush ruleset; table ip vip-elector { set held { type ether_addr; }; }",
+    )?;
+    wait("a short lifetime", || Ok(lifetime(host)? <= Some(1)))?;
+    assert!(start.elapsed() < WHILE, "the long one has only run out");
+    sleep(WHILE);
+    nft(host, "flush ruleset")?;
+    until_renewed(host)?;
+    wait("the fence", || is_in_fence(host))?;
+    assert!(!cluster.has_lost_an_address(start..Instant::now())?);
+    Ok(())
+}
+
+fn stall(leader: &Host) -> Tried<StalledAddresses> {
+    until_renewed(leader)?;
+    Ok(StalledAddresses::of(
+        leader.daemon().id().ok_or("no daemon")?,
+    )?)
+}
+
+fn until_renewed(host: &Host) -> Tried {
+    wait("a long lifetime", || Ok(lifetime(host)? >= Some(12)))
+}
+
+fn wait(what: &str, is_there: impl Fn() -> Tried<bool>) -> Tried {
+    Ok(until(what, LIMIT, || match is_there() {
+        Ok(true) => Ok(()),
+        other => Err(format!("{other:?}")),
+    })?)
+}
+
+/// Returns the seconds that are left of the address, if the host has it.
+fn lifetime(host: &Host) -> Tried<Option<u64>> {
+    let shown: Value =
+        serde_json::from_str(&host.namespace().ip(&["-j", "address", "show", "eth0"])?)?;
+    let mut all = shown[0]["addr_info"].as_array().into_iter().flatten();
+    let vip = all.find(|address| address["local"] == VIP.to_string().as_str());
+    Ok(vip.and_then(|vip| vip["valid_life_time"].as_u64()))
+}
+
+fn is_in_fence(host: &Host) -> Tried<bool> {
+    Ok(nft(host, "list ruleset")?.contains(&VIP.to_string()))
+}
+
+fn nft(host: &Host, commands: &str) -> Tried<String> {
+    let output = host.command("nft").arg(commands).output()?;
+    assert!(output.status.success(), "{output:?}");
+    Ok(String::from_utf8(output.stdout)?)
+}
