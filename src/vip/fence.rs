@@ -211,9 +211,22 @@ impl<K: KernelFence> AddressFence<K> {
     }
 
     /// Lets the lease of an address end at `end`, whatever the other methods are told from now on. Never waits.
-    pub(super) fn order(&self, address: IpAddr, end: Timestamp) {
+    /// Returns whether that is all there is to do.
+    pub(super) fn order(&self, address: IpAddr, end: Timestamp) -> bool {
         self.leases().ordered.insert(address, end);
-        self.renew(address);
+        self.renew(address)
+            && self
+                .leases()
+                .fenced
+                .get(&address)
+                .is_some_and(|lease| end < lease.covered_until)
+    }
+
+    /// Records that the lifetime of an address is enough for leases that end before `until`.
+    pub(super) fn cover(&self, address: IpAddr, until: Timestamp) {
+        if let Some(lease) = self.leases().fenced.get_mut(&address) {
+            lease.covered_until = until;
+        }
     }
 
     /// Returns the end that was last [ordered](Self::order), unless the fence is known not to work.

@@ -195,7 +195,9 @@ impl LinkKernel {
                 prefix: single,
                 asks: self.shared.options.probe.is_some(),
                 detects: address.is_ipv6() && self.shared.options.ipv6_dad,
-                lacks_ipv6: address.is_ipv6() && ipv6_disabled(&link.name) == Some(true),
+                lacks_ipv6: address.is_ipv6()
+                    && tables.at(link.index, address).next().is_none()
+                    && ipv6_disabled(&link.name) == Some(true),
                 duplicates: tables.duplicates(address),
                 lacks_fence: self.no_fence.borrow().is_some(),
                 bypass: None,
@@ -449,7 +451,8 @@ impl LinkKernel {
         let netlink = &self.shared.netlink;
         match step {
             Step::Add { prefix, lifetime } => {
-                let given = request(lifetime).grant()?;
+                let request = request(lifetime);
+                let given = request.grant()?;
                 let added = netlink.add(link, vip(prefix)?, given.lifetime);
                 if let (Ok(()) | Err(Error::NoAnswer { .. }), Some(unmarked)) =
                     (&added, &mut self.unmarked)
@@ -457,22 +460,23 @@ impl LinkKernel {
                     unmarked.added();
                 }
                 added.map_err(describe)?;
-                self.kept = Some((link.index, given));
+                self.keep(link, request, given);
                 Ok(())
             }
             Step::Refresh { prefix, lifetime } => {
                 let request = request(lifetime);
-                if self
-                    .kept
-                    .is_some_and(|(on, given)| on == link.index && request.is_met_by(given))
+                if let Some((on, given)) = self.kept
+                    && on == link.index
+                    && request.is_met_by(given)
                 {
+                    self.keep(link, request, given);
                     return Ok(());
                 }
                 let given = request.grant()?;
                 netlink
                     .refresh(link, vip(prefix)?, given.lifetime)
                     .map_err(describe)?;
-                self.kept = Some((link.index, given));
+                self.keep(link, request, given);
                 Ok(())
             }
             Step::Remove { prefix } => netlink
@@ -491,6 +495,13 @@ impl LinkKernel {
                 told.await.map_err(describe)
             }
             Step::Ask => self.ask(link, options.probe.unwrap_or_default()).await,
+        }
+    }
+
+    fn keep(&mut self, link: &Link, request: Request, given: Given) {
+        self.kept = Some((link.index, given));
+        if let Some(fence) = &self.shared.fence {
+            fence.cover(self.vip.address, request.covered_until(given));
         }
     }
 

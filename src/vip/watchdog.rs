@@ -34,11 +34,12 @@ impl Watched {
         let mut watchdog = Watchdog::default();
         loop {
             let order = *orders.borrow_and_update();
-            if let Some(end) = mute_at(&order) {
-                self.mute_at(end);
-            }
-            self.orders
-                .send_if_modified(|last| std::mem::replace(last, order) != order);
+            let is_done = mute_at(&order).is_some_and(|end| self.mute_at(end));
+            // To wake the other thread costs more than the renewal. It wakes by itself before the last lease that it knows ends.
+            self.orders.send_if_modified(|last| {
+                let last = std::mem::replace(last, order);
+                last.version != order.version || last != order && !is_done
+            });
             self.reports.send_if_modified(|last| {
                 let is_adding = self.counters.is_adding.load(Ordering::Relaxed);
                 let overdue = watchdog.check(clock::now(), &order, last.as_ref(), is_adding);
@@ -51,16 +52,21 @@ impl Watched {
                 VipTarget::Absent | VipTarget::Kept => orders.changed().await,
             };
             if changed.is_err() {
-                return self.mute_at(Timestamp::ZERO);
+                self.mute_at(Timestamp::ZERO);
+                return;
             }
         }
     }
 
-    fn mute_at(&self, end: Timestamp) {
-        if let Some(fence) = &self.fence {
-            for address in &self.addresses {
-                fence.order(*address, end);
-            }
+    /// Returns whether the addresses need nothing else for that.
+    fn mute_at(&self, end: Timestamp) -> bool {
+        let Some(fence) = &self.fence else {
+            return false;
+        };
+        let mut is_done = true;
+        for address in &self.addresses {
+            is_done &= fence.order(*address, end);
         }
+        is_done
     }
 }

@@ -28,6 +28,8 @@ pub(super) struct FencedLease {
     pub(super) stage: Stage,
     /// The end of the last renewal, or zero if that has failed; `None` until one has succeeded.
     pub(super) given: Option<Timestamp>,
+    /// A lease that ends before this needs no new lifetime.
+    pub(super) covered_until: Timestamp,
     /// How often the address was mute, and has got a lease again.
     pub(super) revivals: u32,
 }
@@ -52,6 +54,7 @@ impl Leases {
             end: Timestamp::ZERO,
             stage: Stage::Outside,
             given: None,
+            covered_until: Timestamp::ZERO,
             revivals: 0,
         })
     }

@@ -52,10 +52,6 @@ impl Request {
 
     /// Returns whether the kernel need not be told.
     pub(super) fn is_met_by(self, given: Given) -> bool {
-        // The halves are counted from boot, so all addresses are renewed together, and who watches them has long pauses.
-        let half = |at: Timestamp| {
-            (2 * at.since_boot().as_millis()).checked_div(self.chosen()?.as_millis())
-        };
         let end = match self.lifetime {
             KernelLifetime::MutedAt(end) => end,
             KernelLifetime::Seconds(seconds) if given.needs_fence => {
@@ -63,9 +59,30 @@ impl Request {
             }
             KernelLifetime::Seconds(_) | KernelLifetime::Unlimited => return false,
         };
-        given.outlasts(end)
-            && half(given.at) == half(self.now)
+        end < given.end()
+            && self.due(given).is_none_or(|due| self.now < due)
             && given.needs_fence == self.chosen().is_some()
+    }
+
+    /// Returns up to which end the next requests will be met, if their leases are as long as this one.
+    pub(super) fn covered_until(self, given: Given) -> Timestamp {
+        let KernelLifetime::MutedAt(end) = self.lifetime else {
+            return Timestamp::ZERO;
+        };
+        let at_renewal = self.due(given).map(|due| due + end.since(self.now));
+        at_renewal.map_or(given.end(), |end| end.min(given.end()))
+    }
+
+    /// Returns when a chosen lifetime is renewed. Its halves are counted from boot, so all addresses are renewed together, and
+    /// who watches them has long pauses.
+    fn due(self, given: Given) -> Option<Timestamp> {
+        let half = self.chosen()? / 2;
+        let passed = given
+            .at
+            .since_boot()
+            .as_nanos()
+            .checked_rem(half.as_nanos())?;
+        Some((given.at + half).before(Duration::from_nanos(passed as u64)))
     }
 
     fn chosen(self) -> Option<Duration> {
@@ -74,9 +91,10 @@ impl Request {
 }
 
 impl Given {
-    fn outlasts(self, end: Timestamp) -> bool {
-        let seconds = self.lifetime.as_secs();
-        seconds.is_some_and(|seconds| end + SPARE < self.at + Duration::from_secs(seconds.into()))
+    /// Returns until when the address is certainly there.
+    fn end(self) -> Timestamp {
+        let seconds = self.lifetime.as_secs().unwrap_or_default();
+        (self.at + Duration::from_secs(seconds.into())).before(SPARE)
     }
 }
 
@@ -130,6 +148,19 @@ mod tests {
                 }
             }
             assert_eq!(renewed, [5000, 10_000, 15_000]);
+        }
+    }
+
+    #[test]
+    fn a_lease_is_covered_exactly_while_it_needs_no_lifetime() {
+        let kinds: [fn(u64) -> Request; 2] =
+            [|now| request(now, 790, true), |now| quiet(now, true)[0]];
+        for request in kinds {
+            let given = request(0).grant().unwrap();
+            for now in (0..6000).step_by(50) {
+                let is_covered = at(now + 790) < request(0).covered_until(given);
+                assert_eq!(is_covered, request(now).is_met_by(given), "{now}");
+            }
         }
     }
 
