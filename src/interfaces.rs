@@ -2,6 +2,8 @@
 
 use std::sync::{Arc, OnceLock};
 
+use nix::ifaddrs::getifaddrs;
+use nix::net::if_::InterfaceFlags;
 use vip_netlink::{Netlink, Tables};
 
 /// The daemon's copy of the kernel's tables. Commands have none, and may wait.
@@ -20,9 +22,18 @@ pub(crate) fn glance<T>(read: impl FnOnce(&Tables) -> T) -> Option<T> {
     NETLINK.get()?.glance(read)
 }
 
-/// Returns whether an interface is known to be up and running.
-pub(crate) fn is_running(name: &str) -> bool {
-    // The kernel would look for a module with the name of an interface that it lacks.
-    glance(|tables| tables.link(name).is_some_and(|link| link.name == name)) == Some(true)
-        && vip_netlink::is_running(name)
+/// Returns the flags of an interface, or of the one that has this label.
+pub(crate) fn flags(name: &str) -> nix::Result<Option<InterfaceFlags>> {
+    // The ioctl would look for a module with the name of an interface that is missing.
+    Ok(
+        match glance(|tables| Some(tables.link(name)?.name.clone())) {
+            Some(Some(name)) => {
+                vip_netlink::interface_flags(&name).map(InterfaceFlags::from_bits_truncate)
+            }
+            Some(None) if !name.contains(':') => None,
+            Some(None) | None => getifaddrs()?
+                .find(|one| one.interface_name == name)
+                .map(|one| one.flags),
+        },
+    )
 }

@@ -3,9 +3,9 @@
 use std::net::{Ipv4Addr, UdpSocket};
 use std::os::fd::AsRawFd;
 
-/// Returns whether an interface is up, and can carry packets (`IFF_RUNNING`).
-pub fn is_running(interface: &str) -> bool {
-    flags(interface, None).is_some_and(|flags| flags & libc::IFF_RUNNING != 0)
+/// Returns the flags of an interface (`IFF_*`), if it exists.
+pub fn interface_flags(interface: &str) -> Option<i32> {
+    flags(interface, None)
 }
 
 pub(crate) fn bring_lo_up() -> bool {

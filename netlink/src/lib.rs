@@ -56,7 +56,7 @@ pub use connections::{Connection, Connections};
 pub use error::{Error, Operation};
 pub use fence::Fence;
 #[doc(hidden)]
-pub use flags::is_running;
+pub use flags::interface_flags;
 pub use forwarded::list_forwarded;
 pub use link::{Link, Mac};
 pub use listen::{Interest, Listener};

@@ -9,6 +9,7 @@ use vip_core::election::status::Occupant;
 
 use super::cluster::Member;
 use crate::config::Vip;
+use crate::vip::fence::leftovers;
 use crate::vip::old_holder::HolderSearch;
 use crate::vip::shared_kernel::SharedKernel;
 
@@ -63,7 +64,10 @@ impl Network {
     }
 
     pub(super) fn is_muted(&self) -> bool {
-        let fence = self.kernel.fence.as_ref();
-        fence.is_some_and(|fence| self.vips.iter().any(|vip| fence.mutes(vip.address)))
+        self.vips.iter().any(|vip| match &self.kernel.fence {
+            Some(fence) => fence.mutes(vip.address),
+            // The last process may have had one.
+            None => leftovers::is_mute(vip.address),
+        })
     }
 }

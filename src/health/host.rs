@@ -5,11 +5,11 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
-use nix::ifaddrs::getifaddrs;
 use nix::net::if_::InterfaceFlags;
 use tokio::net::TcpStream;
 
 use super::probe::{ProbeResult, too_late};
+use crate::interfaces;
 
 pub(super) async fn port(address: SocketAddr, timeout: Duration) -> ProbeResult {
     ProbeResult::Answered(
@@ -40,14 +40,11 @@ pub(super) async fn local_port(number: u16, timeout: Duration) -> ProbeResult {
 }
 
 pub(super) fn interface(name: &str) -> ProbeResult {
-    if crate::interfaces::is_running(name) {
-        return ProbeResult::Answered(Ok(()));
-    }
-    let found = match getifaddrs() {
-        Ok(mut all) => all.find(|it| it.interface_name == name),
+    let flags = match interfaces::flags(name) {
+        Ok(flags) => flags,
         Err(error) => return ProbeResult::NotAsked(format!("cannot be looked at: {error}")),
     };
-    let fault = match found.map(|it| it.flags) {
+    let fault = match flags {
         None => "does not exist",
         Some(flags) if !flags.contains(InterfaceFlags::IFF_UP) => "is down",
         Some(flags) if !flags.contains(InterfaceFlags::IFF_RUNNING) => "has no carrier",

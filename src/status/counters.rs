@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use tokio::sync::Notify;
 use vip_core::election::call::{Call, Change, FailureKind};
 use vip_core::election::time::Timestamp;
+use vip_core::vip::reconcile::Step;
 
 #[doc(hidden)]
 pub use crate::compat::renamed::status_counters::*;
@@ -84,8 +85,8 @@ pub struct AddressCounters {
     pub connections_ended: AtomicU64,
     /// For each address that a provider routes: whether that has said that it comes here, or why not.
     pub(crate) routes: Mutex<BTreeMap<IpAddr, Result<(), String>>>,
-    /// Whether the VIP task waits for the kernel to add an address.
-    pub(crate) is_adding: AtomicBool,
+    /// The step that the VIP task is taking.
+    pub(crate) step: Mutex<Option<Step>>,
     /// Tells the hooks that an address has been added.
     pub(crate) added: Notify,
     /// For each address, one of its routes that is missing, as a sentence.
@@ -110,7 +111,7 @@ impl AddressCounters {
             clients_reset,
             clients_left,
             connections_ended,
-            is_adding: _,
+            step: _,
             added: _,
             routes: _,
             refused_routes: _,

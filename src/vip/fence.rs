@@ -189,6 +189,14 @@ impl<K: KernelFence> AddressFence<K> {
         lease.is_some_and(|lease| lease.stage > Stage::Outside) && leases.left(address).is_zero()
     }
 
+    /// Returns whether an address stays mute for longer than some seconds after its lease.
+    pub(super) fn is_pinned(&self, address: IpAddr) -> bool {
+        self.leases()
+            .fenced
+            .get(&address)
+            .is_some_and(|lease| lease.is_pinned)
+    }
+
     /// Returns how often an address has stayed up from one lease to another. Another host may have had it in between.
     pub(super) fn revivals(&self, address: IpAddr) -> u32 {
         self.leases()

@@ -301,7 +301,8 @@ impl Kernel for LinkKernel {
         }
         match (step, &done) {
             (Step::Add { .. } | Step::Refresh { .. }, Ok(())) => {
-                match (&self.shared.fence, muted_at) {
+                // The fence may have come back while the step waited.
+                match (&self.shared.fence, muted_at.or(self.muted_at(step))) {
                     (Some(fence), None) => fence.exempt(self.vip.address),
                     // The last process may have had a fence. If this one cannot look, the kernel has none.
                     (None, _) if self.monitored_on.is_none() => {
@@ -442,10 +443,15 @@ impl LinkKernel {
             muted.map_err(describe)?;
         }
         let now = clock::now();
+        let is_pinned = self
+            .shared
+            .fence
+            .as_ref()
+            .is_some_and(|fence| fence.is_pinned(self.vip.address));
         let request = |lifetime| Request {
             lifetime,
             now,
-            chosen: self.chosen_lifetime,
+            chosen: self.chosen_lifetime.filter(|_| is_pinned),
             has_fence: muted_at.is_some() && self.no_fence.borrow().is_none(),
         };
         let netlink = &self.shared.netlink;

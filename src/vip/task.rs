@@ -3,8 +3,7 @@
 //! There is one task per group, for all of its addresses. `daemon` spawns it. It ends when the
 //! driver drops the order channel, and then removes the addresses first. It also ends by itself
 //! when the kernel can no longer be read, after which the group starts over. Aborting it at any
-//! point costs nothing but time: the kernel itself removes the addresses when their lifetimes are
-//! over.
+//! point is safe: the kernel itself removes the addresses, and they stay in the fence until the next task.
 
 use std::future::Future;
 use std::net::IpAddr;
@@ -16,6 +15,7 @@ use futures_util::FutureExt;
 use futures_util::future::select_all;
 use tokio::sync::watch;
 use vip_base::clock::Clock;
+use vip_base::lock::lock;
 use vip_core::election::target::{VipOrder, VipReport, VipTarget};
 use vip_core::election::time::Timestamp;
 use vip_core::vip::aggregate;
@@ -77,6 +77,7 @@ pub async fn run<K: Kernel, C: Clock>(
             reconciler: Reconciler::new(announcing),
             journal: Journal::of(group, address),
             failed_looks: 0,
+            version: 0,
         });
     let hands: Vec<_> = hands.collect();
     let mut task = Task {
@@ -212,6 +213,8 @@ struct ManagedAddress<K> {
     journal: Journal,
     /// How many looks at the kernel have failed in a row.
     failed_looks: u32,
+    /// That of the last order.
+    version: u64,
 }
 
 impl<K: Kernel> ManagedAddress<K> {
@@ -226,6 +229,10 @@ impl<K: Kernel> ManagedAddress<K> {
     ) -> (Option<VipReport>, Option<Timestamp>) {
         for _ in 0..STEPS_PER_PASS {
             let order = &order();
+            // No look answers an order that is newer than it.
+            if std::mem::replace(&mut self.version, order.version) != order.version {
+                self.reconciler.begin();
+            }
             match self.reconciler.next(clock.now(), order) {
                 Next::Look => match self.kernel.observe().await {
                     Ok(seen) => {
@@ -247,10 +254,9 @@ impl<K: Kernel> ManagedAddress<K> {
                     );
                 }
                 Next::Do(step) => {
-                    let is_adding = &link.counters.is_adding;
-                    is_adding.store(matches!(step, Step::Add { .. }), Ordering::Relaxed);
+                    *lock(&link.counters.step) = Some(step);
                     let result = self.kernel.apply(step).await;
-                    is_adding.store(false, Ordering::Relaxed);
+                    *lock(&link.counters.step) = None;
                     count(&link.counters, step, &result);
                     self.journal.done(step, result.as_ref().err());
                     self.reconciler.done(clock.now(), order, step, result);

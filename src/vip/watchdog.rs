@@ -3,14 +3,15 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::timeout;
 use vip_base::clock;
+use vip_base::lock::lock;
 use vip_core::election::target::{VipOrder, VipReport, VipTarget};
 use vip_core::election::time::Timestamp;
+use vip_core::vip::reconcile::Step;
 use vip_core::vip::watchdog::{Watchdog, mute_at};
 
 use crate::status::counters::AddressCounters;
@@ -41,7 +42,12 @@ impl Watched {
                 last.version != order.version || last != order && !is_done
             });
             self.reports.send_if_modified(|last| {
-                let is_adding = self.counters.is_adding.load(Ordering::Relaxed);
+                let step = *lock(&self.counters.step);
+                // The neighbours get the time that was configured for them.
+                if step == Some(Step::Ask) {
+                    watchdog = Watchdog::default();
+                }
+                let is_adding = matches!(step, Some(Step::Add { .. }));
                 let overdue = watchdog.check(clock::now(), &order, last.as_ref(), is_adding);
                 overdue.is_some() && std::mem::replace(last, overdue) != *last
             });

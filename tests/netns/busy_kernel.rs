@@ -83,7 +83,25 @@ pub(crate) fn trials() -> Vec<Trial> {
         })
         .with_ignored_flag(needs_nft && lacks_nft)
     };
-    tests.map(trial).into()
+    let mut trials = Vec::from(tests.map(trial));
+    let probing = Program::manager(DAEMON).args(["--lock-delay=1s", "--probe-before-takeover=2s"]);
+    trials.push(Trial::test(
+        "busy_kernel::a_long_probe_is_not_taken_for_one",
+        move || {
+            let setup = Setup::new().servers(1).hosts(1).daemon(probing);
+            Ok(setup.run(|cluster, leader| {
+                assert!(
+                    !cluster
+                        .host(leader)?
+                        .log()
+                        .tail(100)
+                        .contains("has not added the address")
+                );
+                Ok(())
+            })?)
+        },
+    ));
+    trials
 }
 
 fn stays(cluster: &mut Cluster, leader: &str) -> Tried {

@@ -21,10 +21,10 @@
 //!   the kernel may be late, is over before [`Lease::end`]. This needs a kernel lease, and a
 //!   lock-delay of at least [`STRICT_LOCK_DELAY`].
 //!
-//! With a shorter lock-delay, the kernel removes the address too late. It *mutes* the address in
-//! time instead, if it can: a fence drops all packets to and from an address whose lease is over.
-//! Two hosts may then have the address for a moment, but only one answers. The end of a longer
-//! lease is fenced, too, if no confirm comes in time: otherwise it would ride out less than a short one.
+//! With a shorter lock-delay, with a lifetime that an operator has chosen, or while something holds rtnl, the kernel removes
+//! the address too late. It *mutes* the address in time instead, if it can: a fence drops the packets of an address whose
+//! lease is over. Two hosts may then have the address, but only one answers. The fence also keeps the address up for the end
+//! of a long lease, if no confirm comes in time: otherwise that would ride out less than a short one.
 //!
 //! Only after a release does nobody have to wait: a leader releases the lock when its address is
 //! off.
@@ -109,8 +109,7 @@ pub enum KernelLifetime {
 }
 
 /// Returns the lifetime, in seconds, of an address that the kernel mutes when `left` has passed. It outlasts the lease, so that a
-/// pause within the lease loses nothing. With [`KERNEL_LATENESS`], the address is gone 2.5 s after the lease, and the fence
-/// keeps it mute for 3 s.
+/// pause within the lease loses nothing. With [`KERNEL_LATENESS`], the address is gone 2.5 s after the lease.
 pub fn muted_lifetime(left: Duration) -> u64 {
     (left + Duration::from_millis(1200)).as_secs()
 }

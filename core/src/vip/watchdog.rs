@@ -31,6 +31,8 @@ pub fn mute_at(order: &VipOrder) -> Option<Timestamp> {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Watchdog {
     deadline: Option<Timestamp>,
+    /// The version of the last order to remove them. An address that was up until then may be gone, and is not announced.
+    removed_by: Option<u64>,
 }
 
 impl Watchdog {
@@ -43,7 +45,11 @@ impl Watchdog {
         last: Option<&VipReport>,
         is_adding: bool,
     ) -> Option<VipReport> {
-        let is_settled = last.is_some_and(|last| last.held || last.version >= order.version);
+        if order.target == VipTarget::Absent {
+            self.removed_by = Some(order.version);
+        }
+        let is_up = |last: &VipReport| last.held && Some(last.version) > self.removed_by;
+        let is_settled = last.is_some_and(|last| is_up(last) || last.version >= order.version);
         let (VipTarget::HeldUntil(lease), true) = (&order.target, is_adding || !is_settled) else {
             self.deadline = None;
             return None;
@@ -72,6 +78,8 @@ mod tests {
         for (version, held, is_adding, unable_at) in [
             (1, false, false, Some(3)),
             (2, true, true, Some(3)),
+            // That was in its last tenure.
+            (0, true, false, Some(3)),
             // It only waits for a refresh.
             (1, true, false, None),
             // The task has a reason of its own not to add it.
@@ -85,6 +93,12 @@ mod tests {
                 blocker: None,
             };
             let mut watchdog = Watchdog::default();
+            watchdog.check(
+                Timestamp::ZERO,
+                &VipOrder::first(VipTarget::Absent),
+                None,
+                false,
+            );
             let found = (0..10).find(|second| {
                 let now = Timestamp::from_boot(Duration::from_secs(*second));
                 let target = VipTarget::HeldUntil(Lease::new(terms, now));

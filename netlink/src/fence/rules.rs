@@ -21,8 +21,8 @@
 //! }
 //! ```
 //!
-//! Version 0.4 has the same sets and packets, so after a downgrade it renews and releases what we have left. Its chains have
-//! other names, and it leaves ours alone.
+//! Version 0.4 has the same sets and packets, so after a downgrade it renews and releases an address that it finds up.
+//! Its chains have other names, and it leaves ours alone.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;

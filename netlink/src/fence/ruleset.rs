@@ -18,6 +18,8 @@ const TRIES: usize = 4;
 #[derive(Debug)]
 pub struct Ruleset {
     pub(super) commits: Commits,
+    /// The other socket is taken while its change waits.
+    looks: Commits,
 }
 
 /// What one table has of an address.
@@ -37,7 +39,8 @@ impl Ruleset {
     /// Returns [`Error::Unsupported`] or [`Error::Refused`].
     pub fn open() -> Result<Self, Error> {
         let commits = Commits::open().map_err(no_socket)?;
-        Ok(Self { commits })
+        let looks = Commits::open().map_err(no_socket)?;
+        Ok(Self { commits, looks })
     }
 
     /// Returns the addresses that are mute, and stay so by themselves.
@@ -48,7 +51,7 @@ impl Ruleset {
     pub fn muted(&self) -> Result<BTreeSet<IpAddr>, Error> {
         let mut muted = BTreeSet::new();
         for table in Table::ALL {
-            let parts = match self.commits.list(&elements::listing(table)) {
+            let parts = match self.looks.list(&elements::listing(table)) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 listed => listed.map_err(unchecked)?,
             };
@@ -124,7 +127,7 @@ impl Ruleset {
     fn look(&self, elements: Elements) -> Result<Entry, Error> {
         let [held, live] = elements
             .ask()
-            .map(|request| self.commits.get(&request).map_err(unchecked));
+            .map(|request| self.looks.get(&request).map_err(unchecked));
         let expiry = held?.map(|shown| elements::expiry(&shown));
         Ok(Entry {
             is_held: expiry.is_some(),
@@ -135,9 +138,9 @@ impl Ruleset {
 
     pub(super) fn is_intact(&self) -> Result<bool, Error> {
         for table in Table::ALL {
-            let shown = self.commits.get(&table.ask()).map_err(unchecked)?;
+            let shown = self.looks.get(&table.ask()).map_err(unchecked)?;
             let listed = self
-                .commits
+                .looks
                 .list(&chain::listing(table.family()))
                 .map_err(unchecked)?;
             if !(shown.is_some_and(|it| are_shown(&[Table::awake()], &it))
@@ -173,7 +176,7 @@ impl Ruleset {
     }
 
     fn shows(&self, request: &Message) -> bool {
-        matches!(self.commits.get(request), Ok(Some(_)))
+        matches!(self.looks.get(request), Ok(Some(_)))
     }
 
     pub(super) fn commit(

@@ -144,6 +144,10 @@ impl<K: KernelFence> Keeper<K> {
 
     fn hold(&self, link: &Link, address: IpAddr) -> Result<(), Error> {
         self.kernel
-            .hold(link, address, &|| lock(&self.leases).left(address))
+            .hold(link, address, &|| lock(&self.leases).left(address))?;
+        if let Some(lease) = lock(&self.leases).fenced.get_mut(&address) {
+            lease.is_pinned = true;
+        }
+        Ok(())
     }
 }

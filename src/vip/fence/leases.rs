@@ -26,6 +26,8 @@ pub(super) struct FencedLease {
     /// Zero if an earlier process gave the lease.
     pub(super) end: Timestamp,
     pub(super) stage: Stage,
+    /// Whether it has been put there for good, also if nobody has waited for that.
+    pub(super) is_pinned: bool,
     /// The end of the last renewal, or zero if that has failed; `None` until one has succeeded.
     pub(super) given: Option<Timestamp>,
     /// A lease that ends before this needs no new lifetime.
@@ -53,6 +55,7 @@ impl Leases {
             link: link.clone(),
             end: Timestamp::ZERO,
             stage: Stage::Outside,
+            is_pinned: false,
             given: None,
             covered_until: Timestamp::ZERO,
             revivals: 0,

@@ -27,6 +27,13 @@ pub(crate) async fn find() -> Result<Vec<Leftover>, Error> {
     Netlink::open()?.look(read).await
 }
 
+/// Returns whether an address is known to be mute, without opening the fence.
+pub(crate) fn is_mute(address: IpAddr) -> bool {
+    Ruleset::open()
+        .and_then(|ruleset| ruleset.muted())
+        .is_ok_and(|muted| muted.contains(&address))
+}
+
 /// Takes an address out of the fence, without opening that.
 pub(crate) fn remove(address: IpAddr) -> Result<(), Error> {
     Ruleset::open()?.release(address)

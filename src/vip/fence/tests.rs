@@ -243,6 +243,30 @@ async fn an_address_that_was_never_fenced_is_not_taken_out() {
     }
 }
 
+#[tokio::test]
+async fn an_address_that_is_up_waits_for_no_change_and_is_pinned_after_it() {
+    let (kernel, fence) = open();
+    kernel.set_busy(true);
+    fence
+        .prolong(&eth0(), address(), clock::now() + PATIENCE)
+        .await
+        .unwrap();
+    assert!(!fence.is_pinned(address()));
+    kernel.set_busy(false);
+    fence.hand_back(&[]).await;
+    assert!(fence.is_pinned(address()));
+}
+
+#[tokio::test]
+async fn a_late_step_does_not_undo_a_newer_order() {
+    let (_, fence) = open();
+    let end = clock::now() + PATIENCE;
+    fence.mute_at(&eth0(), address(), end).await.unwrap();
+    fence.order(address(), Timestamp::ZERO);
+    let _ = fence.prolong(&eth0(), address(), end).await;
+    assert!(fence.has_ended(address()));
+}
+
 #[test]
 fn why_there_is_no_fence_is_said_in_a_few_words() {
     let opened = AddressFence::<Kernel>::start(|| {

@@ -55,7 +55,7 @@ pub(crate) async fn rtnl(world: World) -> Outcome {
             // Its lifetime is long over.
             keeps_time(&fence, vip, &traffic)?;
             assert_eq!([vip, late].map(is_seen), [Some(true), Some(false)]);
-            assert!(vip_netlink::is_running("eth0") && !adding.is_finished());
+            assert!(vip_netlink::interface_flags("eth0").is_some() && !adding.is_finished());
             drop(held);
             Ok(adding.join().map_err(|_| "the add has panicked")??)
         })?;
@@ -91,8 +91,15 @@ pub(crate) async fn held_nftables(world: World) -> Outcome {
         }
         let waiting = scope.spawn(|| {
             let asked = Instant::now();
-            nftables(unfinished).map(|()| asked.elapsed())
+            fence
+                .hold(&eth0, [192, 0, 2, 10].into(), || HELD)
+                .map(|()| asked.elapsed())
         });
+        sleep(millis(50));
+        assert!(
+            fence.is_intact()? && !waiting.is_finished(),
+            "a look has waited for a change"
+        );
         while start.elapsed() < HELD {
             keeps_time(&fence, vip, &traffic)?;
             netlink.remove(&eth0, vip)?;
