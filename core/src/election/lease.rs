@@ -236,6 +236,11 @@ impl LeaseTerms {
         }
     }
 
+    /// Returns whether an address that the kernel does not remove is mute after its lease.
+    pub(super) const fn is_muted_until_gone(&self) -> bool {
+        self.has_fence && self.kernel_lease
+    }
+
     /// Returns whether the address needs a fence, and has one.
     pub fn is_fenced(&self) -> bool {
         self.has_fence && self.kernel_lease && !self.is_removed_in_time()

@@ -6,6 +6,10 @@
 //! process. That it is spent is written down before the release is sent. If it cannot be written
 //! down, no release is sent. The session is destroyed at once instead, and everybody waits out its
 //! lock-delay.
+//!
+//! The same happens if a busy kernel does not remove an address that the fence has muted: other groups may keep the session
+//! alive for ever. The host then only vouches until the address is off. Without a fence the address still answers, so
+//! nothing is done to end the session.
 
 use alloc::borrow::ToOwned;
 use alloc::string::String;
@@ -37,6 +41,10 @@ pub(super) const DEREGISTER_TIMEOUT: Duration = Duration::from_millis(300);
 /// no longer, and no withdrawal waits longer.
 const MANY_TIMEOUT: Duration = Pacing::SEVERAL.handover_timeout;
 
+/// How long the lock is kept for a mute address that the kernel does not remove. That is longer than a takeover by a direct
+/// list takes, which the end of the session would delay, and shorter than a stop may take.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// How often a process that is stopping tries to destroy its session.
 const STOPPING_TRIES: u32 = 2;
 
@@ -58,6 +66,8 @@ pub(super) struct Resigning {
     heard_until: Option<Timestamp>,
     /// Whether the store has carried out the handover or the release.
     has_given_away: bool,
+    /// Whether the session is given up although the address may still be there.
+    is_address_stuck: bool,
 }
 
 #[derive(Debug)]
@@ -76,6 +86,7 @@ enum Step {
     AddressOff {
         /// The name of the session, to be written down.
         name: String,
+        since: Timestamp,
     },
     /// Waiting until it is written down that the session is spent.
     Spend(OpId),
@@ -86,6 +97,8 @@ enum Step {
     Receipt(Notice),
     Release(Attempt),
     Destroy(Attempt),
+    /// The session is gone, and the address is not. A host that cannot change it must not get the lock again.
+    Stuck,
     /// The process is stopping, and removes its liveness check.
     Deregister(Attempt),
 }
@@ -108,11 +121,13 @@ impl Resigning {
             led_since,
             step: Step::AddressOff {
                 name: name.to_owned(),
+                since: now,
             },
             backoff: Backoff::default(),
             tries: 0,
             hurried: false,
             has_given_away: false,
+            is_address_stuck: false,
         }
     }
 
@@ -129,6 +144,7 @@ impl Resigning {
             tries: 0,
             hurried: false,
             has_given_away: false,
+            is_address_stuck: false,
             heard_until: None,
         }
     }
@@ -149,7 +165,10 @@ impl Resigning {
 
     pub(super) fn deadline(&self, core: &MachineContext) -> Option<(Timestamp, DeadlineReason)> {
         let next = match &self.step {
-            Step::AddressOff { .. } | Step::Spend(_) => None,
+            Step::AddressOff { since, .. } => {
+                removal_deadline(core, *since).map(|at| (at, DeadlineReason::Retry))
+            }
+            Step::Spend(_) | Step::Stuck => None,
             Step::Vacate(vacating) => vacating.deadline(),
             Step::Receipt(notice) => Some((notice.due, DeadlineReason::Retry)),
             Step::Withdraw { attempt, .. }
@@ -187,6 +206,7 @@ impl Resigning {
             | Step::Look { .. }
             | Step::Receipt(_)
             | Step::Destroy(_)
+            | Step::Stuck
             | Step::Deregister(_) => false,
         }
     }
@@ -215,7 +235,7 @@ impl Resigning {
         now: Timestamp,
     ) -> Option<State> {
         let terms = core.params.terms;
-        if let Step::AddressOff { name } = &self.step
+        if let Step::AddressOff { name, .. } = &self.step
             && (core.vip_is_off() || !terms.keeps(Rule::ReleaseAfterAddressOff))
         {
             self.step = if terms.keeps(Rule::SpentSessionNeverLeads) {
@@ -226,6 +246,15 @@ impl Resigning {
             } else {
                 self.give_away(core, now)
             };
+        }
+        if let Step::AddressOff { since, .. } = self.step
+            && removal_deadline(core, since).is_some_and(|at| at <= now)
+        {
+            self.is_address_stuck = true;
+            self.step = Step::Destroy(Attempt::Due(now));
+        }
+        if matches!(self.step, Step::Stuck) && (core.vip_is_off() || core.stopping) {
+            return Some(State::Joining(Joining::new(core, now)));
         }
         if core.stopping && !self.hurried {
             self.hurried = true;
@@ -254,7 +283,7 @@ impl Resigning {
         let withdraw_timeout = core.queued_timeout(core.pacing.withdraw_timeout);
         let withdraw_timeout = withdraw_timeout.min(MANY_TIMEOUT);
         match &mut self.step {
-            Step::AddressOff { .. } | Step::Spend(_) | Step::Receipt(_) => {}
+            Step::AddressOff { .. } | Step::Spend(_) | Step::Receipt(_) | Step::Stuck => {}
             Step::Vacate(vacating) => vacating.send(core, now, session, timeout),
             Step::Withdraw { attempt, .. } => {
                 attempt.send_if_due(core, now, withdraw_timeout, || {
@@ -380,7 +409,11 @@ impl Resigning {
             self.step = Step::Destroy(Attempt::Due(now));
         }
         match &self.step {
-            Step::AddressOff { .. } | Step::Spend(_) | Step::Vacate(_) | Step::Receipt(_) => None,
+            Step::AddressOff { .. }
+            | Step::Spend(_)
+            | Step::Vacate(_)
+            | Step::Receipt(_)
+            | Step::Stuck => None,
             Step::Withdraw { name, attempt } => {
                 attempt.answered_by(op)?;
                 self.step = match result {
@@ -402,7 +435,10 @@ impl Resigning {
                 );
                 self.heard_until = is_ours.then(|| now + MANY_TIMEOUT);
                 self.step = if is_ours {
-                    Step::AddressOff { name: name.clone() }
+                    Step::AddressOff {
+                        name: name.clone(),
+                        since: now,
+                    }
                 } else {
                     Step::Destroy(Attempt::Due(now))
                 };
@@ -481,6 +517,11 @@ impl Resigning {
                         }
                         Some(State::Stopped(Outcome::Stopped))
                     }
+                    (true, false) if self.is_address_stuck => {
+                        core.lacks_session = true;
+                        self.step = Step::Stuck;
+                        None
+                    }
                     (true, false) => Some(State::Joining(Joining::new(core, now))),
                     (false, true) if self.tries >= STOPPING_TRIES => {
                         Some(State::Stopped(Outcome::SessionLeft))
@@ -494,4 +535,10 @@ impl Resigning {
             }
         }
     }
+}
+
+/// Returns when to stop waiting for a removal that was ordered at `since`, if ever.
+fn removal_deadline(core: &MachineContext, since: Timestamp) -> Option<Timestamp> {
+    let is_mute = core.params.terms.is_muted_until_gone();
+    is_mute.then(|| since + core.queued_timeout(REMOVAL_TIMEOUT))
 }

@@ -93,3 +93,39 @@ fn a_lock_that_nobody_has_is_tried_for_all_the_same_after_the_others() {
     bench.pass(ms(200));
     assert!(bench.asks("Acquire"));
 }
+
+/// Returns a leader that has given up 3 s ago, and whose kernel has not removed the address.
+fn stuck(terms: LeaseTerms) -> Bench {
+    let mut bench = Bench::leading_by(terms, options(), vec![candidate("web2", 0)]);
+    bench.report(true, Some(Blocker::Refused("busy".to_owned())));
+    bench.pass(ms(2_900));
+    assert!(!bench.leads() && !bench.asks("DestroySession"));
+    bench.pass(ms(100));
+    assert!(!bench.asks("Release") && !bench.asks("HandOver"));
+    bench
+}
+
+#[test]
+fn a_mute_address_that_stays_costs_the_session_until_it_is_off() {
+    let mut bench = stuck(LeaseTerms::managed(D, T).with_fence());
+    bench.answer("DestroySession", Ok(Answer::Done));
+    bench.pass(T);
+    assert!(!bench.asks("CreateSession") && bench.machine.takes_part());
+    bench.off();
+    assert!(bench.asks("CreateSession") && !bench.asks("Release"));
+}
+
+#[test]
+fn a_mute_address_that_stays_holds_up_no_stop() {
+    let mut bench = stuck(LeaseTerms::managed(D, T).with_fence());
+    bench.answer("DestroySession", Ok(Answer::Done));
+    bench.step(Event::Stop);
+    assert!(matches!(bench.machine.status().phase, Phase::Stopped(_)));
+}
+
+#[test]
+fn no_session_is_ended_beside_an_address_that_still_answers() {
+    let mut bench = stuck(LeaseTerms::managed(D, T));
+    bench.pass(T);
+    assert!(!bench.asks("DestroySession"));
+}
