@@ -235,7 +235,7 @@ impl Member {
                     core.take_turn(session.is_proof_old(core, now))?;
                 }
                 core.ending = Some(Ending::Stopping);
-                if standby.may_hold() {
+                if standby.may_hold(&session.id) {
                     return Some(give_up(HandoverPlan::default()));
                 }
                 let id = session.id.clone();

@@ -489,3 +489,14 @@ fn the_wait_after_a_late_acquire_also_ends_when_another_host_leads() {
     bench.answer("Watch {", Ok(Answer::Lock(released(21))));
     assert!(bench.asks("Acquire"));
 }
+
+#[test]
+fn a_leader_that_has_seen_its_successor_releases_nothing_when_it_stops() {
+    let mut bench = Bench::leader(LeaseTerms::managed(D, T));
+    bench.pass(D / 4);
+    bench.answer_read(held(9, "theirs"));
+    bench.off();
+    assert!(!bench.leads());
+    bench.step(Event::Stop);
+    assert!(!bench.asks("Release") && bench.asks("DestroySession"));
+}
