@@ -59,7 +59,11 @@ pub(crate) fn print_of_follower() -> io::Result<bool> {
     let mut all = true;
     writeln!(out, "{:<72} {:>11}", "rule broken", "schedules")?;
     for rule in vip_core::follow::Rule::ALL {
-        let swept = sweep(SEEDS, follow::RunOptions { broken: Some(rule) }, 1);
+        let options = follow::RunOptions {
+            broken: Some(rule),
+            ..follow::RunOptions::default()
+        };
+        let swept = sweep(SEEDS, options, 1);
         let first = swept.failures.first().map(|it| (it.seed + 1).to_string());
         all &= first.is_some();
         let first = first.as_deref().unwrap_or("not noticed");

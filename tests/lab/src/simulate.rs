@@ -9,6 +9,7 @@ use anyhow::bail;
 use clap::Args;
 use vip_core::election::rules::Rule;
 use vip_sim::invariants::Violation;
+use vip_sim::kernel::KernelRule;
 use vip_sim::shrink::shrink;
 use vip_sim::simulation::Simulation;
 use vip_sim::sweep::{Failed, Swept, sweep};
@@ -65,11 +66,18 @@ pub(crate) struct Arguments {
 
 /// Runs the simulations and prints the results. Returns whether the safety guarantee held.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
+    let broken_kernel_rule = named(arguments, &KernelRule::ALL);
     if arguments.follow {
         let broken = broken(arguments, &vip_core::follow::Rule::ALL)?;
         return match arguments.rules {
             true => Ok(broken_rules::print_of_follower()?),
-            false => simulate(arguments, follow::RunOptions { broken }),
+            false => simulate(
+                arguments,
+                follow::RunOptions {
+                    broken,
+                    broken_kernel_rule,
+                },
+            ),
         };
     }
     let broken = broken(arguments, &[&Rule::ALL[..], &Rule::SHARED[..]].concat())?;
@@ -92,6 +100,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     let options = world::RunOptions {
         store,
         broken,
+        broken_kernel_rule,
         looks_ahead: arguments.looks_ahead,
         has_several_groups: arguments.many,
         ..world::RunOptions::default()
@@ -175,8 +184,20 @@ fn broken<R: Copy + Debug>(arguments: &Arguments, rules: &[R]) -> anyhow::Result
     let Some(name) = &arguments.broken else {
         return Ok(None);
     };
-    match rules.iter().find(|rule| format!("{rule:?}") == *name) {
-        Some(rule) => Ok(Some(*rule)),
-        None => bail!("--break={name}: write one of {rules:?}"),
+    let rule = named(arguments, rules);
+    if rule.is_none() && named(arguments, &KernelRule::ALL).is_none() {
+        bail!(
+            "--break={name}: write one of {rules:?} or {:?}",
+            KernelRule::ALL
+        );
     }
+    Ok(rule)
+}
+
+fn named<R: Copy + Debug>(arguments: &Arguments, rules: &[R]) -> Option<R> {
+    let name = arguments.broken.as_ref()?;
+    rules
+        .iter()
+        .copied()
+        .find(|rule| format!("{rule:?}") == *name)
 }

@@ -18,6 +18,7 @@ use vip_core::election::time::Timestamp;
 use vip_core::election::voters::VoterKind;
 use vip_core::sharing::{LocalGroupId, Ticket};
 use vip_core::vip::reconcile::{Observed, Reconciler, Step};
+use vip_core::vip::watchdog::Watchdog;
 use vip_store::Outcome;
 
 use crate::network::NODES;
@@ -139,13 +140,15 @@ pub struct Task {
     pub news: bool,
     /// Whether the kernel has reported a change that the task has not looked at yet.
     pub changed: bool,
-    /// The order that the current pass follows.
+    /// Reports in its place if the address does not come up.
+    pub watchdog: Watchdog,
+    /// The order that has planned its last look or step.
     pub using: VipOrder,
     /// What the task waits for.
     pub stage: Stage,
     /// How many looks and steps the current pass has had.
     pub turns: u32,
-    /// The last report that it sent.
+    /// The last report that it or the watchdog has sent.
     pub said: Option<VipReport>,
     /// Whether the driver has ended. The task then ends as soon as the address is off.
     pub ending: bool,
@@ -163,6 +166,29 @@ pub enum Stage {
     Looking(Observed),
     /// The result of a step that it has asked the kernel for, which is already known here.
     Acting(Step, Result<(), String>),
+    /// Nftables, to put the address behind the fence before this step.
+    Fencing(Step),
+    /// Rtnl, for this step.
+    Blocked(Step),
+}
+
+impl Stage {
+    /// Returns whether an add is under way.
+    pub const fn is_adding(&self) -> bool {
+        matches!(self.step(), Some(Step::Add { .. }))
+    }
+
+    /// Returns whether a removal is under way.
+    pub const fn is_removing(&self) -> bool {
+        matches!(self.step(), Some(Step::Remove { .. }))
+    }
+
+    const fn step(&self) -> Option<Step> {
+        match self {
+            Self::Acting(step, _) | Self::Fencing(step) | Self::Blocked(step) => Some(*step),
+            Self::Idle | Self::Looking(_) => None,
+        }
+    }
 }
 
 impl Election {
@@ -208,6 +234,7 @@ impl Election {
                 news: true,
                 changed: false,
                 using: first,
+                watchdog: Watchdog::default(),
                 stage: Stage::Idle,
                 turns: 0,
                 said: None,

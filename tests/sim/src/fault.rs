@@ -202,11 +202,15 @@ pub enum Fault {
     StopGroup { whom: Target },
     /// The store answers nobody.
     Silence,
+    /// Something holds the kernel's lock for network configuration. No address is added, refreshed, removed or expired.
+    HoldRtnl { whom: Target },
+    /// Another program's change of nftables takes this long. Nothing is put behind the fence, and no fence is put back.
+    HoldNftables { whom: Target },
 }
 
 impl Fault {
     /// The names of all kinds, as returned by [`kind`](Self::kind).
-    const KINDS: [&str; 47] = [
+    const KINDS: [&str; 49] = [
         "kill",
         "freeze",
         "freeze daemon and server",
@@ -254,6 +258,8 @@ impl Fault {
         "host moved",
         "group stopped",
         "store silent",
+        "rtnl held",
+        "nftables held",
     ];
 
     /// Returns the names of the kinds that the schedules of one group have on a store.
@@ -324,6 +330,8 @@ impl Fault {
             Self::Move { .. } => 44,
             Self::StopGroup { .. } => 45,
             Self::Silence => 46,
+            Self::HoldRtnl { .. } => 47,
+            Self::HoldNftables { .. } => 48,
         }]
     }
 
@@ -356,6 +364,8 @@ impl Fault {
             | Self::Move { whom, .. }
             | Self::StopGroup { whom }
             | Self::Replace { whom }
+            | Self::HoldRtnl { whom }
+            | Self::HoldNftables { whom }
             | Self::RemoveFence { whom, .. }
             | Self::NoMemory { whom, .. } => Some(*whom),
             Self::FreezeRaftLeader

@@ -12,6 +12,7 @@ use vip_core::follow::Rule;
 
 pub use self::schedule::{Fault, Schedule};
 use crate::StoreKind;
+use crate::kernel::KernelRule;
 use crate::simulation::{Ended, Simulation};
 use crate::trace::Trace;
 
@@ -22,6 +23,8 @@ const HOSTS: usize = 3;
 pub struct RunOptions {
     /// The broken rule, if any.
     pub broken: Option<Rule>,
+    /// The broken rule about a busy kernel, if any.
+    pub broken_kernel_rule: Option<KernelRule>,
 }
 
 /// A violated invariant.
@@ -83,11 +86,15 @@ impl Simulation for RunOptions {
     }
 
     fn run(self, schedule: &Schedule, trace: Trace) -> Ended<Violation> {
-        world::run(schedule, self.broken, trace)
+        world::run(schedule, self, trace)
     }
 
     fn broken(self) -> Option<election::rules::Rule> {
         None
+    }
+
+    fn broken_kernel_rule(self) -> Option<KernelRule> {
+        self.broken_kernel_rule
     }
 
     /// A follower only reads one key, which is the same on both stores.

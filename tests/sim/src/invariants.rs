@@ -6,6 +6,10 @@
 //!   [`answer_bound`], whatever faults last. That time does not run while the lock is held by a daemon whose requests arrive
 //!   and whose answers do not, or during the wait for a leader that a restored store has forgotten. Hosts without heartbeats
 //!   cannot notice a cut port.
+//!   The time begins anew, once, when a host leads on which rtnl or nftables is held. It does not run while a large process,
+//!   which has no watchdog, has the lock and waits for rtnl.
+//! - If nothing else goes wrong, a leader keeps its address while rtnl or nftables is held, and leads on afterwards.
+//! - No host releases the lock or hands it over while its kernel has the address, or may still add it.
 //! - A host that was answered by a holder which its lock does not account for does not lead for a lock-delay.
 //! - No session leads a group after it has sent a release or a handover of its lock.
 //! - No host has the address for longer than its lock-delay after the true sending time of the
@@ -27,7 +31,7 @@
 //! - What happens to one of several groups costs no other its leader. In the end, a group uses each live session, and each
 //!   key is locked by a session that its group uses.
 //!
-//! There are eight known exceptions. They are no wider than they are written here. If clients reach both hosts, an exception
+//! There are nine known exceptions. They are no wider than they are written here. If clients reach both hosts, an exception
 //! is not enough: the question to the network must have been unable to show the other host. Each such overlap is counted.
 //!
 //! - The two hosts have their locks in different stores.
@@ -52,6 +56,8 @@
 //!   are waited out.
 //! - Somebody has removed the fence, and the daemon is killed or frozen before it has put it back.
 //!   The address then answers until its lifetime is over.
+//! - A host has no fence, or it was removed and is not back. Its address then outlasts its order while rtnl is held, and for
+//!   the lifetime of a request that has waited for a lock.
 //! - etcd was restored, and the lock has come to an index again that it had before. A host that had
 //!   seen that index then, and no other state since, has taken or freed the lock by it. The last leader
 //!   may go on until its lease ends.
@@ -110,6 +116,10 @@ pub struct Seen {
     /// When the fence would have muted the address, if somebody has removed the fence and the daemon
     /// was killed or frozen before it had put it back.
     pub forsaken_since: Option<Duration>,
+    /// When the lifetime of the address is over at the latest.
+    pub gone_by: Option<Duration>,
+    /// Whether a busy kernel has kept the address beyond its order, and no working fence mutes it.
+    pub is_overdue: bool,
     /// Whether its last lease is from the second store.
     pub is_moved: bool,
 }
@@ -119,8 +129,9 @@ impl Seen {
     fn is_forsaken(&self, now: Duration) -> bool {
         // The clock of the host may be slow.
         let lifetime = Duration::from_millis(1220) + KERNEL_LATENESS;
-        self.forsaken_since
-            .is_some_and(|since| since <= now && now <= since + lifetime)
+        self.forsaken_since.is_some_and(|since| {
+            since <= now && (now <= since + lifetime || Some(now) <= self.gone_by)
+        })
     }
 }
 
@@ -244,7 +255,11 @@ impl Invariants {
         for (host, seen) in hosts.iter().enumerate().filter(|(_, seen)| seen.up) {
             let (end, excuse) = self.lease(now, host, seen);
             let is_forsaken = seen.is_forsaken(now);
-            if now > end + excuse && !is_forsaken && heed == CountedViolations::All {
+            if now > end + excuse
+                && !is_forsaken
+                && !seen.is_overdue
+                && heed == CountedViolations::All
+            {
                 return Err(Violation::NoLease(host, now.saturating_sub(end)));
             }
             if let Some(other) = holder.replace(host) {
@@ -261,6 +276,8 @@ impl Invariants {
                     excused = Excused::TwoStores;
                 } else if is_forsaken || hosts[other].is_forsaken(now) {
                     excused = Excused::FenceRemoved;
+                } else if seen.is_overdue || hosts[other].is_overdue {
+                    excused = Excused::KernelBusy;
                 } else if late(host) || late(other) {
                     let limited = seen.kernel_lease && hosts[other].kernel_lease;
                     excused = if limited {
@@ -388,6 +405,8 @@ pub enum Excused {
     /// Two hosts answer after somebody has removed the fence of one whose daemon was then killed or
     /// frozen.
     FenceRemoved,
+    /// Two hosts answer because rtnl is or was held on one that has no working fence.
+    KernelBusy,
     /// Two hosts have the address, and their locks are in different stores.
     TwoStores,
 }
@@ -405,6 +424,7 @@ impl Excused {
             Self::IndexReused => "index used again",
             Self::ListDeleted => "list deleted",
             Self::FenceRemoved => "fence removed",
+            Self::KernelBusy => "rtnl without a fence",
             Self::TwoStores => "two stores",
         }
     }

@@ -5,21 +5,31 @@
 //! address that has gone adds it again, as kernels before Linux 4.1 do: the safety argument does
 //! not depend on the kernel refusing that.
 //!
-//! A fence mutes the address when its lease ends. Another program can remove the fence: then the
-//! address answers until its lifetime is over, unless the daemon puts the fence back. A daemon that does
-//! not know when the lease ends, because an earlier one gave it, lets it end then.
+//! While something holds rtnl, the kernel neither expires the address nor carries out a [`Request`]. The [`Fence`] waits for
+//! no lock to mute or renew it. What the daemon does with the fence around each step is modelled here too, for electors and
+//! followers alike.
 //!
 //! The model leaves out a process that is stopped after it has looked at the lease and before the
 //! kernel receives the request that follows. In that case, the address is up for one netlink round
 //! trip after the process goes on, until the process has looked at the lease again. This is hazard H2
 //! of `docs/design/safety.md`.
 
+mod fence;
+mod rules;
+#[cfg(test)]
+mod tests;
+
 use std::time::Duration;
 
 use fastrand::Rng;
 use vip_core::election::lease::{KernelLifetime, muted_lifetime};
-use vip_core::vip::reconcile::{Observed, ObservedLink, ObservedVip, VipState};
+use vip_core::election::target::{VipOrder, VipTarget};
+use vip_core::vip::reconcile::{Observed, ObservedLink, ObservedVip, Step, VipState};
+use vip_core::vip::watchdog::mute_at;
 
+use self::fence::Entry;
+pub use self::fence::Fence;
+pub use self::rules::KernelRule;
 use crate::clock::Clock;
 
 const EARLY: Duration = Duration::from_millis(20);
@@ -28,30 +38,52 @@ const LATE: Duration = Duration::from_millis(1300);
 /// The prefix length of the address.
 const PREFIX: u8 = 32;
 
+/// How long after its lease the fence forgets an address if [`KernelRule::MuteUntilGone`] is broken.
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(3);
+
+/// How long a daemon may need to remove its addresses once rtnl is free.
+const CATCHING_UP: Duration = Duration::from_millis(100);
+
 /// An interface and the address on it.
 #[derive(Clone, Debug, Default)]
 pub struct Kernel {
     address: Option<Address>,
     /// How many active faults keep the interface down.
     pub down: u32,
-    /// Whether somebody has removed the fence, and no daemon has put it back.
-    pub lacks_fence: bool,
+    /// The fence of the address.
+    pub fence: Fence,
+    /// The settings of the last daemon.
+    pub setup: Setup,
+    /// Until when the daemon has last ordered the address, in true time.
+    ordered_until: Duration,
+    is_rtnl_held: bool,
+    /// When a daemon has had the time to do what rtnl has held up.
+    caught_up_at: Duration,
     changes: u64,
 }
 
+/// How a daemon uses its kernel.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Setup {
+    /// Whether it has a fence.
+    pub has_fence: bool,
+    /// Its `address-lifetime` in seconds; 0 if it has none.
+    pub address_lifetime: u64,
+    /// The broken rule, if any.
+    pub broken: Option<KernelRule>,
+}
+
+/// A change of the address, which needs rtnl.
 #[derive(Clone, Copy, Debug)]
-struct Address {
-    token: u64,
-    since: Duration,
-    /// When the lease ends that the fence was given, in true time, if it was given one.
-    lease_end: Option<Duration>,
-    /// Whether the fence has that lease, and mutes the address when it ends.
-    is_fenced: bool,
-    /// Whether the daemon that runs has given the lease, and not an earlier one.
-    is_known: bool,
-    /// Whether somebody has removed the fence, and the daemon was killed or frozen before it had put
-    /// the lease back.
-    is_forsaken: bool,
+pub struct Request {
+    step: Step,
+    /// The lifetime in seconds, unless it is unlimited.
+    seconds: Option<u64>,
+    /// Whether `address-lifetime` has made it longer.
+    is_lengthened: bool,
+    /// Whether it may outlast the lease, so that only the fence ends the address in time.
+    needs_fence: bool,
+    is_late: bool,
 }
 
 /// The end of a lifetime that was just set.
@@ -59,66 +91,110 @@ struct Address {
 pub struct Expiry {
     /// Identifies the lifetime in a call of [`Kernel::expire`].
     pub token: u64,
-    /// When the lifetime ends, in true time; `None` if it is unlimited.
-    pub at: Option<Duration>,
+    /// When the lifetime ends, in true time.
+    pub at: Duration,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Address {
+    token: u64,
+    since: Duration,
+    /// The request that has set its lifetime, and when that ends if the kernel is on time.
+    request: Request,
+    ends: Option<Duration>,
+    /// Whether its expiry waits for rtnl.
+    is_expired: bool,
+}
+
+impl Request {
+    /// Returns the same request after it has waited for a lock.
+    #[must_use]
+    pub const fn late(self) -> Self {
+        Self {
+            is_late: true,
+            ..self
+        }
+    }
+
+    /// Returns the step that it is for.
+    pub const fn step(&self) -> Step {
+        self.step
+    }
+
+    /// Returns the name under which it is counted if it has waited for rtnl.
+    pub const fn late_name(&self) -> &'static str {
+        match self.step {
+            Step::Add { .. } => "adds that waited for rtnl",
+            Step::Remove { .. } => "removals that waited for rtnl",
+            Step::Refresh { .. } | Step::Announce | Step::Ask => "refreshes that waited for rtnl",
+        }
+    }
 }
 
 impl Kernel {
+    /// Returns whether the address is on the interface, mute or not.
+    pub const fn is_present(&self) -> bool {
+        self.address.is_some()
+    }
+
     /// Returns since when the address has been up, if it is up and not muted at `now`.
     pub fn answers_since(&self, now: Duration) -> Option<Duration> {
-        let is_over = |address: &Address| address.lease_end.is_some_and(|end| end <= now);
-        let is_heard = |address: &Address| !(address.is_fenced && is_over(address));
-        self.address.filter(is_heard).map(|address| address.since)
+        let (since, Fence { entry, end, .. }) = (self.address.as_ref()?.since, self.fence);
+        let is_mute = entry == Entry::Present
+            && end <= now
+            && (self.keeps(KernelRule::MuteUntilGone) || now < end + FORGOTTEN_AFTER);
+        (!is_mute).then_some(since)
     }
 
-    /// Returns when the fence would have muted the address, if somebody has removed it and the daemon
+    /// Returns when the fence would have muted an address that needs it, if somebody has removed it and the daemon
     /// was killed or frozen before it had put it back.
     pub fn forsaken_since(&self) -> Option<Duration> {
-        let forsaken = self.address.filter(|address| address.is_forsaken);
-        forsaken.and_then(|address| address.lease_end)
+        let needs_fence = self.address?.request.needs_fence;
+        (needs_fence && self.fence.entry == Entry::Forsaken).then_some(self.fence.end)
     }
 
-    /// Removes the fence, as `nft flush ruleset` does. A daemon that has just been started does not take
-    /// the address off when the lease ends that an earlier one gave.
-    pub const fn remove_fence(&mut self) {
-        self.lacks_fence = true;
-        if let Some(address) = &mut self.address {
-            address.is_fenced = false;
-            address.is_forsaken |= !address.is_known && address.lease_end.is_some();
+    /// Returns when a kernel that is not busy has removed the address at the latest.
+    pub fn gone_by(&self) -> Option<Duration> {
+        Some(self.address?.ends? + LATE)
+    }
+
+    /// Returns whether hazard H25 applies: the address is no longer ordered and has no working fence, and either rtnl is held,
+    /// or its lifetime has begun late.
+    pub fn is_overdue(&self, now: Duration) -> bool {
+        let Some(address) = &self.address else {
+            return false;
+        };
+        let is_exposed =
+            !self.setup.has_fence || matches!(self.fence.entry, Entry::Removed | Entry::Forsaken);
+        let is_late = address.request.is_late && Some(now) <= self.gone_by();
+        is_exposed
+            && self.ordered_until <= now
+            && (self.is_rtnl_held || now < self.caught_up_at || is_late)
+    }
+
+    /// Records the start of a daemon with a fence after one without. The address that it finds is not behind that.
+    pub const fn get_fence(&mut self) {
+        if !self.setup.has_fence && self.is_present() {
+            self.fence.entry = Entry::Removed;
+        }
+        self.setup.has_fence = true;
+    }
+
+    /// Gives the fence the end of a new order.
+    pub fn follow(&mut self, now: Duration, order: &VipOrder, clock: &Clock) {
+        let Some(end) = mute_at(order) else { return };
+        self.ordered_until = clock.when(end).max(self.ordered_until.min(now));
+        if self.keeps(KernelRule::FenceFollowsOrders) {
+            self.fence.end = self.ordered_until;
+            self.fence.is_known |= order.target != VipTarget::Absent;
         }
     }
 
-    /// Puts the fence back, with the lease of the address. It ends at once if the daemon does not know it.
-    pub fn restore_fence(&mut self, now: Duration) {
-        self.lacks_fence = false;
-        if let Some(address) = &mut self.address {
-            if !address.is_known {
-                address.lease_end = Some(now);
-            }
-            address.is_fenced = address.lease_end.is_some();
-            address.is_forsaken = false;
+    /// Returns what a netlink dump would show. A daemon that sees the address gone takes it out of the fence.
+    pub fn observe(&mut self) -> Observed {
+        if !self.is_present() {
+            self.fence.entry = Entry::Absent;
         }
-    }
-
-    /// Records that the daemon is killed or frozen.
-    pub fn forsake(&mut self) {
-        if let Some(address) = &mut self.address {
-            address.is_forsaken |= address.lease_end.is_some() && !address.is_fenced;
-        }
-    }
-
-    /// Records that another daemon starts. It finds the fence as it is, or makes a new one, and does
-    /// not know when the lease of the address ends.
-    pub fn join_fence(&mut self) {
-        self.forsake();
-        self.lacks_fence = false;
-        if let Some(address) = &mut self.address {
-            address.is_known = false;
-        }
-    }
-
-    /// Returns what a netlink dump would show.
-    pub fn observe(&self) -> Observed {
         let vip = ObservedVip {
             prefix: PREFIX,
             ours: true,
@@ -132,38 +208,122 @@ impl Kernel {
             }),
             vips: self.address.iter().map(|_| vip).collect(),
             prefix: PREFIX,
+            lacks_fence: self.fence.is_lost,
             ..Observed::default()
         }
     }
 
-    /// Adds the address, unless it is already there.
+    /// Returns whether a step has to wait while nftables is held or the table is missing.
+    pub fn needs_nftables(&self, step: Step) -> bool {
+        matches!(step, Step::Add { lifetime, .. } if self.fences(lifetime))
+    }
+
+    /// Puts the address behind the fence for a step that `order` has planned. Returns the request, if the step needs one.
+    pub fn prepare(
+        &mut self,
+        now: Duration,
+        step: Step,
+        order: &VipOrder,
+        clock: &Clock,
+    ) -> Option<Request> {
+        let mut request = Request {
+            step,
+            seconds: None,
+            is_lengthened: false,
+            needs_fence: false,
+            is_late: false,
+        };
+        let lifetime = match step {
+            Step::Add { lifetime, .. } | Step::Refresh { lifetime, .. } => lifetime,
+            Step::Remove { .. } => return Some(request),
+            Step::Announce | Step::Ask => return None,
+        };
+        self.fence.is_known = true;
+        self.fence.entry = match (self.fences(lifetime), self.fence.is_missing) {
+            (false, _) => Entry::Absent,
+            (true, false) => Entry::Present,
+            (true, true) => Entry::Removed,
+        };
+        if !self.keeps(KernelRule::FenceFollowsOrders)
+            && let Some(end) = mute_at(order)
+        {
+            self.fence.end = clock.when(end);
+        }
+        let usual = match lifetime {
+            KernelLifetime::Seconds(seconds) => seconds,
+            KernelLifetime::MutedAt(end) => muted_lifetime(end.since(clock.read(now))),
+            KernelLifetime::Unlimited => return Some(request),
+        };
+        let long = self.setup.address_lifetime;
+        request.is_lengthened = long > usual
+            && self.fence.entry == Entry::Present
+            && self.keeps(KernelRule::MuteUntilGone)
+            && self.keeps(KernelRule::FenceAtEveryLockDelay);
+        request.seconds = Some(if request.is_lengthened { long } else { usual });
+        request.needs_fence =
+            request.is_lengthened || matches!(lifetime, KernelLifetime::MutedAt(_));
+        // A long lifetime is renewed when half of it is over.
+        let lasts = |it: Address| it.ends > Some(now + Duration::from_secs(usual.max(long / 2)));
+        let is_spared = request.is_lengthened
+            && matches!(step, Step::Refresh { .. })
+            && self.address.is_some_and(lasts);
+        (!is_spared).then_some(request)
+    }
+
+    /// Returns the request by which a daemon that has lost its fence takes back what `address-lifetime` has added.
+    pub fn shortening(&self, now: Duration) -> Option<Request> {
+        let last = self.address.filter(|it| it.request.is_lengthened)?.request;
+        let seconds = muted_lifetime(self.ordered_until.saturating_sub(now));
+        Some(Request {
+            step: Step::Refresh {
+                prefix: PREFIX,
+                lifetime: KernelLifetime::Seconds(seconds),
+            },
+            seconds: Some(seconds),
+            is_lengthened: false,
+            ..last
+        })
+    }
+
+    /// Carries out a request, and returns the end of the lifetime that it has set, if any.
     ///
     /// # Errors
     ///
-    /// The kernel's error message, if the address is already there.
-    pub fn add(
+    /// The kernel's error message, if an address is added that is already there.
+    pub fn carry_out(
         &mut self,
         now: Duration,
-        lifetime: KernelLifetime,
+        request: Request,
         clock: &Clock,
         draw: &mut Rng,
-    ) -> Result<Expiry, String> {
-        if self.address.is_some() {
+    ) -> Result<Option<Expiry>, String> {
+        if matches!(request.step, Step::Remove { .. }) {
+            self.remove();
+            return Ok(None);
+        }
+        if matches!(request.step, Step::Add { .. }) && self.is_present() {
             return Err("File exists".to_owned());
         }
-        Ok(self.set(now, now, lifetime, clock, draw))
-    }
-
-    /// Sets the lifetime of the address, and adds the address again if it has gone.
-    pub fn refresh(
-        &mut self,
-        now: Duration,
-        lifetime: KernelLifetime,
-        clock: &Clock,
-        draw: &mut Rng,
-    ) -> Expiry {
+        self.changes += 1;
+        let token = self.changes;
+        let ends = request
+            .seconds
+            .map(|it| now + clock.lasts(Duration::from_secs(it)));
         let since = self.address.map_or(now, |address| address.since);
-        self.set(now, since, lifetime, clock, draw)
+        self.address = Some(Address {
+            token,
+            since,
+            request,
+            ends,
+            is_expired: false,
+        });
+        // Half of the lifetimes end about as late as possible, because problems would show there.
+        let at = ends.map(|end| match draw.u8(..4) {
+            0 => end.saturating_sub(EARLY.mul_f64(draw.f64())),
+            1 => end + LATE.mul_f64(draw.f64()),
+            _ => end + LATE - Duration::from_millis(draw.u64(..50)),
+        });
+        Ok(at.map(|at| Expiry { token, at }))
     }
 
     /// Removes the address, and returns whether it was there.
@@ -172,126 +332,33 @@ impl Kernel {
     }
 
     /// Removes the address at the end of the lifetime that `token` identifies, unless another
-    /// lifetime was set since. Returns whether it did.
+    /// lifetime was set since or rtnl is held. Returns whether it did.
     pub fn expire(&mut self, token: u64) -> bool {
-        self.address.is_some_and(|address| address.token == token) && self.remove()
-    }
-
-    fn set(
-        &mut self,
-        now: Duration,
-        since: Duration,
-        lifetime: KernelLifetime,
-        clock: &Clock,
-        draw: &mut Rng,
-    ) -> Expiry {
-        self.changes += 1;
-        let token = self.changes;
-        let (seconds, lease_end) = match lifetime {
-            KernelLifetime::Seconds(seconds) => (Some(seconds), None),
-            KernelLifetime::MutedAt(end) => {
-                let left = end.since(clock.read(now));
-                (Some(muted_lifetime(left)), Some(clock.when(end)))
-            }
-            KernelLifetime::Unlimited => (None, None),
+        let Some(address) = self.address.as_mut().filter(|it| it.token == token) else {
+            return false;
         };
-        self.address = Some(Address {
-            token,
-            since,
-            lease_end,
-            is_fenced: lease_end.is_some() && !self.lacks_fence,
-            is_known: true,
-            is_forsaken: false,
-        });
-        let at = seconds.map(|seconds| {
-            let end = now + clock.lasts(Duration::from_secs(seconds));
-            // Half of the lifetimes end about as late as possible, because problems would show
-            // there.
-            match draw.u8(..4) {
-                0 => end.saturating_sub(EARLY.mul_f64(draw.f64())),
-                1 => end + LATE.mul_f64(draw.f64()),
-                _ => end + LATE - Duration::from_millis(draw.u64(..50)),
-            }
-        });
-        Expiry { token, at }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_add_is_exclusive_and_a_refresh_resurrects() {
-        let (mut kernel, mut draw) = (Kernel::default(), Rng::with_seed(1));
-        let clock = Clock::new(Duration::ZERO, Duration::ZERO, 0);
-        let first = kernel
-            .add(
-                Duration::ZERO,
-                KernelLifetime::Seconds(2),
-                &clock,
-                &mut draw,
-            )
-            .unwrap();
-        assert!(first.at.unwrap() >= Duration::from_millis(1980));
-        assert!(first.at.unwrap() <= Duration::from_millis(3300));
-        assert!(
-            kernel
-                .add(
-                    Duration::ZERO,
-                    KernelLifetime::Seconds(2),
-                    &clock,
-                    &mut draw
-                )
-                .is_err()
-        );
-        let second = kernel.refresh(
-            Duration::from_secs(1),
-            KernelLifetime::Seconds(2),
-            &clock,
-            &mut draw,
-        );
-        assert!(
-            !kernel.expire(first.token),
-            "another lifetime was set since"
-        );
-        assert!(kernel.expire(second.token));
-        kernel.refresh(
-            Duration::from_secs(4),
-            KernelLifetime::Unlimited,
-            &clock,
-            &mut draw,
-        );
-        let four = Duration::from_secs(4);
-        assert_eq!(kernel.answers_since(four), Some(four));
+        address.is_expired = true;
+        !self.is_rtnl_held && self.remove()
     }
 
-    #[test]
-    fn without_its_fence_an_address_answers_until_a_daemon_puts_it_back() {
-        let ms = Duration::from_millis;
-        let clock = Clock::new(Duration::ZERO, Duration::ZERO, 0);
-        let leased = || {
-            let (mut kernel, mut draw) = (Kernel::default(), Rng::with_seed(1));
-            let lifetime = KernelLifetime::MutedAt(clock.read(ms(400)));
-            kernel.add(ms(0), lifetime, &clock, &mut draw).unwrap();
-            kernel
-        };
-        let answers = |kernel: &Kernel, at| kernel.answers_since(ms(at)).is_some();
-        let mut kernel = leased();
-        assert!(answers(&kernel, 399) && !answers(&kernel, 400));
-        kernel.remove_fence();
-        assert!(answers(&kernel, 400));
-        assert_eq!(kernel.forsaken_since(), None, "its daemon runs");
-        kernel.restore_fence(ms(300));
-        assert!(!answers(&kernel, 400));
-        kernel.forsake();
-        assert_eq!(kernel.forsaken_since(), None, "the fence is there");
+    /// Records that something holds rtnl.
+    pub const fn hold_rtnl(&mut self) {
+        self.is_rtnl_held = true;
+    }
 
-        let mut kernel = leased();
-        kernel.remove_fence();
-        kernel.forsake();
-        kernel.join_fence();
-        kernel.restore_fence(ms(300));
-        assert!(!answers(&kernel, 300), "another daemon does not know it");
+    /// Frees rtnl, and returns the token of the lifetime that has ended meanwhile, if one has.
+    pub fn free_rtnl(&mut self, now: Duration) -> Option<u64> {
+        (self.is_rtnl_held, self.caught_up_at) = (false, now + CATCHING_UP);
+        self.address.filter(|it| it.is_expired).map(|it| it.token)
+    }
+
+    fn fences(&self, lifetime: KernelLifetime) -> bool {
+        self.setup.has_fence
+            && (self.keeps(KernelRule::FenceAtEveryLockDelay)
+                || matches!(lifetime, KernelLifetime::MutedAt(_)))
+    }
+
+    fn keeps(&self, rule: KernelRule) -> bool {
+        rule.is_kept(self.setup.broken)
     }
 }

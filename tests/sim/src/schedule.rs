@@ -2,6 +2,7 @@
 
 mod added;
 mod aimed;
+pub(crate) mod busy;
 mod direct;
 mod etcd;
 mod mix;
@@ -23,6 +24,7 @@ use vip_core::election::status::Feature;
 use vip_core::election::voters;
 use vip_store::access::StoreKind;
 
+pub use self::busy::has_busy_kernel;
 use crate::fault::{Fault, Record, Target};
 use crate::group::Identity;
 use crate::request::{KEYS, MOVED_KEY};
@@ -74,6 +76,8 @@ pub struct HostPlan {
     pub kernel_lease: bool,
     /// Whether its kernel can mute the address exactly when a lease ends.
     pub has_fence: bool,
+    /// Its `address-lifetime` in seconds; 0 if it has none.
+    pub address_lifetime: u64,
     /// The lock-delay of its direct lists, if it writes any.
     pub direct: Option<Duration>,
     /// By how many millionths its clock runs fast (slow if negative).
@@ -119,6 +123,10 @@ pub struct Timed {
 impl Schedule {
     /// Draws the schedule of a seed, on Consul. The same seed always gives the same schedule.
     pub fn draw(seed: u64) -> Self {
+        busy::add(Self::draw_with_prompt_kernels(seed))
+    }
+
+    fn draw_with_prompt_kernels(seed: u64) -> Self {
         if shipped::has(seed) {
             return shipped::draw(seed);
         }
@@ -159,8 +167,8 @@ impl Schedule {
     /// Draws the schedule of a seed whose processes have several groups.
     pub fn draw_several(store: StoreKind, seed: u64) -> Self {
         match store {
-            StoreKind::Consul => several::draw(seed),
-            StoreKind::Etcd => etcd::convert(several::draw(seed)),
+            StoreKind::Consul => busy::add(several::draw(seed)),
+            StoreKind::Etcd => etcd::convert(busy::add(several::draw(seed))),
         }
     }
 
@@ -212,6 +220,11 @@ impl Schedule {
     /// Returns whether the schedule has only one fault, whose exact outcome is checked.
     pub const fn is_alone(&self) -> bool {
         self.faults.len() == 1 && !self.is_shipped && self.groups() == 1
+    }
+
+    /// Returns whether the network loses and delays nothing by itself.
+    pub const fn has_calm_network(&self) -> bool {
+        self.is_alone() || self.is_shipped || self.only_group.is_some()
     }
 
     /// Returns whether the network drops every question for the holder of the address. Half of all networks do, so that the
@@ -398,6 +411,9 @@ impl HostPlan {
         }
         if self.vouches() {
             words += ", vouches";
+        }
+        if self.address_lifetime > 0 {
+            words += &format!(", address-lifetime {}s", self.address_lifetime);
         }
         if self.has_check_id {
             words += ", check id";

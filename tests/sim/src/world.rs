@@ -3,6 +3,7 @@
 
 mod account;
 mod agent;
+mod busy;
 mod calls;
 mod catalog;
 mod check;
@@ -46,6 +47,7 @@ use crate::agenda::Agenda;
 use crate::clock::Clock;
 use crate::group::Seat;
 use crate::invariants::{Sessions, Violation};
+use crate::kernel::KernelRule;
 use crate::network::Network;
 use crate::raft::{Cluster, SERVERS};
 use crate::replica::Replica;
@@ -61,6 +63,8 @@ pub struct RunOptions {
     pub store: StoreKind,
     /// The broken rule, if any.
     pub broken: Option<Rule>,
+    /// The broken rule about a busy kernel, if any.
+    pub broken_kernel_rule: Option<KernelRule>,
     /// Which violations end the simulation.
     pub counted_violations: CountedViolations,
     /// Whether each process looks at the lock some time before its group runs, as one with many groups does.
@@ -86,6 +90,7 @@ impl RunOptions {
         Self {
             store: StoreKind::Consul,
             broken: Some(rule),
+            broken_kernel_rule: None,
             counted_violations: CountedViolations::All,
             looks_ahead: false,
             has_several_groups: false,
@@ -132,6 +137,10 @@ impl Simulation for RunOptions {
         self.broken
     }
 
+    fn broken_kernel_rule(self) -> Option<KernelRule> {
+        self.broken_kernel_rule
+    }
+
     fn store(self) -> StoreKind {
         self.store
     }
@@ -168,6 +177,8 @@ struct World<'a> {
     vacated: Option<LostLeader>,
     /// The leader that has to stay so, because the only fault is a short pause.
     rides_out: Option<usize>,
+    /// The leaders that have to stay so, because the only fault so far is a held lock of their kernel.
+    staying: Vec<Seat>,
     overdue: Overdue,
     tally: Tally,
     trace: Trace,
@@ -200,8 +211,7 @@ impl<'a> World<'a> {
             sessions: Sessions::default(),
             hosts,
             cluster: Cluster::new(schedule.store, &clocks),
-            network: if schedule.is_alone() || schedule.is_shipped || schedule.only_group.is_some()
-            {
+            network: if schedule.has_calm_network() {
                 Network::calm()
             } else {
                 Network::default()
@@ -213,6 +223,7 @@ impl<'a> World<'a> {
             deposes: 0,
             vacated: None,
             rides_out: None,
+            staying: Vec::new(),
             overdue: Overdue::default(),
             tally: Tally::default(),
             trace,
@@ -239,8 +250,11 @@ impl<'a> World<'a> {
             // The kernels have been in this state since the previous event.
             self.look();
             self.see_whether_taken_over();
-            let is_over =
-                matches!(event, Event::Poll) && self.violation.is_none() && self.is_over();
+            // A violation that does not count must not swallow the event: without the next poll, the run would never end.
+            if let Some(violation) = self.heeded() {
+                return Some((at, violation));
+            }
+            let is_over = matches!(event, Event::Poll) && self.is_over();
             if self.violation.is_none() {
                 self.happen(event);
             }

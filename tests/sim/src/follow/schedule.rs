@@ -10,6 +10,7 @@ use vip_core::follow::{LOCK_DELAY, Source};
 
 use super::HOSTS;
 use super::story::{AIMED, Goal, ORDINARY, Scene};
+use crate::schedule::busy::{address_lifetime, has_busy_kernel, hold_time};
 
 /// When the first leader has the address at the latest.
 pub(super) const SETTLED: Duration = Duration::from_secs(9);
@@ -46,10 +47,12 @@ pub enum Fault {
     FollowerCutFromStore,
     Upgrade,
     UpgradeWithoutMemory,
+    RtnlHeld,
+    NftablesHeld,
 }
 
 impl Fault {
-    pub const ALL: [(Self, &'static str); 23] = [
+    pub const ALL: [(Self, &'static str); 25] = [
         (Self::Switchover, "switchover"),
         (Self::KeyDeleted, "key deleted"),
         (Self::Pause, "pause"),
@@ -79,6 +82,8 @@ impl Fault {
             Self::UpgradeWithoutMemory,
             "upgrade without runtime directory",
         ),
+        (Self::RtnlHeld, "rtnl held"),
+        (Self::NftablesHeld, "nftables held"),
     ];
 
     pub(super) const fn name(self) -> &'static str {
@@ -104,6 +109,8 @@ pub struct Schedule {
     pub(super) source: Source,
     pub(super) members: usize,
     pub(super) has_fence: [bool; HOSTS],
+    /// In seconds; 0 for a host without that option.
+    pub(super) address_lifetimes: [u64; HOSTS],
     /// Whose follower is of a version without heartbeats, until it is upgraded.
     pub(super) is_released: [bool; HOSTS],
     /// A ping that is answered would hide most faults of the other rules.
@@ -139,7 +146,11 @@ impl Schedule {
             seed,
             source,
             members: [1, 2, 2, 2, 2, 3, 3, 3, 3, 3, 3, 3][draw.usize(..12)],
-            has_fence: lock_delays.map(|it| it == LOCK_DELAY && draw.u8(..4) > 0),
+            has_fence: lock_delays.map(|it| match it == LOCK_DELAY {
+                true => draw.u8(..4) > 0,
+                false => !seed.is_multiple_of(4),
+            }),
+            address_lifetimes: [0; HOSTS],
             is_released: [(); HOSTS].map(|()| draw.u8(..4) < released_of_four),
             pings_pass: draw.u8(..4) == 0,
             goal: None,
@@ -173,6 +184,9 @@ impl Schedule {
                 }
             }
             _ => it.add_random(&mut draw, 2..=24),
+        }
+        if has_busy_kernel(seed) {
+            it.hold_locks(&mut draw);
         }
         it.strikes.sort_by_key(|it| it.at);
         let mut numbers = 0..;
@@ -216,7 +230,7 @@ impl Schedule {
         let count = draw.usize(count);
         // Few kinds in a schedule meet one another more often.
         let kinds: Vec<_> = (0..draw.usize(2..=7))
-            .map(|_| Fault::ALL[draw.usize(..Fault::ALL.len())].0)
+            .map(|_| Fault::ALL[draw.usize(..Fault::RtnlHeld as usize)].0)
             .collect();
         let mut at = SETTLED;
         for _ in 0..count {
@@ -253,6 +267,53 @@ impl Schedule {
         }
     }
 
+    /// Holds rtnl or nftables at about the time of other faults, or in place of an only one.
+    fn hold_locks(&mut self, draw: &mut Rng) {
+        self.address_lifetimes = [(); HOSTS].map(|()| address_lifetime(draw));
+        if self.goal.is_some() {
+            return;
+        }
+        let is_alone = self.only().is_some();
+        for _ in 0..draw.usize(1..=3) {
+            let other = self.strikes[draw.usize(..self.strikes.len())];
+            let held = Strike {
+                fault: if draw.u8(..4) == 0 {
+                    Fault::NftablesHeld
+                } else {
+                    Fault::RtnlHeld
+                },
+                at: SETTLED.max(other.at + time(draw, &[3000]) - Duration::from_secs(2)),
+                lasts: hold_time(draw),
+                victim: if draw.bool() {
+                    other.victim
+                } else {
+                    draw.usize(..2)
+                },
+                ..other
+            };
+            if is_alone {
+                self.strikes = vec![held];
+                return;
+            }
+            let faults = [
+                Fault::FollowerKilled,
+                Fault::FollowerStopped,
+                Fault::FollowerFrozen,
+                Fault::Upgrade,
+                Fault::CutOff,
+                Fault::Switchover,
+            ];
+            let meanwhile = Strike {
+                fault: faults[draw.usize(..faults.len())],
+                at: held.at + time(draw, &[300, 4000]),
+                lasts: time(draw, &[300, 6000, 20_000]),
+                ..held
+            };
+            self.strikes.push(held);
+            self.strikes.extend(draw.bool().then_some(meanwhile));
+        }
+    }
+
     pub(super) fn times(&self) -> Times {
         Times::of(self.ttl, Duration::from_millis(LOOP_WAIT))
     }
@@ -281,6 +342,7 @@ impl fmt::Display for Schedule {
             strikes,
             members,
             has_fence,
+            address_lifetimes,
             is_released,
             pings_pass,
             goal,
@@ -291,7 +353,7 @@ impl fmt::Display for Schedule {
         )?;
         writeln!(
             f,
-            "  {members} members, fences {has_fence:?}, released {is_released:?}, pings {pings_pass}, goal {goal:?}"
+            "  {members} members, fences {has_fence:?}, lifetimes {address_lifetimes:?}, released {is_released:?}, pings {pings_pass}, goal {goal:?}"
         )?;
         for Strike {
             fault,

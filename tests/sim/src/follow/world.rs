@@ -4,11 +4,12 @@ mod excuse;
 mod follower;
 mod members;
 mod requests;
+mod task;
 
 use std::time::Duration;
 
 use fastrand::Rng;
-use vip_core::follow::{self, Rule, Source};
+use vip_core::follow::{self, Source};
 
 use self::excuse::{Causes, LATELY};
 use self::follower::Process;
@@ -17,10 +18,10 @@ use self::requests::Request;
 use super::patroni::{Cluster, Reach};
 use super::schedule::{Fault, LOOP_WAIT, SETTLED, Schedule, time};
 use super::story::Goal;
-use super::{HOSTS, Violation};
+use super::{HOSTS, RunOptions, Violation};
 use crate::agenda::Agenda;
 use crate::clock::Clock;
-use crate::kernel::Kernel;
+use crate::kernel::{self, Kernel};
 use crate::simulation::Ended;
 use crate::tally::Tally;
 use crate::trace::{Trace, Who};
@@ -72,6 +73,8 @@ enum Event {
 struct Host {
     clock: Clock,
     kernel: Kernel,
+    /// The request that waits for rtnl. It outlives its process.
+    blocked: Option<kernel::Request>,
     process: Option<Process>,
     is_released: bool,
     memory: Option<Memory>,
@@ -82,7 +85,7 @@ struct Host {
 
 struct World<'a> {
     schedule: &'a Schedule,
-    broken: Option<Rule>,
+    options: RunOptions,
     now: Duration,
     agenda: Agenda<Event>,
     draw: Rng,
@@ -98,7 +101,7 @@ struct World<'a> {
     trace: Trace,
 }
 
-pub(super) fn run(schedule: &Schedule, broken: Option<Rule>, trace: Trace) -> Ended<Violation> {
+pub(super) fn run(schedule: &Schedule, options: RunOptions, trace: Trace) -> Ended<Violation> {
     let mut draw = Rng::with_seed(!schedule.seed);
     let hosts = schedule.is_released.map(|is_released| Host {
         is_released,
@@ -110,12 +113,13 @@ pub(super) fn run(schedule: &Schedule, broken: Option<Rule>, trace: Trace) -> En
             draw.i64(-4000..4000),
         ),
         kernel: Kernel::default(),
+        blocked: None,
         process: None,
         faults: Default::default(),
     });
     let mut world = World {
         schedule,
-        broken,
+        options,
         now: Duration::ZERO,
         agenda: Agenda::new(),
         draw,
@@ -192,7 +196,7 @@ impl World<'_> {
             Event::Arrive(request) => self.answer(request),
             Event::Deliver(host, process, event) => self.deliver(host, process, event),
             Event::Driver(host, plan) => self.wake_driver(host, plan),
-            Event::Task(host, plan) => self.run_task(host, plan),
+            Event::Task(host, plan) => return self.run_task(host, plan),
             Event::Expire(host, token) => {
                 if self.hosts[host].kernel.expire(token) {
                     self.tally.saw("addresses ended by the kernel");
@@ -257,6 +261,7 @@ impl World<'_> {
             }
             Some(Fault::StoreSilent) => self.schedule.failsafe && self.is_on(Fault::StoreSilent),
             Some(Fault::Pause | Fault::DatagramsLost | Fault::DatagramsLate) => true,
+            Some(Fault::RtnlHeld | Fault::NftablesHeld) => true,
             Some(_) | None => false,
         };
         self.now >= SETTLED
@@ -313,7 +318,11 @@ impl World<'_> {
             self.hosts[host].process = None;
         }
         if fault == Fault::HostDown {
+            self.hosts[host].blocked = None;
             self.hosts[host].kernel.remove();
+        }
+        if fault == Fault::RtnlHeld {
+            self.hosts[host].kernel.hold_rtnl();
         }
         if fault == Fault::FollowerStopped {
             self.deliver(host, None, follow::Event::Stop);
@@ -326,6 +335,12 @@ impl World<'_> {
             format!("over: {}, host{host}", fault.name())
         });
         self.hosts[host].faults[fault as usize] -= 1;
+        if fault == Fault::RtnlHeld && !self.has(host, fault) {
+            self.free_rtnl(host);
+        }
+        if matches!(fault, Fault::RtnlHeld | Fault::NftablesHeld) {
+            self.plan_task(host, Duration::ZERO);
+        }
         if fault == Fault::FollowerFrozen {
             self.thaw(host);
         }

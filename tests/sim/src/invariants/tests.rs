@@ -12,6 +12,8 @@ fn off() -> Seen {
         kernel_lease: true,
         has_fence: false,
         forsaken_since: None,
+        gone_by: None,
+        is_overdue: false,
         is_moved: false,
     }
 }

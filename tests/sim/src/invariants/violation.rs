@@ -50,6 +50,10 @@ pub enum Violation {
     LockedForNobody(String),
     /// The process of this host has so many requests under way.
     TooManyRequests(usize, usize),
+    /// This healthy leader has lost the address or the lead to a held lock of its kernel.
+    LostToBusyKernel(usize),
+    /// This host has sent a release or a handover while its address may be up.
+    EarlyRelease(usize),
     /// A violation in this one of several groups.
     InGroup(usize, Box<Self>),
 }
@@ -67,6 +71,8 @@ impl Violation {
             Self::BeyondProof(..) => "lease beyond its proof",
             Self::SpentSessionLeads(_) => "a spent session leads",
             Self::EndsAnother(_) => "another group's tenure ended",
+            Self::LostToBusyKernel(_) => "address lost to a busy kernel",
+            Self::EarlyRelease(_) => "a release beside the address",
             Self::Idle(_) => "a session that nobody uses",
             Self::LockedForNobody(_) => "a key locked for nobody",
             Self::TooManyRequests(..) => "too many requests under way",
@@ -143,6 +149,9 @@ impl fmt::Display for Violation {
                 f,
                 "host{host} no longer leads a group to which nothing has happened"
             ),
+            Self::LostToBusyKernel(host) | Self::EarlyRelease(host) => {
+                write!(f, "{} (host{host})", self.kind())
+            }
             Self::Idle(session) => write!(f, "session {session} lives, and nobody uses it"),
             Self::LockedForNobody(key) => write!(
                 f,

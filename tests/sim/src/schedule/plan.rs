@@ -118,6 +118,7 @@ fn host(draw: &mut Rng, common: &Common, number: usize) -> HostPlan {
         lock_delay: common.lock_delay.unwrap_or_else(|| lock_delay(draw)),
         kernel_lease: common.kernel_lease,
         has_fence: false,
+        address_lifetime: 0,
         direct: None,
         clock_reads: Duration::from_secs(draw.u64(10..1_000_000)),
         // The ends of the range are more likely, because problems would show there.

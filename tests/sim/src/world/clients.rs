@@ -44,6 +44,17 @@ impl World<'_> {
         }
     }
 
+    /// Lets an outage count anew when a host with a busy kernel first leads: it cannot know that until it tries to add.
+    pub(super) fn allow_one_try(&mut self, seat: Seat) {
+        if self.hosts[seat.host].locks.are_held()
+            && !std::mem::replace(&mut self.hosts[seat].has_tried, true)
+        {
+            for other in self.seats_of(seat.group) {
+                self.hosts[other].outage = None;
+            }
+        }
+    }
+
     /// Checks how long an outage has lasted. If it has had an excuse, it is counted, and begins anew at the end of that.
     fn prolong_outage(&mut self, seat: Seat) {
         let (now, excuse) = (self.now, self.excuse_for_outage(seat));
@@ -67,10 +78,13 @@ impl World<'_> {
 
     fn excuse_for_outage(&self, seat: Seat) -> Option<&'static str> {
         let holder = self.cluster.newest().holder(self.key(seat));
-        if holder
-            .and_then(|it| self.sessions.owner(&it))
-            .is_some_and(|host| self.is_deaf(host))
-        {
+        let holder = holder.and_then(|it| self.sessions.owner(&it));
+        if holder.is_some_and(|host| {
+            self.hosts[host].locks.blocked.is_some() && self.is_large(&self.hosts[host].plan)
+        }) {
+            return Some("outages: rtnl and no watchdog");
+        }
+        if holder.is_some_and(|host| self.is_deaf(host)) {
             return Some("outages: a holder without answers");
         }
         let restored = self.groups[seat.group].invariants.restored.as_ref()?;

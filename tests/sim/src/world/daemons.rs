@@ -15,9 +15,13 @@ const LONGEST_START: u64 = 5_000;
 
 impl World<'_> {
     /// Starts the daemon as a supervisor does, unless it is already running or the host has no
-    /// power.
+    /// power. It waits for rtnl and nftables.
     pub(super) fn start(&mut self, host: usize) {
         if self.hosts[host].process.is_some() || self.hosts[host].off > 0 {
+            return;
+        }
+        if self.hosts[host].locks.are_held() {
+            self.hosts[host].locks.is_start_due = true;
             return;
         }
         if let Some(record) = self.hosts[host].restart.take() {
@@ -81,7 +85,7 @@ impl World<'_> {
         }
         for seat in &mut it.seats {
             seat.election = None;
-            seat.kernel.forsake();
+            seat.kernel.fence.forsake();
         }
         self.trace
             .say(self.now, Who::Host(host), || "daemon gone".to_owned());
@@ -117,7 +121,9 @@ impl World<'_> {
                 it.gone = self.now;
             }
             process.frozen += 1;
-            it.seats.iter_mut().for_each(|seat| seat.kernel.forsake());
+            it.seats
+                .iter_mut()
+                .for_each(|seat| seat.kernel.fence.forsake());
         }
     }
 

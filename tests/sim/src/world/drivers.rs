@@ -194,6 +194,7 @@ impl World<'_> {
                 (true, false) => self.end_tenure(seat),
                 (_, _) => {}
             }
+            self.follow_order(seat);
             self.wake_vip_task(seat);
             self.look_at_lease(seat);
         }
@@ -205,6 +206,7 @@ impl World<'_> {
             .say(self.now, Who::Seat(seat), || "LEADS".to_owned());
         let session = self.session(seat);
         self.hosts[seat].is_moved = self.hosts[seat.host].running_plan().is_moved;
+        self.allow_one_try(seat);
         self.take_address(seat, session.as_ref());
         let adopts = self.hosts[seat]
             .election
@@ -247,6 +249,7 @@ impl World<'_> {
             target: VipTarget::Absent,
         };
         election.task.news = true;
+        self.follow_order(seat);
         self.wake_vip_task(seat);
         match outcome {
             Outcome::NotALock { .. } => {

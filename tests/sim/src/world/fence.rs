@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{Event, World};
+use crate::election::Stage;
 use crate::trace::Who;
 
 /// How long the daemon waits until it can put the fence back, if another program goes on changing the
@@ -18,9 +19,9 @@ impl World<'_> {
         }
         let is_awake = it.is_awake();
         for seat in &mut it.seats {
-            seat.kernel.remove_fence();
+            seat.kernel.fence.remove();
             if !is_awake {
-                seat.kernel.forsake();
+                seat.kernel.fence.forsake();
             }
         }
         if goes_on {
@@ -33,7 +34,7 @@ impl World<'_> {
     pub(super) fn mind_fence(&mut self, host: usize) {
         let it = &self.hosts[host];
         if let Some(process) = &it.process
-            && it.seats.iter().any(|seat| seat.kernel.lacks_fence)
+            && it.seats.iter().any(|seat| seat.kernel.fence.is_missing)
         {
             let process = process.number;
             let pause = self.millis(2, 20);
@@ -50,21 +51,49 @@ impl World<'_> {
         if process.number != number {
             return;
         }
+        // A frozen process is told when it thaws.
+        let notices =
+            process.frozen == 0 && it.seats.iter().any(|seat| seat.kernel.fence.is_missing);
         if self.now < it.nftables_busy_until {
             // Meanwhile, the elections go on.
             let free = it.nftables_busy_until;
             let process = number;
             self.at(free, Event::Fence { host, process });
-            return;
-        }
-        // A frozen process is told when it thaws.
-        if it.seats.iter().any(|seat| seat.kernel.lacks_fence) && process.frozen == 0 {
-            for seat in &mut it.seats {
-                seat.kernel.restore_fence(self.now);
+        } else if notices && it.locks.nftables.is_some() {
+            self.lose_fence(host);
+        } else if notices {
+            for seat in self.seats_on(host) {
+                let it = &mut self.hosts[seat];
+                let was_lost = it.kernel.fence.is_lost;
+                it.kernel.fence.restore(self.now);
+                if it
+                    .election
+                    .as_ref()
+                    .is_some_and(|it| matches!(it.task.stage, Stage::Fencing(_)))
+                {
+                    self.plan_turn(seat, Duration::ZERO);
+                }
+                if was_lost {
+                    self.kernel_changed(seat);
+                }
             }
             self.tally.saw("fences put back");
             self.trace
                 .say(self.now, Who::Host(host), || "the fence is back".to_owned());
+        }
+    }
+
+    /// Lets the daemon go on without its fence. It is told again whenever a lock becomes free.
+    fn lose_fence(&mut self, host: usize) {
+        for seat in self.seats_on(host) {
+            self.hosts[seat].kernel.fence.is_lost = true;
+            if self.hosts[host].locks.rtnl.is_none()
+                && let Some(request) = self.hosts[seat].kernel.shortening(self.now)
+                && self.change_address(seat, request).is_ok()
+            {
+                self.tally.saw("lifetimes shortened without a fence");
+            }
+            self.kernel_changed(seat);
         }
     }
 }

@@ -19,6 +19,7 @@ use vip_core::vip::reconcile::Reconciler;
 use super::{Event, World};
 use crate::election::{Election, Stop};
 use crate::group::{self, Seat};
+use crate::kernel::Setup;
 use crate::process::STOP_TIMEOUT;
 use crate::schedule::HostPlan;
 use crate::trace::Who;
@@ -113,8 +114,14 @@ impl World<'_> {
         let it = &mut self.hosts[seat];
         it.question = None;
         it.told = plan.lock_delay;
-        it.kernel.join_fence();
+        it.kernel.fence.join();
+        it.kernel.setup = Setup {
+            has_fence: plan.has_fence,
+            address_lifetime: plan.address_lifetime,
+            broken: self.game.broken_kernel_rule,
+        };
         it.election = Some(election);
+        self.follow_order(seat);
         self.do_all(seat, actions);
         self.plan_turn(seat, Duration::ZERO);
     }
@@ -140,12 +147,16 @@ impl World<'_> {
         }
     }
 
-    /// Several groups without direct lists stand for so many that they cannot have any.
+    /// Several groups without a fence stand for so many that they have none.
+    pub(super) const fn is_large(&self, plan: &HostPlan) -> bool {
+        self.groups.len() > 1 && !plan.has_fence
+    }
+
     const fn pacing(&self, plan: &HostPlan) -> Pacing {
-        let usual = match (self.groups.len(), plan.direct) {
+        let usual = match (self.groups.len(), self.is_large(plan)) {
             (1, _) => return Pacing::SINGLE,
-            (_, Some(_)) => Pacing::SEVERAL,
-            (_, None) => Pacing::LARGE,
+            (_, false) => Pacing::SEVERAL,
+            (_, true) => Pacing::LARGE,
         };
         Pacing {
             confirm_slots: 4,

@@ -19,6 +19,7 @@ impl World<'_> {
         if self.schedule.is_alone() {
             self.look_at_drains();
         }
+        self.look_at_who_stays();
         for group in 0..self.groups.len() {
             if let Err(violation) = self.look_at_group(group) {
                 self.violate(group, violation);
@@ -95,6 +96,8 @@ impl World<'_> {
             kernel_lease: host.plan.kernel_lease,
             has_fence: host.plan.has_fence,
             forsaken_since: it.kernel.forsaken_since(),
+            gone_by: it.kernel.gone_by(),
+            is_overdue: it.kernel.is_overdue(self.now),
             is_moved: it.is_moved,
         }
     }

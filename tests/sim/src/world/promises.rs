@@ -31,6 +31,8 @@ impl World<'_> {
         let store = self.cluster.newest();
         let list = store.voters(KEY);
         let mut open = match self.holder(0) {
+            // By hazard H25, it has the address and does not lead.
+            Some(host) if self.hosts[Seat::first(host)].kernel.is_overdue(self.now) => Vec::new(),
             Some(leader) => self.owed_by_leader(leader, list.as_ref()),
             None => self.owed_without_leader(list.as_ref()),
         };
@@ -84,7 +86,9 @@ impl World<'_> {
         // A voter cannot tell the entry of a twin from that of the leader, or from its own.
         let is_known_well = |host| self.is_fit(Seat::first(host)) && !self.has_twin(host);
         // Without a voter that frees the lock for it, a well host would have to wait for minutes.
-        let can_free = |host| list.is_none_or(|list| self.is_listed(host, list));
+        let can_free = |host| {
+            !self.waits_for_kernel(host) && list.is_none_or(|list| self.is_listed(host, list))
+        };
         if it.plan.has_check_id
             && in_touch.clone().any(can_free)
             && !self.agent_answers(leader)
@@ -116,8 +120,12 @@ impl World<'_> {
             return Vec::new();
         }
         let hosts = 0..self.hosts.len();
-        let can_free =
-            |host| self.reaches_store(host) && list.is_none_or(|list| self.is_listed(host, list));
+        // A host frees the lock only when its kernel has said that the address is off.
+        let can_free = |host| {
+            self.reaches_store(host)
+                && !self.waits_for_kernel(host)
+                && list.is_none_or(|list| self.is_listed(host, list))
+        };
         let promise = match hosts.clone().any(can_free) {
             true => Promise::SomebodyLeads,
             false => Promise::LongWaitShows,
@@ -150,18 +158,19 @@ impl World<'_> {
             && self.cluster.leader.is_some_and(is_reached)
     }
 
-    /// Returns whether a group runs on a host that is healthy, is not drained, and reaches the store.
+    /// Returns whether a group runs on a host that is healthy, is not drained, reaches the store, and can add an address.
     pub(super) fn is_fit(&self, seat: Seat) -> bool {
         let (host, it) = (seat.host, &self.hosts[seat]);
         let drain = entries::drain_key(self.key(seat), &self.identity(host).value());
         self.reaches_store(host)
+            && !self.hosts[host].locks.are_held()
             && it.unfit == 0
             && it.election.as_ref().is_some_and(|it| it.stop == Stop::No)
             && self.hosts[host].check.symptom(self.now).is_none()
             && !self.cluster.newest().has_key(&drain)
     }
 
-    fn has_twin(&self, host: usize) -> bool {
+    pub(super) fn has_twin(&self, host: usize) -> bool {
         let name = self.identity(host).name;
         (0..self.hosts.len()).any(|other| other != host && self.identity(other).name == name)
     }

@@ -74,6 +74,7 @@ impl World<'_> {
             ) = &part.call
             {
                 self.groups[part.seat.group].spent.push(session.clone());
+                self.look_at_release(part.seat);
             }
         }
         self.travel(request);

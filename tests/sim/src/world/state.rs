@@ -11,6 +11,7 @@ use vip_core::election::session::SessionId;
 use vip_core::election::voters::ListNumber;
 
 use super::agent::Service;
+use super::busy::Locks;
 use super::check::Check;
 use super::clients::Outage;
 use super::lists::SentList;
@@ -35,6 +36,7 @@ pub(super) struct Host {
     pub(super) process: Option<Process>,
     /// Until when another program changes the rules of nftables. Nobody else can do so meanwhile.
     pub(super) nftables_busy_until: Duration,
+    pub(super) locks: Locks,
     pub(super) boot: u32,
     /// The secret in the runtime directory, by its number, and the boot in which it was written.
     pub(super) secret: Option<(u64, u32)>,
@@ -86,6 +88,8 @@ pub(super) struct SeatState {
     /// Whether its last lease is from the second store.
     pub(super) is_moved: bool,
     pub(super) outage: Option<Outage>,
+    /// Whether it has begun to lead since a lock of its kernel was last taken.
+    pub(super) has_tried: bool,
     /// When it last took the address, and what it could know of the others then.
     pub(super) taking: Sight,
     /// Its last question for the holder, unless it has led since.
@@ -143,6 +147,7 @@ impl Host {
                 .collect(),
             process: None,
             nftables_busy_until: Duration::ZERO,
+            locks: Locks::default(),
             secret: None,
             boot: 0,
             full: 0,

@@ -43,6 +43,7 @@ impl World<'_> {
             format!("{number}: {fault} (host{host})")
         });
         self.vacate(host, &fault);
+        self.note_who_stays(number, host, &fault);
         let (seat, key) = (Seat { host, group }, self.key_in_use(group));
         match fault {
             Fault::Kill { .. } => self.die(host),
@@ -55,6 +56,8 @@ impl World<'_> {
             Fault::Crash { .. } | Fault::Replace { .. } => {
                 self.die(host);
                 self.hosts[host].off += 1;
+                self.hosts[host].locks.blocked = None;
+                self.free_locks(host, Duration::MAX);
                 for it in &mut self.hosts[host].seats {
                     it.kernel.remove();
                 }
@@ -122,13 +125,13 @@ impl World<'_> {
             Fault::OthersWrite => self.let_others_write(),
             Fault::LinkDown { flushes, .. } => {
                 self.hosts[seat].kernel.down += 1;
-                if flushes {
+                if flushes && self.hosts[host].locks.rtnl.is_none() {
                     self.hosts[seat].kernel.remove();
                 }
                 self.kernel_changed(seat);
             }
             Fault::RemoveAddress { .. } => {
-                if self.hosts[seat].kernel.remove() {
+                if self.hosts[host].locks.rtnl.is_none() && self.hosts[seat].kernel.remove() {
                     self.kernel_changed(seat);
                 }
             }
@@ -168,6 +171,8 @@ impl World<'_> {
             Fault::Silence => self.silence(false),
             Fault::LoseData => self.by_hand(Command::LoseData),
             Fault::RemoveFence { goes_on, .. } => self.remove_fence(host, goes_on),
+            Fault::HoldRtnl { .. } => self.hold_rtnl(host, timed.until),
+            Fault::HoldNftables { .. } => self.hold_nftables(host, timed.until),
             Fault::Replay => self.network.replays += 1,
             Fault::DeleteEntry { .. } => {
                 let entry = entries::candidate_key(key, &self.hosts[host].plan.identity.value());
@@ -267,6 +272,7 @@ impl World<'_> {
                     self.by_hand(Command::Restore(snapshot));
                 }
             }
+            Fault::HoldRtnl { .. } | Fault::HoldNftables { .. } => self.free_locks(host, self.now),
             Fault::Replay => self.network.replays -= 1,
             Fault::NoMemory { full, .. } => {
                 self.hosts[host].full -= 1;

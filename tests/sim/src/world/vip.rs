@@ -1,8 +1,8 @@
 //! Pure: the VIP tasks, which run the shipped reconciler as `vip::task` does: they look at the
 //! kernel, take a step or wait, as the reconciler decides.
 //!
-//! Here, no time passes between the decision on a step and the step itself; [`crate::kernel`] says
-//! what this leaves out.
+//! Here, no time passes between the decision on a step and the step itself, unless that waits for rtnl or nftables;
+//! [`crate::kernel`] says what this leaves out. The tasks of a process share a thread, so all wait for rtnl if one does.
 
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use vip_core::vip::reconcile::{Next, Step};
 use super::{Event, World};
 use crate::election::Stage;
 use crate::group::Seat;
+use crate::kernel::{KernelRule, Request};
 use crate::trace::Who;
 
 /// How many looks and steps a pass may have, as in `vip::task`.
@@ -59,12 +60,13 @@ impl World<'_> {
     /// Runs the next turn of the VIP task.
     pub(super) fn turn(&mut self, seat: Seat, id: LocalGroupId, turn: u64) {
         let host = &self.hosts[seat.host];
-        let (local, is_awake) = (host.clock.read(self.now), host.is_awake());
+        let local = host.clock.read(self.now);
+        let runs = host.is_awake() && host.locks.blocked.is_none();
         let it = &mut self.hosts[seat];
         let Some(election) = &mut it.election else {
             return;
         };
-        if election.id != id || election.task.turn != turn || !is_awake {
+        if election.id != id || election.task.turn != turn || !runs {
             return;
         }
         let task = &mut election.task;
@@ -79,6 +81,10 @@ impl World<'_> {
             Stage::Acting(step, result) => {
                 task.reconciler.done(local, &task.using, step, result);
             }
+            Stage::Fencing(step) | Stage::Blocked(step) => return self.act(seat, step, true),
+        }
+        if KernelRule::NewestOrder.is_kept(self.game.broken_kernel_rule) {
+            task.using = task.order;
         }
         task.turns += 1;
         if task.turns > STEPS_PER_PASS {
@@ -89,12 +95,7 @@ impl World<'_> {
         }
         match task.reconciler.next(local, &task.using) {
             Next::Look => task.stage = Stage::Looking(it.kernel.observe()),
-            Next::Do(step) => {
-                let result = self.act(seat, step);
-                if let Some(election) = &mut self.hosts[seat].election {
-                    election.task.stage = Stage::Acting(step, result);
-                }
-            }
+            Next::Do(step) => return self.act(seat, step, false),
             Next::Rest { report, wake_at } => {
                 self.rest(seat, report, wake_at);
                 return;
@@ -129,41 +130,63 @@ impl World<'_> {
         }
     }
 
-    /// Carries out a step of the VIP task in the kernel.
-    fn act(&mut self, seat: Seat, step: Step) -> Result<(), String> {
-        let (now, clock) = (self.now, self.hosts[seat.host].clock);
-        let (it, last) = (
-            &mut self.hosts[seat],
-            &mut self.groups[seat.group].last_holder,
-        );
-        let expiry = match step {
-            Step::Add { lifetime, .. } => {
-                let added = it.kernel.add(now, lifetime, &clock, &mut self.draw);
-                if added.is_ok()
-                    && last
-                        .replace(seat.host)
-                        .is_some_and(|last| last != seat.host)
-                {
-                    self.tally.saw("failovers");
-                }
-                Some(added?)
-            }
-            Step::Refresh { lifetime, .. } => {
-                Some(it.kernel.refresh(now, lifetime, &clock, &mut self.draw))
-            }
-            Step::Remove { .. } => {
-                it.kernel.remove();
-                None
-            }
-            Step::Announce | Step::Ask => return Ok(()),
+    /// Takes a step of the VIP task, or lets it wait for a lock.
+    fn act(&mut self, seat: Seat, step: Step, has_waited: bool) {
+        let stage = self.ask_kernel(seat, step, has_waited);
+        if matches!(stage, Stage::Acting(..)) {
+            let pause = self.nap();
+            self.plan_turn(seat, pause);
+        } else {
+            self.trace
+                .say(self.now, Who::Seat(seat), || format!("kernel: {stage:?}"));
+        }
+        if let Some(election) = &mut self.hosts[seat].election {
+            election.task.stage = stage;
+        }
+    }
+
+    fn ask_kernel(&mut self, seat: Seat, step: Step, has_waited: bool) -> Stage {
+        let host = &mut self.hosts[seat.host];
+        let it = &mut host.seats[seat.group];
+        if it.kernel.needs_nftables(step)
+            && (host.locks.nftables.is_some() || it.kernel.fence.is_missing)
+        {
+            return Stage::Fencing(step);
+        }
+        let order = it.election.as_ref().map(|it| &it.task.using);
+        let Some(mut request) =
+            order.and_then(|order| it.kernel.prepare(self.now, step, order, &host.clock))
+        else {
+            return Stage::Acting(step, Ok(()));
         };
+        if has_waited {
+            self.tally.saw("adds that waited for nftables");
+            request = request.late();
+        }
+        if host.locks.rtnl.is_some() {
+            host.locks.blocked = Some((seat, request));
+            return Stage::Blocked(step);
+        }
+        Stage::Acting(step, self.change_address(seat, request))
+    }
+
+    /// Lets the kernel carry out a request.
+    pub(super) fn change_address(&mut self, seat: Seat, request: Request) -> Result<(), String> {
+        let (now, clock, step) = (self.now, self.hosts[seat.host].clock, request.step());
+        let expiry = self.hosts[seat]
+            .kernel
+            .carry_out(now, request, &clock, &mut self.draw)?;
+        if matches!(step, Step::Add { .. }) {
+            let last = self.groups[seat.group].last_holder.replace(seat.host);
+            if last.is_some_and(|last| last != seat.host) {
+                self.tally.saw("failovers");
+            }
+        }
         self.trace
             .say(now, Who::Seat(seat), || format!("kernel: {step:?}"));
-        if let Some(expiry) = expiry
-            && let Some(at) = expiry.at
-        {
+        if let Some(expiry) = expiry {
             let token = expiry.token;
-            self.at(at, Event::Expire { seat, token });
+            self.at(expiry.at, Event::Expire { seat, token });
         }
         Ok(())
     }

@@ -9,6 +9,7 @@ use vip_sim::simulation::Simulation;
 use vip_sim::trace::Trace;
 use vip_sim::world::{self, why_never_noticed};
 
+use crate::busy_kernel::assert_kernels_were_busy;
 use crate::{assert_no_violation, assert_repeatable, assert_seen};
 
 const STORE: StoreKind = StoreKind::Etcd;
@@ -31,6 +32,7 @@ fn several(broken: Option<Rule>) -> world::RunOptions {
 #[test]
 fn no_two_hosts_ever_hold_the_address() {
     let tally = assert_no_violation(0..1_500, one(None));
+    assert_kernels_were_busy(&tally);
     let others = [
         ("leaderships", 3_000),
         ("adoptions", 100),
@@ -96,9 +98,12 @@ fn rare_schedules_stay_right() {
 
 /// After a restore: a deletion uncovers a host's older lock, an acquire from before it is carried out, a voter gets its lock
 /// back, the key is deleted while a host waits that was no voter, and a lock returns whose loss only a confirm has shown.
+/// In the last two, a former leader stops whose lock has come back.
 #[test]
 fn a_restored_etcd_makes_no_second_holder_of_a_host_that_has_noticed() {
-    for seed in [188_794, 203_061, 262_381, 380_830, 823_758] {
+    for seed in [
+        188_794, 203_061, 262_381, 380_830, 823_758, 115_125, 159_477,
+    ] {
         let ended = one(None).run_seed(seed, Trace::default());
         assert_eq!(ended.violation, None, "seed {seed}");
     }

@@ -6,11 +6,13 @@ use vip_core::follow::Rule;
 use vip_sim::follow::{Fault, RunOptions};
 use vip_sim::sweep::sweep;
 
+use crate::busy_kernel::assert_kernels_were_busy;
 use crate::{assert_no_violation, assert_repeatable, assert_seen};
 
 #[test]
 fn no_two_followers_ever_have_a_lease() {
     let tally = assert_no_violation(0..2_500, RunOptions::default());
+    assert_kernels_were_busy(&tally);
     let others = [
         ("leases after a wait", 1_500),
         ("leases handed over", 1_500),
@@ -47,9 +49,16 @@ fn every_rule_of_a_follower_is_caught_when_it_is_broken() {
             .find(|it| it.0 == *rule)
             .map_or(0, |it| it.1);
         let broken = Some(*rule);
-        sweep(begin..begin + 5_000, RunOptions { broken }, 1)
-            .failures
-            .is_empty()
+        sweep(
+            begin..begin + 5_000,
+            RunOptions {
+                broken,
+                ..RunOptions::default()
+            },
+            1,
+        )
+        .failures
+        .is_empty()
     };
     assert_eq!(Vec::from_iter(Rule::ALL.into_iter().filter(is_missed)), []);
 }

@@ -13,15 +13,17 @@ use vip_sim::sweep::{Failed, sweep};
 use vip_sim::tally::Tally;
 use vip_sim::trace::Trace;
 
+mod busy_kernel;
 mod etcd;
 mod follow;
 mod sharing;
 mod simulation;
 
-/// The kinds of fault that only one schedule in 32 can have.
-const RARE_FAULTS: [&str; 5] = [
+/// The kinds of fault that few schedules have.
+const RARE_FAULTS: [&str; 6] = [
     "host moved",
     "keys copied",
+    "nftables held",
     "restart",
     "restored as a new cluster",
     "store silent",

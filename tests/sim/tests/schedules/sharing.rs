@@ -9,6 +9,7 @@ use vip_core::election::rules::Rule;
 use vip_sim::sweep::sweep;
 use vip_sim::world::RunOptions;
 
+use crate::busy_kernel::assert_kernels_were_busy;
 use crate::{assert_no_violation, assert_repeatable, assert_seen};
 
 /// The seeds that are run with the correct daemon and with every broken one.
@@ -63,6 +64,7 @@ fn several() -> RunOptions {
 #[test]
 fn what_groups_share_breaks_no_promise_of_any() {
     let tally = assert_no_violation(SLICE, several());
+    assert_kernels_were_busy(&tally);
     assert_seen(&tally, (&FAULTS, 200), &MUST_BE_SEEN);
     // The groups do share: there are fewer sessions than groups.
     let (groups, sessions) = (

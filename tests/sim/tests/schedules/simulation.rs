@@ -14,6 +14,7 @@ use vip_sim::sweep::sweep;
 use vip_sim::trace::Trace;
 use vip_sim::world::RunOptions;
 
+use crate::busy_kernel::assert_kernels_were_busy;
 use crate::{assert_no_violation, assert_repeatable, assert_seen};
 
 /// The seeds that are run with the correct daemon and with every broken one.
@@ -21,7 +22,7 @@ const SLICE: Range<u64> = 0..10_000;
 
 /// What must have happened in these runs, and at least how often, so that the result means
 /// something.
-const MUST_BE_SEEN: [(&str, u64); 37] = [
+const MUST_BE_SEEN: [(&str, u64); 40] = [
     ("leaderships", 20_000),
     ("failovers", 7_000),
     ("adoptions", 700),
@@ -59,11 +60,15 @@ const MUST_BE_SEEN: [(&str, u64); 37] = [
     ("locks taken from their holder for others", 40),
     ("deaths under a direct list", 50),
     ("pauses that must move nothing", 50),
+    ("held locks that must move nothing", 50),
+    ("reports of the watchdog", 70),
+    ("lifetimes shortened without a fence", 1),
 ];
 
 #[test]
 fn no_two_hosts_ever_hold_the_address() {
     let tally = assert_no_violation(SLICE, RunOptions::default());
+    assert_kernels_were_busy(&tally);
     assert!(tally.longest_recovery > TTL, "{:?}", tally.longest_recovery);
     for cause in [
         ("fence removed", "a lost question"),
@@ -121,7 +126,7 @@ fn what_clients_would_have_noticed_stays_right() {
 fn the_outages_that_are_excused_are_counted() {
     for (seed, outage) in [
         (10_131, "outages: a holder without answers"),
-        (8_214, "outages: a wait after a restore"),
+        (52_918, "outages: a wait after a restore"),
     ] {
         let ended = RunOptions::default().run_seed(seed, Trace::default());
         assert_eq!(ended.violation, None, "seed {seed}");

@@ -74,6 +74,13 @@ impl World<'_> {
 
     /// Returns the exception by which `new` has got a lease beside `old`, and why the ping has not prevented that.
     pub(super) fn excuse(&self, old: usize, new: usize) -> Option<(&'static str, &'static str)> {
+        // A ping comes before a lease, and a late add or an inherited lease may come after it.
+        if [old, new]
+            .iter()
+            .any(|it| self.hosts[*it].kernel.is_overdue(self.now))
+        {
+            return Some(("rtnl without a fence", "anything"));
+        }
         let it = self.hosts[old].causes[new];
         let lately = |at: Option<Duration>| at.is_some_and(|at| self.now <= at + LATELY);
         let exception = if self.schedule.source == Source::Patroni && lately(it.two_locks) {

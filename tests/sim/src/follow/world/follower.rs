@@ -1,4 +1,4 @@
-//! Pure: the process of a follower: its driver and its VIP task.
+//! Pure: the process of a follower, and its driver.
 
 use std::time::Duration;
 
@@ -7,16 +7,14 @@ use vip_core::election::time::Timestamp;
 use vip_core::follow::heartbeat::PeerId;
 use vip_core::follow::{self, Abilities, Machine, Position, Terms};
 use vip_core::vip::announce::Announcing;
-use vip_core::vip::reconcile::{Next, Reconciler, Step};
+use vip_core::vip::reconcile::Reconciler;
 
 use super::members::{List, Looks, Memory};
 use super::requests::Request;
+use super::task::Pending;
 use super::{Event, World};
 use crate::follow::schedule::{Fault, time};
 use crate::trace::Who;
-
-/// How many looks and steps a pass of the VIP task may have.
-const STEPS_PER_PASS: usize = 32;
 
 /// How often the runtime directory is brought up to date.
 const MEMORY_INTERVAL: Duration = Duration::from_secs(1);
@@ -26,15 +24,16 @@ pub(super) struct Process {
     pub(super) list: Option<List>,
     pub(super) looks: Looks,
     pub(super) machine: Machine,
-    reconciler: Reconciler,
+    pub(super) reconciler: Reconciler,
+    pub(super) pending: Option<Pending>,
     /// When the driver is woken next.
     wakes_at: Option<Timestamp>,
     remembers_at: Duration,
     /// The plans that count, and whether the VIP task is due at once.
     driver_plan: u64,
-    task_plan: u64,
-    task_is_due: bool,
-    reported: Option<(u64, bool)>,
+    pub(super) task_plan: u64,
+    pub(super) task_is_due: bool,
+    pub(super) reported: Option<(u64, bool)>,
     /// What has come while the process was frozen.
     inbox: Vec<follow::Event>,
 }
@@ -48,6 +47,8 @@ impl World<'_> {
             Fault::FollowerStopped,
             Fault::Upgrade,
             Fault::UpgradeWithoutMemory,
+            Fault::RtnlHeld,
+            Fault::NftablesHeld,
         ];
         if self.hosts[host].process.is_some() || keeps_down.iter().any(|it| self.has(host, *it)) {
             return;
@@ -57,14 +58,19 @@ impl World<'_> {
             lock_delay: self.schedule.lock_delays[host],
             interval: Duration::MAX,
             is_managed: true,
-            broken: self.broken,
+            broken: self.options.broken,
         };
-        let it = &self.hosts[host];
+        let it = &mut self.hosts[host];
+        it.kernel.setup.broken = self.options.broken_kernel_rule;
+        it.kernel.setup.address_lifetime = self.schedule.address_lifetimes[host];
+        if self.schedule.has_fence[host] && !it.is_released {
+            it.kernel.get_fence();
+        }
         let memory = it
             .memory
             .filter(|it| self.now < it.at + self.schedule.times().failover);
         let abilities = Abilities {
-            may_be_short: self.schedule.has_fence[host] && !it.is_released,
+            may_be_short: it.kernel.setup.has_fence && terms.lock_delay == follow::LOCK_DELAY,
             asks_network: !it.is_released,
             was_holder: memory.is_some_and(|it| it.was_holder),
         };
@@ -82,6 +88,7 @@ impl World<'_> {
             task_plan: 0,
             task_is_due: false,
             reported: None,
+            pending: None,
             inbox: Vec::new(),
         });
         self.tell_list(host);
@@ -177,8 +184,7 @@ impl World<'_> {
                 | follow::Event::Member { .. }
                 | follow::Event::Members { .. }
         );
-        let is_muted =
-            || it.kernel.answers_since(self.now).is_none() && !it.kernel.observe().vips.is_empty();
+        let is_muted = || it.kernel.answers_since(self.now).is_none() && it.kernel.is_present();
         let first = (order.target == VipTarget::Kept && is_muted())
             .then(|| machine.step(now, follow::Event::GiveUp));
         let actions = machine.step(now, event);
@@ -208,6 +214,9 @@ impl World<'_> {
             }
         }
         let (has_order, number) = (order != machine.vip_order(), process.number);
+        if has_order {
+            it.kernel.follow(self.now, &machine.vip_order(), &it.clock);
+        }
         if let Some(at) = machine.deadline(now)
             && process.wakes_at.is_none_or(|planned| at < planned)
         {
@@ -261,81 +270,6 @@ impl World<'_> {
             (process.task_plan, process.task_is_due) = (self.numbers, pause.is_zero());
             self.agenda
                 .push(self.now + pause + nap, Event::Task(host, self.numbers));
-        }
-    }
-
-    /// Runs a pass of the VIP task. No time passes during it.
-    pub(super) fn run_task(&mut self, host: usize, plan: u64) {
-        let is_frozen = self.has(host, Fault::FollowerFrozen);
-        let it = &mut self.hosts[host];
-        let Some(process) = it
-            .process
-            .as_mut()
-            .filter(|it| it.task_plan == plan && !is_frozen)
-        else {
-            return;
-        };
-        process.task_is_due = false;
-        let (now, order) = (it.clock.read(self.now), process.machine.vip_order());
-        process.reconciler.begin();
-        for _ in 0..STEPS_PER_PASS {
-            let step = match process.reconciler.next(now, &order) {
-                Next::Look => {
-                    process.reconciler.looked(it.kernel.observe());
-                    continue;
-                }
-                Next::Do(step) => step,
-                Next::Rest { report, .. }
-                    if !report.held && process.machine.position(now) == Position::Stopped =>
-                {
-                    it.process = None;
-                    return self.start(host);
-                }
-                Next::Rest { report, wake_at } => {
-                    let (version, held, number) = (report.version, report.held, process.number);
-                    let is_news =
-                        process.reported.replace((version, held)) != Some((version, held));
-                    if let Some(at) = wake_at.map(|at| it.clock.when(at)) {
-                        self.plan_task(host, at.saturating_sub(self.now));
-                    }
-                    if is_news {
-                        self.after(
-                            &[1],
-                            Event::Deliver(
-                                host,
-                                Some(number),
-                                follow::Event::Vip { version, held },
-                            ),
-                        );
-                    }
-                    return;
-                }
-            };
-            self.trace
-                .say(self.now, Who::Host(host), || format!("kernel: {step:?}"));
-            let expiry = match step {
-                Step::Add { lifetime, .. } => it
-                    .kernel
-                    .add(self.now, lifetime, &it.clock, &mut self.draw)
-                    .map(Some),
-                Step::Refresh { lifetime, .. } => Ok(Some(it.kernel.refresh(
-                    self.now,
-                    lifetime,
-                    &it.clock,
-                    &mut self.draw,
-                ))),
-                Step::Remove { .. } => {
-                    it.kernel.remove();
-                    Ok(None)
-                }
-                Step::Announce | Step::Ask => Ok(None),
-            };
-            if let Ok(Some(expiry)) = expiry
-                && let Some(at) = expiry.at
-            {
-                self.agenda.push(at, Event::Expire(host, expiry.token));
-            }
-            process.reconciler.done(now, &order, step, expiry.map(drop));
         }
     }
 }

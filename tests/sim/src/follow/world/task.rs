@@ -1,0 +1,182 @@
+//! Pure: the VIP task of a follower, which may have to wait for rtnl or nftables.
+//!
+//! There is no watchdog: Patroni chooses the leader, whether or not its address comes up.
+
+use std::time::Duration;
+
+use vip_core::election::target::{VipOrder, VipReport};
+use vip_core::election::time::Timestamp;
+use vip_core::follow::{self, Position};
+use vip_core::vip::reconcile::{Next, Step};
+
+use super::{Event, World};
+use crate::follow::Violation;
+use crate::follow::schedule::Fault;
+use crate::kernel::{KernelRule, Request};
+use crate::trace::Who;
+
+/// How many looks and steps a pass of the VIP task may have.
+const STEPS_PER_PASS: usize = 32;
+
+/// A step that is under way.
+pub(super) struct Pending {
+    step: Step,
+    /// The order that has planned it.
+    order: VipOrder,
+    has_waited: bool,
+    result: Option<Result<(), String>>,
+}
+
+impl World<'_> {
+    /// Runs a pass of the VIP task, or its rest. No time passes during it, unless it waits for a lock.
+    pub(super) fn run_task(&mut self, host: usize, plan: u64) -> Option<Violation> {
+        let is_frozen = self.has(host, Fault::FollowerFrozen);
+        let it = &mut self.hosts[host];
+        let process = it
+            .process
+            .as_mut()
+            .filter(|it| it.task_plan == plan && !is_frozen)?;
+        process.task_is_due = false;
+        let (now, mut order) = (it.clock.read(self.now), process.machine.vip_order());
+        match process.pending.take() {
+            None => process.reconciler.begin(),
+            Some(pending) => {
+                if !KernelRule::NewestOrder.is_kept(self.options.broken_kernel_rule) {
+                    order = pending.order;
+                }
+                self.take_step(host, pending)?;
+                // The kernel may have changed meanwhile.
+                self.plan_task(host, Duration::ZERO);
+            }
+        }
+        for _ in 0..STEPS_PER_PASS {
+            let it = &mut self.hosts[host];
+            let reconciler = &mut it.process.as_mut()?.reconciler;
+            match reconciler.next(now, &order) {
+                Next::Look => reconciler.looked(it.kernel.observe()),
+                Next::Do(Step::Remove { .. })
+                    if self.must_stay() && host == self.cluster.leader =>
+                {
+                    return Some(Violation::Gap);
+                }
+                Next::Do(step) => self.take_step(
+                    host,
+                    Pending {
+                        step,
+                        order,
+                        has_waited: false,
+                        result: None,
+                    },
+                )?,
+                Next::Rest { report, wake_at } => {
+                    self.rest(host, &report, wake_at);
+                    break;
+                }
+            }
+        }
+        None
+    }
+
+    /// Lets the expiry and the blocked request have rtnl, in either order.
+    pub(super) fn free_rtnl(&mut self, host: usize) {
+        if self.draw.bool() {
+            self.unblock(host);
+        }
+        let kernel = &mut self.hosts[host].kernel;
+        if kernel
+            .free_rtnl(self.now)
+            .is_some_and(|token| kernel.expire(token))
+        {
+            self.tally.saw("expiries that waited for rtnl");
+        }
+        self.unblock(host);
+    }
+
+    /// Takes a step, or returns `None` if that has to wait.
+    fn take_step(&mut self, host: usize, mut pending: Pending) -> Option<()> {
+        let result = pending
+            .result
+            .take()
+            .or_else(|| self.ask_kernel(host, &pending));
+        let it = &mut self.hosts[host];
+        let process = it.process.as_mut()?;
+        let Some(result) = result else {
+            pending.has_waited = true;
+            process.pending = Some(pending);
+            return None;
+        };
+        process.reconciler.done(
+            it.clock.read(self.now),
+            &pending.order,
+            pending.step,
+            result,
+        );
+        Some(())
+    }
+
+    fn ask_kernel(&mut self, host: usize, pending: &Pending) -> Option<Result<(), String>> {
+        let [rtnl, nftables] = [Fault::RtnlHeld, Fault::NftablesHeld].map(|it| self.has(host, it));
+        let (it, step) = (&mut self.hosts[host], pending.step);
+        if it.blocked.is_some() || nftables && it.kernel.needs_nftables(step) {
+            return None;
+        }
+        self.trace
+            .say(self.now, Who::Host(host), || format!("kernel: {step:?}"));
+        let Some(request) = it.kernel.prepare(self.now, step, &pending.order, &it.clock) else {
+            return Some(Ok(()));
+        };
+        if pending.has_waited {
+            self.tally.saw("adds that waited for nftables");
+        }
+        it.blocked = rtnl.then_some(request);
+        (!rtnl).then(|| self.change_address(host, request))
+    }
+
+    fn unblock(&mut self, host: usize) {
+        let Some(request) = self.hosts[host].blocked.take() else {
+            return;
+        };
+        self.tally.saw(request.late_name());
+        let result = self.change_address(host, request.late());
+        match self.hosts[host]
+            .process
+            .as_mut()
+            .and_then(|it| it.pending.as_mut())
+        {
+            Some(pending) => pending.result = Some(result),
+            None => self.tally.saw("late requests without a daemon"),
+        }
+    }
+
+    fn change_address(&mut self, host: usize, request: Request) -> Result<(), String> {
+        let it = &mut self.hosts[host];
+        if let Some(expiry) = it
+            .kernel
+            .carry_out(self.now, request, &it.clock, &mut self.draw)?
+        {
+            self.agenda
+                .push(expiry.at, Event::Expire(host, expiry.token));
+        }
+        Ok(())
+    }
+
+    fn rest(&mut self, host: usize, report: &VipReport, wake_at: Option<Timestamp>) {
+        let it = &mut self.hosts[host];
+        let Some(process) = &mut it.process else {
+            return;
+        };
+        let (version, held, number) = (report.version, report.held, process.number);
+        if !held && process.machine.position(it.clock.read(self.now)) == Position::Stopped {
+            it.process = None;
+            return self.start(host);
+        }
+        let is_news = process.reported.replace((version, held)) != Some((version, held));
+        if let Some(at) = wake_at.map(|at| it.clock.when(at)) {
+            self.plan_task(host, at.saturating_sub(self.now));
+        }
+        if is_news {
+            let report = follow::Event::Vip { version, held };
+            self.after(&[1], Event::Deliver(host, Some(number), report));
+        }
+    }
+}

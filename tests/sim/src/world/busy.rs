@@ -1,0 +1,175 @@
+//! Pure: a host on which something holds rtnl or nftables for long, and what its leaders owe meanwhile.
+
+use std::time::Duration;
+
+use vip_core::election::target::VipTarget;
+
+use super::World;
+use crate::election::Stage;
+use crate::fault::Fault;
+use crate::group::Seat;
+use crate::invariants::Violation;
+use crate::kernel::{KernelRule, Request};
+
+/// The locks of a host's kernel, and what waits for them.
+#[derive(Debug, Default)]
+pub(super) struct Locks {
+    /// Until when each is held.
+    pub(super) rtnl: Option<Duration>,
+    pub(super) nftables: Option<Duration>,
+    /// The request in which the thread of the VIP tasks waits for rtnl. It outlives its process.
+    pub(super) blocked: Option<(Seat, Request)>,
+    /// Whether a process starts when both are free.
+    pub(super) is_start_due: bool,
+}
+
+impl Locks {
+    pub(super) const fn are_held(&self) -> bool {
+        self.rtnl.is_some() || self.nftables.is_some()
+    }
+}
+
+impl World<'_> {
+    pub(super) fn hold_rtnl(&mut self, host: usize, until: Duration) {
+        let it = &mut self.hosts[host];
+        it.locks.rtnl = it.locks.rtnl.max(Some(until));
+        it.seats.iter_mut().for_each(|seat| seat.kernel.hold_rtnl());
+    }
+
+    pub(super) fn hold_nftables(&mut self, host: usize, until: Duration) {
+        let it = &mut self.hosts[host];
+        if it.plan.has_fence {
+            it.locks.nftables = it.locks.nftables.max(Some(until));
+        }
+    }
+
+    /// Frees the locks that are held until `by` at most, and lets those go on who have waited.
+    pub(super) fn free_locks(&mut self, host: usize, by: Duration) {
+        let locks = &mut self.hosts[host].locks;
+        let [rtnl, nftables] = [&mut locks.rtnl, &mut locks.nftables]
+            .map(|it| it.take_if(|until| *until <= by).is_some());
+        if !rtnl && !nftables {
+            return;
+        }
+        if rtnl {
+            self.free_rtnl(host);
+        }
+        self.mind_fence(host);
+        for seat in self.seats_on(host) {
+            self.hosts[seat].has_tried = false;
+            let pause = self.nap();
+            self.plan_turn(seat, pause);
+        }
+        if std::mem::take(&mut self.hosts[host].locks.is_start_due) {
+            self.start(host);
+        }
+    }
+
+    /// The expiries and the blocked request get the lock in either order.
+    fn free_rtnl(&mut self, host: usize) {
+        if self.draw.bool() {
+            self.unblock(host);
+        }
+        for seat in self.seats_on(host) {
+            if let Some(token) = self.hosts[seat].kernel.free_rtnl(self.now) {
+                self.tally.saw("expiries that waited for rtnl");
+                self.expire(seat, token);
+            }
+        }
+        self.unblock(host);
+    }
+
+    fn unblock(&mut self, host: usize) {
+        let Some((seat, request)) = self.hosts[host].locks.blocked.take() else {
+            return;
+        };
+        self.tally.saw(request.late_name());
+        if !self.hosts[host].is_awake() {
+            self.tally.saw("late requests without a daemon");
+        }
+        let result = self.change_address(seat, request.late());
+        if let Some(election) = &mut self.hosts[seat].election
+            && let Stage::Blocked(step) = election.task.stage
+        {
+            election.task.stage = Stage::Acting(step, result);
+        }
+    }
+
+    /// Returns whether a VIP task of a host waits for one of the locks.
+    pub(super) fn waits_for_kernel(&self, host: usize) -> bool {
+        let mut elections = self.hosts[host].seats.iter().flat_map(|it| &it.election);
+        elections.any(|it| matches!(it.task.stage, Stage::Fencing(_) | Stage::Blocked(_)))
+    }
+
+    /// Does what the daemon does beside the election for each new order.
+    pub(super) fn follow_order(&mut self, seat: Seat) {
+        let clock = self.hosts[seat.host].clock;
+        let watches = !self.is_large(&self.hosts[seat.host].plan)
+            && KernelRule::Watchdog.is_kept(self.game.broken_kernel_rule);
+        let it = &mut self.hosts[seat];
+        let Some(election) = &mut it.election else {
+            return;
+        };
+        let task = &mut election.task;
+        it.kernel.follow(self.now, &task.order, &clock);
+        let (local, is_adding) = (clock.read(self.now), task.stage.is_adding());
+        if watches
+            && let Some(report) =
+                task.watchdog
+                    .check(local, &task.order, task.said.as_ref(), is_adding)
+        {
+            self.tally.saw("reports of the watchdog");
+            task.said = Some(report.clone());
+            election.report = Some(report);
+        }
+    }
+
+    /// Records which leaders have to stay: those of a host whose held lock is all that has gone wrong so far.
+    pub(super) fn note_who_stays(&mut self, number: usize, host: usize, fault: &Fault) {
+        let is_all = number == 0
+            && matches!(fault, Fault::HoldRtnl { .. } | Fault::HoldNftables { .. })
+            && self.schedule.has_calm_network()
+            && self.hosts[host].plan.preempt_after.is_none()
+            && !(0..self.hosts.len()).any(|host| self.has_twin(host));
+        let is_up = |seat: &Seat| {
+            let said = self.hosts[*seat]
+                .election
+                .as_ref()
+                .and_then(|it| it.task.said.as_ref());
+            self.has_address(*seat) && said.is_some_and(|it| it.held)
+        };
+        self.staying = self
+            .seats_on(host)
+            .filter(|it| is_all && is_up(it))
+            .collect();
+        if !self.staying.is_empty() {
+            self.tally.saw("held locks that must move nothing");
+        }
+    }
+
+    /// Checks that those leaders lead on. When rtnl is free again, an expiry may come before the refresh, and cost a moment.
+    pub(super) fn look_at_who_stays(&mut self) {
+        let stays = |seat: Seat| {
+            let election = self.hosts[seat].election.as_ref();
+            election.is_some_and(|it| {
+                matches!(it.task.order.target, VipTarget::HeldUntil(_))
+                    && !it.task.stage.is_removing()
+            }) && (self.has_address(seat) || !self.hosts[seat.host].locks.are_held())
+        };
+        if let Some(seat) = self.staying.iter().copied().find(|seat| !stays(*seat)) {
+            self.violate(seat.group, Violation::LostToBusyKernel(seat.host));
+        }
+    }
+
+    /// Checks that a host which says that its address is off neither has it, mute or not, nor can still get it.
+    pub(super) fn look_at_release(&mut self, seat: Seat) {
+        let (it, blocked) = (&self.hosts[seat], self.hosts[seat.host].locks.blocked);
+        let is_adding = it
+            .election
+            .as_ref()
+            .is_some_and(|it| it.task.stage.is_adding());
+        if it.kernel.is_present() || is_adding || blocked.is_some_and(|(of, _)| of == seat) {
+            self.violate(seat.group, Violation::EarlyRelease(seat.host));
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Tests of hosts on which rtnl or nftables is held: each rule about that is missed where it is broken.
+//!
+//! The other modules run these schedules too, with all rules kept.
+
+use vip_sim::kernel::KernelRule;
+use vip_sim::schedule::has_busy_kernel;
+use vip_sim::simulation::Simulation;
+use vip_sim::tally::Tally;
+use vip_sim::trace::Trace;
+use vip_sim::world::CountedViolations;
+use vip_sim::{StoreKind, follow, world};
+
+/// Checks that each kind of request has been late, and that hazard H25 has occurred.
+pub(crate) fn assert_kernels_were_busy(tally: &Tally) {
+    for what in [
+        "adds that waited for nftables",
+        "adds that waited for rtnl",
+        "refreshes that waited for rtnl",
+        "removals that waited for rtnl",
+        "expiries that waited for rtnl",
+        "late requests without a daemon",
+    ] {
+        assert!(tally.count(what) > 0, "{what}");
+    }
+    assert!(
+        tally
+            .excused
+            .keys()
+            .any(|it| it.0 == "rtnl without a fence")
+    );
+}
+
+fn electors(broken: KernelRule) -> world::RunOptions {
+    world::RunOptions {
+        broken_kernel_rule: Some(broken),
+        ..world::RunOptions::default()
+    }
+}
+
+fn followers(broken: KernelRule) -> follow::RunOptions {
+    follow::RunOptions {
+        broken_kernel_rule: Some(broken),
+        ..follow::RunOptions::default()
+    }
+}
+
+fn shows<S: Simulation>(simulation: S, kind: &str) -> bool {
+    (0..10_000)
+        .filter(|seed| has_busy_kernel(*seed))
+        .filter_map(|seed| simulation.run_seed(seed, Trace::default()).violation)
+        .any(|(_, violation)| S::kind(&violation) == kind)
+}
+
+fn assert_two_holders_without(rule: KernelRule) {
+    for store in [StoreKind::Consul, StoreKind::Etcd] {
+        for has_several_groups in [false, true] {
+            let options = world::RunOptions {
+                store,
+                has_several_groups,
+                counted_violations: CountedViolations::Overlap,
+                ..electors(rule)
+            };
+            assert!(shows(options, "two holders"), "{options:?}");
+        }
+    }
+    assert!(shows(followers(rule), "two holders"));
+}
+
+fn assert_address_lost_without(rule: KernelRule) {
+    assert!(shows(electors(rule), "address lost to a busy kernel"));
+    assert!(shows(followers(rule), "a primary without its address"));
+}
+
+#[test]
+fn without_any_of_the_rules_a_busy_kernel_makes_two_holders() {
+    assert_two_holders_without(KernelRule::EveryKernelRule);
+}
+
+#[test]
+fn a_fence_that_forgets_an_address_makes_two_holders() {
+    assert_two_holders_without(KernelRule::MuteUntilGone);
+}
+
+#[test]
+fn a_fence_for_short_leases_only_makes_two_holders() {
+    assert_two_holders_without(KernelRule::FenceAtEveryLockDelay);
+}
+
+#[test]
+fn a_fence_that_waits_for_the_vip_task_mutes_a_healthy_leader() {
+    assert_address_lost_without(KernelRule::FenceFollowsOrders);
+}
+
+#[test]
+fn a_task_that_goes_on_with_an_old_order_removes_the_address_of_a_healthy_leader() {
+    assert_address_lost_without(KernelRule::NewestOrder);
+}
+
+#[test]
+fn without_the_watchdog_a_leader_that_cannot_add_keeps_the_lock() {
+    assert!(shows(electors(KernelRule::Watchdog), "nobody answers"));
+}
