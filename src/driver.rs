@@ -16,12 +16,13 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt};
-use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, oneshot, watch};
+use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use vip_base::clock::Clock;
+use vip_base::lock::lock;
 use vip_core::election::health::Health;
 use vip_core::election::machine::{Action, DeadlineReason, Event, Machine, Params};
 use vip_core::election::pacing::Pacing;
-use vip_core::election::status::{Outcome, Phase, Status};
+use vip_core::election::status::{Occupant, Outcome, Phase, Status};
 use vip_core::election::target::{VipOrder, VipReport, VipTarget};
 use vip_core::election::time::Timestamp;
 use vip_store::Store;
@@ -128,6 +129,7 @@ pub(crate) fn run_with_probes<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
         snapshot_tx: snapshot,
         turns,
         turn: None,
+        claims: None,
     };
     // The future of an async function would hold its arguments twice. An async block does not.
     async move { driver.run().await }
@@ -153,6 +155,8 @@ struct Driver<S, C, M, O> {
     snapshot_tx: watch::Sender<Snapshot>,
     turns: Arc<Semaphore>,
     turn: Option<HandoverPermit>,
+    /// The machines that claim an address, while this host would give way to them.
+    claims: Option<mpsc::Receiver<Occupant>>,
 }
 
 /// What a step of the machine has led to.
@@ -253,6 +257,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
                 self.runner.noted(failure);
                 Some(Event::Remembered { op, kept })
             }
+            Some(rival) = async { self.claims.as_mut()?.recv().await } => Some(Event::Probed(Some(rival))),
             report = next_report(self.link.as_mut()) => Some(Event::Vip(report)),
             () = next_turn(&mut self.turn), if self.machine.wants_turn() => Some(Event::Turn),
             (op, result) = next_known(&mut self.runner.known) => Some(Event::Completed { op, result }),
@@ -370,6 +375,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             self.runner.carry_out(actions);
         }
         self.runner.write_note();
+        self.listen_for_claims();
         // This comes last, so that a heartbeat is sent before the address is prolonged.
         if let (Some(link), Some(order)) = (&self.link, self.machine.vip_order()) {
             link.orders.send_if_modified(|last| {
@@ -392,6 +398,17 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         match is_quiet {
             true => Effect::OnlyDatagrams,
             false => Effect::More,
+        }
+    }
+
+    fn listen_for_claims(&mut self) {
+        if !self.machine.heeds_claims() {
+            // Claims come in bursts. The rest of one must not be answered while the address is being removed.
+            self.claims.take_if(|_| !self.machine.uses_turn());
+        } else if self.claims.is_none() {
+            let (sender, claims) = mpsc::channel(1);
+            *lock(&self.snapshot_tx.borrow().about.address_counters.claims) = Some(sender);
+            self.claims = Some(claims);
         }
     }
 

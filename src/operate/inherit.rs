@@ -1,7 +1,7 @@
 //! Driver: a switchover to this host from another program on it, such as keepalived.
 //!
 //! The request lets the daemon go through the waits of a first leader while that program still serves the address. It stays
-//! in the store until somebody leads.
+//! in the store until somebody leads, or the daemon finds that the address has gone to another machine.
 
 use std::sync::Arc;
 

@@ -6,8 +6,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, mpsc};
 use vip_core::election::call::{Call, Change, FailureKind};
+use vip_core::election::status::Occupant;
 use vip_core::election::time::Timestamp;
 use vip_core::vip::reconcile::Step;
 
@@ -89,6 +90,8 @@ pub struct AddressCounters {
     pub(crate) step: Mutex<Option<Step>>,
     /// Tells the hooks that an address has been added.
     pub(crate) added: Notify,
+    /// Tells the election who claims an address. It is open only while the leader would give way.
+    pub(crate) claims: Mutex<Option<mpsc::Sender<Occupant>>>,
     /// For each address, one of its routes that is missing, as a sentence.
     pub(crate) refused_routes: Mutex<BTreeMap<IpAddr, String>>,
 }
@@ -113,6 +116,7 @@ impl AddressCounters {
             connections_ended,
             step: _,
             added: _,
+            claims: _,
             routes: _,
             refused_routes: _,
         } = self;

@@ -16,6 +16,7 @@ use tracing::{debug, warn};
 use vip_base::clock;
 use vip_base::error_chain::Chain;
 use vip_base::lock::lock;
+use vip_core::election::status::Occupant;
 use vip_core::vip::conflict::{AddressDefence, Verdict};
 use vip_netlink::{Claim, Interest, Listener, Netlink, Tables};
 
@@ -101,6 +102,22 @@ impl ConflictMonitor {
     pub fn forget_address(&self, interface: u32, address: IpAddr) {
         self.shared.monitored().remove(&(interface, address));
         self.shared.bell(address.is_ipv4()).notify_one();
+    }
+}
+
+impl MonitoredGroup {
+    /// Passes a claim on to the election if that waits for one, and returns whether it does.
+    fn gives_way_to(&self, Claim { address, mac, .. }: Claim) -> bool {
+        let claims = lock(&self.counters.claims);
+        let Some(claims) = claims.as_ref().filter(|it| !it.is_closed()) else {
+            return false;
+        };
+        // One claim is enough.
+        let _ = claims.try_send(Occupant {
+            address,
+            mac: mac.0,
+        });
+        true
     }
 }
 
@@ -203,6 +220,8 @@ impl Shared {
             return;
         }
         let verdict = match self.monitored().get_mut(&key) {
+            // An announcement would take the clients to an address that is about to go.
+            Some((group, _)) if !is_answer && group.gives_way_to(claim) => return,
             Some((group, guard)) => {
                 let verdict = guard.hear(clock::now(), is_answer);
                 if verdict != Verdict::Ignore {

@@ -7,18 +7,23 @@ use vip_lab::cluster::{Cluster, Program, Setup, Store};
 use vip_lab::time::until;
 
 use crate::DAEMON;
-use crate::failover::{LIMIT, Outcome, set_address};
+use crate::failover::{FORCE, LIMIT, Outcome, set_address};
 use crate::roster::run;
 
 pub(crate) fn trials() -> Vec<Trial> {
     let trial = |(on, store)| {
-        let setup = Setup::new().store(store).servers(1).store_apart();
+        let setup = move || Setup::new().store(store).servers(1).store_apart();
         let name = format!("{on}a_migration_has_no_wait_after_a_switchover");
-        Trial::test(name, move || Ok(setup.run_unsettled(migrate)?))
+        let forgotten = format!("{on}a_migration_gives_way_to_a_backup_that_still_runs");
+        [
+            Trial::test(name, move || Ok(setup().run_unsettled(migrate)?)),
+            Trial::test(forgotten, move || Ok(setup().run_unsettled(give_way)?)),
+        ]
     };
     [("", Store::Consul), ("on_etcd_", Store::Etcd)]
-        .map(trial)
-        .into()
+        .into_iter()
+        .flat_map(trial)
+        .collect()
 }
 
 fn migrate(cluster: &mut Cluster) -> Outcome {
@@ -57,6 +62,39 @@ fn migrate(cluster: &mut Cluster) -> Outcome {
         said.as_ref().is_err_and(|it| it.contains("already")),
         "{said:?}"
     );
+    Ok(())
+}
+
+/// The backup on web3 runs no daemon and ignores pings, so only its announcement tells. web2 could lead.
+fn give_way(cluster: &mut Cluster) -> Outcome {
+    cluster.wait_for_store(LIMIT)?;
+    set_address(cluster, "web1", "add")?;
+    start(cluster, "web1", "--priority=0")?;
+    start(cluster, "web2", "--priority=0")?;
+    run(cluster, "web1", &["switchover", "web1"])?;
+    let backup = cluster.host("web3")?.namespace();
+    backup.enter(|| std::fs::write("/proc/sys/net/ipv4/icmp_echo_ignore_all", "1"))??;
+    backup.enter(|| std::fs::write("/proc/sys/net/ipv4/conf/eth0/arp_notify", "1"))??;
+
+    set_address(cluster, "web1", "del")?;
+    let log = cluster.host("web1")?.log();
+    log.wait_for("address added", 0, LIMIT)?;
+    set_address(cluster, "web3", "add")?;
+    // This makes the kernel announce its addresses.
+    backup.ip(&["link", "set", "eth0", "address", "02:00:00:00:99:99"])?;
+    log.wait_for("its address is in use", 0, LIMIT)?;
+    for host in ["web1", "web2"] {
+        until("the wait of a first leader", LIMIT, || {
+            let said = run(cluster, host, &["status"]).unwrap_or_else(|said| said);
+            said.contains("nobody has led").then_some(()).ok_or(said)
+        })?;
+        let shown = cluster.host(host)?.namespace().ip(&["address"])?;
+        assert!(!shown.contains(&format!(" {}/", cluster.vip())), "{shown}");
+    }
+
+    set_address(cluster, "web3", "del")?;
+    run(cluster, "web1", &FORCE)?;
+    cluster.wait_for_answers(Instant::now(), LIMIT)?;
     Ok(())
 }
 

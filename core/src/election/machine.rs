@@ -203,9 +203,13 @@ impl Machine {
                 let leads = self.member.leading().is_some() || self.core.carried.is_some();
                 self.core.record_neighbours(now, neighbours, leads);
             }
+            Event::Probed(Some(rival)) if self.heeds_claims() => self.core.meet_rival(now, rival),
             Event::Probed(found) => self.core.probed(now, found),
             Event::HolderAnswer { asked_at, found } => {
-                self.core.old_holder.answered(asked_at, found)
+                self.core.old_holder.answered(asked_at, found);
+                if let Some(rival) = found {
+                    self.core.meet_rival(now, rival);
+                }
             }
             Event::Looked { stays_for, is_seen } => {
                 if let State::Resigning(resigning) = &mut self.state {
@@ -233,6 +237,12 @@ impl Machine {
         self.settle(now);
         self.core.has_turn = false;
         self.core.take_actions()
+    }
+
+    /// Returns whether this host would give way to a machine that claims the address. The caller reports one as [`Event::Probed`].
+    #[doc(hidden)]
+    pub fn heeds_claims(&self) -> bool {
+        self.core.skips_wait() && (self.member.leading().is_some() || self.core.carried.is_some())
     }
 
     /// Returns the session of the leader whose heartbeats the machine waits for, if there is one.
@@ -427,6 +437,7 @@ impl Machine {
         self.now = now;
         self.core.wants_turn = false;
         self.core.look_at_setbacks(now);
+        self.core.look_at_skipped_wait(now);
         self.core.forget_old_answers(now);
         self.core.forget_old_silence(now);
         self.core.check_carried(now);

@@ -2,7 +2,7 @@
 //!
 //! This follows RFC 5227 section 2.4, except for its outcome: the store decides who holds the address.
 //! So a conflict neither makes a host give the address up nor makes it keep the address. It is
-//! logged, counted, and answered at intervals.
+//! logged, counted, and answered at intervals. Only the claims that a first leader gives way to do not come here.
 //!
 //! Clients that have gone to the other machine stay there after it has given the address up, which it does in
 //! silence. So it is asked until it no longer answers, and then the address is announced again.

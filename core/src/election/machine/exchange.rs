@@ -49,7 +49,7 @@ pub enum Event {
     Vouched(Vec<VoterAnswer>),
     /// The answer to [`Action::AskNeighbours`].
     Neighbours(Neighbours),
-    /// The answer to [`Action::Probe`].
+    /// The answer to [`Action::Probe`], or a claim that a first leader has heard.
     Probed(Option<Occupant>),
     /// The answer to [`Action::AskForHolder`].
     HolderAnswer {

@@ -6,12 +6,17 @@
 //!
 //! While another program has the address on this very host, the silence says nothing about a standby of that program, which
 //! would take the address together with us. So that time counts only if an operator has named this host in a switchover.
+//!
+//! The operator may be wrong, or have started that standby again since. So for as long as the skipped wait would have run,
+//! this host gives way to any machine that has the address, and leaves the key as if nobody had led.
 
+use alloc::format;
 use core::time::Duration;
 
-use super::{Action, DeadlineReason, MachineContext};
-use crate::election::status::{Occupant, StoreOperation};
-use crate::election::target::Blocker;
+use super::{Action, CALL_TIMEOUT, DeadlineReason, MachineContext};
+use crate::election::call::{Call, Change};
+use crate::election::status::{Ending, Occupant, StoreOperation};
+use crate::election::target::{Blocker, VipTarget};
 use crate::election::time::Timestamp;
 
 /// What a failover takes besides the end of the leader's session and the lock-delay.
@@ -36,6 +41,30 @@ pub(super) struct FirstLeader {
     occupant: Option<Occupant>,
     /// When a machine has first answered, and when last.
     answered: Option<(Timestamp, Timestamp)>,
+    /// Whether the wait runs while another program has the address on this host.
+    is_ahead: bool,
+    /// When the wait would be over if it had begun only after that.
+    skipped_until: Option<Timestamp>,
+    /// The machine to which this host has yet to give way.
+    pub(super) rival: Option<Occupant>,
+}
+
+impl FirstLeader {
+    /// Stops waiting for the probe that is under way.
+    pub(super) const fn cancel_probe(&mut self) {
+        self.asked_at = None;
+    }
+
+    const fn forget_silence(&mut self) {
+        (self.probes, self.silent_since, self.unused_at) = (0, None, None);
+    }
+}
+
+/// Returns why a first leader gives way.
+pub(super) fn ending_beside(rival: Occupant) -> Ending {
+    Ending::Blocked(Blocker::Refused(format!(
+        "{rival} right after this host took it over; stop keepalived there, or what else adds the address"
+    )))
 }
 
 impl MachineContext {
@@ -58,6 +87,43 @@ impl MachineContext {
     /// Returns whether this host goes through the waits that come before it takes the lock.
     pub(super) fn prepares_to_lead(&self) -> bool {
         self.may_lead() || self.would_lead_first() && self.inherits()
+    }
+
+    /// Returns whether this host would still wait, had no switchover let it begin early.
+    pub(super) const fn skips_wait(&self) -> bool {
+        self.first_leader.skipped_until.is_some()
+    }
+
+    /// Updates that. This comes before any decision.
+    pub(super) fn look_at_skipped_wait(&mut self, now: Timestamp) {
+        let is_beside = self.would_lead_first() && self.blocker() == Some(&Blocker::Foreign);
+        let is_first = self.would_lead_first() || self.has_only_heir_led();
+        let (is_named, needed) = (self.is_named(), self.needed_silence());
+        let own = &mut self.first_leader;
+        if is_beside && !is_named {
+            own.forget_silence();
+        }
+        if core::mem::replace(&mut own.is_ahead, is_beside && is_named) {
+            own.skipped_until = Some(now + needed);
+        }
+        own.skipped_until
+            .take_if(|until| is_beside || !is_first || now >= *until);
+    }
+
+    /// Records that another machine has the address. Does nothing unless this host skips its wait.
+    pub(super) fn meet_rival(&mut self, now: Timestamp, rival: Occupant) {
+        self.look_at_skipped_wait(now);
+        if !self.skips_wait() {
+            return;
+        }
+        let target = self.vip.as_ref().map(|vip| vip.order.target);
+        if self.has_trace_of_leader() || target != Some(VipTarget::Absent) {
+            self.first_leader.rival = Some(rival);
+            self.first_leader.skipped_until = None;
+        }
+        // The store may not let this host take its tenure back.
+        self.old_holder.heed_strangers();
+        self.record_occupant(now, rival);
     }
 
     /// Returns from when on the network allows this host to take the lock, if that is known.
@@ -95,11 +161,12 @@ impl MachineContext {
         // Nobody knows who would have answered in a time without questions.
         let has_paused = own.asked_at.is_none() && own.due.is_some_and(|due| now > due + interval);
         if has_paused || lacks_store {
-            (own.probes, own.silent_since, own.unused_at) = (0, None, None);
+            own.forget_silence();
         }
         if may_probe && own.due <= Some(now) {
             own.asked_at = Some(now);
             let is_urgent = own.probes < PROBES && own.occupant.is_none();
+            self.old_holder.forget_answers();
             self.actions.push(Action::Probe { is_urgent });
         }
     }
@@ -112,17 +179,36 @@ impl MachineContext {
         };
         own.probes = own.probes.saturating_add(1);
         own.due = Some(now + interval);
-        if found.is_some() {
-            (own.occupant, own.silent_since, own.unused_at) = (found, None, None);
-            own.answered.get_or_insert((now, now)).1 = now;
+        if let Some(occupant) = found {
+            self.record_occupant(now, occupant);
         // A question may leave long after it was asked for, so the silence counts from its end.
         } else if asked_at >= *own.silent_since.get_or_insert(now) + needed {
             own.unused_at.get_or_insert(now);
         }
     }
 
+    fn record_occupant(&mut self, now: Timestamp, occupant: Occupant) {
+        let own = &mut self.first_leader;
+        (own.occupant, own.silent_since, own.unused_at) = (Some(occupant), None, None);
+        own.answered.get_or_insert((now, now)).1 = now;
+        // The address has left this host, so the request has missed its occasion. If this fails, the next probe repeats it.
+        if !own.is_ahead
+            && self.is_named()
+            && let Some(index) = self.group.request().map(|it| it.index)
+        {
+            self.call(
+                now,
+                CALL_TIMEOUT,
+                Call::Change(Change::DropSwitchover { index }),
+            );
+        }
+    }
+
     fn may_probe(&self) -> bool {
+        // A proxy's late answer would pass for a claim once this host has the address.
+        let is_about_to_lead = self.skips_wait() && self.first_leader.unused_at.is_some();
         self.would_lead_first()
+            && !is_about_to_lead
             && self.prepares_to_lead()
             && self.first_leader.asked_at.is_none()
             && !self.lacks_store()

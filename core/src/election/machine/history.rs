@@ -13,6 +13,7 @@
 mod sessions;
 
 use alloc::collections::VecDeque;
+use alloc::string::String;
 
 use super::MachineContext;
 use super::times::WAIT_EXTRA;
@@ -75,6 +76,8 @@ pub(super) struct History {
     led_elsewhere_at: u64,
     /// Whether the key has ever been another lock than the one that a host writes in place of a missing key.
     has_trace: bool,
+    /// The host that a switchover has named as the first leader, while the key has shown no other. It may take its tenure back.
+    heir: Option<String>,
 }
 
 /// How many keys, lists and sessions are remembered. A snapshot that is older than that costs some time.
@@ -124,6 +127,7 @@ impl History {
             return;
         };
         self.newest = Some((Version::GONE, known));
+        self.heir.take_if(|_| self.has_trace);
         // Such a store does not tell the next key from this one, except by a higher index.
         if last.created == COUNTS_AGAIN {
             let changed = index;
@@ -155,17 +159,27 @@ impl History {
         }
     }
 
+    fn note_trace(&mut self, state: &LockState) {
+        match state {
+            LockState::Abandoned {
+                value, list: None, ..
+            } if value == VACANT => self.has_trace &= self.heir.is_none(),
+            LockState::Held { value, .. } | LockState::Abandoned { value, .. } => {
+                self.has_trace = true;
+                self.heir.take_if(|heir| heir != value && value != VACANT);
+            }
+            LockState::Released { .. } => (self.has_trace, self.heir) = (true, None),
+            LockState::Missing | LockState::NotALock { .. } => {}
+        }
+    }
+
     /// Records what the newest state of the key says.
     fn note(&mut self, read: &LockRead) {
         let state = &read.state;
         if read.created == COUNTS_AGAIN {
             remember(&mut self.states, state.clone());
         }
-        self.has_trace |= match state {
-            LockState::Held { .. } | LockState::Released { .. } => true,
-            LockState::Abandoned { value, list, .. } => value != VACANT || list.is_some(),
-            LockState::Missing | LockState::NotALock { .. } => false,
-        };
+        self.note_trace(state);
         if let LockState::Held { by, index, .. } = state
             && !self.sessions.contains(by)
         {
@@ -243,6 +257,11 @@ impl MachineContext {
 
     /// Records the candidates and the list of voters, as a read of the group has shown them.
     pub(super) fn record_group(&mut self) {
+        if !self.history.has_trace
+            && let Some(request) = self.group.request()
+        {
+            self.history.heir.clone_from(&request.to);
+        }
         self.meet_hosts();
         self.recognise_lock();
         let Some(read) = self.group.voters() else {
@@ -297,6 +316,11 @@ impl MachineContext {
     /// Returns whether anything shows that the key has had a leader, or an operator has said that it may have one.
     pub(super) const fn has_trace_of_leader(&self) -> bool {
         self.history.has_trace
+    }
+
+    /// Returns whether a switchover has named the first leader, and no other host has led.
+    pub(super) const fn has_only_heir_led(&self) -> bool {
+        self.history.heir.is_some()
     }
 
     /// Returns whether the key was a lock before somebody wrote over it.

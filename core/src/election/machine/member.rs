@@ -5,6 +5,7 @@
 
 use alloc::vec::Vec;
 
+use super::first_leader::ending_beside;
 use super::group_watch::GroupWatch;
 use super::leading::{HandoverPlan, Leading};
 use super::member_entry::MemberEntry;
@@ -143,6 +144,7 @@ impl Member {
                 core.look_whether_reached(now, leading.tenure.since);
                 core.send_receipt(now, own);
                 leading.send(core, now, own);
+                core.ask_for_rival(now);
                 self.entry.delete_silent(core, now, leading.tenure.since);
             }
             (Position::Leading(_), None) => {}
@@ -181,6 +183,10 @@ impl Member {
         now: Timestamp,
         session: &Session,
     ) -> Option<State> {
+        if let Some(rival) = core.first_leader.rival.take() {
+            core.ending = Some(ending_beside(rival));
+            return Some(State::Resigning(Resigning::retracting(session, now)));
+        }
         let registered = session.candidacy.registered;
         let led_since = self.leading().map(|leading| leading.tenure.since);
         let give_up = |plan: HandoverPlan| {

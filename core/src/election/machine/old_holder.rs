@@ -75,7 +75,13 @@ impl OldHolder {
         self.forget_answers();
     }
 
-    const fn forget_answers(&mut self) {
+    /// Lets every machine count again, as in a process that has just started.
+    pub(super) const fn heed_strangers(&mut self) {
+        self.knows_group = false;
+        self.forget_answers();
+    }
+
+    pub(super) const fn forget_answers(&mut self) {
         (self.asking, self.silent_since, self.found) = (None, None, None);
     }
 
@@ -92,11 +98,11 @@ impl OldHolder {
 }
 
 impl MachineContext {
-    /// Returns whether this host asks before it leads. The first leader of a key has a longer test of its own.
+    /// Returns whether this host asks before it leads. The first leader of a key has a longer test of its own, unless it skips that.
     pub(super) fn asks_for_old_holder(&self) -> bool {
         self.params.options.asks_before_adding
             && self.params.terms.keeps(Rule::NetworkIsAsked)
-            && !self.would_lead_first()
+            && (!self.would_lead_first() || self.skips_wait())
     }
 
     /// Returns the machine because of which this host waits. Once it has stopped asking, something else is in the way.
@@ -164,7 +170,7 @@ impl MachineContext {
     /// them has answered, and by a new process. It asks all through its wait for the lock, if there is one.
     fn silence_before_leading(&self, lock: Option<&LockState>) -> Duration {
         let own = &self.old_holder;
-        let waits = !matches!(lock, None | Some(LockState::Released { .. }));
+        let waits = !self.skips_wait() && !matches!(lock, None | Some(LockState::Released { .. }));
         let is_wary = own.found.is_some() || !own.knows_group && waits;
         match own.knows_group {
             _ if !is_wary || !self.params.terms.keeps(Rule::SilenceFollowsAnswer) => Duration::ZERO,
@@ -173,14 +179,33 @@ impl MachineContext {
         }
     }
 
+    /// Lets a leader that skips its wait look for a machine that does not announce the address. This needs no deadline:
+    /// each confirm leads here.
+    pub(super) fn ask_for_rival(&mut self, now: Timestamp) {
+        if !self.skips_wait() || !self.asks_for_old_holder() {
+            return;
+        }
+        let own = &self.old_holder;
+        let is_due = own.asking.is_none() && (!own.is_recent || own.silent_since.is_none());
+        // Claims are heard from when the address is up. The first question covers the time before.
+        let report = self.vip.as_ref().and_then(|vip| vip.report.as_ref());
+        if is_due && report.is_some_and(|report| report.held) {
+            self.ask_for_old_holder(now);
+        }
+    }
+
     pub(super) fn ask_for_old_holder(&mut self, now: Timestamp) {
+        // The driver has one question under way at a time.
+        self.first_leader.cancel_probe();
+        let counts_all = self.skips_wait();
         let own = &mut self.old_holder;
         own.asking = Some(now);
         // Without heartbeats, no host publishes an address.
         let here = self.contact.map(|it| it.address.ip());
         let knows_others = own.knows_group && own.hosts.iter().any(|host| Some(*host) != here);
         self.actions.push(Action::AskForHolder {
-            hosts: (knows_others || own.is_forced).then(|| own.hosts.clone().into()),
+            hosts: (!counts_all && (knows_others || own.is_forced))
+                .then(|| own.hosts.clone().into()),
             last: own.found.filter(|_| own.silent_since.is_none()),
         });
     }

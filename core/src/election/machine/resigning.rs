@@ -48,6 +48,9 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often a process that is stopping tries to destroy its session.
 const STOPPING_TRIES: u32 = 2;
 
+/// How often a first leader tries to take its tenure back. A list of voters that is under way makes one try fail.
+const RETRACTIONS: u8 = 3;
+
 #[derive(Debug)]
 pub(super) struct Resigning {
     pub(super) session: SessionId,
@@ -68,6 +71,8 @@ pub(super) struct Resigning {
     has_given_away: bool,
     /// Whether the session is given up although the address may still be there.
     is_address_stuck: bool,
+    /// How many tries are left to mark the lock as vacant, which then takes the place of a release.
+    retractions: u8,
 }
 
 #[derive(Debug)]
@@ -96,6 +101,8 @@ enum Step {
     /// Waiting until the successor says that it leads.
     Receipt(Notice),
     Release(Attempt),
+    /// Reading the index of the lock, and then marking it as vacant at that index.
+    Retract(Option<u64>, Attempt),
     Destroy(Attempt),
     /// The session is gone, and the address is not. A host that cannot change it must not get the lock again.
     Stuck,
@@ -128,6 +135,16 @@ impl Resigning {
             hurried: false,
             has_given_away: false,
             is_address_stuck: false,
+            retractions: 0,
+        }
+    }
+
+    /// Does the same, but leaves the key as if nobody had led. After a release, the next host would not wait as a first leader.
+    pub(super) fn retracting(session: &Session, now: Timestamp) -> Self {
+        let (registered, plan) = (session.candidacy.registered, HandoverPlan::default());
+        Self {
+            retractions: RETRACTIONS,
+            ..Self::holding_the_lock(&session.name, &session.id, registered, plan, None, now)
         }
     }
 
@@ -146,6 +163,7 @@ impl Resigning {
             has_given_away: false,
             is_address_stuck: false,
             heard_until: None,
+            retractions: 0,
         }
     }
 
@@ -175,6 +193,7 @@ impl Resigning {
             | Step::Look { attempt, .. }
             | Step::HandOver(_, attempt)
             | Step::Release(attempt)
+            | Step::Retract(_, attempt)
             | Step::Destroy(attempt)
             | Step::Deregister(attempt) => attempt.deadline(DeadlineReason::Retry),
         };
@@ -201,6 +220,7 @@ impl Resigning {
             | Step::Spend(_)
             | Step::Vacate(_)
             | Step::HandOver(..)
+            | Step::Retract(..)
             | Step::Release(_) => true,
             Step::Withdraw { .. }
             | Step::Look { .. }
@@ -311,6 +331,13 @@ impl Resigning {
                     })
                 });
             }
+            Step::Retract(index, attempt) => {
+                let (index, voters) = (*index, core.voters_when_taken(true, false));
+                attempt.send_if_due(core, now, timeout, || match index {
+                    Some(_) => Call::Change(Change::MarkAbandoned { index, voters }),
+                    None => Call::Read,
+                });
+            }
             Step::Deregister(attempt) => {
                 attempt.send_if_due(core, now, DEREGISTER_TIMEOUT, || {
                     Call::DeregisterLivenessCheck
@@ -326,6 +353,9 @@ impl Resigning {
     /// Returns the step that gives the lock to the successor in one transaction or, without a
     /// successor, to the first host that asks for it.
     fn give_away(&self, core: &MachineContext, now: Timestamp) -> Step {
+        if self.retractions > 0 {
+            return Step::Retract(None, Attempt::Due(now));
+        }
         let to = self.plan.to.as_deref();
         // A successor does not ask the network, so a host that has not had the address does not hand over.
         let was_refused = matches!(core.ending, Some(Ending::Blocked(Blocker::Refused(_))));
@@ -441,6 +471,20 @@ impl Resigning {
                     }
                 } else {
                     Step::Destroy(Attempt::Due(now))
+                };
+                None
+            }
+            Step::Retract(_, attempt) => {
+                attempt.answered_by(op)?;
+                self.step = match result {
+                    Ok(Answer::Lock(read)) if read.state.holder() == Some(&self.session) => {
+                        Step::Retract(read.state.index(), Attempt::Due(now))
+                    }
+                    Err(_) if self.retractions > 1 => {
+                        self.retractions -= 1;
+                        Step::Retract(None, Attempt::Due(now))
+                    }
+                    Ok(_) | Err(_) => Step::Destroy(Attempt::Due(now)),
                 };
                 None
             }

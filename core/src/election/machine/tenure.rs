@@ -4,6 +4,7 @@
 use core::time::Duration;
 
 use super::MachineContext;
+use super::first_leader::ending_beside;
 use crate::election::health::Health;
 use crate::election::lease::{Lease, LeaseTerms};
 use crate::election::rules::Rule;
@@ -119,6 +120,8 @@ impl MachineContext {
         carried.is_backed = is_backed;
         if !carried.tenure.lease.is_live(now) {
             self.drop_carried(now, Ending::LeaseExpired);
+        } else if let Some(rival) = self.first_leader.rival {
+            self.drop_carried(now, ending_beside(rival));
         } else if self.stopping {
             self.drop_carried(now, Ending::Stopping);
         } else if let Some(blocker) = self.blocker().cloned() {

@@ -1,10 +1,17 @@
 //! Tests of a host that finds no trace of a leader of its key.
 
+use std::net::{IpAddr, Ipv4Addr};
+
 use super::vouching::left;
 use super::*;
 use crate::election::candidate::Request;
 use crate::election::lock::{FORCED, VACANT};
 use crate::election::status::Occupant;
+
+const RIVAL: Occupant = Occupant {
+    address: IpAddr::V4(Ipv4Addr::new(10, 0, 0, 9)),
+    mac: [2; 6],
+};
 
 fn seeing(lock: LockRead) -> Bench {
     seeing_with(lock, Some(D))
@@ -31,13 +38,18 @@ fn first() -> Bench {
 
 /// Lets time pass in which the address answers, or does not. Returns whether the host has asked for the lock.
 fn asks_within(bench: &mut Bench, millis: u64, answers: bool) -> bool {
-    let occupant = Occupant {
-        address: [10, 0, 0, 9].into(),
-        mac: [2; 6],
-    };
     for _ in 0..millis / 10 {
-        if bench.probe.take().is_some() {
-            bench.step(Event::Probed(answers.then_some(occupant)));
+        let (asked_at, found) = (bench.now, answers.then_some(RIVAL));
+        match bench.probe.take() {
+            Some(Action::AskForHolder { hosts, .. }) => {
+                let found = found.filter(|_| hosts.is_none());
+                bench.step(Event::HolderAnswer { asked_at, found });
+            }
+            Some(_) => bench.step(Event::Probed(found)),
+            None => {}
+        }
+        if bench.leads() && bench.asks("Read") {
+            bench.answer_read(held(7, "ours"));
         }
         bench.pass(ms(10));
     }
@@ -176,4 +188,116 @@ fn a_host_that_is_prepared_waits_out_a_key_that_was_made_anew() {
     bench.off();
     assert!(!asks_within(&mut bench, 2_900, false));
     assert!(asks_within(&mut bench, 200, false));
+}
+
+fn prepared() -> Bench {
+    let mut bench = beside_keepalived(Some("web1"));
+    bench.machine.core.params.options.asks_before_adding = true;
+    bench.machine.core.old_holder.meet([10, 0, 0, 2].into());
+    assert!(!asks_within(&mut bench, 60_000, false));
+    bench
+}
+
+/// Lets the other program take the address off, and the host lead within this time.
+fn leading_within(mut bench: Bench, millis: u64) -> Bench {
+    bench.off();
+    assert!((0..millis / 10).any(|_| asks_within(&mut bench, 10, false)));
+    bench.answer("Acquire", Ok(Answer::Done));
+    bench.on();
+    assert!(bench.leads());
+    bench
+}
+
+/// Returns a first leader that has given way, and has asked to mark the key as vacant.
+fn retracting() -> Bench {
+    let mut bench = leading_within(prepared(), 10);
+    asks_within(&mut bench, 500, false);
+    bench.under_way.clear();
+    bench.step(Event::Probed(Some(RIVAL)));
+    assert!(bench.asks("DropSwitchover") && !bench.asks("Read"));
+    bench.off();
+    bench.answer_read(held(7, "ours"));
+    bench
+}
+
+fn rejoin(bench: &mut Bench, lock: LockRead) {
+    bench.answer("DestroySession", Ok(Answer::Done));
+    bench.answer("CreateSession", Ok(Answer::Created(SessionId::new("next"))));
+    bench.answer_read(lock);
+    bench.answer_group(10, vec![], None);
+}
+
+#[test]
+fn only_a_leader_whose_skipped_wait_would_still_run_gives_way() {
+    for is_claim in [true, false] {
+        for (mut bench, millis, stays) in [
+            (leading_within(prepared(), 10), 0, false),
+            (leading_within(prepared(), 10), 22_000, false),
+            (leading_within(prepared(), 10), 24_100, true),
+            (leading_within(beside_keepalived(None), 25_000), 0, true),
+        ] {
+            asks_within(&mut bench, millis, false);
+            assert!(bench.leads());
+            match is_claim {
+                true => bench.step(Event::Probed(Some(RIVAL))),
+                false => assert!(!asks_within(&mut bench, 1_000, true)),
+            }
+            assert_eq!(bench.leads(), stays, "{is_claim} {millis}");
+        }
+    }
+}
+
+#[test]
+fn a_leader_that_has_given_way_waits_as_a_first_leader() {
+    let mut bench = retracting();
+    bench.answer("MarkAbandoned", Err(failure(FailureKind::Changed)));
+    bench.answer_read(held(8, "ours"));
+    bench.answer(
+        "MarkAbandoned { index: Some(8), voters: Deleted",
+        Ok(Answer::Done),
+    );
+    rejoin(&mut bench, left(9, VACANT, None));
+    assert_eq!(bench.machine.status().occupant, Some(RIVAL));
+    assert!(!asks_within(&mut bench, 23_900, false));
+    assert!(asks_within(&mut bench, 13_000, false));
+}
+
+#[test]
+fn a_leader_that_cannot_take_its_tenure_back_still_heeds_a_stranger() {
+    let mut bench = retracting();
+    bench.answer("MarkAbandoned", Err(failure(FailureKind::Changed)));
+    bench.answer_read(released(9));
+    rejoin(&mut bench, released(9));
+    assert!(!asks_within(&mut bench, 60_000, true));
+    assert!(asks_within(&mut bench, 5_000, false));
+}
+
+#[test]
+fn a_switchover_ends_when_the_address_has_gone_to_another_machine() {
+    let mut bench = prepared();
+    bench.off();
+    assert!(!asks_within(&mut bench, 10, true));
+    assert!(bench.asks("DropSwitchover"));
+    assert!(!asks_within(&mut bench, 23_900, false));
+    assert!(asks_within(&mut bench, 13_000, false));
+}
+
+#[test]
+fn a_switchover_that_was_withdrawn_shortens_no_wait() {
+    let mut bench = prepared();
+    bench.answer_group(7, vec![], None);
+    bench.off();
+    assert!(!asks_within(&mut bench, 23_900, false));
+}
+
+#[test]
+fn only_the_named_first_leader_can_take_its_trace_back() {
+    for (named, waits) in [("web2", true), ("web3", false)] {
+        let mut bench = beside_keepalived(Some(named));
+        bench.answer("Watch {", Ok(Answer::Lock(held(7, "theirs"))));
+        bench.answer("Watch {", Ok(Answer::Lock(left(9, VACANT, None))));
+        bench.answer_read(left(9, VACANT, None));
+        bench.off();
+        assert_eq!(asks_within(&mut bench, 23_900, false), !waits);
+    }
 }
