@@ -42,6 +42,13 @@ impl Claim {
     }
 }
 
+/// Returns whether a frame is an ARP reply to one machine's request. An announcement names its own address twice.
+pub(crate) fn is_arp_answer(frame: &[u8]) -> bool {
+    frame.first().is_some_and(|byte| byte & 1 == 0)
+        && matches!(frame.get(12..22), Some([0x08, 0x06, .., 0, 2]))
+        && frame.get(28..32) != frame.get(38..42)
+}
+
 fn arp(body: &[u8]) -> Option<Claim> {
     // The hardware type is Ethernet and the protocol IPv4, followed by the lengths of their
     // addresses.
@@ -171,6 +178,17 @@ mod tests {
             frame[..6].copy_from_slice(&[2, 0, 0, 0, 0, 1]);
             assert!(Claim::read(frame).unwrap().is_answer);
         }
+    }
+
+    #[test]
+    fn a_reply_to_this_hosts_request_is_no_announcement() {
+        let [mut request, mut reply] = wire::gratuitous_arp(MAC, V4).unwrap();
+        for frame in [&mut request, &mut reply] {
+            frame[..6].copy_from_slice(&[2, 0, 0, 0, 0, 1]);
+            assert!(!is_arp_answer(frame));
+            frame[38..42].copy_from_slice(&[192, 0, 2, 1]);
+        }
+        assert!(is_arp_answer(&reply) && !is_arp_answer(&request));
     }
 
     #[test]

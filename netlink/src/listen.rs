@@ -9,7 +9,7 @@ use tokio::io::unix::AsyncFd;
 use tokio::runtime::Handle;
 
 use crate::announce::link_address;
-use crate::claim::Claim;
+use crate::claim::{Claim, is_arp_answer};
 use crate::error::{Error, Operation};
 
 /// How many frames are read before other tasks get their turn.
@@ -23,6 +23,7 @@ const FRAME: usize = 512;
 pub struct Listener {
     /// Present until the listener is dropped.
     socket: Option<AsyncFd<OwnedFd>>,
+    marks_all_answers: bool,
 }
 
 /// Closing a packet socket takes some 10 ms, until no processor uses it any more
@@ -59,8 +60,17 @@ impl Listener {
         open(interest)
             .map(|socket| Self {
                 socket: Some(socket),
+                marks_all_answers: false,
             })
             .map_err(|source| Error::refused(Operation::OpenListener, source))
+    }
+
+    /// Sets [`Claim::is_answer`] for the reply to any ARP request, and not only to a probe.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn marking_all_answers(mut self) -> Self {
+        self.marks_all_answers = true;
+        self
     }
 
     /// Waits for the next claim, and returns it with the index of the interface on which it
@@ -79,7 +89,7 @@ impl Listener {
         'waiting: loop {
             let mut ready = socket.readable().await.map_err(refused)?;
             for _ in 0..FRAMES {
-                match receive(socket) {
+                match receive(socket, self.marks_all_answers) {
                     Ok(Some(heard)) => return Ok(heard),
                     // An interface was set down. The socket still receives from the others.
                     Ok(None) | Err(Errno::EINTR | Errno::ENETDOWN) => {}
@@ -118,11 +128,18 @@ fn open(interest: Interest) -> io::Result<AsyncFd<OwnedFd>> {
     AsyncFd::new(socket)
 }
 
-fn receive(socket: &AsyncFd<OwnedFd>) -> Result<Option<(u32, Claim)>, Errno> {
+fn receive(
+    socket: &AsyncFd<OwnedFd>,
+    marks_all_answers: bool,
+) -> Result<Option<(u32, Claim)>, Errno> {
     let mut frame = [0; FRAME];
     let (length, from) = recvfrom::<LinkAddr>(socket.get_ref().as_raw_fd(), &mut frame)?;
     let frame = frame.get(..length).unwrap_or_default();
     let claim = Claim::read(frame).or_else(|| Claim::of_echo_reply(frame));
+    let claim = claim.map(|claim| Claim {
+        is_answer: claim.is_answer || marks_all_answers && is_arp_answer(frame),
+        ..claim
+    });
     let interface = from.and_then(|from| u32::try_from(from.ifindex()).ok());
     Ok(interface.zip(claim))
 }

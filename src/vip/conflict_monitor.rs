@@ -129,7 +129,8 @@ impl Shared {
                 self.bell(is_v4).notified().await;
             }
             let listener = match Listener::open(interest) {
-                Ok(listener) => listener,
+                // A proxy may answer what this host has asked just before it had the address.
+                Ok(listener) => listener.marking_all_answers(),
                 Err(error) => {
                     warn!(
                         error = %Chain(&error),

@@ -124,24 +124,18 @@ impl Prober {
             let link = tables.link(&vip.interface)?;
             let mut own = own_addresses(tables, link.index).map(|own| own.address);
             let own = own.find(|own| own.is_ipv4() == vip.address.is_ipv4());
-            // In this host's name, because some switches drop what comes from 0.0.0.0. But a proxy's answer to that looks like
-            // a claim, and may come after this host has taken the address over from another program.
-            let asker = match tables.at(link.index, vip.address).next() {
-                Some(_) => source(tables, link, vip.address),
-                None => own,
-            };
             Some((
                 link.clone(),
                 own,
-                asker,
                 own.and_then(|own| source(tables, link, own)),
             ))
         };
-        let Some((link, own, asker, other_source)) = kernel.netlink.look(here).await? else {
+        let Some((link, own, other_source)) = kernel.netlink.look(here).await? else {
             return Ok(None);
         };
         let network = Network { kernel, link, pace };
-        let mut machines = network.ask(asker, vip.address, ANSWER).await?;
+        // In this host's name, because some switches drop what comes from 0.0.0.0.
+        let mut machines = network.ask(own, vip.address, ANSWER).await?;
         if machines.is_empty() {
             return Ok(None);
         }

@@ -205,7 +205,7 @@ impl MachineContext {
     }
 
     fn may_probe(&self) -> bool {
-        // A proxy's late answer would pass for a claim once this host has the address.
+        // A probe would take the place of the question before the acquire.
         let is_about_to_lead = self.skips_wait() && self.first_leader.unused_at.is_some();
         self.would_lead_first()
             && !is_about_to_lead
