@@ -12,11 +12,12 @@ use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
 use nix::sys::signal::Signal;
-use vip_lab::cluster::{Cluster, Setup, Store, VIP};
+use vip_lab::cluster::{Cluster, Program, Setup, Store, VIP};
 use vip_lab::time::until;
 
 use self::site::Site;
 use self::stand_in::{Patroni, Settings};
+use crate::DAEMON;
 use crate::alone::LIMIT;
 
 type Tried = Result<(), Box<dyn Error>>;
@@ -261,16 +262,17 @@ fn killed(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
 }
 
 fn muted(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
+    // The address has to outlast the start of the next process, also on a busy machine.
+    let follower = Program::follower(DAEMON.as_ref()).args(["--address-lifetime=15s"]);
+    cluster.install_daemon("web1", follower)?;
+    cluster.upgrade_daemon("web1")?;
+    sleep(LEASE);
+    until_only(cluster, "web1")?;
     // Without promises, the leases become short ones, which the fence ends.
     cluster.cut_all_heartbeats("web2")?;
     sleep(LEASE);
     let start = Instant::now();
     cluster.kill_daemon("web1")?;
-    // The address has to outlast the start of the next process, also on a busy machine.
-    ip(
-        cluster,
-        &format!("address change {VIP}/24 dev eth0 valid_lft 4 preferred_lft 4"),
-    )?;
     sleep(Duration::from_millis(1200));
     until("web1 to fall silent", LIMIT, || {
         cluster
