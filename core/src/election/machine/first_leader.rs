@@ -96,6 +96,14 @@ impl MachineContext {
 
     /// Updates that. This comes before any decision.
     pub(super) fn look_at_skipped_wait(&mut self, now: Timestamp) {
+        let longest = self.failover_time(None) + self.params.terms.unlisted_wait();
+        if self
+            .old_holder
+            .held_since
+            .is_some_and(|since| now > since + longest)
+        {
+            self.forget_heir();
+        }
         let is_beside = self.would_lead_first() && self.blocker() == Some(&Blocker::Foreign);
         let is_first = self.would_lead_first() || self.has_only_heir_led();
         let (is_named, needed) = (self.is_named(), self.needed_silence());

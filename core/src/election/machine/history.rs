@@ -323,6 +323,11 @@ impl MachineContext {
         self.history.heir.is_some()
     }
 
+    /// Makes the tenure of that leader final.
+    pub(super) fn forget_heir(&mut self) {
+        self.history.heir = None;
+    }
+
     /// Returns whether the key was a lock before somebody wrote over it.
     pub(super) fn was_lock(&self) -> bool {
         self.history.lock.is_some() && self.params.terms.keeps(Rule::GuardIsRestored)

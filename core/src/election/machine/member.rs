@@ -187,6 +187,9 @@ impl Member {
             core.ending = Some(ending_beside(rival));
             return Some(State::Resigning(Resigning::retracting(session, now)));
         }
+        if let Position::Standby(standby) = &mut self.position {
+            standby.notice_successor(&session.id);
+        }
         let registered = session.candidacy.registered;
         let led_since = self.leading().map(|leading| leading.tenure.since);
         let give_up = |plan: HandoverPlan| {
@@ -241,7 +244,7 @@ impl Member {
                     core.take_turn(session.is_proof_old(core, now))?;
                 }
                 core.ending = Some(Ending::Stopping);
-                if standby.may_hold(&session.id) {
+                if standby.may_hold() {
                     return Some(give_up(HandoverPlan::default()));
                 }
                 let id = session.id.clone();

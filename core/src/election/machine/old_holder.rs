@@ -35,7 +35,7 @@ pub(super) struct OldHolder {
     /// Whether an operator has accepted a stranger, with `failover --force`.
     is_forced: bool,
     /// Since when the lock has been seen held.
-    held_since: Option<Timestamp>,
+    pub(super) held_since: Option<Timestamp>,
     /// The index at which it was last seen held.
     held_at: Option<u64>,
     /// When the question that is under way was asked for.
@@ -197,7 +197,9 @@ impl MachineContext {
     pub(super) fn ask_for_old_holder(&mut self, now: Timestamp) {
         // The driver has one question under way at a time.
         self.first_leader.cancel_probe();
-        let counts_all = self.skips_wait();
+        // A first leader that has given way to a stranger may have failed to say so in the key.
+        let counts_all =
+            self.skips_wait() || self.has_only_heir_led() && !self.old_holder.is_forced;
         let own = &mut self.old_holder;
         own.asking = Some(now);
         // Without heartbeats, no host publishes an address.

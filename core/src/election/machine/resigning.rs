@@ -8,8 +8,8 @@
 //! lock-delay.
 //!
 //! The same happens if a busy kernel does not remove an address that the fence has muted: other groups may keep the session
-//! alive for ever. The host then only vouches until the address is off. Without a fence the address still answers, so
-//! nothing is done to end the session.
+//! alive for ever. The host then only vouches until the address is off. A process that has started without a fence does
+//! nothing to end the session, because its address still answers. A fence that was lost since is hazard H25.
 
 use alloc::borrow::ToOwned;
 use alloc::string::String;
@@ -461,7 +461,7 @@ impl Resigning {
                 attempt.answered_by(op)?;
                 let is_ours = matches!(
                     &result,
-                    Ok(Answer::Lock(read)) if read.state.holder() == Some(&self.session)
+                    Ok(Answer::Lock(read)) if read.state.holder() == Some(&self.session) && !core.is_old(read)
                 );
                 self.heard_until = is_ours.then(|| now + MANY_TIMEOUT);
                 self.step = if is_ours {
@@ -477,7 +477,9 @@ impl Resigning {
             Step::Retract(_, attempt) => {
                 attempt.answered_by(op)?;
                 self.step = match result {
-                    Ok(Answer::Lock(read)) if read.state.holder() == Some(&self.session) => {
+                    Ok(Answer::Lock(read))
+                        if read.state.holder() == Some(&self.session) && !core.is_old(&read) =>
+                    {
                         Step::Retract(read.state.index(), Attempt::Due(now))
                     }
                     Err(_) if self.retractions > 1 => {

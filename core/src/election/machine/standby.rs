@@ -179,12 +179,15 @@ impl Standby {
         self.adopted
     }
 
-    /// Returns whether a stop should release the lock without a look at it. Not once another holder was seen: a restored
-    /// store may have given the lock back to us, and the release would say that the address of that holder is off.
-    pub(super) fn may_hold(&self, own: &SessionId) -> bool {
-        let is_replaced = self.holder().is_some_and(|it| it.session != *own);
+    /// Once another holder was seen, a stop does not release the lock without a look at it: a restored store may have given
+    /// it back to us, and the release would say that the address of that holder is off.
+    pub(super) fn notice_successor(&mut self, own: &SessionId) {
+        self.may_hold &= self.holder().is_none_or(|holder| holder.session == *own);
+    }
+
+    pub(super) fn may_hold(&self) -> bool {
         let under_way = self.under_way.as_ref();
-        self.may_hold && !is_replaced || under_way.is_some_and(|(_, request)| request.takes_lock())
+        self.may_hold || under_way.is_some_and(|(_, request)| request.takes_lock())
     }
 
     /// Returns whether the lock is ours, but the proofs of that come too late to hold the address.

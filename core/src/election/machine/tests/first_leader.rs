@@ -301,3 +301,19 @@ fn only_the_named_first_leader_can_take_its_trace_back() {
         assert_eq!(asks_within(&mut bench, 23_900, false), !waits);
     }
 }
+
+#[test]
+fn a_standby_heeds_a_stranger_while_the_first_leader_may_have_given_way_to_it() {
+    for (seconds, heeds) in [(1, true), (700, false)] {
+        let mut bench = beside_keepalived(Some("web2"));
+        bench.machine.core.params.options.asks_before_adding = true;
+        bench.machine.core.old_holder.meet([10, 0, 0, 2].into());
+        bench.answer("Watch {", Ok(Answer::Lock(held(7, "theirs"))));
+        bench.machine.core.old_holder.hear_leader();
+        bench.pass(Duration::from_secs(seconds));
+        bench.answer("Watch {", Ok(Answer::Lock(left(9, "web2", None))));
+        bench.answer_read(left(9, "web2", None));
+        bench.off();
+        assert_eq!(asks_within(&mut bench, 20_000, true), !heeds, "{seconds}");
+    }
+}

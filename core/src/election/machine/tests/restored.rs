@@ -500,3 +500,29 @@ fn a_leader_that_has_seen_its_successor_releases_nothing_when_it_stops() {
     bench.step(Event::Stop);
     assert!(!bench.asks("Release") && bench.asks("DestroySession"));
 }
+
+#[test]
+fn nor_when_a_watch_has_hinted_that_the_lock_is_its_own_again() {
+    let mut bench = Bench::leader(LeaseTerms::managed(D, T));
+    bench.pass(D / 4);
+    bench.answer_read(held(9, "theirs"));
+    bench.off();
+    bench.pass(D);
+    bench.answer("Watch {", Ok(Answer::Lock(held(6, "ours"))));
+    bench.step(Event::Stop);
+    assert!(!bench.asks("Release") && bench.asks("DestroySession"));
+}
+
+#[test]
+fn a_candidate_that_stops_releases_no_lock_that_a_restore_has_given_it() {
+    for (index, releases) in [(6, false), (10, true)] {
+        let mut bench = Bench::with(options(), others());
+        bench.answer("RegisterCandidate", Ok(Answer::Done));
+        bench.answer("Watch {", Ok(Answer::Lock(held(9, "theirs"))));
+        bench.under_way.clear();
+        bench.step(Event::Stop);
+        bench.answer("UnregisterCandidate", Ok(Answer::Done));
+        bench.answer_read(held(index, "ours"));
+        assert_eq!(bench.asks("Release") || bench.asks("HandOver"), releases);
+    }
+}
