@@ -285,6 +285,7 @@ impl<K: KernelFence> AddressFence<K> {
     /// # Errors
     ///
     /// [`Error::NoAnswer`] if too little is left of the lease.
+    #[expect(clippy::unused_async, reason = "the signature is released")]
     pub async fn prolong(&self, link: &Link, address: IpAddr, end: Timestamp) -> Result<(), Error> {
         let is_given = {
             let mut leases = self.leases();

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
 use nix::sys::signal::Signal;
-use vip_lab::cluster::{Cluster, Program, Setup, Store, VIP};
+use vip_lab::cluster::{Cluster, Program, Setup, Store};
 use vip_lab::time::until;
 
 use self::site::Site;

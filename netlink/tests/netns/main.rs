@@ -193,7 +193,9 @@ fn main() -> ExitCode {
         trial(
             "the_fence_and_the_tables_are_right_while_nftables_is_held",
             fence::busy::held_nftables,
-        ),
+        )
+        .with_kind("on demand: stalls nftables in all namespaces")
+        .with_ignored_flag(true),
         trial("renewals_cost_little", fence::cost),
     ];
     vip_lab::runner::main(&[], trials)

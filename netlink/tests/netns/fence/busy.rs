@@ -120,7 +120,7 @@ pub(crate) async fn held_nftables(world: World) -> Outcome {
         let waited = waiting.join().map_err(|_| "the change has panicked")??;
         assert!(
             waited > millis(500),
-            "nftables was held for only {waited:?}; is /sys/kernel/rcu_expedited set?"
+            "nftables was held for only {waited:?}; that takes two processors, and /sys/kernel/rcu_expedited at 0"
         );
         Ok(())
     })

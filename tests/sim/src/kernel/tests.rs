@@ -23,11 +23,14 @@ fn order(at: u64) -> VipOrder {
 }
 
 fn leased(address_lifetime: u64) -> Kernel {
-    let mut kernel = Kernel::default();
-    kernel.setup = Setup {
+    let setup = Setup {
         has_fence: true,
         address_lifetime,
         broken: None,
+    };
+    let mut kernel = Kernel {
+        setup,
+        ..Kernel::default()
     };
     kernel.follow(ms(0), &order(0), &CLOCK);
     kernel
