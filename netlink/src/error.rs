@@ -89,7 +89,7 @@ pub enum Error {
     },
     /// The kernel gave no readable answer. The step may have been carried out.
     #[error(
-        "{operation}: no answer from the kernel; see whether this machine is overloaded or out of memory"
+        "{operation}: no answer from the kernel; see whether this machine is overloaded or out of memory, or is loading a large firewall"
     )]
     NoAnswer {
         /// What was being done.

@@ -29,8 +29,7 @@ case "$1" in
   upgrade)
     # The installation of an earlier version kills what runs. The address of a killed leader stays mute, and versions
     # before 0.4 do not know how to end that. So the daemons stop in order; the earlier program is unpacked by now.
-    installed=$(dpkg-query --show --showformat='${Version}' vip-elector)
-    if [ -d /run/systemd/system ] && dpkg --compare-versions "$2" lt "$installed"; then
+    if [ -d /run/systemd/system ] && dpkg --compare-versions "$2" lt 0.4; then
       systemctl daemon-reload || true
       systemctl try-restart 'vip-elector.service' 'vip-elector@*.service' 'vip-elector-follow@*.service' || true
     fi

@@ -21,7 +21,8 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
         findings.warning(
             "lifetime",
             "ntpd runs here, and each renewal of the address puts off its search for new ones: it may never answer on the virtual IP",
-            "if it should, set address-lifetime: 10s and restart; a dead daemon's address then stays on the interface that long, mute",
+            "if it should, write address-lifetime: 10s below vip-elector: on each host, and restart vip-elector; a dead daemon's \
+             address then stays on the interface that long, mute",
         );
     }
     for Leftover { address, is_up } in &facts.leftovers {
