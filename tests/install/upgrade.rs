@@ -120,11 +120,11 @@ fn upgrade(site: &Site, rpm_script: &str) -> Outcome<()> {
         );
     }
 
-    // An earlier version comes: this host gives the address up before it is killed.
-    for (version, is_restarted) in [("9:1-1", false), ("0.0.1-1", true)] {
+    // A version before 0.4 comes: this host gives the address up before it is killed.
+    for (version, is_restarted) in [("9:1-1", false), ("0.4.0-1", false), ("0.0.1-1", true)] {
         let before = site.process(HOLDER)?;
         site.run(&format!(
-            "sh /var/lib/dpkg/info/vip-elector.prerm upgrade {version}"
+            "sh /var/lib/dpkg/info/vip-elector.postrm upgrade {version}"
         ))?;
         assert_eq!(site.process(HOLDER)? != before, is_restarted, "{version}");
     }

@@ -31,6 +31,12 @@ fn keeps_time(fence: &Fence, vip: Vip, traffic: &Traffic) -> Outcome {
     Ok(())
 }
 
+fn stays_mute(traffic: &Traffic, time: Duration) -> Outcome {
+    let sent = traffic.run(time, || Ok(()))?;
+    assert!(sent.iter().all(|(_, arrived)| !arrived));
+    Ok(())
+}
+
 pub(crate) async fn rtnl(world: World) -> Outcome {
     let (netlink, fence) = (Netlink::open()?, Fence::open()?);
     let eth0 = link(&netlink, "eth0").await?;
@@ -45,27 +51,38 @@ pub(crate) async fn rtnl(world: World) -> Outcome {
         // The kernel finishes an IPv6 address in a thread that needs rtnl.
         sleep(millis(100));
         netlink.refresh(&eth0, vip, seconds(1)?)?;
-        thread::scope(|scope| -> Outcome {
-            let held = hold_rtnl()?;
-            fence.hold(&eth0, late.address(), || millis(500))?;
-            let adding = scope.spawn(|| netlink.add(&eth0, late, Lifetime::MAX));
+        let add_late = |meanwhile: &dyn Fn() -> Outcome| {
+            thread::scope(|scope| -> Outcome {
+                let held = hold_rtnl()?;
+                fence.hold(&eth0, late.address(), || millis(500))?;
+                let adding = scope.spawn(|| netlink.add(&eth0, late, Lifetime::MAX));
+                meanwhile()?;
+                assert_eq!(is_seen(late), Some(false));
+                assert!(vip_netlink::interface_flags("eth0").is_some() && !adding.is_finished());
+                drop(held);
+                adding.join().map_err(|_| "the add has panicked")??;
+                stays_mute(&to_late, millis(1500))
+            })
+        };
+        add_late(&|| {
             keeps_time(&fence, vip, &traffic)?;
-            let sent = traffic.run(HELD, || Ok(()))?;
-            assert!(sent.iter().all(|(_, arrived)| !arrived), "{address}");
+            stays_mute(&traffic, HELD)?;
             // Its lifetime is long over.
-            keeps_time(&fence, vip, &traffic)?;
-            assert_eq!([vip, late].map(is_seen), [Some(true), Some(false)]);
-            assert!(vip_netlink::interface_flags("eth0").is_some() && !adding.is_finished());
-            drop(held);
-            Ok(adding.join().map_err(|_| "the add has panicked")??)
+            assert_eq!(is_seen(vip), Some(true));
+            keeps_time(&fence, vip, &traffic)
         })?;
-        assert_eq!(is_seen(late), Some(true));
-        let sent = to_late.run(millis(1500), || Ok(()))?;
-        assert!(sent.iter().all(|(_, arrived)| !arrived), "{late}");
+        // If an address has come and gone at once, the tables are listed anew.
+        netlink.look(|_| ()).await?;
         assert_eq!(
             (is_seen(vip), world.shown_address(vip)?),
             (Some(false), None)
         );
+        // An expiry that has waited for rtnl may also remove an address that is newer than itself.
+        assert_eq!(is_seen(late), Some(world.shown_address(late)?.is_some()));
+
+        netlink.remove(&eth0, late)?;
+        add_late(&|| stays_mute(&to_late, millis(1000)))?;
+        assert!(is_seen(late) == Some(true) && world.shown_address(late)?.is_some());
     }
     Ok(())
 }
