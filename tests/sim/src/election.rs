@@ -74,7 +74,7 @@ pub struct Election {
     /// The same for the question who has the address: when it was sent, and who has answered.
     pub holder_answer: Option<(Timestamp, Option<Occupant>)>,
     /// When it last sent such a question that was answered, unless it has led since.
-    pub found_holder: Option<Duration>,
+    pub found_holder: Option<(usize, Duration)>,
     /// For each host, whether the machine was given a heartbeat of it.
     pub has_heard: [bool; NODES],
     /// The leader that was heard last, and when the newest heartbeat from it was sent.

@@ -12,9 +12,23 @@ use crate::election::voters::{ListNumber, Voters};
 impl MachineContext {
     /// Returns how long a voter waits for a lock that the last leader has not released. Nobody waits for less.
     pub(super) fn wait_for(&self, list: Option<ListNumber>) -> Duration {
-        match self.voters_of(list).map(|it| it.lock_delay + WAIT_EXTRA) {
+        match self
+            .voters_of(list)
+            .map(|voters| self.lock_delay_of(voters) + WAIT_EXTRA)
+        {
             Some(said) if self.was_held_beside(list) => said,
             said => self.longest_wait().max(said.unwrap_or_default()),
+        }
+    }
+
+    /// Returns for how long a leader with this list relies on a promise. If a restore has brought the list back, the leader may
+    /// go by a later one, with a longer lease.
+    pub(super) fn lock_delay_of(&self, voters: &Voters) -> Duration {
+        match self.history.restored_list == Some(voters.number) {
+            true => voters
+                .lock_delay
+                .max(self.longest_wait().saturating_sub(WAIT_EXTRA)),
+            false => voters.lock_delay,
         }
     }
 

@@ -56,6 +56,8 @@ pub(super) struct History {
     states: VecDeque<LockState>,
     /// The state that the store has gone back to, until a leader that it has forgotten is over.
     restored: Option<Restored>,
+    /// The list that guarded the lock in that state.
+    pub(super) restored_list: Option<ListNumber>,
     /// The number of the list of voters that guarded the lock in that newest state.
     guarded_by: Option<ListNumber>,
     /// The highest index that a read of the group has had, and the list of voters that it has shown.
@@ -371,6 +373,7 @@ impl MachineContext {
         self.wait_for_forgotten_leader(now, highest);
         self.history.newest = Some((shown, now));
         self.history.led_elsewhere_at = 0;
+        self.history.restored_list = read.state.list();
         self.history.note(read);
         self.recognise_lock();
         if let Some(by) = read.state.holder() {

@@ -100,9 +100,9 @@ impl World<'_> {
         else {
             return;
         };
-        if found.is_some() {
+        if let Some(host) = found {
             self.tally.saw("old holders that answered");
-            election.found_holder = Some(asked);
+            election.found_holder = Some((host, asked));
         }
         let occupant = found.map(|host| Occupant {
             address: ADDRESS,
@@ -114,6 +114,14 @@ impl World<'_> {
 
     /// Records a handover that was carried out.
     pub(super) fn handed_over(&mut self, giver: Seat, successor: &SessionId) {
+        // The giver's own address is off, so its answer is accounted for.
+        for seat in Vec::from_iter(self.seats_of(giver.group)) {
+            if let Some(election) = &mut self.hosts[seat].election {
+                election
+                    .found_holder
+                    .take_if(|(host, _)| *host == giver.host);
+            }
+        }
         // A host that has asked since it last led has only had the lock.
         if self.hosts[giver].question.is_none() {
             self.groups[giver.group].successors.push(successor.clone());
@@ -147,7 +155,9 @@ impl World<'_> {
             };
         }
         self.hosts[seat].taking = sight;
-        if let Some(at) = found.filter(|at| !is_handed_over && self.is_too_soon(seat, *at)) {
+        if let Some((_, at)) =
+            found.filter(|(_, at)| !is_handed_over && self.is_too_soon(seat, *at))
+        {
             self.violate(seat.group, Violation::TooSoon(seat.host, self.now - at));
         }
     }

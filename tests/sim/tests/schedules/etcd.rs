@@ -98,11 +98,11 @@ fn rare_schedules_stay_right() {
 
 /// After a restore: a deletion uncovers a host's older lock, an acquire from before it is carried out, a voter gets its lock
 /// back, the key is deleted while a host waits that was no voter, and a lock returns whose loss only a confirm has shown.
-/// In the last two, a former leader stops whose lock has come back.
+/// In the next two, a former leader stops whose lock has come back. In the last, a direct list comes back beside a long lease.
 #[test]
 fn a_restored_etcd_makes_no_second_holder_of_a_host_that_has_noticed() {
     for seed in [
-        188_794, 203_061, 262_381, 380_830, 823_758, 115_125, 159_477,
+        188_794, 203_061, 262_381, 380_830, 823_758, 115_125, 159_477, 18_660,
     ] {
         let ended = one(None).run_seed(seed, Trace::default());
         assert_eq!(ended.violation, None, "seed {seed}");

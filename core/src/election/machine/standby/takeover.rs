@@ -54,7 +54,7 @@ impl HeldLock {
         let voters = core.voters_of(self.list)?;
         let is_direct = voters.is_direct || !core.params.terms.keeps(Rule::TakeoverNeedsDirectList);
         (is_direct && core.was_held_beside(self.list) && core.carried.is_none())
-            .then_some(voters.lock_delay)
+            .then(|| core.lock_delay_of(voters))
     }
 
     /// Returns when the holder's lease is certainly over, unless it writes.
