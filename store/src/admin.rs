@@ -9,7 +9,7 @@ mod hosts;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use vip_core::election::call::Failure;
+use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::lock::{LockRead, LockState};
 
 pub use self::group::{GroupEntries, GroupState, Note, Ownership, RegularKey, TriggerKey};
@@ -96,16 +96,20 @@ pub trait Admin {
 
     /// Lists the store's own servers, and which of them are up.
     #[doc(hidden)]
-    async fn servers(&self, timeout: Duration) -> Result<Servers, Failure>;
+    async fn servers(&self, _timeout: Duration) -> Result<Servers, Failure> {
+        Err(unsupported("list its servers"))
+    }
 
     /// Writes what a host adds to the verdict of each of these groups.
     #[doc(hidden)]
     async fn write_reports(
         &self,
-        reports: &[(&str, &[u8])],
-        host: &str,
-        timeout: Duration,
-    ) -> Result<(), Failure>;
+        _reports: &[(&str, &[u8])],
+        _host: &str,
+        _timeout: Duration,
+    ) -> Result<(), Failure> {
+        Err(unsupported("keep reports"))
+    }
 
     /// Returns the store's name for this host, if it has one and shows it.
     async fn own_node(&self, timeout: Duration) -> Option<String>;
@@ -203,4 +207,12 @@ pub trait Admin {
         locks: &[(&str, Option<u64>)],
         timeout: Duration,
     ) -> Vec<Result<(), Failure>>;
+}
+
+/// The answer of a store that was written before [`Admin`] had this method.
+fn unsupported(what: &str) -> Failure {
+    Failure {
+        kind: FailureKind::Refused,
+        message: format!("this store cannot {what}"),
+    }
 }
