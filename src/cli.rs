@@ -6,6 +6,7 @@ mod command;
 mod follow;
 mod help;
 pub(crate) mod keepalived;
+mod later;
 pub mod output;
 pub(crate) mod setup;
 pub(crate) mod similar;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use secrecy::{ExposeSecret, SecretString};
 
+use super::later::LaterFlags;
 use super::{Cli, Command, secret};
 
 /// Says to a command that it is about a follower, also if that has no file.
@@ -20,11 +21,9 @@ pub struct FollowFlags {
     #[arg(long, value_name = "FILE", help_heading = None::<&str>, display_order = 0)]
     pub(crate) config: Vec<PathBuf>,
 
-    // Flags for everybody stand here, too, if they are newer than `Flags`, which programs may build field by field.
-    /// Lifetime of the address behind the fence, in whole seconds up to 15s. It is renewed at half of that, and
-    /// outlasts a dead daemon for as long [default: as short as possible]
-    #[arg(long, value_name = "DURATION", help_heading = "Address")]
-    pub(crate) address_lifetime: Option<String>,
+    // This is the only part of `Flags` that other programs cannot build field by field.
+    #[command(flatten)]
+    pub(crate) later: LaterFlags,
 
     /// For status, doctor, check-config and acl-policy: the file or the flags are a follower's
     #[arg(long)]

@@ -35,7 +35,7 @@ const USER: &str = "use --etcd-user with --etcd-password-file, or a client certi
 // An option without `in` has no flag. Messages list the options and their words in this order.
 option_table! {
     ADDR = "addr" in addr, Applies, BOTH.on_consul("use --etcd-endpoints or dcs-endpoints");
-    ADDRESS_LIFETIME = "address-lifetime" in follow.address_lifetime, NeedsRestart(ADDRESS), BOTH;
+    ADDRESS_LIFETIME = "address-lifetime" in follow.later.address_lifetime, NeedsRestart(ADDRESS), BOTH;
     ADDRESSES = "addresses", RestartsGroup(ADDRESS), BOTH;
     ANNOUNCE_COUNT = "announce-count", RestartsGroup(ADDRESS), BOTH;
     ANNOUNCE_INTERVAL = "announce-interval", RestartsGroup(ADDRESS), BOTH;

@@ -1,0 +1,12 @@
+//! Pure: the flags that are newer than version 0.4. A new field of `Flags` would break the programs that build it.
+
+use clap::Args;
+
+// Each flag names its `help_heading`, or it would be listed with those of a follower.
+#[derive(Clone, Debug, Default, Args)]
+pub(crate) struct LaterFlags {
+    /// Lifetime of the address behind the fence, in whole seconds up to 15s. It is renewed at half of that, and
+    /// outlasts a dead daemon for as long [default: as short as possible]
+    #[arg(long, value_name = "DURATION", help_heading = "Address")]
+    pub(crate) address_lifetime: Option<String>,
+}
