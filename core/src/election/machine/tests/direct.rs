@@ -53,8 +53,11 @@ fn a_short_lock_delay_is_announced_only_when_the_kernel_keeps_to_it() {
 #[test]
 fn a_kernel_that_keeps_to_a_longer_lease_is_not_enough() {
     let terms = LeaseTerms::managed(ms(2_400), T).with_fence();
-    let mut bench = leading_beside_voters(terms.with_direct_lock_delay(DIRECT_LOCK_DELAY));
+    let terms = terms.with_direct_lock_delay(DIRECT_LOCK_DELAY);
+    let mut bench = leading_beside_voters(terms);
     fenced(&mut bench);
+    assert!(bench.machine.core.vip_is_fenced(&terms));
+    assert!(!bench.machine.core.vip_is_fenced(&terms.direct()));
     bench.pass(ms(350));
     for host in [2, 3] {
         bench.step(vouches(host, bench.now));
