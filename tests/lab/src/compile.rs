@@ -1,9 +1,12 @@
 //! Applier: builds the daemon, and the tests that a guest runs.
 
 use std::path::PathBuf;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use anyhow::Context;
+
+/// Beside an example, Cargo gives the libraries the features that they have in tests. This one is built already.
+const LIKE_THE_TESTS: &str = "--example=vip-lab";
 
 /// The needed fields of a line of `cargo build --message-format=json`.
 #[derive(serde::Deserialize)]
@@ -31,13 +34,11 @@ pub(super) fn daemon(profile: Profile) -> anyhow::Result<PathBuf> {
     if let Some(built) = crate::guest::daemon() {
         return Ok(built);
     }
-    let profile: &[&str] = match profile {
-        // With this package, the libraries have the same features as when this command was built.
-        Profile::Development => &["--package", "vip-lab"],
-        Profile::Release => &["--release"],
+    let profile = match profile {
+        Profile::Development => LIKE_THE_TESTS,
+        Profile::Release => "--release",
     };
-    let program = ["--package", "vip-elector", "--bin", "vip-elector"];
-    build("vip-elector", &[&program, profile].concat())
+    build("vip-elector", &["--bin=vip-elector", profile])
         .context("cannot build the daemon; use --daemon")
 }
 
@@ -48,7 +49,7 @@ pub(super) fn netlink_tests() -> anyhow::Result<PathBuf> {
 }
 
 fn build(target: &str, selection: &[&str]) -> anyhow::Result<PathBuf> {
-    let output = vip_pack::program::cargo()
+    let output = cargo()
         .arg("build")
         .args(selection)
         .arg("--message-format=json-render-diagnostics")
@@ -65,4 +66,14 @@ fn build(target: &str, selection: &[&str]) -> anyhow::Result<PathBuf> {
         .filter(|message| message.target.as_ref().is_some_and(|it| it.name == target))
         .find_map(|message| message.executable)
         .context("cargo built it and did not say where")
+}
+
+/// Returns Cargo without the variables that describe this package: ring is compiled again when they change.
+fn cargo() -> Command {
+    let describes_package =
+        |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
+    let kept = std::env::vars_os().filter(|(name, _)| !describes_package(&name.to_string_lossy()));
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.env_clear().envs(kept);
+    cargo
 }
