@@ -78,12 +78,32 @@ fn the_pure_core_imports_nothing_that_acts() {
 }
 
 #[test]
-fn neither_the_store_nor_the_simulator_knows_the_daemon() {
-    for package in ["vip-store", "vip-sim"] {
+fn the_store_the_simulator_and_the_lab_do_not_know_the_daemon() {
+    for package in ["vip-store", "vip-sim", "vip-lab"] {
         let needs = dependencies(package);
         assert!(needs.contains("vip-core"), "{package}: {needs:?}");
         assert!(!needs.contains("vip-elector"), "{package}");
         assert!(!needs.contains("vip-netlink"), "{package}");
+    }
+}
+
+/// With another feature in any library, `cargo pack` compiles again what `cargo build --release` has built.
+#[test]
+fn the_daemon_is_built_alike_whichever_package_is_selected() {
+    let libraries = |selection: &[&str]| -> BTreeSet<String> {
+        let tree = [
+            "tree",
+            "--edges=no-dev",
+            "--prefix=none",
+            "--format={p} {f}",
+        ];
+        let tree = cargo(&[&tree, selection].concat()).replace(" (*)", "");
+        tree.lines().map(str::to_owned).collect()
+    };
+    let alone = libraries(&["--package=vip-elector"]);
+    for selection in [&["--package=vip-pack"][..], &[]] {
+        let changed = &alone - &libraries(selection);
+        assert!(changed.is_empty(), "with {selection:?}: {changed:#?}");
     }
 }
 
