@@ -173,7 +173,7 @@ impl Schedule {
     }
 
     /// Returns a schedule of one group on Consul.
-    fn new(seed: u64, hosts: Vec<HostPlan>, mut faults: Vec<Timed>) -> Self {
+    pub fn new(seed: u64, hosts: Vec<HostPlan>, mut faults: Vec<Timed>) -> Self {
         faults.sort_by_key(|timed| timed.at);
         Self {
             seed,

@@ -16,6 +16,7 @@ use vip_sim::trace::Trace;
 mod busy_kernel;
 mod etcd;
 mod follow;
+mod regressions;
 mod sharing;
 mod simulation;
 

@@ -1,0 +1,90 @@
+//! Tests of the schedules that have once found a fault, written out, so that no generator can change them.
+//!
+//! A seed only decides the delays, and those change whenever the election sends other messages. So each
+//! schedule is played with many seeds. `tests/sim/without-mends` shows that each fails without its mend.
+
+use std::time::Duration;
+
+use vip_core::election::lease::DIRECT_LOCK_DELAY;
+use vip_sim::StoreKind;
+use vip_sim::fault::Fault;
+use vip_sim::group::Identity;
+use vip_sim::schedule::{HostPlan, Schedule, Timed};
+use vip_sim::simulation::Simulation;
+use vip_sim::tally::Tally;
+use vip_sim::trace::Trace;
+use vip_sim::world::RunOptions;
+
+mod consul;
+mod etcd;
+
+/// How often a schedule is played. Half of these seeds drop the question for the holder of the address.
+const PLAYS: u64 = 64;
+
+const fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
+
+/// Returns a host with the daemon's defaults, but half as many heartbeats. Hosts start in the order of their numbers.
+fn host(number: usize) -> HostPlan {
+    HostPlan {
+        identity: Identity::of(number),
+        has_check_id: false,
+        lock_delay: ms(3_000),
+        clock_reads: Duration::from_secs(1_000 * (number as u64 + 1)),
+        kernel_lease: true,
+        has_fence: true,
+        address_lifetime: 0,
+        direct: Some(DIRECT_LOCK_DELAY),
+        drift_ppm: 0,
+        starts: ms(500 * number as u64),
+        candidates: true,
+        priority: 0,
+        preempt_after: None,
+        liveness_ttl: Some(ms(3_000)),
+        peer_interval: Some(ms(100)),
+        vouch: true,
+        witness: false,
+        old: false,
+        unknown: false,
+        denied: None,
+        is_moved: false,
+    }
+}
+
+/// Returns a schedule of one group. Each fault has its begin and its end in milliseconds.
+fn schedule(store: StoreKind, hosts: &[HostPlan], faults: &[(u64, u64, Fault)]) -> Schedule {
+    assert!(faults.is_sorted_by_key(|(at, ..)| at));
+    let timed = |&(at, until, fault): &(u64, u64, Fault)| Timed {
+        at: ms(at),
+        until: ms(until),
+        fault,
+    };
+    Schedule {
+        store,
+        ..Schedule::new(0, hosts.to_vec(), faults.iter().map(timed).collect())
+    }
+}
+
+/// Plays a schedule with every seed, and returns the counts of each play. The first that fails is printed.
+fn assert_stays_right(schedule: &Schedule) -> Vec<Tally> {
+    let options = RunOptions {
+        store: schedule.store,
+        ..RunOptions::default()
+    };
+    let play = |seed, trace| {
+        let schedule = Schedule {
+            seed,
+            ..schedule.clone()
+        };
+        options.run(&schedule, trace)
+    };
+    let (failed, passed): (Vec<_>, Vec<_>) = (0..PLAYS)
+        .map(|seed| (seed, play(seed, Trace::default())))
+        .partition(|(_, ended)| ended.violation.is_some());
+    if let Some((seed, _)) = failed.first() {
+        let trace = play(*seed, Trace::kept()).trace.join("\n");
+        panic!("{schedule}{trace}\n{} of {PLAYS} plays fail", failed.len());
+    }
+    passed.into_iter().map(|(_, ended)| ended.tally).collect()
+}

@@ -1,0 +1,1 @@
+//! Tests of the schedules that have found a fault on Consul.
