@@ -9,9 +9,7 @@ use vip_core::election::rules::Rule;
 use vip_sim::StoreKind;
 use vip_sim::fault::Fault;
 use vip_sim::schedule::TTL;
-use vip_sim::simulation::Simulation;
 use vip_sim::sweep::sweep;
-use vip_sim::trace::Trace;
 use vip_sim::world::RunOptions;
 
 use crate::busy_kernel::assert_kernels_were_busy;
@@ -93,45 +91,6 @@ fn what_was_proven_before_a_group_ran_makes_no_second_holder() {
     let tally = assert_no_violation(0..2_000, options);
     let proven = tally.count("locks that were proven abandoned before the group ran");
     assert!(proven >= 500, "{proven}");
-}
-
-/// A restored Consul, a list of voters that was written and refused at once, a lease that becomes
-/// short, a key that somebody wrote over, a leader that gets no answers, clones that end each other's
-/// sessions, a takeover that is seen before it is answered, and an acquire of a key that has changed: each of these schedules has found a fault that the
-/// others did not. A seed keeps its faults, but its delays change whenever the election sends other messages.
-#[test]
-fn rare_schedules_stay_right() {
-    for seed in [
-        540, 567, 692, 1_890, 4_457, 19_193, 30_808, 38_404, 39_064, 90_730, 125_561, 132_235,
-        135_639, 144_766, 172_079, 284_152, 546_855, 620_783, 698_694, 741_461, 745_214, 924_785,
-        2_032_101, 2_069_253, 2_093_363,
-    ] {
-        let ended = RunOptions::default().run_seed(seed, Trace::default());
-        assert_eq!(ended.violation, None, "seed {seed}");
-    }
-}
-
-/// A leader that is cut off and would win the lock again, a heartbeat from the first store that a moved host hears, a host
-/// without heartbeats that knows no other, and a session that outlives its machine.
-#[test]
-fn what_clients_would_have_noticed_stays_right() {
-    for seed in [308, 907, 597, 790, 1_359, 16_801] {
-        let ended = RunOptions::default().run_seed(seed, Trace::default());
-        assert_eq!(ended.violation, None, "seed {seed}");
-    }
-}
-
-/// If one of these no longer happens, its excuse may go.
-#[test]
-fn the_outages_that_are_excused_are_counted() {
-    for (seed, outage) in [
-        (10_131, "outages: a holder without answers"),
-        (52_918, "outages: a wait after a restore"),
-    ] {
-        let ended = RunOptions::default().run_seed(seed, Trace::default());
-        assert_eq!(ended.violation, None, "seed {seed}");
-        assert!(ended.tally.count(outage) > 0, "seed {seed}");
-    }
 }
 
 /// The rules whose break is noticed only after many schedules, and where the search for them begins.

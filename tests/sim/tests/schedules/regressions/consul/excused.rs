@@ -1,0 +1,57 @@
+//! Tests that the outages which are excused are counted. If one no longer happens, its excuse may go.
+
+use vip_sim::StoreKind::Consul;
+use vip_sim::fault::Target::{Host, Leader};
+use vip_sim::fault::{Fault, Record, Ways};
+use vip_sim::schedule::{HostPlan, Schedule};
+
+use super::{bare_host, cut_agent, kill};
+use crate::regressions::{assert_stays_right, ms, schedule};
+
+fn assert_counted(schedule: &Schedule, outage: &str) {
+    let tallies = assert_stays_right(schedule);
+    assert!(
+        tallies.iter().any(|tally| tally.count(outage) > 0),
+        "no play has {outage}"
+    );
+}
+
+/// Its renewals reach the store, and no host listens for heartbeats.
+#[test]
+fn a_holder_without_answers_keeps_the_lock() {
+    let hosts = [bare_host(0), bare_host(1)];
+    let faults = [(10_000, 70_000, cut_agent(Leader, Ways::In))];
+    assert_counted(
+        &schedule(Consul, &hosts, &faults),
+        "outages: a holder without answers",
+    );
+}
+
+/// Host 1 has seen a leader, but its question for the lock-delay was lost. So it waits for the longest that
+/// there can be.
+#[test]
+fn a_host_waits_for_a_minute_after_a_restore() {
+    let hosts = [
+        HostPlan {
+            lock_delay: ms(5_000),
+            liveness_ttl: Some(ms(3_000)),
+            ..bare_host(0)
+        },
+        HostPlan {
+            lock_delay: ms(1_000),
+            starts: ms(3_000),
+            liveness_ttl: Some(ms(3_000)),
+            ..bare_host(1)
+        },
+    ];
+    let faults = [
+        (0, 5_500, Fault::Unfit { whom: Host(1) }),
+        (2_000, 5_500, Fault::Restore),
+        (4_800, 5_300, cut_agent(Host(1), Ways::Out)),
+        (5_500, 70_000, kill(Host(0), Record::Kept)),
+    ];
+    assert_counted(
+        &schedule(Consul, &hosts, &faults),
+        "outages: a wait after a restore",
+    );
+}

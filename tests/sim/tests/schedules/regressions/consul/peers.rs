@@ -1,0 +1,126 @@
+//! Tests of the faults that concern what hosts hear of each other.
+
+use vip_sim::StoreKind::Consul;
+use vip_sim::fault::Target::{Host, Leader};
+use vip_sim::fault::{Fault, Record, Ways};
+use vip_sim::schedule::HostPlan;
+
+use super::{assert_each_play, calm, cut_agent, shipped, shipped_host};
+use crate::regressions::{assert_stays_right, host, ms, schedule};
+
+/// Its renewals reach the store, so it neither hands over nor loses its session. It kept the address with
+/// unknown health beside a well host.
+#[test]
+fn a_leader_without_answers_was_vouched_for_although_it_gave_way() {
+    let hosts = [0, 1].map(|number| HostPlan {
+        has_check_id: true,
+        ..shipped_host(number)
+    });
+    let faults = [(10_000, 35_000, cut_agent(Host(0), Ways::In))];
+    assert_stays_right(&shipped(&hosts, &faults));
+}
+
+/// A watch shows host 0 the result of its takeover first. With the direct list gone, it also ended the
+/// session of the old leader.
+#[test]
+fn a_takeover_was_seen_before_its_answer_and_the_leader_deposed_again() {
+    let hosts = [
+        HostPlan {
+            direct: Some(ms(2_000)),
+            starts: ms(1_000),
+            ..host(0)
+        },
+        HostPlan {
+            direct: Some(ms(2_000)),
+            ..host(1)
+        },
+    ];
+    let cut = Fault::CutPair {
+        whom: Leader,
+        with: 0,
+        ways: Ways::Both,
+    };
+    let faults = [(10_000, 20_000, cut)];
+    assert_stays_right(&schedule(Consul, &hosts, &faults));
+}
+
+/// It is deposed before it has looked whether anybody reaches it. Its clock is fast, so its wait ended first.
+#[test]
+fn a_deposed_leader_that_was_cut_off_won_the_lock_again() {
+    let hosts = [
+        HostPlan {
+            direct: None,
+            drift_ppm: 5_000,
+            ..host(0)
+        },
+        HostPlan {
+            direct: None,
+            ..host(1)
+        },
+        HostPlan {
+            direct: None,
+            ..host(2)
+        },
+    ];
+    let faults = [(10_000, 30_000, Fault::CutPort { whom: Leader })];
+    assert_stays_right(&schedule(Consul, &hosts, &faults));
+}
+
+/// It learns that it is cut off while it leads without the lock. That left it a deadline which it never met.
+#[test]
+fn a_deposed_leader_that_was_cut_off_spun() {
+    let hosts = [0, 1].map(|number| HostPlan {
+        direct: None,
+        ..host(number)
+    });
+    let faults = [(10_000, 20_000, Fault::CutPort { whom: Leader })];
+    assert_stays_right(&schedule(Consul, &hosts, &faults));
+}
+
+/// Host 1 still hears the leader of the first store. It believed that it knew its group, and took the next
+/// leader there for a stranger.
+#[test]
+fn a_moved_host_took_a_heartbeat_from_the_first_store_for_its_group() {
+    let hosts = [
+        host(0),
+        host(1),
+        HostPlan {
+            starts: ms(12_000),
+            ..host(2)
+        },
+    ];
+    let moves = |number| Fault::Move {
+        whom: Host(number),
+        record: Record::Kept,
+    };
+    let faults = [
+        (7_000, 7_000, Fault::CopyKeys),
+        (10_000, 10_000, moves(1)),
+        (15_000, 15_000, Fault::Switchover { to: Some(2) }),
+        (25_000, 25_000, moves(0)),
+    ];
+    assert_each_play(&calm(&hosts, &faults), |tally| {
+        tally
+            .excused
+            .keys()
+            .all(|(_, why)| *why == "a lost question")
+    });
+}
+
+/// Host 0 has led, but knows the address of no other host. It ignored the answer of the frozen leader's
+/// kernel.
+#[test]
+fn a_host_without_heartbeats_took_every_holder_for_a_stranger() {
+    let hosts = [0, 1].map(|number| HostPlan {
+        direct: None,
+        peer_interval: None,
+        kernel_lease: false,
+        has_fence: false,
+        ..host(number)
+    });
+    let faults = [
+        (8_000, 8_000, Fault::Switchover { to: Some(1) }),
+        (10_000, 20_000, Fault::Freeze { whom: Host(1) }),
+    ];
+    assert_stays_right(&schedule(Consul, &hosts, &faults));
+}
