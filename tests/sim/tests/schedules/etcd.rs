@@ -80,35 +80,6 @@ fn what_groups_share_breaks_no_promise_of_any() {
     assert_seen(&tally, (&crate::sharing::FAULTS, 30), &others);
 }
 
-/// A second restore that leads forward, a read that is answered after a later one, a lease whose TTL etcd has raised, a
-/// lock that was taken too early and passed on, a thawed host that acts before it has handled all answers, a leader without
-/// its list that adds the address again, the end of another tenure at the index that a host has waited out, a loss of all
-/// data while the guard is off, a watch at a member that is cut off, and a restarted voter that hears a leader whose list
-/// was deleted. In the last two, a handover passes for a restore, and a lease becomes long just before its voters' limit.
-#[test]
-fn rare_schedules_stay_right() {
-    for seed in [
-        17_702, 29_503, 29_612, 35_429, 109_466, 118_811, 121_567, 388_878, 457_926, 576_066,
-        232_321, 14_447,
-    ] {
-        let ended = one(None).run_seed(seed, Trace::default());
-        assert_eq!(ended.violation, None, "seed {seed}");
-    }
-}
-
-/// After a restore: a deletion uncovers a host's older lock, an acquire from before it is carried out, a voter gets its lock
-/// back, the key is deleted while a host waits that was no voter, and a lock returns whose loss only a confirm has shown.
-/// In the next two, a former leader stops whose lock has come back. In the last, a direct list comes back beside a long lease.
-#[test]
-fn a_restored_etcd_makes_no_second_holder_of_a_host_that_has_noticed() {
-    for seed in [
-        188_794, 203_061, 262_381, 380_830, 823_758, 115_125, 159_477, 18_660,
-    ] {
-        let ended = one(None).run_seed(seed, Trace::default());
-        assert_eq!(ended.violation, None, "seed {seed}");
-    }
-}
-
 /// The rules whose break is noticed only after many schedules, and where the search for them begins.
 /// `cargo lab simulate --store etcd --rules` prints the first schedule for each.
 const NOTICED_LATE: [(Rule, u64); 11] = [

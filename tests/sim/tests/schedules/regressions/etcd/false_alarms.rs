@@ -1,0 +1,109 @@
+//! Tests of the schedules in which the simulation reported a violation although the hosts kept to all rules.
+
+use super::*;
+
+/// A late confirm shows host 0 its lock after it has seen that end. So it was not excused when it took the lock by the
+/// index of that ending, which etcd had used again.
+#[test]
+fn an_overtaken_read_counted_as_what_a_host_had_last_seen() {
+    let hosts = [0, 1].map(|number| HostPlan {
+        lock_delay: ms(1_500),
+        ..bare_host(number)
+    });
+    let late = NetworkConditions {
+        late: 1.0,
+        by: ms(1_200),
+        ..NetworkConditions::default()
+    };
+    let faults = [
+        (1_000, 7_000, Fault::Restore),
+        (4_500, 5_500, Fault::Weather(late)),
+        (5_500, 5_500, Fault::DeleteKeys(Keys::One(LockKey::Lock))),
+        (6_800, 10_100, Fault::Freeze { whom: Host(0) }),
+        (10_000, 13_000, cut_from_etcd(1)),
+        (10_000, 10_000, Fault::DeleteKeys(Keys::One(LockKey::Lock))),
+    ];
+    assert_stays_right(&schedule(Etcd, &hosts, &faults));
+}
+
+/// etcd makes two seconds of the TTL. The session then ends just before the takeover, and the voters wait anew.
+#[test]
+fn the_bound_of_a_takeover_ignored_that_etcd_raises_a_short_ttl() {
+    let hosts = [0, 1, 2].map(|number| HostPlan {
+        lock_delay: ms(2_000),
+        direct: Some(ms(2_000)),
+        liveness_ttl: Some(ms(1_000)),
+        ..host(number)
+    });
+    let faults = [(8_000, 16_000, kill(0))];
+    assert_stays_right(&schedule(Etcd, &hosts, &faults));
+}
+
+/// Host 1 cannot know the lock-delay of host 0, leads too early, and releases the lock. Host 2 goes by that release,
+/// and was blamed.
+#[test]
+fn a_lock_that_was_taken_too_early_lost_its_excuse_when_passed_on() {
+    let hosts = [
+        HostPlan {
+            lock_delay: ms(6_000),
+            ..bare_host(0)
+        },
+        HostPlan {
+            lock_delay: ms(1_000),
+            starts: ms(7_000),
+            ..bare_host(1)
+        },
+        HostPlan {
+            lock_delay: ms(6_000),
+            starts: ms(7_000),
+            ..bare_host(2)
+        },
+    ];
+    let faults = [
+        (9_000, 16_000, cut_from_etcd(0)),
+        (9_000, 9_000, Fault::DeleteKeys(Keys::One(LockKey::Lock))),
+        (11_000, 16_000, Fault::Stop { whom: Host(1) }),
+    ];
+    assert_stays_right(&schedule(Etcd, &hosts, &faults));
+}
+
+/// Host 0 is excused beside host 2, because its list was deleted. It lost that excuse when it put a removed address
+/// back.
+#[test]
+fn a_leader_that_added_its_address_again_passed_for_the_later_one() {
+    let hosts = [
+        host(0),
+        host(1),
+        HostPlan {
+            starts: ms(10_000),
+            ..host(2)
+        },
+    ];
+    let faults = [
+        (8_000, 18_000, cut_from_etcd(0)),
+        (8_000, 18_000, cut_from_etcd(1)),
+        (9_000, 9_000, Fault::DeleteKeys(Keys::All)),
+        (16_000, 16_000, Fault::RemoveAddress { whom: Host(0) }),
+    ];
+    assert_stays_right(&schedule(Etcd, &hosts, &faults));
+}
+
+/// Host 1 loses its entry in a takeover, and so gets no heartbeats. Only in the model does its watch stay at the member
+/// that it cannot reach, until it has deposed host 0.
+#[test]
+fn a_depose_behind_a_stranded_watch_counted_as_wrong() {
+    let hosts = [
+        HostPlan {
+            starts: ms(1_000),
+            ..host(0)
+        },
+        host(1),
+    ];
+    let cut = Fault::CutPair {
+        whom: Host(1),
+        with: 0,
+        ways: Ways::Out,
+    };
+    let faults = [(4_500, 20_000, cut)];
+    assert_stays_right(&schedule(Etcd, &hosts, &faults));
+}
