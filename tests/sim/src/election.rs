@@ -50,6 +50,8 @@ pub struct Election {
     pub longest_entry: Duration,
     /// The state of the lock that its machine was last shown, and when the first request was sent that showed it.
     pub shown: Option<(LockState, Duration)>,
+    /// [`Self::shown_index`] when the machine last asked to take or free the lock. Other answers may be handled before that is sent.
+    pub shown_at_change: Option<(u64, Duration)>,
     /// The last states that it was shown before that one.
     pub shown_before: VecDeque<LockState>,
     /// When the newest read was sent whose answer its machine was shown.
@@ -209,6 +211,7 @@ impl Election {
             adopts: None,
             asking: None,
             shown: None,
+            shown_at_change: None,
             shown_before: VecDeque::new(),
             last_read: Duration::ZERO,
             reading_group: None,

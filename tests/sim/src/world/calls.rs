@@ -159,13 +159,19 @@ impl World<'_> {
         Some(Input::Completed { op, result })
     }
 
-    /// Records what a call shows of the lock-delays that a daemon gets to know.
+    /// Records what a daemon knows of the lock and of lock-delays when it makes a call.
     fn note_call(&mut self, seat: Seat, op: OpId, call: &Call) {
         let is_etcd = self.is_etcd();
         let it = &mut self.hosts[seat];
         let Some(election) = &mut it.election else {
             return;
         };
+        if let Call::Change(
+            Change::Acquire { .. } | Change::TakeOver { .. } | Change::Free { .. },
+        ) = call
+        {
+            election.shown_at_change = election.shown_index();
+        }
         let asked = || Some((op, election.machine.status().session));
         if let Call::SessionLockDelay(_) = call {
             election.asking = asked();

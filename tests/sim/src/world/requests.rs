@@ -90,7 +90,7 @@ impl World<'_> {
             seat,
             key: self.key(seat),
             call,
-            shown: election.and_then(|it| it.shown_index()),
+            shown: election.and_then(|election| election.shown_at_change),
             last_heartbeat_sent,
         }
     }

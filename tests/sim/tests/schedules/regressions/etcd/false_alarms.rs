@@ -107,3 +107,30 @@ fn a_depose_behind_a_stranded_watch_counted_as_wrong() {
     let faults = [(4_500, 20_000, cut)];
     assert_stays_right(&schedule(Etcd, &hosts, &faults));
 }
+
+/// Host 0 thaws, and acquires by an index that etcd has used again (H12). The answer of a watch that it handles only then
+/// passed for something that it had known.
+#[test]
+fn an_answer_that_was_handled_after_an_acquire_counted_as_seen_before() {
+    let hosts = [
+        HostPlan {
+            lock_delay: ms(12_000),
+            ..bare_host(0)
+        },
+        HostPlan {
+            lock_delay: ms(1_000),
+            starts: ms(28_000),
+            ..bare_host(1)
+        },
+    ];
+    let faults = [
+        (2_000, 27_500, Fault::Restore),
+        (14_000, 14_000, Fault::DeleteKeys(Keys::One(LockKey::Lock))),
+        (15_000, 27_000, Fault::Unfit { whom: Host(0) }),
+        (27_010, 29_600, Fault::Freeze { whom: Host(0) }),
+        (27_200, 27_200, Fault::WriteValue),
+        (29_500, 32_000, cut_from_etcd(1)),
+        (29_500, 29_500, Fault::DeleteKeys(Keys::One(LockKey::Lock))),
+    ];
+    assert_stays_right(&schedule(Etcd, &hosts, &faults));
+}
