@@ -301,6 +301,13 @@ mod tests {
             sample["terms"],
             "and not back"
         );
+        for sample in [
+            include_str!("../../tests/released/8e77146c/live.session"),
+            include_str!("../../tests/released/597231f5/live.session"),
+        ] {
+            let sample: serde_json::Value = serde_json::from_str(sample).unwrap();
+            assert_eq!(session_terms(&config, group), sample["terms"]);
+        }
     }
 
     #[test]

@@ -248,4 +248,73 @@ mod tests {
         }
         assert_eq!(codec.read(&[&bytes[..], &[0]].concat()), None);
     }
+
+    #[test]
+    fn the_datagrams_of_released_versions_are_read_and_written_to_the_byte() {
+        for samples in [
+            include_str!("../../tests/released/8e77146c/follower-datagrams.json"),
+            include_str!("../../tests/released/597231f5/follower-datagrams.json"),
+        ] {
+            let samples: serde_json::Value = samples.parse().unwrap();
+            for (name, sample) in samples.as_object().unwrap() {
+                assert_released(name, sample);
+            }
+        }
+    }
+
+    fn assert_released(name: &str, sample: &serde_json::Value) {
+        use crate::peers::wire::{Key, list};
+
+        let codec = Codec::new(
+            id_of(vec![[10, 77, 0, 100].into()]),
+            b"a-throw-away-sample-secret",
+        );
+        let text = |field: &str| sample[field].as_str().unwrap();
+        let number = |field: &str| u128::from_str_radix(text(field), 16).unwrap();
+        let time = |field: &str| Duration::from_millis(sample[field].as_u64().unwrap());
+        let byte = |at: usize| u8::from_str_radix(&text("bytes")[at..at + 2], 16).unwrap();
+        let bytes = Vec::from_iter((0..text("bytes").len()).step_by(2).map(byte));
+        let says = |kind| {
+            let means = Datagram {
+                kind,
+                number: number("number"),
+                lock_delay: Duration::from_secs(4),
+            };
+            assert_eq!(codec.read(&bytes), Some(means));
+            assert_eq!(codec.write(&means), bytes, "{name}");
+        };
+        match name {
+            "hello" => says(Kind::Hello),
+            "question" => says(Kind::Question),
+            "yours" => says(Kind::Yours),
+            "notice" => says(Kind::Notice),
+            "list" => {
+                let key = Key::new(&codec.secret_for(number("number")));
+                let read = list::Unverified::parse(&bytes).unwrap().open(&key).unwrap();
+                let clients = Vec::from_iter(read.connections());
+                assert_eq!(clients[0].client.to_string(), "10.77.0.1:40000");
+                assert_eq!(
+                    list::write(&read.head, &clients).unwrap()[0].sign(&key),
+                    bytes
+                );
+            }
+            heartbeat => {
+                let means = Heartbeat {
+                    stamp: number("stamp"),
+                    echo: number("echo"),
+                    is_reply: heartbeat.contains("-reply"),
+                    leads: heartbeat.contains("-leads"),
+                    claim: match heartbeat.rsplit('-').next() {
+                        Some("idle") => Claim::Idle(time("idle_ms")),
+                        Some("lease") => Claim::Lease,
+                        _ => Claim::Pending,
+                    },
+                    promise: time("promise_ms"),
+                    short_for: time("short_ms"),
+                };
+                assert_eq!(codec.write_heartbeat(&means), bytes, "{name}");
+                assert_eq!(codec.read_heartbeat(&bytes), Some(means));
+            }
+        }
+    }
 }

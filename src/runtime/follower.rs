@@ -76,3 +76,37 @@ impl FollowerFile {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use serde_json::Value;
+
+    use super::*;
+    use crate::runtime::{boot_id, network};
+
+    #[test]
+    fn the_record_of_a_released_version_is_read_and_written() {
+        let sample = include_str!("../../tests/released/597231f5/service_2fpg_2fleader.cluster");
+        // As if it had been written on this machine since it was booted.
+        let mut sample: Value = sample.parse().unwrap();
+        *sample.get_mut("boot_id").unwrap() = boot_id().unwrap().into();
+        *sample.get_mut("network").unwrap() = network().unwrap().into();
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("service_2fpg_2fleader.cluster");
+        fs::write(&path, sample.to_string()).unwrap();
+
+        let file = FollowerFile::of(
+            &RuntimeDirectory::of(directory.path().to_str()),
+            "service/pg/leader",
+        );
+        let record = file.read().unwrap();
+        assert!(record.name == "db1" && record.was_holder && !record.is_paused);
+        assert_eq!(record.members[1].addresses, [IpAddr::from([10, 77, 0, 12])]);
+        fs::remove_file(&path).unwrap();
+        file.write(record);
+        let written: Value = fs::read_to_string(path).unwrap().parse().unwrap();
+        assert_eq!(written, sample);
+    }
+}

@@ -1,11 +1,16 @@
 //! Tests that this version understands what the released version (commit 1321d8c) wrote, and that
 //! the released version can read what this one writes. `tests/released` has the samples, and
-//! describes how they were made. Later releases have a module each, which uses the checks in this file.
+//! describes how they were made. The modules test later releases, with the checks in this file.
 
 mod c22e87ab;
 mod consul;
+mod datagrams;
+mod host;
+mod keys;
 #[path = "../released/paths.rs"]
 mod paths;
+mod release;
+mod stores;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,6 +18,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::sync::watch;
 use vip_core::election::call::{Call, Change};
@@ -269,7 +276,13 @@ fn assert_sessions_are_read(samples: [&str; 2], host: &str, session: &str) {
 fn read_status(sample: &str) -> status::GroupReport {
     let now = ask(&view(vec![leader(KEY)]), NOW, "/status").body;
     let now: Value = serde_json::from_str(&now).unwrap();
-    let then = serde_json::from_str(sample).unwrap();
+    let mut then: Value = serde_json::from_str(sample).unwrap();
+    // Their fields come and go with what there is to say. `assert_read_whole` holds those.
+    for part in ["/groups/0/verdict", "/groups/0/host-report"] {
+        if let Some(Value::Object(fields)) = then.pointer_mut(part) {
+            fields.clear();
+        }
+    }
     assert_shaped(&now, &then, "");
     let head = format!(
         "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n",
@@ -408,20 +421,20 @@ fn files_are_taken_as_they_were() {
         // More heartbeats show a dead host earlier, and hosts of both versions understand them.
         let mended = ["  lock-delay: 1s", "peer-interval: 100ms"];
         let means = means.lines().filter(|line| !mended.contains(line));
-        assert_file_means(text, means);
+        assert_file_means(Host::with_file(text), means);
     }
 }
 
-/// Checks that `check-config` says each of these lines of a file.
-fn assert_file_means<'a>(text: &str, means: impl Iterator<Item = &'a str>) {
+/// Checks that `check-config` says each of these lines of a host's file.
+fn assert_file_means<'a>(mut host: Host, means: impl Iterator<Item = &'a str>) {
     let directory = Path::new("/etc/vip-elector");
-    let mut host = Host::with_file(text);
     for (name, text) in [
         ("ca.pem", include_str!("../pki/ca.pem")),
         ("client.pem", include_str!("../pki/client.pem")),
         ("key.pem", include_str!("../pki/key.pem")),
         ("cas/ca.pem", include_str!("../pki/ca.pem")),
         ("token", "secret\n"),
+        ("peer-secret", "a-throw-away-sample-secret\n"),
         ("auth", "user:secret\n"),
     ] {
         host = host.file(&directory.join(name).to_string_lossy(), text);
@@ -444,8 +457,25 @@ fn unhex(text: &Value) -> Vec<u8> {
 
 /// Checks that `now` has everything that is in `then`, with the same values. It may have more.
 fn assert_has(now: &Value, then: &Value) {
-    for (name, value) in then.as_object().unwrap() {
-        assert_eq!(&now[name], value, "{name}");
+    assert!(then.is_object());
+    assert_has_at(now, then, "");
+}
+
+fn assert_has_at(now: &Value, then: &Value, place: &str) {
+    match (now, then) {
+        (Value::Object(now), Value::Object(then)) => {
+            for (name, then) in then {
+                let place = format!("{place}.{name}");
+                let now = now.get(name).unwrap_or_else(|| panic!("{place} is gone"));
+                assert_has_at(now, then, &place);
+            }
+        }
+        (Value::Array(now), Value::Array(then)) if now.len() == then.len() => {
+            for (now, then) in now.iter().zip(then) {
+                assert_has_at(now, then, place);
+            }
+        }
+        _ => assert_eq!(now, then, "{place}"),
     }
 }
 
@@ -476,4 +506,11 @@ fn assert_shaped(now: &Value, then: &Value, place: &str) {
             "{place}"
         ),
     }
+}
+
+/// Reads a sample, and checks that none of it is lost when it is written again.
+fn assert_read_whole<T: DeserializeOwned + Serialize>(then: &Value) -> T {
+    let read = T::deserialize(then).unwrap();
+    assert_has(&serde_json::to_value(&read).unwrap(), then);
+    read
 }

@@ -210,3 +210,29 @@ impl Client {
         Ok(daemons.collect())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    use super::*;
+
+    #[test]
+    fn the_records_of_released_versions_are_read_and_written() {
+        for sample in [
+            include_str!("../../../tests/released/8e77146c/etcd.json"),
+            include_str!("../../../tests/released/597231f5/etcd.json"),
+        ] {
+            let keys: Vec<Value> = serde_json::from_str(sample).unwrap();
+            for host in ["web1", "web3", "web6"] {
+                let name = format!("{DAEMONS}service/db/leader/{host}");
+                let key = keys.iter().find(|key| key["key"] == name).unwrap();
+                let text = key["value"].as_str().unwrap();
+                let record: Record = serde_json::from_str(text).unwrap();
+                assert_eq!(record.leads, host == "web1");
+                assert_eq!(record.not_leading.is_some(), host == "web6");
+                assert_eq!(serde_json::to_string(&record).unwrap(), text);
+            }
+        }
+    }
+}

@@ -100,3 +100,29 @@ fn what_is_read_is_checked() {
     assert_eq!(history.moves[0].to, "a  b");
     assert!(History::parse(&history.to_bytes(1)).is_some());
 }
+
+#[test]
+fn the_history_of_a_released_version_is_read_and_written() {
+    let consul = include_str!("../../../tests/released/597231f5/consul.json");
+    let etcd = include_str!("../../../tests/released/597231f5/etcd.json");
+    for (sample, list, name, value) in [
+        (consul, "/below", "Key", "Value"),
+        (etcd, "", "key", "value"),
+    ] {
+        let sample: serde_json::Value = sample.parse().unwrap();
+        let mut entries = sample.pointer(list).unwrap().as_array().unwrap().iter();
+        let entry = entries.find(|entry| entry[name] == key("service/db/leader"));
+        let content = entry.unwrap()[value].as_str().unwrap().as_bytes();
+        let history = History::parse(content).unwrap();
+        let moves = history
+            .moves
+            .iter()
+            .map(|moved| (moved.from.as_deref(), &*moved.to));
+        assert_eq!(
+            Vec::from_iter(moves),
+            [(None, "web3"), (Some("web3"), "web1")]
+        );
+        assert_eq!(history.moves[0].why(), "first leader on record");
+        assert_eq!(history.to_bytes(1), content);
+    }
+}

@@ -1,0 +1,35 @@
+//! The releases whose samples are in a folder of `tests/released`.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+
+/// A release, by its commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Release(&'static str);
+
+pub(super) const V0_2: Release = Release("c22e87ab");
+pub(super) const V0_3: Release = Release("8e77146c");
+pub(super) const V0_4: Release = Release("597231f5");
+
+impl Release {
+    /// Returns this release and all later ones.
+    pub(super) fn onwards(self) -> impl Iterator<Item = Self> {
+        [V0_2, V0_3, V0_4]
+            .into_iter()
+            .skip_while(move |release| *release != self)
+    }
+
+    pub(super) fn path(self, name: &str) -> PathBuf {
+        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/released/{}/{name}", self.0))
+    }
+
+    pub(super) fn text(self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap()
+    }
+
+    pub(super) fn json(self, name: &str) -> Value {
+        serde_json::from_str(&self.text(name)).unwrap()
+    }
+}
