@@ -350,3 +350,6 @@ async fn retry<T>(mut attempt: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

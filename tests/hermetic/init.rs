@@ -9,7 +9,7 @@ const THREE: &str =
     "init --ip 192.0.2.10/24 --host lb1=192.0.2.11 --host lb2=192.0.2.12 --witness arb=192.0.2.13";
 
 /// Returns what the command has printed, or why it has failed.
-fn run(folder: &Path, line: &str) -> Result<String, String> {
+pub(crate) fn run(folder: &Path, line: &str) -> Result<String, String> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_vip-elector"));
     let output = command
         .current_dir(folder)

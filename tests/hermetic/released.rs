@@ -10,6 +10,7 @@ mod keys;
 #[path = "../released/paths.rs"]
 mod paths;
 mod release;
+mod setup;
 mod stores;
 
 use std::collections::BTreeSet;

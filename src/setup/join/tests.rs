@@ -1,0 +1,67 @@
+//! Tests with the `.join` files of released versions. They leave out the checks of the machine and of its clock.
+
+use std::fs;
+
+use super::*;
+
+const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/597231f5/setup");
+
+fn released(machine: &str) -> JoinFile {
+    system::read_json(format!("{SAMPLES}/{machine}.join").as_ref()).unwrap()
+}
+
+#[test]
+fn a_released_file_installs_what_it_did() {
+    for machine in ["lb1", "arb"] {
+        let join = released(machine);
+        refuse(&[join.site.problems(), join.machine.problems()].concat()).unwrap();
+        let mut groups = Vec::from_iter(join.machine.groups.iter().cloned().enumerate());
+        if let Some((_, db)) = groups.get_mut(1) {
+            // The check of the machine has chosen it.
+            assert_eq!(db.interface.replace("eth0".to_owned()), None);
+        }
+        let root = tempfile::tempdir().unwrap();
+        write_below(root.path(), &join, &groups).unwrap();
+        assert_installed(root.path(), &Path::new(SAMPLES).join(machine));
+        let begins_a_cluster = root.path().join("run/vip-elector-etcd.env").exists();
+        assert_eq!(begins_a_cluster, machine == "lb1");
+    }
+}
+
+#[test]
+fn a_released_installation_is_recognised_by_the_next_join() {
+    let installed = |path: &str| fs::read_to_string(format!("{SAMPLES}/lb1{path}")).unwrap();
+    let (mut join, settings) = (released("lb1"), installed(files::SETTINGS));
+    for line in files::identity(&join).lines() {
+        assert!(settings.lines().any(|setting| setting == line), "{line}");
+    }
+    let text = installed(&files::configuration("vip"));
+    assert!(text.contains(files::CA));
+    join.site.machines[1].address = [10, 77, 0, 22].into();
+    assert_eq!(
+        files::with_endpoints(&join, &text),
+        Some(text.replace("10.77.0.12", "10.77.0.22"))
+    );
+}
+
+/// Checks that each file is still written, with each of its lines that is no comment.
+fn assert_installed(now: &Path, then: &Path) {
+    if then.is_dir() {
+        for entry in fs::read_dir(then).unwrap() {
+            let name = entry.unwrap().file_name();
+            assert_installed(&now.join(&name), &then.join(&name));
+        }
+        return;
+    }
+    let [written, sample] = [now, then].map(|path| system::read(path).unwrap());
+    for line in sample
+        .lines()
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
+    {
+        assert!(
+            written.lines().any(|written| written == line),
+            "{}: {line}",
+            then.display()
+        );
+    }
+}

@@ -1,0 +1,141 @@
+//! Tests of what `init` wrote, and of the configuration that `join` installed. `src/setup/join/tests.rs` reads the `.join` files.
+
+use std::fs;
+use std::path::Path;
+
+use openssl::asn1::Asn1Time;
+use openssl::hash::MessageDigest;
+use openssl::pkey::PKey;
+use openssl::x509::extension::SubjectKeyIdentifier;
+use openssl::x509::{X509, X509VerifyResult};
+use serde_json::Value;
+
+use super::assert_has;
+use super::release::V0_4;
+use crate::config::Host;
+use crate::init::run;
+
+#[test]
+fn init_writes_the_same_files() {
+    for release in V0_4.onwards() {
+        let folder = tempfile::tempdir().unwrap();
+        let folder = folder.path();
+        fs::copy(
+            release.path("setup/keepalived.conf"),
+            folder.join("keepalived.conf"),
+        )
+        .unwrap();
+        let machines = "--host lb1=10.77.0.11 --host lb2=10.77.0.12 --witness arb=10.77.0.13";
+        run(folder, &format!("init --from keepalived.conf {machines}")).unwrap();
+        PKey::private_key_from_pem(&fs::read(folder.join("ca/ca-key.pem")).unwrap()).unwrap();
+        for (name, random) in [
+            ("ca/site.json", &["/token", "/ca"][..]),
+            (
+                "lb1.join",
+                &["/site/token", "/site/ca", "/certificate", "/key"],
+            ),
+        ] {
+            assert_same(
+                &json(&folder.join(name)),
+                release.json(&format!("setup/{name}")),
+                random,
+            );
+        }
+    }
+}
+
+#[test]
+fn the_folder_ca_makes_new_files_for_the_same_site() {
+    for release in V0_4.onwards() {
+        let folder = tempfile::tempdir().unwrap();
+        let folder = folder.path();
+        let (mut site, key) = (
+            release.json("setup/ca/site.json"),
+            release.text("setup/ca/ca-key.pem"),
+        );
+        let ca = certificate(&site["ca"]);
+        site["ca"] = valid_today(&ca, &key).into();
+        fs::write(folder.join("site.json"), site.to_string()).unwrap();
+        fs::write(folder.join("ca-key.pem"), key).unwrap();
+        run(
+            folder,
+            "init --update . --ip 10.77.0.102/24 --name db --health-port 5432",
+        )
+        .unwrap();
+
+        let (now, mut then) = (
+            json(&folder.join("arb.join")),
+            release.json("setup/arb.join"),
+        );
+        then["site"]["ca"] = site["ca"].take();
+        assert_same(&now, then, &["/certificate", "/key"]);
+        let issued = certificate(&now["certificate"]);
+        assert_eq!(ca.issued(&issued), X509VerifyResult::OK);
+        assert!(issued.verify(&ca.public_key().unwrap()).unwrap());
+    }
+}
+
+#[test]
+fn the_daemon_takes_what_join_installed() {
+    for release in V0_4.onwards() {
+        for (machine, name, addresses) in [("lb1", "vip", 2), ("arb", "vip", 2), ("arb", "db", 1)] {
+            let installed = |path: &str| release.text(&format!("setup/{machine}{path}"));
+            let text = installed(&format!("/etc/vip-elector/{name}.yml"));
+            let mut host = Host::with_file(text.replace("eth0", "bond0"));
+            for file in ["ca", "cert", "key"] {
+                let path = format!("/etc/vip-elector/etcd/{file}.pem");
+                host = host.file(&path, installed(&path));
+            }
+            let config = host.good();
+            let group = &config.groups[0];
+            assert_eq!(group.name(), format!("vip/{name}"));
+            assert_eq!(
+                (&*group.trigger_value, group.vips.len()),
+                (machine, addresses)
+            );
+            assert_eq!(
+                config.describe().contains("witness: true"),
+                machine == "arb"
+            );
+        }
+    }
+}
+
+/// Compares two files, except for the texts that each run draws anew.
+fn assert_same(now: &Value, mut then: Value, random: &[&str]) {
+    for place in random {
+        let text = now.pointer(place).and_then(Value::as_str);
+        *then.pointer_mut(place).unwrap() =
+            text.unwrap_or_else(|| panic!("{place} is gone")).into();
+    }
+    assert_has(now, &then);
+}
+
+/// Returns a certificate with the name and the key of this CA. `init` would refuse the sample's own outside its lifetime.
+fn valid_today(ca: &X509, key: &str) -> String {
+    let key = PKey::private_key_from_pem(key.as_bytes()).unwrap();
+    let mut builder = X509::builder().unwrap();
+    builder.set_version(ca.version()).unwrap();
+    builder.set_serial_number(ca.serial_number()).unwrap();
+    builder.set_subject_name(ca.subject_name()).unwrap();
+    builder.set_issuer_name(ca.issuer_name()).unwrap();
+    builder.set_pubkey(&ca.public_key().unwrap()).unwrap();
+    builder
+        .set_not_before(&Asn1Time::from_unix(0).unwrap())
+        .unwrap();
+    builder
+        .set_not_after(&Asn1Time::days_from_now(1).unwrap())
+        .unwrap();
+    let identifier = SubjectKeyIdentifier::new().build(&builder.x509v3_context(None, None));
+    builder.append_extension(identifier.unwrap()).unwrap();
+    builder.sign(&key, MessageDigest::sha256()).unwrap();
+    String::from_utf8(builder.build().to_pem().unwrap()).unwrap()
+}
+
+fn certificate(pem: &Value) -> X509 {
+    X509::from_pem(pem.as_str().unwrap().as_bytes()).unwrap()
+}
+
+fn json(path: &Path) -> Value {
+    serde_json::from_slice(&fs::read(path).unwrap()).unwrap()
+}
