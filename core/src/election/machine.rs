@@ -21,6 +21,7 @@ mod attempt;
 mod backing;
 mod candidacy;
 mod exchange;
+mod feature_rules;
 mod first_leader;
 mod group;
 mod group_watch;
@@ -64,6 +65,8 @@ use core::time::Duration;
 
 use self::adopting::Adopting;
 pub use self::exchange::{Action, DeadlineReason, Event};
+#[doc(hidden)]
+pub use self::feature_rules::FeatureRule;
 pub use self::heartbeat_monitor::doubted_at;
 use self::joining::Joining;
 use self::member::{Member, Position};
@@ -167,6 +170,12 @@ impl Machine {
     #[doc(hidden)]
     pub fn set_words(&mut self, words: &'static StoreWords) {
         self.core.words = words;
+    }
+
+    /// Breaks a rule, to show that the simulation notices it. The daemon never calls this.
+    #[doc(hidden)]
+    pub fn break_rule(&mut self, rule: FeatureRule) {
+        self.core.broken = Some(rule);
     }
 
     /// Applies one event and returns everything the driver must do because of it.

@@ -13,7 +13,7 @@
 use alloc::format;
 use core::time::Duration;
 
-use super::{Action, CALL_TIMEOUT, DeadlineReason, MachineContext};
+use super::{Action, CALL_TIMEOUT, DeadlineReason, FeatureRule, MachineContext};
 use crate::election::call::{Call, Change};
 use crate::election::status::{Ending, Occupant, StoreOperation};
 use crate::election::target::{Blocker, VipTarget};
@@ -77,11 +77,15 @@ impl MachineContext {
     pub(super) fn is_named(&self) -> bool {
         let request = self.group.request();
         request.is_some_and(|it| it.to.as_ref() == Some(&self.params.value))
+            || !self.keeps(FeatureRule::OnlyNamedHostPrepares)
     }
 
     /// Returns whether this host is to lead as soon as another program has taken the address off it.
     pub(super) fn inherits(&self) -> bool {
-        self.blocker() == Some(&Blocker::Foreign) && self.is_named() && self.is_fit()
+        self.blocker() == Some(&Blocker::Foreign)
+            && self.is_named()
+            && self.is_fit()
+            && self.keeps(FeatureRule::NamedHostPrepares)
     }
 
     /// Returns whether this host goes through the waits that come before it takes the lock.
@@ -121,7 +125,7 @@ impl MachineContext {
     /// Records that another machine has the address. Does nothing unless this host skips its wait.
     pub(super) fn meet_rival(&mut self, now: Timestamp, rival: Occupant) {
         self.look_at_skipped_wait(now);
-        if !self.skips_wait() {
+        if !self.skips_wait() || !self.keeps(FeatureRule::PreparedLeaderGivesWay) {
             return;
         }
         let target = self.vip.as_ref().map(|vip| vip.order.target);
@@ -231,10 +235,11 @@ impl MachineContext {
     /// it has gone for good: its hosts may wait for a service to be promoted, or for a leader whose voters are lost.
     fn needed_silence(&self) -> Duration {
         match self.first_leader.answered {
-            Some((first, last)) => {
+            _ if !self.keeps(FeatureRule::FirstLeaderWaits) => Duration::ZERO,
+            Some((first, last)) if self.keeps(FeatureRule::AnswerLengthensWait) => {
                 self.failover_time(None) + last.since(first).min(self.params.terms.unlisted_wait())
             }
-            None => self.failover_time(self.liveness_ttl()),
+            Some(_) | None => self.failover_time(self.liveness_ttl()),
         }
     }
 

@@ -6,7 +6,7 @@
 //! can have that address now. If the session is in use all the same, its groups lose their locks for a
 //! lock-delay, which never makes a second holder.
 
-use super::{CALL_TIMEOUT, MachineContext};
+use super::{CALL_TIMEOUT, FeatureRule, MachineContext};
 use crate::election::call::Call;
 use crate::election::candidate::{Candidate, Contact};
 use crate::election::note::PreviousSession;
@@ -22,7 +22,9 @@ impl MachineContext {
             return;
         };
         // The session that a note names may be one that other groups go on with.
-        if self.params.previous_session != PreviousSession::Nothing {
+        if self.params.previous_session != PreviousSession::Nothing
+            || !self.keeps(FeatureRule::PredecessorIsEnded)
+        {
             return;
         }
         let was_here = |entry: &&Candidate| {

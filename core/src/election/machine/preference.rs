@@ -2,7 +2,7 @@
 
 use alloc::string::String;
 
-use super::MachineContext;
+use super::{FeatureRule, MachineContext};
 use crate::election::call::Successor;
 use crate::election::candidate::{DEMOTION, is_demoted};
 use crate::election::health::Health;
@@ -23,6 +23,9 @@ impl MachineContext {
 
     /// Returns the best successor, if its check passes and it seems to live.
     pub(super) fn passing_successor(&self, own: &SessionId) -> Option<String> {
+        if !self.keeps(FeatureRule::FailingLeaderHandsOver) {
+            return None;
+        }
         let best = self.successor(own, None).filter(|it| self.passes(it))?;
         let since = self.group.since_of(&best.session);
         (!self.has_fallen_silent(&best.value, since)).then_some(best.value)
@@ -37,5 +40,6 @@ impl MachineContext {
     fn passes(&self, host: &Successor) -> bool {
         let entry = self.group.by_session(&host.session);
         entry.is_some_and(|it| !is_demoted(it.priority))
+            || !self.keeps(FeatureRule::SuccessorPasses)
     }
 }

@@ -21,7 +21,7 @@ use super::leading::HandoverPlan;
 use super::notice::Notice;
 use super::session::Session;
 use super::vacating::Vacating;
-use super::{CALL_TIMEOUT, DeadlineReason, LOW_PRIORITY_DELAY, MachineContext, State};
+use super::{CALL_TIMEOUT, DeadlineReason, FeatureRule, LOW_PRIORITY_DELAY, MachineContext, State};
 use crate::election::backoff::Backoff;
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind, OpId, Successor};
 use crate::election::note::SessionRecord;
@@ -353,7 +353,7 @@ impl Resigning {
     /// Returns the step that gives the lock to the successor in one transaction or, without a
     /// successor, to the first host that asks for it.
     fn give_away(&self, core: &MachineContext, now: Timestamp) -> Step {
-        if self.retractions > 0 {
+        if self.retractions > 0 && core.keeps(FeatureRule::TenureIsRetracted) {
             return Step::Retract(None, Attempt::Due(now));
         }
         let to = self.plan.to.as_deref();

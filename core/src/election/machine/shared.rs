@@ -20,7 +20,7 @@ use super::setback::FlapDamping;
 use super::tenure::Carried;
 use super::times::WATCH_TIMEOUT;
 use super::vouching::Vouching;
-use super::{Action, Params};
+use super::{Action, FeatureRule, Params};
 use crate::election::call::{Call, OpId, Pending};
 use crate::election::candidate::Contact;
 use crate::election::health::Health;
@@ -43,6 +43,8 @@ pub(super) struct MachineContext {
     pub(super) params: Params,
     pub(super) pacing: Arc<Pacing>,
     pub(super) words: &'static StoreWords,
+    /// The rule that a simulation has broken.
+    pub(super) broken: Option<FeatureRule>,
     pub(super) rng: fastrand::Rng,
     pub(super) ops: u64,
     pub(super) sessions: u64,
@@ -141,6 +143,7 @@ impl MachineContext {
             params,
             pacing,
             words: &StoreWords::CONSUL,
+            broken: None,
             rng: fastrand::Rng::with_seed(seed),
             ops: 0,
             sessions: 0,
@@ -255,6 +258,10 @@ impl MachineContext {
         at.before(Duration::from_nanos(
             u64::try_from(past).unwrap_or_default(),
         ))
+    }
+
+    pub(super) fn keeps(&self, rule: FeatureRule) -> bool {
+        self.broken != Some(rule)
     }
 
     /// Returns how long a watch may stay open.
