@@ -4,6 +4,7 @@ use std::io::{self, Write};
 use std::ops::Range;
 
 use vip_core::election::rules::Rule;
+use vip_sim::rules::InternalRule;
 use vip_sim::sweep::sweep;
 use vip_sim::world::{CountedViolations, RunOptions, why_never_noticed};
 use vip_sim::{StoreKind, follow};
@@ -50,6 +51,18 @@ pub(crate) fn print(store: StoreKind, several: bool) -> io::Result<bool> {
         )?;
         out.flush()?;
     }
+    if !several {
+        for rule in InternalRule::all() {
+            let line = first_noticed(RunOptions {
+                store,
+                broken_internal: Some(rule),
+                ..RunOptions::default()
+            });
+            all &= line.is_some();
+            let line = line.as_deref().unwrap_or("not noticed");
+            writeln!(out, "{rule:<58} {line}")?;
+        }
+    }
     Ok(all)
 }
 
@@ -73,11 +86,14 @@ pub(crate) fn print_of_follower() -> io::Result<bool> {
 }
 
 fn of_several(store: StoreKind, rule: Rule) -> Option<String> {
-    let options = RunOptions {
+    first_noticed(RunOptions {
         store,
         has_several_groups: true,
         ..RunOptions::breaking(rule)
-    };
+    })
+}
+
+fn first_noticed(options: RunOptions) -> Option<String> {
     let failed = sweep(SEEDS, options, 1).failures.into_iter().next()?;
     Some(format!(
         "{:>9} {}",

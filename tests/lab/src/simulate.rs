@@ -9,7 +9,7 @@ use anyhow::bail;
 use clap::Args;
 use vip_core::election::rules::Rule;
 use vip_sim::invariants::Violation;
-use vip_sim::kernel::KernelRule;
+use vip_sim::rules::InternalRule;
 use vip_sim::shrink::shrink;
 use vip_sim::simulation::Simulation;
 use vip_sim::sweep::{Failed, Swept, sweep};
@@ -66,7 +66,12 @@ pub(crate) struct Arguments {
 
 /// Runs the simulations and prints the results. Returns whether the safety guarantee held.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
-    let broken_kernel_rule = named(arguments, &KernelRule::ALL);
+    let broken_internal = internal_rule(arguments);
+    if let Some(InternalRule::Feature(rule)) = broken_internal
+        && (arguments.follow || arguments.many)
+    {
+        bail!("{rule:?} is a rule of one group's election: leave --follow and --many out");
+    }
     if arguments.follow {
         let broken = broken(arguments, &vip_core::follow::Rule::ALL)?;
         return match arguments.rules {
@@ -75,7 +80,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
                 arguments,
                 follow::RunOptions {
                     broken,
-                    broken_kernel_rule,
+                    broken_kernel_rule: broken_internal.and_then(InternalRule::of_kernel),
                 },
             ),
         };
@@ -100,7 +105,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     let options = world::RunOptions {
         store,
         broken,
-        broken_kernel_rule,
+        broken_internal,
         looks_ahead: arguments.looks_ahead,
         has_several_groups: arguments.many,
         ..world::RunOptions::default()
@@ -185,13 +190,19 @@ fn broken<R: Copy + Debug>(arguments: &Arguments, rules: &[R]) -> anyhow::Result
         return Ok(None);
     };
     let rule = named(arguments, rules);
-    if rule.is_none() && named(arguments, &KernelRule::ALL).is_none() {
+    if rule.is_none() && internal_rule(arguments).is_none() {
+        let others = Vec::from_iter(InternalRule::all().map(|rule| rule.to_string()));
         bail!(
-            "--break={name}: write one of {rules:?} or {:?}",
-            KernelRule::ALL
+            "--break={name}: write one of {rules:?} or [{}]",
+            others.join(", ")
         );
     }
     Ok(rule)
+}
+
+fn internal_rule(arguments: &Arguments) -> Option<InternalRule> {
+    let name = arguments.broken.as_ref()?;
+    InternalRule::all().find(|rule| rule.to_string() == *name)
 }
 
 fn named<R: Copy + Debug>(arguments: &Arguments, rules: &[R]) -> Option<R> {

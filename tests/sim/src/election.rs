@@ -21,6 +21,7 @@ use vip_core::vip::reconcile::{Observed, Reconciler, Step};
 use vip_core::vip::watchdog::Watchdog;
 use vip_store::Outcome;
 
+use crate::invariants::FirstWait;
 use crate::network::NODES;
 use crate::request::Request;
 
@@ -77,6 +78,12 @@ pub struct Election {
     pub holder_answer: Option<(Timestamp, Option<Occupant>)>,
     /// When it last sent such a question that was answered, unless it has led since.
     pub found_holder: Option<(usize, Duration)>,
+    /// Its probe as a first leader, until the driver has handled the result.
+    pub(crate) probe: Option<Probe>,
+    /// The machine that has announced the address, if the driver has not handled that yet.
+    pub(crate) claim: Option<usize>,
+    /// How long it has to wait as a first leader.
+    pub(crate) first_wait: FirstWait,
     /// For each host, whether the machine was given a heartbeat of it.
     pub has_heard: [bool; NODES],
     /// The leader that was heard last, and when the newest heartbeat from it was sent.
@@ -91,6 +98,15 @@ pub struct Election {
     pub running_since: Duration,
     /// The VIP task.
     pub task: Task,
+}
+
+/// A first leader's question whether the address is in use.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Probe {
+    pub(crate) asked: Duration,
+    pub(crate) ends: Duration,
+    /// The machine that answers.
+    pub(crate) found: Option<usize>,
 }
 
 /// A call that the driver waits for.
@@ -225,6 +241,9 @@ impl Election {
             answered: None,
             holder_answer: None,
             found_holder: None,
+            probe: None,
+            claim: None,
+            first_wait: FirstWait::new(now),
             has_heard: [false; NODES],
             last_heartbeat: None,
             knew: false,

@@ -206,11 +206,17 @@ pub enum Fault {
     HoldRtnl { whom: Target },
     /// Another program's change of nftables takes this long. Nothing is put behind the fence, and no fence is put back.
     HoldNftables { whom: Target },
+    /// A check fails that only prefers.
+    FailPreferredCheck { whom: Target },
+    /// Another program on the host, such as keepalived, has the address and announces it.
+    ForeignAddress { whom: Target },
+    /// A machine that is no host of the group has the address.
+    Stranger { announces: bool },
 }
 
 impl Fault {
     /// The names of all kinds, as returned by [`kind`](Self::kind).
-    const KINDS: [&str; 49] = [
+    const KINDS: [&str; 52] = [
         "kill",
         "freeze",
         "freeze daemon and server",
@@ -260,6 +266,9 @@ impl Fault {
         "store silent",
         "rtnl held",
         "nftables held",
+        "preferred check fails",
+        "foreign address",
+        "address on a stranger",
     ];
 
     /// Returns the names of the kinds that the schedules of one group have on a store.
@@ -332,7 +341,21 @@ impl Fault {
             Self::Silence => 46,
             Self::HoldRtnl { .. } => 47,
             Self::HoldNftables { .. } => 48,
+            Self::FailPreferredCheck { .. } => 49,
+            Self::ForeignAddress { .. } => 50,
+            Self::Stranger { .. } => 51,
         }]
+    }
+
+    /// Returns whether it is a step of a scenario, which holds up no daemon and no message.
+    pub(crate) const fn is_scenario_step(&self) -> bool {
+        matches!(
+            self,
+            Self::FailPreferredCheck { .. }
+                | Self::ForeignAddress { .. }
+                | Self::Stranger { .. }
+                | Self::Switchover { .. }
+        )
     }
 
     /// Returns which host the fault hits, or `None` if it does not hit a single host.
@@ -366,6 +389,8 @@ impl Fault {
             | Self::Replace { whom }
             | Self::HoldRtnl { whom }
             | Self::HoldNftables { whom }
+            | Self::FailPreferredCheck { whom }
+            | Self::ForeignAddress { whom }
             | Self::RemoveFence { whom, .. }
             | Self::NoMemory { whom, .. } => Some(*whom),
             Self::FreezeRaftLeader
@@ -386,6 +411,7 @@ impl Fault {
             | Self::RestoreAsNewCluster
             | Self::CopyKeys
             | Self::Silence
+            | Self::Stranger { .. }
             | Self::Replay => None,
         }
     }

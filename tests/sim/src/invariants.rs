@@ -28,6 +28,11 @@
 //!   most one leader. What happens only to a standby makes no host end a leader's session.
 //! - If nothing else goes wrong, a drained host gives up the address, and does not get it while it
 //!   is drained.
+//! - The first leader of a key asks for the lock only after its probes have gone unanswered for as long as the manual says.
+//!   No host has to lead during that time, or while another program has the address.
+//! - If nothing else goes wrong, no host adds the address beside another program's, a prepared host replaces that program at
+//!   once, and only a leader that has skipped its wait gives way to it. Any other overlap with such a program is counted.
+//! - If nothing else goes wrong, a host whose preferred check fails is handed the lock only by a switchover from another such.
 //! - What happens to one of several groups costs no other its leader. In the end, a group uses each live session, and each
 //!   key is locked by a session that its group uses.
 //!
@@ -67,6 +72,7 @@
 
 mod bounds;
 mod death;
+mod first_wait;
 mod promise;
 mod restored;
 mod sessions;
@@ -81,6 +87,7 @@ use vip_core::election::lease::{KERNEL_LATENESS, STRICT_LOCK_DELAY};
 pub use self::bounds::{TIDYING, answer_bound, recovery_bound, takeover_bound};
 pub use self::death::Cause;
 use self::death::Death;
+pub(crate) use self::first_wait::{FirstWait, is_unused};
 pub use self::promise::Promise;
 pub use self::restored::{Restored, Shows};
 pub use self::sessions::Sessions;

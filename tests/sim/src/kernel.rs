@@ -50,6 +50,8 @@ pub struct Kernel {
     address: Option<Address>,
     /// How many active faults keep the interface down.
     pub down: u32,
+    /// Whether another program has added the address too, with the prefix of its network.
+    pub(crate) has_foreign_address: bool,
     /// The fence of the address.
     pub fence: Fence,
     /// The settings of the last daemon.
@@ -200,13 +202,18 @@ impl Kernel {
             ours: true,
             state: VipState::Usable,
         };
+        let foreign = self.has_foreign_address.then_some(ObservedVip {
+            prefix: 24,
+            ours: false,
+            ..vip
+        });
         Observed {
             link: Some(ObservedLink {
                 up: self.down == 0,
                 mac: Some([2, 0, 0, 0, 0, 1]),
                 moves: 0,
             }),
-            vips: self.address.iter().map(|_| vip).collect(),
+            vips: self.address.iter().map(|_| vip).chain(foreign).collect(),
             prefix: PREFIX,
             lacks_fence: self.fence.is_lost,
             ..Observed::default()

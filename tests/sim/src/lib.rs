@@ -27,6 +27,7 @@ pub mod raft;
 mod reads;
 pub mod replica;
 pub mod request;
+pub mod rules;
 pub mod schedule;
 pub mod shrink;
 pub mod simulation;

@@ -9,6 +9,7 @@ mod mix;
 mod moves;
 mod plan;
 mod ports;
+mod scenarios;
 mod several;
 mod shipped;
 
@@ -25,6 +26,7 @@ use vip_core::election::voters;
 use vip_store::access::StoreKind;
 
 pub use self::busy::has_busy_kernel;
+pub use self::scenarios::has_scenario;
 use crate::fault::{Fault, Record, Target};
 use crate::group::Identity;
 use crate::request::{KEYS, MOVED_KEY};
@@ -57,6 +59,8 @@ pub struct Schedule {
     pub session_classes: Vec<u64>,
     /// The one of several groups that all faults concern, if there is such a one.
     pub only_group: Option<usize>,
+    /// Whether the first leader of the key probes for the address. Most schedules need a leader sooner than that allows.
+    pub has_probes: bool,
 }
 
 /// The configuration of one host.
@@ -139,6 +143,9 @@ impl Schedule {
         if ports::has(seed) {
             return ports::draw(seed);
         }
+        if has_scenario(seed) {
+            return scenarios::draw(seed);
+        }
         if moves::has(seed) {
             return moves::draw(seed);
         }
@@ -183,6 +190,7 @@ impl Schedule {
             is_shipped: false,
             session_classes: vec![0],
             only_group: None,
+            has_probes: false,
         }
     }
 
@@ -456,6 +464,9 @@ impl fmt::Display for Schedule {
                 f64::from(i32::try_from(plan.drift_ppm).unwrap_or_default()) / 10_000.0,
                 plan.starts
             )?;
+        }
+        if self.has_probes {
+            writeln!(f, "a first leader probes for the address")?;
         }
         if self.drops_questions() {
             writeln!(f, "the network drops questions for the holder")?;

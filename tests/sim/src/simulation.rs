@@ -7,7 +7,7 @@ use std::time::Duration;
 use vip_core::election::rules::Rule;
 use vip_store::access::StoreKind;
 
-use crate::kernel::KernelRule;
+use crate::rules::InternalRule;
 use crate::tally::Tally;
 use crate::trace::{Trace, Who};
 
@@ -33,8 +33,8 @@ pub trait Simulation: Copy + Sync {
     /// Returns the rule that is broken, if any.
     fn broken(self) -> Option<Rule>;
 
-    /// Returns the rule about a busy kernel that is broken, if any.
-    fn broken_kernel_rule(self) -> Option<KernelRule>;
+    /// Returns the internal rule that is broken, if any.
+    fn broken_internal(self) -> Option<InternalRule>;
 
     /// Returns the store that is simulated.
     fn store(self) -> StoreKind;
@@ -60,10 +60,7 @@ pub trait Simulation: Copy + Sync {
             words.push(format!("--without {}", numbers.join(",")));
         }
         words.extend(self.broken().map(|rule| format!("--break {rule:?}")));
-        words.extend(
-            self.broken_kernel_rule()
-                .map(|rule| format!("--break {rule:?}")),
-        );
+        words.extend(self.broken_internal().map(|rule| format!("--break {rule}")));
         words.push("--trace".to_owned());
         words.join(" ")
     }

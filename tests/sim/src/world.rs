@@ -14,12 +14,14 @@ mod ending;
 mod etcd;
 mod event;
 mod fence;
+mod first_leader;
 mod groups;
 mod lists;
 mod notes;
 mod observer;
 mod operator;
 mod peers;
+mod preference;
 mod promises;
 mod questions;
 mod raft;
@@ -27,6 +29,7 @@ mod replies;
 mod requests;
 mod restore;
 mod state;
+mod strangers;
 mod strikes;
 mod takeover;
 mod vip;
@@ -40,17 +43,21 @@ use vip_core::election::rules::Rule;
 use vip_store::access::StoreKind;
 
 use self::event::Event;
+use self::first_leader::FirstTenure;
 use self::promises::Overdue;
 use self::state::{Group, Host, Node};
+use self::strangers::ForeignAddress;
 use self::takeover::LostLeader;
 use crate::agenda::Agenda;
 use crate::clock::Clock;
+use crate::fault::Fault;
 use crate::group::Seat;
 use crate::invariants::{Sessions, Violation};
 use crate::kernel::KernelRule;
 use crate::network::Network;
 use crate::raft::{Cluster, SERVERS};
 use crate::replica::Replica;
+use crate::rules::InternalRule;
 use crate::schedule::Schedule;
 use crate::simulation::{Ended, Simulation};
 use crate::tally::Tally;
@@ -63,8 +70,8 @@ pub struct RunOptions {
     pub store: StoreKind,
     /// The broken rule, if any.
     pub broken: Option<Rule>,
-    /// The broken rule about a busy kernel, if any.
-    pub broken_kernel_rule: Option<KernelRule>,
+    /// The broken internal rule, if any.
+    pub broken_internal: Option<InternalRule>,
     /// Which violations end the simulation.
     pub counted_violations: CountedViolations,
     /// Whether each process looks at the lock some time before its group runs, as one with many groups does.
@@ -90,11 +97,15 @@ impl RunOptions {
         Self {
             store: StoreKind::Consul,
             broken: Some(rule),
-            broken_kernel_rule: None,
+            broken_internal: None,
             counted_violations: CountedViolations::All,
             looks_ahead: false,
             has_several_groups: false,
         }
+    }
+
+    fn broken_kernel_rule(self) -> Option<KernelRule> {
+        self.broken_internal?.of_kernel()
     }
 }
 
@@ -137,8 +148,8 @@ impl Simulation for RunOptions {
         self.broken
     }
 
-    fn broken_kernel_rule(self) -> Option<KernelRule> {
-        self.broken_kernel_rule
+    fn broken_internal(self) -> Option<InternalRule> {
+        self.broken_internal
     }
 
     fn store(self) -> StoreKind {
@@ -179,6 +190,9 @@ struct World<'a> {
     rides_out: Option<usize>,
     /// The leaders that have to stay so, because the only fault so far is a held lock of their kernel.
     staying: Vec<Seat>,
+    /// The addresses that other programs have up.
+    foreign: Vec<ForeignAddress>,
+    first_tenure: FirstTenure,
     overdue: Overdue,
     tally: Tally,
     trace: Trace,
@@ -224,6 +238,8 @@ impl<'a> World<'a> {
             vacated: None,
             rides_out: None,
             staying: Vec::new(),
+            foreign: Vec::new(),
+            first_tenure: FirstTenure::default(),
             overdue: Overdue::default(),
             tally: Tally::default(),
             trace,
@@ -330,6 +346,23 @@ impl<'a> World<'a> {
             Event::Reload { host } => self.reload(host),
             Event::GroupTooLong { seat, id } => self.group_too_long(seat, id),
         }
+    }
+
+    /// Returns whether nothing has happened so far but the steps of a scenario.
+    fn is_undisturbed(&self) -> bool {
+        self.disturbances().next().is_none()
+    }
+
+    /// Returns the faults that have begun, except for those steps.
+    fn disturbances(&self) -> impl Iterator<Item = Fault> {
+        let begun = self
+            .schedule
+            .faults
+            .iter()
+            .filter(|timed| timed.at <= self.now);
+        begun
+            .map(|timed| timed.fault)
+            .filter(|fault| !fault.is_scenario_step())
     }
 
     /// Returns all groups of a host.

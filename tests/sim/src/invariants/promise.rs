@@ -23,6 +23,16 @@ pub enum Promise {
     EveryDaemonVotes,
     /// Every host on the list has a running daemon.
     EveryVoterExists,
+    /// A leader whose preferred check fails hands over to a host that passes.
+    FailingHandsOver,
+    /// It does so at once if nothing else has gone wrong.
+    FailingHandsOverAtOnce,
+    /// A leader that has skipped its wait gives way to a machine that it hears, or that would answer its question.
+    PreparedGivesWay,
+    /// If nothing else has gone wrong, it removes the request, and leaves the key as if nobody had led.
+    TenureIsTakenBack,
+    /// If nothing else has gone wrong, a daemon that finds no note ends the session of the one before it.
+    PredecessorGoes,
 }
 
 impl Promise {
@@ -32,7 +42,10 @@ impl Promise {
             Self::IllLetsGo => Duration::from_secs(5),
             Self::StaleGivesWay => Duration::from_secs(20),
             Self::RestartIsFree => Duration::ZERO,
+            Self::PredecessorGoes | Self::TenureIsTakenBack => Duration::from_secs(1),
+            Self::FailingHandsOverAtOnce | Self::PreparedGivesWay => Duration::from_secs(2),
             Self::SomebodyLeads
+            | Self::FailingHandsOver
             | Self::LongWaitShows
             | Self::EveryDaemonVotes
             | Self::EveryVoterExists => CATCHING_UP,
@@ -49,6 +62,10 @@ impl Promise {
             Self::LongWaitShows => "a long wait without a word",
             Self::EveryDaemonVotes => "a daemon that is no voter",
             Self::EveryVoterExists => "a voter that does not exist",
+            Self::FailingHandsOver | Self::FailingHandsOverAtOnce => "a failing leader stays",
+            Self::PreparedGivesWay => "a first leader beside a rival",
+            Self::TenureIsTakenBack => "a tenure not taken back",
+            Self::PredecessorGoes => "a predecessor's entry stays",
         }
     }
 }

@@ -54,6 +54,16 @@ pub enum Violation {
     LostToBusyKernel(usize),
     /// This host has sent a release or a handover while its address may be up.
     EarlyRelease(usize),
+    /// This host asks for the lock as a first leader, with so much of its wait left.
+    FirstWaitCutShort(usize, Duration),
+    /// This host has added the address although another program has had it for a while.
+    BesideStranger(usize),
+    /// This leader has given way to another program outside a skipped wait.
+    LostToStranger(usize),
+    /// This host had the time to prepare, and has not added the address as soon as another program took it off.
+    SlowMigration(usize),
+    /// This host was handed the lock although its preferred check fails.
+    FailingSuccessor(usize),
     /// A violation in this one of several groups.
     InGroup(usize, Box<Self>),
 }
@@ -73,6 +83,11 @@ impl Violation {
             Self::EndsAnother(_) => "another group's tenure ended",
             Self::LostToBusyKernel(_) => "address lost to a busy kernel",
             Self::EarlyRelease(_) => "a release beside the address",
+            Self::FirstWaitCutShort(..) => "a first wait cut short",
+            Self::BesideStranger(_) => "address added beside a stranger",
+            Self::LostToStranger(_) => "address lost to a stranger",
+            Self::SlowMigration(_) => "an outage in a migration",
+            Self::FailingSuccessor(_) => "a handover to a failing host",
             Self::Idle(_) => "a session that nobody uses",
             Self::LockedForNobody(_) => "a key locked for nobody",
             Self::TooManyRequests(..) => "too many requests under way",
@@ -149,9 +164,19 @@ impl fmt::Display for Violation {
                 f,
                 "host{host} no longer leads a group to which nothing has happened"
             ),
-            Self::LostToBusyKernel(host) | Self::EarlyRelease(host) => {
+            Self::LostToBusyKernel(host)
+            | Self::EarlyRelease(host)
+            | Self::BesideStranger(host)
+            | Self::LostToStranger(host)
+            | Self::SlowMigration(host)
+            | Self::FailingSuccessor(host) => {
                 write!(f, "{} (host{host})", self.kind())
             }
+            Self::FirstWaitCutShort(host, early) => write!(
+                f,
+                "host{host} asks for the lock {:.3} s before a first leader may",
+                early.as_secs_f64()
+            ),
             Self::Idle(session) => write!(f, "session {session} lives, and nobody uses it"),
             Self::LockedForNobody(key) => write!(
                 f,

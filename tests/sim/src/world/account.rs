@@ -102,6 +102,7 @@ impl World<'_> {
                 true,
             ) => {
                 self.handed_over(part.seat, &successor.session);
+                self.look_at_successor(part.seat, &successor.session, *requested);
                 self.tally.saw("handovers");
                 if *requested {
                     self.tally.saw("switchovers");

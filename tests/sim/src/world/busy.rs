@@ -105,7 +105,7 @@ impl World<'_> {
     pub(super) fn follow_order(&mut self, seat: Seat) {
         let clock = self.hosts[seat.host].clock;
         let watches = !self.is_large(&self.hosts[seat.host].plan)
-            && KernelRule::Watchdog.is_kept(self.game.broken_kernel_rule);
+            && KernelRule::Watchdog.is_kept(self.game.broken_kernel_rule());
         let it = &mut self.hosts[seat];
         let Some(election) = &mut it.election else {
             return;

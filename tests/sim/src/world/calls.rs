@@ -26,6 +26,14 @@ impl World<'_> {
     /// Makes a call for a machine.
     pub(super) fn call(&mut self, seat: Seat, op: OpId, call: Call, timeout: Duration) {
         self.note_call(seat, op, &call);
+        if let Call::Change(Change::Acquire { .. }) = call {
+            self.look_at_first_wait(seat);
+        } else if let Call::Change(Change::MarkAbandoned {
+            index: Some(index), ..
+        }) = call
+        {
+            self.look_at_retraction(seat, index);
+        }
         let it = &mut self.hosts[seat.host];
         let (Some(process), Some(election)) = (&mut it.process, &mut it.seats[seat.group].election)
         else {
@@ -156,6 +164,9 @@ impl World<'_> {
             }
             (_, _) => {}
         }
+        if let Ok(answer) = &result {
+            self.note_key_history(seat, answer);
+        }
         Some(Input::Completed { op, result })
     }
 
@@ -175,6 +186,9 @@ impl World<'_> {
         let asked = || Some((op, election.machine.status().session));
         if let Call::SessionLockDelay(_) = call {
             election.asking = asked();
+        } else if matches!(call, Call::DestroySession(session) if election.machine.status().predecessor.as_ref() == Some(session))
+        {
+            self.tally.saw("sessions of a predecessor ended");
         } else if is_etcd && matches!(call, Call::WatchGroup { .. }) {
             election.reading_group = asked();
         } else if let Call::Change(Change::Acquire { .. } | Change::TakeOver { .. }) = call {

@@ -79,6 +79,9 @@ impl World<'_> {
             let it = &mut self.hosts[host];
             it.knows_neighbours |= it.process.is_some() && self.network.has_clients(host);
         }
+        if self.schedule.has_probes {
+            self.note_hindered_hosts();
+        }
         self.look_at_promises();
         self.look_for_answers();
         self.after(POLL_INTERVAL, Event::Poll);

@@ -120,6 +120,7 @@ impl World<'_> {
         let (store, key) = (self.cluster.newest(), self.key(seat));
         self.is_reached(seat)
             && self.is_fit(seat)
+            && !self.may_hold_back(seat)
             && !self.hosts[seat.host].plan.witness
             && store
                 .voters(key)

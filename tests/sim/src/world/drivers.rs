@@ -131,7 +131,9 @@ impl World<'_> {
             } else if let Some(report) = election.report.take() {
                 Input::Vip(report)
             } else {
-                return self.next_result(seat, local);
+                return self
+                    .next_probe_result(seat)
+                    .or_else(|| self.next_result(seat, local));
             },
         )
     }
@@ -166,9 +168,8 @@ impl World<'_> {
                 Action::Call { op, call, timeout } => self.call(seat, op, call, timeout),
                 Action::Send { contact, datagram } => self.say(seat, &contact, datagram),
                 Action::Vouch { to, question } => self.vouch(seat, to, question),
-                Action::Probe { .. } | Action::LookForAddress => {
-                    unreachable!("simulated hosts have no probes")
-                }
+                Action::Probe { .. } => self.send_probe(seat),
+                Action::LookForAddress => unreachable!("no simulated host runs vip-manager"),
                 Action::AskNeighbours { leader, within } => {
                     self.ask_neighbours(seat, leader, within)
                 }
@@ -207,6 +208,7 @@ impl World<'_> {
         let session = self.session(seat);
         self.hosts[seat].is_moved = self.hosts[seat.host].running_plan().is_moved;
         self.allow_one_try(seat);
+        self.note_tenure(seat);
         self.take_address(seat, session.as_ref());
         let adopts = self.hosts[seat]
             .election
@@ -223,6 +225,8 @@ impl World<'_> {
     fn end_tenure(&mut self, seat: Seat) {
         self.trace
             .say(self.now, Who::Seat(seat), || "leads no longer".to_owned());
+        self.hosts[seat].led_until = self.now;
+        self.look_at_end_of_tenure(seat);
         if self
             .schedule
             .only_group

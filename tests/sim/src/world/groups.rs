@@ -19,8 +19,10 @@ use vip_core::vip::reconcile::Reconciler;
 use super::{Event, World};
 use crate::election::{Election, Stop};
 use crate::group::{self, Seat};
+use crate::invariants::is_unused;
 use crate::kernel::Setup;
 use crate::process::STOP_TIMEOUT;
+use crate::rules::InternalRule;
 use crate::schedule::HostPlan;
 use crate::trace::Who;
 
@@ -98,11 +100,19 @@ impl World<'_> {
             proven: self.proven(seat),
             options: self.options(seat, &plan, secret),
         };
+        let knows_of_leader = params
+            .proven
+            .as_ref()
+            .is_some_and(|proof| !is_unused(&proof.read.state));
         let (first, local) = (params.first_order(), self.hosts[host].clock.read(self.now));
-        let (machine, actions) =
+        let (mut machine, actions) =
             Machine::start_paced(params, self.pacing(&plan).into(), local, self.draw.u64(..));
+        if let Some(InternalRule::Feature(rule)) = self.game.broken_internal {
+            machine.break_rule(rule);
+        }
         let reconciler = Reconciler::new(Announcing::of(ADDRESS));
         let mut election = Election::new(id, self.now, machine, reconciler, first);
+        election.first_wait.knows_of_leader = knows_of_leader;
         match before {
             PreviousSession::Nothing => {}
             PreviousSession::Leftover { .. } => self.tally.saw("starts after a leftover session"),
@@ -118,7 +128,7 @@ impl World<'_> {
         it.kernel.setup = Setup {
             has_fence: plan.has_fence,
             address_lifetime: plan.address_lifetime,
-            broken: self.game.broken_kernel_rule,
+            broken: self.game.broken_kernel_rule(),
         };
         it.election = Some(election);
         self.follow_order(seat);
@@ -137,6 +147,7 @@ impl World<'_> {
                 .map(|_| group::contact(seat.host, secret)),
             machine: plan.vouches().then_some(plan.identity.machine),
             witness: plan.witness,
+            probes: self.schedule.has_probes,
             asks_before_adding: !plan.old,
             candidates: plan.candidates,
             health: match plan.unknown || plan.has_check_id {
@@ -219,10 +230,13 @@ impl World<'_> {
     /// Returns the health of a host, as its daemon finds it when it checks.
     fn fitness(&self, seat: Seat) -> Health {
         if self.hosts[seat].unfit > 0 {
-            Health::Bad("unfit".to_owned())
-        } else {
-            let process = self.hosts[seat.host].process.as_ref();
-            process.map_or(Health::Good, |process| process.checked.clone())
+            return Health::Bad("unfit".to_owned());
+        }
+        let process = self.hosts[seat.host].process.as_ref();
+        let checked = process.map_or(Health::Good, |process| process.checked.clone());
+        match checked == Health::Good && self.hosts[seat].preferred_check.fails() {
+            true => Health::Failing("preferred check".to_owned()),
+            false => checked,
         }
     }
 

@@ -11,7 +11,7 @@ use vip_store::entries;
 use super::World;
 use super::check::CHECK_INTERVAL;
 use crate::election::Stop;
-use crate::fault::Fault;
+use crate::fault::{Fault, Record};
 use crate::group::{self, Seat};
 use crate::invariants::{Promise, Violation};
 use crate::raft::SERVERS;
@@ -37,6 +37,8 @@ impl World<'_> {
             None => self.owed_without_leader(list.as_ref()),
         };
         open.extend(self.owed_after_restart());
+        open.extend(self.owed_by_first_leader());
+        open.extend(self.owed_after_lost_note());
         self.overdue.retain(|owed, _| open.contains(owed));
         for (promise, host) in open {
             let since = *self.overdue.entry((promise, host)).or_insert(self.now);
@@ -102,6 +104,7 @@ impl World<'_> {
         if !self.is_fit(Seat::first(leader)) || may_be_blind {
             return open;
         }
+        open.extend(self.owed_to_passing_hosts(leader, in_touch.clone()));
         for host in in_touch {
             let is_wanted = self.cluster.leader != Some(host) && !self.has_twin(host);
             if is_wanted && !list.is_some_and(|list| self.is_listed(host, list)) {
@@ -132,6 +135,7 @@ impl World<'_> {
         };
         hosts
             .filter(|host| self.is_fit(Seat::first(*host)) && self.is_reached(Seat::first(*host)))
+            .filter(|host| !self.may_hold_back(Seat::first(*host)))
             .map(|host| (promise, host))
             .collect()
     }
@@ -144,8 +148,30 @@ impl World<'_> {
         let is_all = self.now > first.at && later.iter().all(|timed| self.now < timed.at);
         let has_voters = !(0..self.hosts.len()).any(|host| self.has_twin(host));
         let is_kept = self.leader_since(0).is_some_and(|since| since < first.at);
-        (is_quick && is_all && has_voters && !is_kept)
+        // A first leader that probes may not have come up by then.
+        (!self.schedule.has_probes && is_quick && is_all && has_voters && !is_kept)
             .then_some((Promise::RestartIsFree, self.victims[0]))
+    }
+
+    /// If nothing has happened so far but a restart without the runtime directory, no running host has another process's entry.
+    fn owed_after_lost_note(&self) -> Option<(Promise, usize)> {
+        let mut faults = self.disturbances();
+        let (
+            Some(Fault::Kill {
+                record: Record::Lost,
+                ..
+            }),
+            None,
+        ) = (faults.next(), faults.next())
+        else {
+            return None;
+        };
+        let entries = self.cluster.newest().group(KEY).candidates;
+        entries.iter().find_map(|entry| {
+            let (host, secret) = group::addressee(&entry.contact?);
+            (self.hosts[host].process.as_ref()?.secret != secret)
+                .then_some((Promise::PredecessorGoes, host))
+        })
     }
 
     fn reaches_store(&self, host: usize) -> bool {
@@ -165,6 +191,7 @@ impl World<'_> {
         self.reaches_store(host)
             && !self.hosts[host].locks.are_held()
             && it.unfit == 0
+            && !it.kernel.has_foreign_address
             && it.election.as_ref().is_some_and(|it| it.stop == Stop::No)
             && self.hosts[host].check.symptom(self.now).is_none()
             && !self.cluster.newest().has_key(&drain)

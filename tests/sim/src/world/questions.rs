@@ -6,9 +6,8 @@ use std::time::Duration;
 use vip_core::election::machine::HOLDER_ANSWER_TIME;
 use vip_core::election::rules::Rule;
 use vip_core::election::session::SessionId;
-use vip_core::election::status::Occupant;
 
-use super::groups::ADDRESS;
+use super::strangers::occupant;
 use super::{Event, World};
 use crate::group::{self, Seat};
 use crate::invariants::Violation;
@@ -57,7 +56,9 @@ impl World<'_> {
     /// Sends the question of a host. Kernels answer it, whatever their daemons do. With `hosts`, only those count.
     pub(super) fn ask_for_holder(&mut self, seat: Seat, hosts: Option<&[IpAddr]>) {
         let mut sight = self.sight(seat);
-        let mut found = None;
+        let counts =
+            |machine| hosts.is_none_or(|hosts| hosts.contains(&group::address(machine).ip()));
+        let mut found = self.ask_foreign_holders(seat, counts);
         for other in self.seats_of(seat.group).filter(|other| *other != seat) {
             if sight.hidden[other.host].is_some() {
                 continue;
@@ -68,7 +69,7 @@ impl World<'_> {
                 .is_none_or(|it| it > HOLDER_ANSWER_TIME)
             {
                 sight.hidden[other.host] = Some(Hidden::Lost);
-            } else if hosts.is_none_or(|it| it.contains(&group::address(other.host).ip())) {
+            } else if counts(other.host) {
                 found = Some(other.host);
                 self.lost_leader_answered();
             } else if self.hosts[seat]
@@ -84,6 +85,9 @@ impl World<'_> {
             format!("asks for the holder among {hosts:?}: {found:?}")
         });
         self.hosts[seat].question = Some(sight);
+        if let Some(election) = &mut self.hosts[seat].election {
+            election.probe = None;
+        }
         let (clock, asked) = (self.hosts[seat.host].clock, self.now);
         let pause = clock.lasts(HOLDER_ANSWER_TIME * (1 + u32::from(found.is_some())));
         self.after(pause, Event::HolderAnswer { seat, asked, found });
@@ -104,11 +108,10 @@ impl World<'_> {
             self.tally.saw("old holders that answered");
             election.found_holder = Some((host, asked));
         }
-        let occupant = found.map(|host| Occupant {
-            address: ADDRESS,
-            mac: [2, 0, 0, 0, 0, host as u8],
-        });
-        election.holder_answer = Some((asked_at, occupant));
+        election.holder_answer = Some((asked_at, found.map(occupant)));
+        if found.is_some() {
+            self.note_rival(seat, "rivals heard by a question");
+        }
         self.pump(seat.host);
     }
 
@@ -122,8 +125,12 @@ impl World<'_> {
                     .take_if(|(host, _)| *host == giver.host);
             }
         }
-        // A host that has asked since it last led has only had the lock.
-        if self.hosts[giver].question.is_none() {
+        // A host that has asked since it last led has only had the lock. A first leader also asks while it leads.
+        let state = &self.hosts[giver];
+        if state
+            .question
+            .is_none_or(|question| question.at < state.led_until)
+        {
             self.groups[giver.group].successors.push(successor.clone());
         }
     }
@@ -179,13 +186,17 @@ impl World<'_> {
         self.now < found + shortest && !self.seats_of(seat.group).any(has_led)
     }
 
-    fn sight(&self, seat: Seat) -> Sight {
+    pub(super) const fn drops_questions(&self) -> bool {
         // The question would hide that another rule is broken.
         let is_tested = matches!(
             self.game.broken,
             None | Some(Rule::NetworkIsAsked | Rule::SilenceFollowsAnswer)
         );
-        let is_dropped = self.schedule.drops_questions() || !is_tested;
+        self.schedule.drops_questions() || !is_tested
+    }
+
+    fn sight(&self, seat: Seat) -> Sight {
+        let is_dropped = self.drops_questions();
         let mut sight = Sight {
             at: self.now,
             ..Sight::default()

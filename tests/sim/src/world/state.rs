@@ -15,6 +15,7 @@ use super::busy::Locks;
 use super::check::Check;
 use super::clients::Outage;
 use super::lists::SentList;
+use super::preference::PreferredCheck;
 use super::questions::Sight;
 use crate::clock::Clock;
 use crate::election::Election;
@@ -94,6 +95,8 @@ pub(super) struct SeatState {
     pub(super) taking: Sight,
     /// Its last question for the holder, unless it has led since.
     pub(super) question: Option<Sight>,
+    /// When its last tenure ended.
+    pub(super) led_until: Duration,
     /// The note in the runtime directory, with the host's boot number and settings at the time of
     /// writing.
     pub(super) note: Option<(SessionRecord, u32, HostPlan)>,
@@ -110,6 +113,7 @@ pub(super) struct SeatState {
     pub(super) told: Duration,
     /// How many active faults make the host unfit to lead.
     pub(super) unfit: u32,
+    pub(super) preferred_check: PreferredCheck,
     /// When the host was drained, if it still is.
     pub(super) drained: Option<Duration>,
 }

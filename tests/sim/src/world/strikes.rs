@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use vip_store::entries;
 
+use super::strangers::STRANGER;
 use super::{Event, World};
 use crate::fault::{Fault, Record, Symptom, Target, Ways};
 use crate::group::{self, Seat};
@@ -173,6 +174,9 @@ impl World<'_> {
             Fault::RemoveFence { goes_on, .. } => self.remove_fence(host, goes_on),
             Fault::HoldRtnl { .. } => self.hold_rtnl(host, timed.until),
             Fault::HoldNftables { .. } => self.hold_nftables(host, timed.until),
+            Fault::FailPreferredCheck { .. } => self.fail_preferred_check(seat, false),
+            Fault::ForeignAddress { .. } => self.add_foreign_address(host, true),
+            Fault::Stranger { announces } => self.add_foreign_address(STRANGER, announces),
             Fault::Replay => self.network.replays += 1,
             Fault::DeleteEntry { .. } => {
                 let entry = entries::candidate_key(key, &self.hosts[host].plan.identity.value());
@@ -273,6 +277,9 @@ impl World<'_> {
                 }
             }
             Fault::HoldRtnl { .. } | Fault::HoldNftables { .. } => self.free_locks(host, self.now),
+            Fault::FailPreferredCheck { .. } => self.fail_preferred_check(seat, true),
+            Fault::ForeignAddress { .. } => self.remove_foreign_address(host),
+            Fault::Stranger { .. } => self.remove_foreign_address(STRANGER),
             Fault::Replay => self.network.replays -= 1,
             Fault::NoMemory { full, .. } => {
                 self.hosts[host].full -= 1;

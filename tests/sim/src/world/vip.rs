@@ -83,7 +83,7 @@ impl World<'_> {
             }
             Stage::Fencing(step) | Stage::Blocked(step) => return self.act(seat, step, true),
         }
-        if KernelRule::NewestOrder.is_kept(self.game.broken_kernel_rule) {
+        if KernelRule::NewestOrder.is_kept(self.game.broken_kernel_rule()) {
             task.using = task.order;
         }
         task.turns += 1;

@@ -17,14 +17,18 @@ mod busy_kernel;
 mod etcd;
 mod follow;
 mod regressions;
+mod scenarios;
 mod sharing;
 mod simulation;
 
 /// The kinds of fault that few schedules have.
-const RARE_FAULTS: [&str; 6] = [
+const RARE_FAULTS: [&str; 9] = [
+    "address on a stranger",
+    "foreign address",
     "host moved",
     "keys copied",
     "nftables held",
+    "preferred check fails",
     "restart",
     "restored as a new cluster",
     "store silent",

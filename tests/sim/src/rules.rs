@@ -1,0 +1,44 @@
+//! Pure: the rules that a simulation can break besides those of the released enum `Rule`.
+
+use std::fmt;
+
+use vip_core::election::machine::FeatureRule;
+
+use crate::kernel::KernelRule;
+
+/// A rule that is no part of the released API. It is displayed as the name that `--break` takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InternalRule {
+    /// One that the model of the daemon breaks.
+    Kernel(KernelRule),
+    /// One that the shipped machine breaks.
+    Feature(FeatureRule),
+}
+
+impl InternalRule {
+    /// Returns all that can be broken.
+    pub fn all() -> impl Iterator<Item = Self> {
+        let features = FeatureRule::ALL.iter().copied().map(Self::Feature);
+        KernelRule::ALL
+            .map(Self::Kernel)
+            .into_iter()
+            .chain(features)
+    }
+
+    /// Returns the rule if it is about a busy kernel.
+    pub const fn of_kernel(self) -> Option<KernelRule> {
+        match self {
+            Self::Kernel(rule) => Some(rule),
+            Self::Feature(_) => None,
+        }
+    }
+}
+
+impl fmt::Display for InternalRule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&match self {
+            Self::Kernel(rule) => format!("{rule:?}"),
+            Self::Feature(rule) => format!("{rule:?}"),
+        })
+    }
+}

@@ -1,0 +1,255 @@
+//! Pure: judges the first leader of a key: how long it waits, how soon it replaces another program, and when it gives way.
+
+use std::time::Duration;
+
+use vip_core::election::call::Answer;
+use vip_store::entries;
+
+use super::World;
+use crate::fault::Fault;
+use crate::group::Seat;
+use crate::invariants::{FirstWait, Promise, Violation, is_unused};
+use crate::request::KEY;
+
+/// How long a running daemon may need to prepare after a switchover: its wait, its first health check and a few requests.
+const PREPARATION: Duration = Duration::from_secs(9);
+
+/// How soon a prepared host has the address. The manual says about 0.1 s.
+const MIGRATION_GAP: Duration = Duration::from_millis(150);
+
+/// How long a host may take from a look at the network to its action, if nothing goes wrong.
+const REACTION: Duration = Duration::from_millis(500);
+
+/// What is recorded of the first tenure of the key.
+#[derive(Debug, Default)]
+pub(super) struct FirstTenure {
+    /// The prepared host that has yet to add the address, and when another program took it off.
+    migrating: Option<(Seat, Duration)>,
+    /// The leader that has heard a rival during its skipped wait, until somebody leads again.
+    giving_way: Option<usize>,
+    /// Whether the last leader has followed such a one without having seen the switchover that named it.
+    has_missed_request: bool,
+    /// Whether a host answers beside another program's address, and that has been counted.
+    is_overlapping: bool,
+}
+
+impl World<'_> {
+    /// Records what an answer of the store tells a daemon about the past of its key.
+    pub(super) fn note_key_history(&mut self, seat: Seat, answer: &Answer) {
+        let Some(election) = &mut self.hosts[seat].election else {
+            return;
+        };
+        let wait = &mut election.first_wait;
+        if let Answer::Lock(read) = answer {
+            wait.knows_of_leader |= !is_unused(&read.state);
+        } else if let Answer::Group(read) = answer
+            && let Some(request) = read.request.as_ref().filter(|_| !wait.knows_of_leader)
+        {
+            wait.heir.clone_from(&request.to);
+        }
+    }
+
+    /// Records that another program has taken the address off a host.
+    pub(super) fn note_migration(&mut self, seat: Seat) {
+        let value = self.identity(seat.host).value();
+        let Some(election) = &mut self.hosts[seat].election else {
+            return;
+        };
+        election.first_wait.see_address_go(self.now, &value);
+        let to = Some(seat.host);
+        let has_had_time = self.schedule.faults.iter().any(|timed| {
+            timed.fault == Fault::Switchover { to }
+                && timed.at.max(election.running_since) + PREPARATION <= self.now
+        });
+        let wait = &election.first_wait;
+        // The command `switchover` returns when the status says so.
+        if election.machine.status().is_prepared
+            || has_had_time && !wait.has_heard_machine() && !wait.knows_of_leader
+        {
+            self.first_tenure.migrating = Some((seat, self.now));
+        }
+    }
+
+    /// Records that word of another machine with the address reaches a daemon, and counts it if that must be heeded.
+    pub(super) fn note_rival(&mut self, seat: Seat, counted_as: &'static str) {
+        if !self.skips_wait(seat) {
+            return;
+        }
+        self.tally.saw(counted_as);
+        if self.has_address(seat) {
+            self.first_tenure.giving_way = Some(seat.host);
+        }
+        if let Some(election) = &mut self.hosts[seat].election {
+            election.first_wait.hear_machine(self.now);
+            election.first_wait.skipped_until = None;
+        }
+    }
+
+    /// Checks that a host which asks for the lock has waited, if it would be the first leader.
+    pub(super) fn look_at_first_wait(&mut self, seat: Seat) {
+        let Some(wait) = self.first_wait(seat) else {
+            return;
+        };
+        // By hazard H7, a standby that never saw the request does not know that the tenure was taken back.
+        let waits_anew =
+            self.first_tenure.giving_way.is_some() && self.is_key_unused() && wait.heir.is_some();
+        let counted_as = match (wait.knows_of_leader, wait.has_heard_machine()) {
+            (true, _) if waits_anew => "first waits after a retraction",
+            (true, _) => return,
+            (false, true) => "first waits after an answer",
+            (false, false) => "first waits in silence",
+        };
+        match wait.remaining() {
+            Duration::ZERO => self.tally.saw(counted_as),
+            early => self.violation = Some(Violation::FirstWaitCutShort(seat.host, early)),
+        }
+    }
+
+    /// Holds a host that marks its own lock as vacant to the conditions of a release.
+    pub(super) fn look_at_retraction(&mut self, seat: Seat, index: u64) {
+        if !self.schedule.has_probes {
+            return;
+        }
+        let lock = self.cluster.newest().lock(KEY).state;
+        if let Some(session) = self.session(seat)
+            && lock.holder() == Some(&session)
+            && lock.index() == Some(index)
+        {
+            self.tally.saw("tenures taken back");
+            // A slow clock lets a leader give way a little later than it has to.
+            self.first_tenure.giving_way = Some(seat.host);
+            self.groups[seat.group].spent.push(session);
+            self.look_at_release(seat);
+        }
+    }
+
+    /// Records that a host leads. That ends the skipped wait of any other.
+    pub(super) fn note_tenure(&mut self, leader: Seat) {
+        let knows_no_heir = |wait: &FirstWait| wait.knows_of_leader && wait.heir.is_none();
+        self.first_tenure.has_missed_request = self.first_tenure.giving_way.take().is_some()
+            && self.first_wait(leader).is_some_and(knows_no_heir);
+        for seat in self.seats_of(leader.group) {
+            match &mut self.hosts[seat].election {
+                Some(election) if seat == leader => election.first_wait.knows_of_leader = true,
+                Some(election) => election.first_wait.skipped_until = None,
+                None => {}
+            }
+        }
+    }
+
+    /// Checks that another program's address ends a tenure only during a skipped wait.
+    pub(super) fn look_at_end_of_tenure(&mut self, seat: Seat) {
+        let Some(wait) = self.first_wait(seat) else {
+            return;
+        };
+        if self.first_tenure.giving_way == Some(seat.host) {
+            self.tally.saw("first leaders that gave way");
+        } else if !wait.is_skipped(self.now.saturating_sub(REACTION)) && self.is_undisturbed() {
+            self.violation = Some(Violation::LostToStranger(seat.host));
+        }
+    }
+
+    /// Checks that a prepared host adds the address at once, if nothing else goes wrong.
+    pub(super) fn look_at_migration(&mut self) {
+        let Some((seat, since)) = self.first_tenure.migrating.take() else {
+            return;
+        };
+        if !self.is_undisturbed() || !self.foreign.is_empty() {
+            return;
+        }
+        if self.has_address(seat) {
+            self.tally.saw("migrations without an outage");
+        } else if self.now > since + MIGRATION_GAP {
+            self.violation = Some(Violation::SlowMigration(seat.host));
+        } else {
+            self.first_tenure.migrating = Some((seat, since));
+        }
+    }
+
+    /// Counts a host that answers beside another program's address, which is hazard H7. It needs a reason.
+    pub(super) fn look_at_foreign_overlap(&mut self) {
+        let holder = self.holder(0).map(Seat::first);
+        let overlap = holder.and_then(|seat| Some((seat, self.rival_of(seat)?)));
+        let is_counted =
+            std::mem::replace(&mut self.first_tenure.is_overlapping, overlap.is_some());
+        let Some((seat, rival)) = overlap.filter(|_| !is_counted) else {
+            return;
+        };
+        let hidden_by = if self.hosts[seat].taking.at <= rival.since + REACTION {
+            "a later cause"
+        } else if self.first_tenure.has_missed_request {
+            "an unseen request"
+        } else if !self.is_undisturbed() {
+            "another fault"
+        } else {
+            self.violation = Some(Violation::BesideStranger(seat.host));
+            return;
+        };
+        *self
+            .tally
+            .excused
+            .entry(("another program", hidden_by))
+            .or_default() += 1;
+    }
+
+    pub(super) fn owed_by_first_leader(&self) -> Option<(Promise, usize)> {
+        if let Some(host) = self.first_tenure.giving_way {
+            let seat = Seat::first(host);
+            if self.has_address(seat)
+                && self.runs(host)
+                && !self.hosts[seat].kernel.is_overdue(self.now)
+            {
+                return Some((Promise::PreparedGivesWay, host));
+            }
+            let has_request = self.cluster.newest().has_key(&entries::request_key(KEY));
+            let is_owed = self.is_undisturbed() && (has_request || !self.is_key_unused());
+            return is_owed.then_some((Promise::TenureIsTakenBack, host));
+        }
+        let seat = Seat::first(self.holder(0)?);
+        let can_find_rival = self.skips_wait(seat)
+            && self.rival_of(seat).is_some()
+            && self.network.is_calm()
+            && !self.drops_questions()
+            && !self.hosts[seat].kernel.is_overdue(self.now);
+        can_find_rival.then_some((Promise::PreparedGivesWay, seat.host))
+    }
+
+    /// Records for which daemons the wait of a first leader may begin anew.
+    pub(super) fn note_hindered_hosts(&mut self) {
+        for seat in self.seats_of(0) {
+            if (!self.is_fit(seat) || !self.foreign.is_empty() || !self.is_key_unused())
+                && let Some(election) = &mut self.hosts[seat].election
+            {
+                election.first_wait.hindered_at = self.now;
+            }
+        }
+    }
+
+    /// Returns whether a host may leave a free lock alone: another program has the address, or a first leader's wait runs.
+    pub(super) fn may_hold_back(&self, seat: Seat) -> bool {
+        let runs = |wait: &FirstWait| self.now < wait.hindered_at + wait.needed();
+        !self.foreign.is_empty() || self.first_wait(seat).is_some_and(runs) && self.is_key_unused()
+    }
+
+    /// Returns the longest wait that any daemon has as a first leader.
+    pub(super) fn longest_first_wait(&self) -> Duration {
+        let waits = self.seats_of(0).filter_map(|seat| self.first_wait(seat));
+        waits.map(FirstWait::needed).max().unwrap_or_default()
+    }
+
+    fn first_wait(&self, seat: Seat) -> Option<&FirstWait> {
+        let election = self.hosts[seat].election.as_ref()?;
+        self.schedule.has_probes.then_some(&election.first_wait)
+    }
+
+    fn skips_wait(&self, seat: Seat) -> bool {
+        self.runs(seat.host)
+            && self
+                .first_wait(seat)
+                .is_some_and(|wait| wait.is_skipped(self.now))
+    }
+
+    fn is_key_unused(&self) -> bool {
+        is_unused(&self.cluster.newest().lock(KEY).state)
+    }
+}

@@ -1,0 +1,98 @@
+//! Pure: a check that only prefers, as with `health-mode: prefer`, and where the address has to be because of it.
+
+use std::time::Duration;
+
+use vip_core::election::session::SessionId;
+
+use super::World;
+use crate::group::Seat;
+use crate::invariants::{Promise, Violation};
+
+/// How long it takes until a leader knows of a standby's check, if nothing else goes wrong.
+const KNOWN: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(super) struct PreferredCheck {
+    /// How many active faults make it fail.
+    faults: u32,
+    /// When it last began to fail or to pass.
+    changed_at: Duration,
+}
+
+impl PreferredCheck {
+    pub(super) const fn fails(&self) -> bool {
+        self.faults > 0
+    }
+
+    /// Returns whether it fails, unless that is too new for all to know.
+    fn known_to_fail(&self, now: Duration) -> Option<bool> {
+        (now > self.changed_at + KNOWN).then_some(self.fails())
+    }
+}
+
+impl World<'_> {
+    /// Makes the check of a host fail, or with `heal` ends that.
+    pub(super) fn fail_preferred_check(&mut self, seat: Seat, heal: bool) {
+        let check = &mut self.hosts[seat].preferred_check;
+        let has_failed = check.fails();
+        check.faults = if heal {
+            check.faults - 1
+        } else {
+            check.faults + 1
+        };
+        if check.fails() != has_failed {
+            check.changed_at = self.now;
+        }
+        if !heal
+            && self
+                .seats_of(seat.group)
+                .all(|other| self.is_failing(other))
+        {
+            self.tally.saw("checks that fail on all hosts");
+        }
+        self.probe(seat.host);
+    }
+
+    /// Checks that a failing host gets the lock only by a switchover from another one, if nothing else goes wrong.
+    pub(super) fn look_at_successor(
+        &mut self,
+        giver: Seat,
+        successor: &SessionId,
+        is_requested: bool,
+    ) {
+        let Some(host) = self.sessions.owner(successor) else {
+            return;
+        };
+        let fails = |seat: Seat| self.hosts[seat].preferred_check.known_to_fail(self.now);
+        if fails(giver.on(host)) != Some(true) {
+            if self.is_failing(giver) {
+                self.tally.saw("handovers to a passing host");
+            }
+        } else if is_requested && fails(giver) != Some(false) {
+            self.tally.saw("switchovers between failing hosts");
+        } else if self.is_undisturbed() {
+            self.violation = Some(Violation::FailingSuccessor(host));
+        }
+    }
+
+    /// Returns what a fit leader owes to the hosts that it is in touch with.
+    pub(super) fn owed_to_passing_hosts(
+        &self,
+        leader: usize,
+        mut in_touch: impl Iterator<Item = usize>,
+    ) -> Option<(Promise, usize)> {
+        let passes = |seat| self.is_fit(seat) && !self.is_failing(seat);
+        if !self.is_failing(Seat::first(leader)) || !in_touch.any(|host| passes(Seat::first(host)))
+        {
+            return None;
+        }
+        Some(match self.is_undisturbed() {
+            true => (Promise::FailingHandsOverAtOnce, leader),
+            false => (Promise::FailingHandsOver, leader),
+        })
+    }
+
+    fn is_failing(&self, seat: Seat) -> bool {
+        self.hosts[seat].preferred_check.fails()
+    }
+}

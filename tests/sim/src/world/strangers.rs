@@ -1,0 +1,160 @@
+//! Pure: other programs that have the address, on a host or on another machine, and how daemons hear of them: by a probe, as
+//! `vip::probe` sends it, or by an announcement, as `vip::conflict_monitor` passes it on.
+
+use std::time::Duration;
+
+use vip_core::election::machine::{Event as Input, HOLDER_ANSWER_TIME};
+use vip_core::election::status::Occupant;
+
+use super::groups::ADDRESS;
+use super::{Event, World};
+use crate::election::Probe;
+use crate::group::Seat;
+use crate::network::NODES;
+use crate::trace::Who;
+
+/// The number of the machine that is no host of the group.
+pub(super) const STRANGER: usize = NODES;
+
+/// How long a probe waits for answers.
+const ANSWER_TIME: Duration = Duration::from_millis(100);
+
+/// How long it then takes to make sure that a machine is no gateway.
+const GATEWAY_TIME: Duration = Duration::from_secs(1);
+
+/// An address that another program has added.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ForeignAddress {
+    machine: usize,
+    pub(super) since: Duration,
+}
+
+pub(super) const fn occupant(machine: usize) -> Occupant {
+    Occupant {
+        address: ADDRESS,
+        mac: [2, 0, 0, 0, 0, machine as u8],
+    }
+}
+
+impl World<'_> {
+    pub(super) fn add_foreign_address(&mut self, machine: usize, announces: bool) {
+        let since = self.now;
+        self.foreign.push(ForeignAddress { machine, since });
+        self.show_foreign_address(machine);
+        for seat in self.seats_of(0) {
+            if announces && self.has_address(seat) && self.hears(seat, machine, ANSWER_TIME) {
+                self.hear_claim(seat, machine);
+            }
+        }
+    }
+
+    pub(super) fn remove_foreign_address(&mut self, machine: usize) {
+        self.foreign.retain(|address| address.machine != machine);
+        self.show_foreign_address(machine);
+        if machine != STRANGER {
+            self.note_migration(Seat::first(machine));
+        }
+    }
+
+    /// Sends a probe. It is ARP, which also passes a network that drops the question for the holder.
+    pub(super) fn send_probe(&mut self, seat: Seat) {
+        let holders = self
+            .seats_of(seat.group)
+            .filter(|other| self.has_address(*other));
+        let machines = Vec::from_iter(
+            holders
+                .map(|holder| holder.host)
+                .chain(self.foreign_machines()),
+        );
+        let found = machines
+            .into_iter()
+            .find(|machine| self.hears(seat, *machine, ANSWER_TIME));
+        self.trace
+            .say(self.now, Who::Seat(seat), || format!("probes: {found:?}"));
+        let asked = self.now;
+        let ends = asked + ANSWER_TIME + found.map_or(Duration::ZERO, |_| GATEWAY_TIME);
+        // The driver has one question under way at a time.
+        self.hosts[seat].question = None;
+        if let Some(election) = &mut self.hosts[seat].election {
+            election.holder_answer = None;
+            election.probe = Some(Probe { asked, ends, found });
+        }
+        let host = seat.host;
+        if let Some(process) = &self.hosts[host].process {
+            let process = process.number;
+            self.at(ends, Event::Drive { host, process });
+        }
+    }
+
+    /// Takes a claim, or the result of a probe, for the machine.
+    pub(super) fn next_probe_result(&mut self, seat: Seat) -> Option<Input> {
+        let election = self.hosts[seat].election.as_mut()?;
+        if let Some(rival) = election.claim.take()
+            && election.machine.heeds_claims()
+        {
+            return Some(Input::Probed(Some(occupant(rival))));
+        }
+        let probe = election.probe.take_if(|probe| probe.ends <= self.now)?;
+        match probe.found {
+            Some(_) => election.first_wait.hear_machine(self.now),
+            None => election.first_wait.hear_nobody(probe.asked),
+        }
+        Some(Input::Probed(probe.found.map(occupant)))
+    }
+
+    /// Returns a machine that counts, and that answers the question for the holder with another program's address.
+    pub(super) fn ask_foreign_holders(
+        &mut self,
+        seat: Seat,
+        counts: impl Fn(usize) -> bool,
+    ) -> Option<usize> {
+        if self.drops_questions() {
+            return None;
+        }
+        let machines = Vec::from_iter(self.foreign_machines());
+        machines
+            .into_iter()
+            .find(|machine| counts(*machine) && self.hears(seat, *machine, HOLDER_ANSWER_TIME))
+    }
+
+    /// Returns another program's address on a machine that a host reaches.
+    pub(super) fn rival_of(&self, seat: Seat) -> Option<ForeignAddress> {
+        let mut addresses = self.foreign.iter().copied();
+        addresses.find(|address| self.is_neighbour(seat, address.machine))
+    }
+
+    fn foreign_machines(&self) -> impl Iterator<Item = usize> {
+        self.foreign.iter().map(|address| address.machine)
+    }
+
+    fn show_foreign_address(&mut self, machine: usize) {
+        if machine != STRANGER {
+            let seat = Seat::first(machine);
+            let is_there = self.foreign_machines().any(|other| other == machine);
+            self.hosts[seat].kernel.has_foreign_address = is_there;
+            self.kernel_changed(seat);
+        }
+    }
+
+    fn hear_claim(&mut self, seat: Seat, rival: usize) {
+        self.note_rival(seat, "rivals heard by their claim");
+        if let Some(election) = &mut self.hosts[seat].election {
+            election.claim = Some(rival);
+        }
+        self.pump(seat.host);
+    }
+
+    /// Draws whether a frame of a machine reaches a host in time.
+    fn hears(&mut self, seat: Seat, machine: usize, within: Duration) -> bool {
+        self.is_neighbour(seat, machine)
+            && (self.network.transit(&mut self.draw)).is_some_and(|delay| delay <= within)
+    }
+
+    fn is_neighbour(&self, seat: Seat, machine: usize) -> bool {
+        let is_joined = machine == STRANGER
+            || self.hosts[machine].off == 0
+                && self.is_reached(seat.on(machine))
+                && self.network.sees(seat.host, machine);
+        machine != seat.host && self.is_reached(seat) && is_joined
+    }
+}

@@ -1,0 +1,91 @@
+//! Tests of a check that only prefers, a first leader, a migration from keepalived and a restart without a note.
+//!
+//! The sweeps of the other modules run these schedules too.
+
+use vip_core::election::machine::FeatureRule;
+use vip_sim::StoreKind;
+use vip_sim::rules::InternalRule;
+use vip_sim::schedule::has_scenario;
+use vip_sim::simulation::Simulation;
+use vip_sim::tally::Tally;
+use vip_sim::trace::Trace;
+use vip_sim::world::RunOptions;
+
+use crate::assert_seen;
+
+const STORES: [StoreKind; 2] = [StoreKind::Consul, StoreKind::Etcd];
+
+const MUST_BE_SEEN: [(&str, u64); 12] = [
+    ("handovers to a passing host", 20),
+    ("checks that fail on all hosts", 5),
+    ("switchovers between failing hosts", 1),
+    ("first waits in silence", 30),
+    ("first waits after an answer", 15),
+    ("first waits after a retraction", 5),
+    ("migrations without an outage", 5),
+    ("rivals heard by their claim", 5),
+    ("rivals heard by a question", 1),
+    ("first leaders that gave way", 5),
+    ("tenures taken back", 5),
+    ("sessions of a predecessor ended", 3),
+];
+
+/// The violation by which each broken rule shows.
+const NOTICED_AS: [(FeatureRule, &str); FeatureRule::ALL.len()] = [
+    (
+        FeatureRule::FailingLeaderHandsOver,
+        "a failing leader stays",
+    ),
+    (FeatureRule::SuccessorPasses, "a handover to a failing host"),
+    (FeatureRule::FirstLeaderWaits, "a first wait cut short"),
+    (FeatureRule::AnswerLengthensWait, "a first wait cut short"),
+    (FeatureRule::NamedHostPrepares, "an outage in a migration"),
+    (FeatureRule::OnlyNamedHostPrepares, "a first wait cut short"),
+    (
+        FeatureRule::PreparedLeaderGivesWay,
+        "a first leader beside a rival",
+    ),
+    (FeatureRule::TenureIsRetracted, "a tenure not taken back"),
+    (
+        FeatureRule::PredecessorIsEnded,
+        "a predecessor's entry stays",
+    ),
+];
+
+fn seeds() -> impl Iterator<Item = u64> {
+    (0..).filter(|seed| has_scenario(*seed)).take(200)
+}
+
+#[test]
+fn the_scenarios_occur_and_go_as_the_manual_says() {
+    for store in STORES {
+        let options = RunOptions {
+            store,
+            ..RunOptions::default()
+        };
+        let mut tally = Tally::default();
+        for seed in seeds() {
+            let ended = options.run_seed(seed, Trace::default());
+            assert_eq!(ended.violation, None, "{}", options.replay(seed, &[]));
+            tally.add(&ended.tally);
+        }
+        assert_seen(&tally, (&["kill", "store silent"], 10), &MUST_BE_SEEN);
+    }
+}
+
+#[test]
+fn every_rule_of_a_feature_is_missed_where_it_is_broken() {
+    for store in STORES {
+        for (rule, kind) in NOTICED_AS {
+            let options = RunOptions {
+                store,
+                broken_internal: Some(InternalRule::Feature(rule)),
+                ..RunOptions::default()
+            };
+            let is_noticed = seeds()
+                .filter_map(|seed| options.run_seed(seed, Trace::default()).violation)
+                .any(|(_, violation)| violation.kind() == kind);
+            assert!(is_noticed, "{rule:?} on {store:?}");
+        }
+    }
+}
