@@ -1,4 +1,4 @@
-//! Pure: the rules of features that the lock does not depend on, named so that the simulation can break them.
+//! Pure: further rules of the election, named so that the simulation can break them.
 //!
 //! [`Rule`](crate::election::rules::Rule) is released, so it cannot get variants for them.
 
