@@ -6,9 +6,9 @@ use std::io::{self, BufRead, Write};
 use tokio::time::Instant;
 use vip_store::admin::Admin;
 
+use super::group::view::GroupView;
 use super::pick::listed;
 use super::switchover::UNTIL_READY;
-use super::view::GroupView;
 use super::{Error, NAMED, Operator, PACE, refuse, text, write};
 
 /// Whether a command may leave a group without a leader, or move all groups.

@@ -1,5 +1,7 @@
 //! Driver: keeps a host from leading until an operator lets it lead again.
 
+mod everywhere;
+
 use std::time::{Duration, SystemTime};
 
 use tokio::time::{Instant, timeout};
@@ -8,10 +10,10 @@ use vip_core::election::candidate::GroupRead;
 use vip_store::admin::{Admin, Note};
 use vip_store::entries;
 
-use super::handover_timer::HandoverTimer;
-use super::inspect::PATIENCE;
+use super::group::inspect::PATIENCE;
+use super::group::view::{GroupView, HostRole};
+use super::handovers::timer::HandoverTimer;
 use super::text::one_line;
-use super::view::{GroupView, HostRole};
 use super::{Error, Operator, refuse};
 use crate::config::Group;
 use crate::status::verdict::store::before_shutdown;

@@ -20,7 +20,7 @@ use vip_store::admin::Admin;
 
 use self::outcome::{Line, Outcome, show};
 use self::plan::{Refusal, Wait};
-use super::inspect::PATIENCE;
+use super::group::inspect::PATIENCE;
 use super::text::one_line;
 use super::{Error, Operator, PACE, local};
 use crate::config::Group;

@@ -1,5 +1,8 @@
 //! Driver: asks the leaders of many groups to hand over, some at a time, and waits until they have.
 
+pub(super) mod timer;
+mod vouched;
+
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -9,11 +12,11 @@ use vip_core::election::lock::LockState;
 use vip_core::election::session::SessionId;
 use vip_store::admin::Admin;
 
-use super::inspect::PATIENCE;
-use super::reasons::{Reason, without_numbers};
+use super::group::inspect::PATIENCE;
+use super::group::view::GroupView;
 use super::refuse::NoSwitchover;
+use super::render::reasons::{Reason, without_numbers};
 use super::text::one_line;
-use super::view::GroupView;
 use super::{Error, Operator};
 use crate::wording;
 

@@ -3,9 +3,9 @@
 use serde::Serialize;
 use vip_store::history::{self, Move};
 
-use super::layout::Layout;
+use super::render::layout::Layout;
+use super::render::table::aligned;
 use super::status::{StatusOptions, layout};
-use super::table::aligned;
 use super::text::{one_line, sentence};
 use super::{CommandContext, Error, local, pick, runtime, write};
 use crate::cli::style::Colour;

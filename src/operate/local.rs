@@ -1,4 +1,13 @@
-//! Driver: asks the daemon of this host for its report, over its Unix socket.
+//! Driver: asks the daemon of this host for its report, over its Unix socket. The modules below find this host's
+//! daemons and their settings.
+
+pub(super) mod control;
+pub(super) mod daemon_files;
+pub(super) mod daemons;
+pub(super) mod in_force;
+pub(super) mod names;
+pub(super) mod service;
+pub(super) mod settings;
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};

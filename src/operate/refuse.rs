@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use vip_store::entries::{drain_key, host_drain_key};
 use vip_store::text::shell_word;
 
-use super::reasons::without_numbers;
-use super::view::{GroupView, HostRole, HostView, Lock};
+use super::group::remarks::TAKES_NO_PART;
+use super::group::view::{GroupView, HostRole, HostView, Lock};
+use super::render::reasons::without_numbers;
 use crate::wording;
 
 /// Why a leader could not follow the request for a switchover.
@@ -139,10 +140,6 @@ pub(super) fn is_passing(view: &GroupView, to: Option<&str>) -> bool {
     let mut others = view.hosts.iter().filter(|host| may_be_ready(host));
     view.leader.is_some() && others.any(|host| to.is_none_or(|to| host.host == to))
 }
-
-/// What is most likely true of a host that takes part in other groups, and not in this one.
-pub(super) const TAKES_NO_PART: &str = "it takes no part, most likely because it has no file for this group, or was not \
-     reloaded since that came; else status on that host says why";
 
 /// Returns why a host cannot lead a group next. `None` if it can, or if it leads the group.
 pub(super) fn why_not_ready(view: &GroupView, host: &str) -> Option<String> {

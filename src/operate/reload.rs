@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::control::{Control, directories};
-use super::daemons::{RunningDaemon, running};
 use super::local::PATIENCE;
-use super::service::why_none_runs;
-use super::settings::{SettingsError, choose, not_root};
+use super::local::control::{Control, directories};
+use super::local::daemons::{RunningDaemon, running};
+use super::local::service::why_none_runs;
+use super::local::settings::{SettingsError, choose, not_root};
 use super::text::sentence;
 use super::{Error, PACE};
 use crate::cli::Cli;

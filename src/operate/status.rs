@@ -1,19 +1,23 @@
 //! Driver: shows the state of groups, once or whenever it changes.
 
+pub(super) mod follower;
+pub(super) mod page;
+
 use std::time::{Duration, SystemTime};
 
 use vip_core::election::call::{Failure, FailureKind};
 use vip_store::admin::Admin;
 
-use super::find::{Found, find};
-use super::inspect::HostDrains;
-use super::layout::Layout;
-use super::list::list;
-use super::summary::{FEW, summarize};
-use super::table::{refused_reloads, show, show_daemon};
+use super::group::alone;
+use super::group::find::{Found, find};
+use super::group::inspect::HostDrains;
+use super::group::view::{GroupView, Survey};
+use super::render::layout::Layout;
+use super::render::list::list;
+use super::render::summary::{FEW, summarize};
+use super::render::table::{refused_reloads, show, show_daemon};
 use super::text::one_line;
-use super::view::{GroupView, Survey};
-use super::{CommandContext, Error, Operator, PACE, alone, local, pick, write};
+use super::{CommandContext, Error, Operator, PACE, local, pick, write};
 use crate::cli::output;
 use crate::cli::style;
 use crate::status::GroupReport;

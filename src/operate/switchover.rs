@@ -1,5 +1,8 @@
 //! Driver: asks a leader to hand over, and waits until it has.
 
+mod inherit;
+mod several;
+
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -7,11 +10,12 @@ use vip_core::election::call::FailureKind;
 use vip_core::election::lock::LockRead;
 use vip_store::admin::Admin;
 
-use super::handover_timer::{Handover, HandoverTimer};
-use super::inspect::PATIENCE;
-use super::view::GroupView;
+use super::group::inspect::PATIENCE;
+use super::group::view::{GroupView, groups_where};
+use super::handovers::timer::{Handover, HandoverTimer};
 use super::{Error, Operator, refuse};
 use crate::config::Group;
+use crate::status::why::PAUSES;
 use crate::wording;
 
 /// How long a leader may take to hand over. It learns of the request at once, and removes its
@@ -173,5 +177,14 @@ impl<S: Admin> Operator<'_, S> {
             .store()
             .watch_lock(group.name(), index, wait, wait + PATIENCE);
         Ok(read.await?)
+    }
+
+    /// Ends the pause that the next leader makes after it could not hold the address. The operator knows better.
+    async fn end_pause(&self, views: &[GroupView], to: Option<&str>) -> Result<(), Error> {
+        let Some(to) = to else { return Ok(()) };
+        let paused = groups_where(views, |view| {
+            view.host(to).is_some_and(|it| it.health.contains(PAUSES))
+        });
+        Ok(self.store().enrol(&paused, to, PATIENCE).await?)
     }
 }

@@ -16,6 +16,8 @@ use vip_store::consul::lock::LOCK_FLAG;
 use vip_store::reason::NotLeadingReason;
 use vip_store::servers::{Server, Servers};
 
+use super::group::survey;
+use super::render::table;
 use super::status::{WATCH_PACE, leads, pace};
 use super::*;
 use crate::status::{

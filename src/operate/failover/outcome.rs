@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use thiserror::Error;
 
 use super::plan::{Promise, Refusal};
-use crate::operate::reasons::{Reason, Reasons, without_numbers};
+use crate::operate::render::reasons::{Reason, Reasons, without_numbers};
 
 /// Stands for every address, so that groups with different ones are shown together.
 const ANY: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);

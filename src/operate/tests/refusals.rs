@@ -77,5 +77,5 @@ fn health_is_no_reason_why_a_host_is_not_ready() {
     let why = |host| refuse::why_not_ready(&view, host);
     assert_eq!((why("web1"), why("web2")), (None, None));
     assert!(why("web3").unwrap().starts_with("drained by"));
-    assert_eq!(why("web9").as_deref(), Some(refuse::TAKES_NO_PART));
+    assert_eq!(why("web9").as_deref(), Some(group::remarks::TAKES_NO_PART));
 }

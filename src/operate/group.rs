@@ -1,0 +1,11 @@
+//! Driver: reads groups from the store, and makes the one view of each that all commands work on.
+
+pub(super) mod alone;
+pub(super) mod balance;
+pub(super) mod data;
+pub(super) mod find;
+pub(super) mod inspect;
+pub(super) mod last_move;
+pub(super) mod remarks;
+pub(super) mod survey;
+pub(super) mod view;

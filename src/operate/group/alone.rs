@@ -1,0 +1,66 @@
+//! Pure: the state of a group as far as this host's daemon knows it, for the case that Consul does
+//! not show it.
+
+use std::sync::Arc;
+
+use super::remarks::why_not_here;
+use super::view::{GroupView, HostRole, HostView, Lock};
+use crate::operate::text::{moment, sentence};
+use crate::status::verdict::{Facts, judge};
+use crate::status::{GroupReport, Role as Own};
+
+/// Returns the state of a group without Consul, which does not show it for the reason `why`.
+///
+/// Only the leader's own daemon is sure that there is a leader. What another one says about the
+/// leader may be old.
+pub(crate) fn view(group: &str, why: &str, daemon: Option<GroupReport>) -> GroupView {
+    let leads = daemon.as_ref().filter(|daemon| daemon.role == Own::Leader);
+    let mut view = GroupView {
+        group: group.to_owned(),
+        addresses: Vec::new(),
+        leader: leads.map(|daemon| daemon.value.clone()),
+        verdict: judge(&Facts {
+            silent_store: Some(why),
+            ..Facts::of(daemon.as_ref())
+        }),
+        lock: Lock::Unknown,
+        switchover: None,
+        last_move: None,
+        voters: leads
+            .and_then(|daemon| daemon.voters.clone())
+            .unwrap_or_default(),
+        lock_delay_ms: leads.and_then(|daemon| daemon.lock_delay_ms),
+        is_direct: leads.is_some_and(|it| it.lock_delay_ms.is_some() && it.not_quick.is_none()),
+        hosts: daemon.iter().map(host).collect(),
+        members: Vec::new(),
+        remarks: Vec::new(),
+        faults: Vec::new(),
+        unseen: vec![why.to_owned()],
+        daemon,
+        session: None,
+        host_drains: Arc::default(),
+    };
+    let own = view.daemon.as_ref().map(|daemon| daemon.value.clone());
+    let remark = own.and_then(|own| why_not_here(&view, &own));
+    view.remarks.extend(remark);
+    view
+}
+
+fn host(daemon: &GroupReport) -> HostView {
+    HostView {
+        host: daemon.value.clone(),
+        role: match daemon.role {
+            Own::Leader => HostRole::Leader,
+            Own::Joining | Own::Stopped => HostRole::Absent,
+            Own::Standby | Own::Resigning if daemon.candidate => HostRole::Candidate,
+            Own::Standby | Own::Resigning => HostRole::Standby,
+        },
+        since: Some(moment(&daemon.since)),
+        node: None,
+        priority: Some(daemon.priority),
+        fit: daemon.healthy == Some(true),
+        health: sentence(&daemon.health),
+        drained: daemon.drained,
+        here: true,
+    }
+}

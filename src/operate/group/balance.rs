@@ -1,0 +1,44 @@
+//! Pure: how evenly groups are spread over their hosts, and which ones have to move.
+
+use vip_core::election::balance::{Move, Placement, plan};
+
+use super::view::GroupView;
+use crate::operate::text;
+
+/// The groups are spread unevenly if more than one in this many would have to move.
+const UNEVEN: usize = 5;
+
+/// Returns the moves that spread the groups evenly over the hosts that are ready.
+pub(crate) fn moves(groups: &[GroupView]) -> Vec<Move> {
+    let placements: Vec<Placement> = groups.iter().filter_map(placement).collect();
+    plan(&placements)
+}
+
+/// Returns a sentence that recommends `rebalance`, if many groups would move. After a rolling restart, the host
+/// that was restarted last leads none.
+pub(crate) fn advice(groups: &[GroupView]) -> Option<String> {
+    let moves = moves(groups).len();
+    (moves * UNEVEN >= groups.len()).then(|| {
+        format!(
+            "some hosts lead far fewer groups than they could: `vip-elector rebalance` moves {} to them",
+            text::groups(moves)
+        )
+    })
+}
+
+/// Returns who may lead a group, if it has a leader that follows requests.
+fn placement(view: &GroupView) -> Option<Placement> {
+    let leader = view.host(view.leader.as_ref()?)?;
+    let least = leader.priority?;
+    let able = view.candidates().filter(|host| {
+        host.fit && !host.drained && host.priority.is_some_and(|priority| priority >= least)
+    });
+    Some(Placement {
+        group: view.group.clone(),
+        leader: leader.host.clone(),
+        able: able.map(|host| host.host.clone()).collect(),
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,61 @@
+use std::sync::Arc;
+
+use super::*;
+use crate::operate::group::view::{HostRole, HostView, Lock};
+
+fn host(name: &str, role: HostRole, priority: i32) -> HostView {
+    HostView {
+        host: name.to_owned(),
+        role,
+        since: None,
+        node: None,
+        priority: Some(priority),
+        fit: true,
+        health: "healthy".to_owned(),
+        drained: false,
+        here: false,
+    }
+}
+
+#[test]
+fn a_group_goes_to_ready_hosts_whose_priority_is_not_lower() {
+    let sick = HostView {
+        fit: false,
+        ..host("web5", HostRole::Candidate, 9)
+    };
+    let view = GroupView {
+        group: "vip/web".to_owned(),
+        addresses: Vec::new(),
+        leader: Some("web1".to_owned()),
+        lock: Lock::Held,
+        switchover: None,
+        last_move: None,
+        voters: Vec::new(),
+        members: Vec::new(),
+        lock_delay_ms: None,
+        is_direct: false,
+        hosts: vec![
+            host("web1", HostRole::Leader, 5),
+            host("web2", HostRole::Candidate, 5),
+            host("web3", HostRole::Candidate, 4),
+            host("web4", HostRole::Candidate, 6),
+            sick,
+            host("web6", HostRole::Witness, 9),
+        ],
+        remarks: Vec::new(),
+        faults: Vec::new(),
+        verdict: Default::default(),
+        unseen: Vec::new(),
+        daemon: None,
+        session: None,
+        host_drains: Arc::default(),
+    };
+    let placed = placement(&view).unwrap();
+    assert_eq!(placed.leader, "web1");
+    assert_eq!(placed.able, ["web2", "web4"]);
+
+    // A leader that is no vip-elector follows no request.
+    let mut foreign = view;
+    foreign.hosts[0].priority = None;
+    assert_eq!(placement(&foreign), None);
+}

@@ -1,0 +1,264 @@
+//! Driver: reads everything that the store and this host's daemon say about groups.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream;
+use vip_core::election::call::Failure;
+use vip_store::admin::{Admin, Check, Freshness, GroupState, Instance, Note, Session};
+use vip_store::entries;
+use vip_store::servers::Servers;
+use vip_store::session_name::value_of;
+
+use super::data::GroupData;
+use super::survey::{judged, show_host_drains};
+use super::view::GroupView;
+use crate::config::Group;
+use crate::daemon::checks;
+use crate::daemon::store::ReleasedClient;
+use crate::operate::local;
+use crate::runtime::RuntimeDirectory;
+use crate::status::GroupReport;
+
+/// The timeout of each request.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
+
+/// Of how many nodes the checks are read at once.
+const NODES_AT_ONCE: usize = 8;
+
+/// The note of each host that is drained in all its groups, by trigger value.
+pub(crate) type HostDrains = Arc<BTreeMap<String, Note>>;
+
+/// Reads the state of groups.
+#[derive(Clone)]
+pub struct Inspector<S = ReleasedClient> {
+    /// The store.
+    pub client: S,
+    /// The directories where the daemons of this host may have their sockets.
+    pub directories: Vec<RuntimeDirectory>,
+}
+
+/// What is read once for all groups.
+struct Common {
+    sessions: Result<Arc<Vec<Session>>, String>,
+    services: Result<Arc<Vec<Instance>>, String>,
+    host_drains: HostDrains,
+}
+
+impl<S: Admin> Inspector<S> {
+    /// Returns the present state of one group.
+    ///
+    /// # Errors
+    /// When the store does not show the trigger key or the keys below it.
+    pub(crate) async fn look(&self, group: &Group) -> Result<GroupView, Failure> {
+        Ok(view(group, self.see_whose(group).await?, None))
+    }
+
+    async fn see_whose(&self, group: &Group) -> Result<GroupData, Failure> {
+        let mut seen = self.see(group).await?;
+        let locks = vec![(group.name(), &mut seen.lock)];
+        self.client.mark_foreign(locks, PATIENCE).await?;
+        Ok(seen)
+    }
+
+    /// Returns the present state of several groups, and which hosts are drained in all their groups.
+    /// Everything that concerns all groups is read once.
+    ///
+    /// # Errors
+    /// When the store does not show a trigger key or the keys below it.
+    pub(crate) async fn look_at_all(
+        &self,
+        groups: &[Arc<Group>],
+    ) -> Result<(Vec<GroupView>, HostDrains), Failure> {
+        Ok(views(groups, self.see_all(groups).await?, None))
+    }
+
+    /// Does the same, and also asks the store's servers, without which no group is ready. One that is off takes its time.
+    pub(crate) async fn judge_all(
+        &self,
+        groups: &[Arc<Group>],
+    ) -> Result<(Vec<GroupView>, HostDrains), Failure> {
+        let (seen, servers) =
+            tokio::try_join!(self.see_all(groups), async { Ok(self.servers().await) })?;
+        Ok(views(groups, seen, Some(&servers)))
+    }
+
+    pub(crate) async fn servers(&self) -> Result<Servers, String> {
+        self.client
+            .servers(checks::TIMEOUT)
+            .await
+            .map_err(|it| it.message)
+    }
+
+    async fn see_all(
+        &self,
+        groups: &[Arc<Group>],
+    ) -> Result<(Vec<GroupData>, HostDrains), Failure> {
+        if let [group] = groups {
+            return Ok((vec![self.see_whose(group).await?], HostDrains::default()));
+        }
+        let keys: Vec<&str> = groups.iter().map(|group| group.name()).collect();
+        let common = async { Ok(self.common().await) };
+        let (read, common) = tokio::try_join!(self.states(&keys), common)?;
+        let mut daemons = local::reports(&self.directories, &keys);
+        let host_drains = Arc::clone(&common.host_drains);
+        let seen = groups.iter().zip(read).map(|(group, state)| {
+            let daemon = daemons.remove(group.name());
+            (group, combine(state, &common, daemon))
+        });
+        let mut seen: Vec<(&Arc<Group>, GroupData)> = seen.collect();
+        let locks = seen
+            .iter_mut()
+            .map(|(group, seen)| (group.name(), &mut seen.lock));
+        self.client.mark_foreign(locks.collect(), PATIENCE).await?;
+        self.add_checks(&mut seen).await;
+        Ok((
+            seen.into_iter().map(|(_, seen)| seen).collect(),
+            host_drains,
+        ))
+    }
+
+    /// Reads everything about a group.
+    ///
+    /// # Errors
+    /// When the store does not show the trigger key or the keys below it.
+    pub async fn see(&self, group: &Group) -> Result<GroupData, Failure> {
+        let name = group.name();
+        let key = || self.client.read_lock(name, Freshness::Confirmed, PATIENCE);
+        let mut lock = key().await?.lock;
+        let entries = self.client.read_entries(name, PATIENCE).await?;
+        // The leader may have written another list between the two reads.
+        if lock.list().is_some()
+            && lock.list() != entries.read.voters.as_ref().map(|it| it.voters.number)
+        {
+            lock = key().await?.lock;
+        }
+        let common = self.common().await;
+        let daemon = local::report(&self.directories, name);
+        let mut seen = combine(GroupState { lock, entries }, &common, daemon);
+        if let Some(id) = &group.session.check_id {
+            seen.checks = self.checks(id, nodes(name, &seen)).await;
+        }
+        Ok(seen)
+    }
+
+    /// Reads the locks and the entries of several groups.
+    ///
+    /// # Errors
+    /// When the store does not show a trigger key or the keys below it.
+    pub(crate) async fn states(&self, groups: &[&str]) -> Result<Vec<GroupState>, Failure> {
+        self.client.read_groups(groups, PATIENCE).await
+    }
+
+    async fn common(&self) -> Common {
+        let say = |failure: Failure| failure.message;
+        let sessions = self.client.list_sessions(PATIENCE).await;
+        let services = self.client.list_daemons(PATIENCE).await;
+        // A token that may not read these drains may belong to hosts that do not know them.
+        let host_drains = self.client.read_host_drains(PATIENCE).await;
+        Common {
+            sessions: sessions.map(Arc::new).map_err(say),
+            services: services.map(Arc::new).map_err(say),
+            host_drains: Arc::new(host_drains.unwrap_or_default()),
+        }
+    }
+
+    /// Reads the check of `--check-id` on each node that takes part. Checks that cannot be read are
+    /// left out.
+    async fn checks(&self, id: &str, nodes: BTreeSet<String>) -> BTreeMap<String, Option<Check>> {
+        let mut checks = BTreeMap::new();
+        for node in nodes.into_iter().take(entries::MAX_CANDIDATES) {
+            if let Ok(check) = self.client.read_check(&node, id, PATIENCE).await {
+                checks.insert(node, check);
+            }
+        }
+        checks
+    }
+
+    /// Does the same for several groups, which may all have a check of their own: reads all checks of each
+    /// node at once.
+    async fn add_checks(&self, seen: &mut [(&Arc<Group>, GroupData)]) {
+        let checked = seen
+            .iter()
+            .filter(|(group, _)| group.session.check_id.is_some());
+        let nodes: BTreeSet<String> = checked
+            .flat_map(|(group, seen)| nodes(group.name(), seen))
+            .collect();
+        let read = nodes.into_iter().map(|node| async move {
+            let checks = self
+                .client
+                .list_checks(&node, PATIENCE)
+                .await
+                .ok()?
+                .into_iter();
+            let checks = checks.map(|check| (check.id.clone(), check));
+            Some((node, checks.collect::<BTreeMap<String, Check>>()))
+        });
+        let read: Vec<_> = stream::iter(read).buffered(NODES_AT_ONCE).collect().await;
+        for (group, seen) in seen {
+            if let Some(id) = &group.session.check_id {
+                let nodes = read.iter().flatten();
+                let checks = nodes.map(|(node, checks)| (node.clone(), checks.get(id).cloned()));
+                seen.checks = checks.collect();
+            }
+        }
+    }
+}
+
+fn views(
+    groups: &[Arc<Group>],
+    (seen, drains): (Vec<GroupData>, HostDrains),
+    servers: Option<&Result<Servers, String>>,
+) -> (Vec<GroupView>, HostDrains) {
+    let mut views = Vec::from_iter(
+        groups
+            .iter()
+            .zip(seen)
+            .map(|(group, seen)| view(group, seen, servers)),
+    );
+    show_host_drains(&mut views, &drains);
+    (views, drains)
+}
+
+fn view(group: &Group, seen: GroupData, servers: Option<&Result<Servers, String>>) -> GroupView {
+    let (own, check_id) = (&group.trigger_value, group.session.check_id.as_deref());
+    judged(
+        group.name(),
+        own,
+        check_id,
+        seen,
+        servers,
+        (group.session.ttl, checks::time_of_day()),
+    )
+}
+
+fn combine(state: GroupState, common: &Common, daemon: Option<GroupReport>) -> GroupData {
+    let GroupState { lock, entries } = state;
+    GroupData {
+        lock,
+        below: entries.read,
+        since: entries.since,
+        led_since: entries.led_since,
+        notes: entries.notes,
+        last_move: entries.last_move,
+        host_drains: Arc::clone(&common.host_drains),
+        sessions: common.sessions.clone(),
+        services: common.services.clone(),
+        checks: BTreeMap::new(),
+        daemon,
+    }
+}
+
+/// Returns the nodes whose hosts take part in a group.
+fn nodes(group: &str, seen: &GroupData) -> BTreeSet<String> {
+    let services = seen.known_services();
+    let services = services.filter(|service| service.host_of(group).is_some());
+    let sessions = seen.known_sessions();
+    let sessions = sessions.filter(|session| value_of(group, &session.name).is_some());
+    services
+        .map(|service| service.node.clone())
+        .chain(sessions.map(|session| session.node.clone()))
+        .collect()
+}

@@ -1,0 +1,26 @@
+//! Pure: the last move of a group, for `status`.
+
+use vip_store::history::Move;
+
+use crate::operate::text::{one_line, sentence};
+
+/// Returns the newest move on record, unless it cannot be the last: a leader of an earlier version writes none.
+pub(crate) fn of(newest: Option<Move>, leader: Option<&str>) -> Option<Move> {
+    newest.filter(|it| leader.is_none_or(|leader| leader == it.to))
+}
+
+/// Returns the paragraph about it.
+pub(crate) fn text(last: Option<&Move>) -> String {
+    let Some(last) = last else {
+        return String::new();
+    };
+    let from = last
+        .from
+        .as_ref()
+        .map(|from| format!("from {} ", one_line(from)));
+    let (at, to, why) = (one_line(&last.at), one_line(&last.to), sentence(last.why()));
+    format!(
+        "\n  last move {at}, {}to {to}: {why}\n",
+        from.unwrap_or_default()
+    )
+}

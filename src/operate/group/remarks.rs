@@ -1,0 +1,73 @@
+//! Pure: sentences about a group: what the list of sessions shows to be wrong, and why this host does not lead.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::data::HostData;
+use super::view::{GroupView, HostRole};
+use crate::operate::text::{seconds, sentence, since_when};
+use crate::status::verdict::{Reason, State, code};
+
+/// Returns what the sessions show to be wrong. `written` is the trigger value that the key contains.
+pub(crate) fn of_sessions(
+    view: &GroupView,
+    written: Option<&str>,
+    parts: &BTreeMap<String, HostData>,
+) -> Vec<Reason> {
+    let mut reasons = Vec::new();
+    if let (Some(leader), Some(written)) = (&view.leader, written)
+        && leader != written
+    {
+        let what = format!(
+            "trigger value is {leader}, the key says {written}: somebody wrote over it, or vip-manager compares another value"
+        );
+        reasons.push(State::AtRisk.because(
+            code::KEY_OVERWRITTEN,
+            what,
+            "the leader writes it again; stop what else writes this key",
+        ));
+    }
+    for (value, part) in parts {
+        let nodes =
+            BTreeSet::from_iter(part.sessions.iter().filter_map(|(_, node)| node.as_deref()));
+        if nodes.len() > 1 {
+            let what = format!(
+                "several hosts call themselves {value}, on the nodes {}",
+                Vec::from_iter(nodes).join(", ")
+            );
+            reasons.push(State::AtRisk.because(
+                code::SAME_NAME,
+                what,
+                "give each a trigger value of its own",
+            ));
+        }
+    }
+    reasons
+}
+
+/// Returns why this host does not lead. The best source for this is its own daemon.
+pub(crate) fn why_not_here(view: &GroupView, own: &str) -> Option<String> {
+    let here = view.here()?;
+    let why = match &view.daemon {
+        Some(daemon) => {
+            let why = sentence(daemon.why.as_ref()?);
+            match daemon.lock_delay_left_ms {
+                // Where nobody leads, another remark says how to end this wait.
+                Some(left) if daemon.long_wait_ms().is_some() => format!(
+                    "it is no voter of the last leader, and waits, about {} left",
+                    seconds(left)
+                ),
+                Some(left) => format!("{why}, about {} left", seconds(left)),
+                None => since_when(&why, daemon.why_since.as_deref().unwrap_or_default()),
+            }
+        }
+        None if here.role == HostRole::Leader => return None,
+        None if here.role == HostRole::Missing => "no daemon answers here".to_owned(),
+        None if !here.fit => here.health.clone(),
+        None => format!("{} leads", view.leader.as_ref()?),
+    };
+    Some(format!("{own}, this host, does not lead: {why}"))
+}
+
+/// What is most likely true of a host that takes part in other groups, and not in this one.
+pub(crate) const TAKES_NO_PART: &str = "it takes no part, most likely because it has no file for this group, or was not \
+     reloaded since that came; else status on that host says why";

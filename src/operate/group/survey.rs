@@ -1,0 +1,465 @@
+//! Pure: combines what the store and this host's daemon say about a group.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use vip_core::election::candidate::{Candidate, GroupRead, differ, is_demoted};
+use vip_core::election::lock::{LockState, VACANT};
+use vip_core::election::session::SessionId;
+use vip_core::election::voters::{ListNumber, Voters};
+use vip_store::admin::{CheckState, Note};
+use vip_store::servers::Servers;
+use vip_store::text::shell_word;
+
+use super::data::{GroupData, HostData, parts};
+use super::last_move;
+use super::remarks::{of_sessions, why_not_here};
+use super::view::{GroupView, HostRole, HostView, Lock};
+use crate::operate::text::{moment, named, one_line, sentence, since_when, with};
+use crate::status::verdict::{Election, Facts, HostReport, State, Verdict, judge};
+use crate::status::{GroupReport, Role as Own, mistakes};
+use crate::wording;
+
+/// Combines the data about a group into one view. `own` is this host's trigger value.
+pub fn survey(group: &str, own: &str, check_id: Option<&str>, seen: GroupData) -> GroupView {
+    judged(group, own, check_id, seen, None, (Duration::ZERO, 0))
+}
+
+/// Does the same with what else the verdict needs: the store's servers, the TTL of the sessions, and the time.
+pub(crate) fn judged(
+    group: &str,
+    own: &str,
+    check_id: Option<&str>,
+    seen: GroupData,
+    servers: Option<&Result<Servers, String>>,
+    (ttl, at): (Duration, u64),
+) -> GroupView {
+    let parts = parts(group, &seen);
+    let state = seen.lock.clone();
+    let (lock, holder, written) = match &state {
+        LockState::Held { by, value, .. } => {
+            let written = Some(one_line(value)).filter(|value| !value.is_empty());
+            (Lock::Held, Some(by.clone()), written)
+        }
+        LockState::Released { .. } => (Lock::Released, None, None),
+        LockState::Abandoned { value, list, .. } => {
+            let goes_on = list.is_some_and(|list| goes_on(value, list, &parts, &seen));
+            let leader = goes_on.then(|| one_line(value));
+            (Lock::Abandoned, None, leader)
+        }
+        LockState::Missing => (Lock::Missing, None, None),
+        LockState::NotALock { .. } => (Lock::NotALock, None, None),
+    };
+    // The owner of the session is more reliable than the value of the key, which anybody may have
+    // overwritten.
+    let known = holder.as_ref().and_then(|holder| {
+        let mut parts = parts.iter();
+        parts.find(|(_, part)| part.sessions.iter().any(|(id, _)| id == holder))
+    });
+    let leader = known
+        .map(|(value, _)| value.clone())
+        .or_else(|| written.clone());
+    let leader = leader.filter(|leader| match &holder {
+        Some(holder) => !is_silent(leader, holder, &parts, &seen),
+        None => true,
+    });
+    let own = seen.daemon.as_ref().map_or(own, |daemon| &daemon.value);
+    let views = parts.iter().map(|(value, part)| {
+        let leads = leader.as_ref() == Some(value);
+        let is_twin = leads && seen.daemon.as_ref().is_some_and(GroupReport::is_idle_twin);
+        view(
+            value,
+            part,
+            leads,
+            value == own && !is_twin,
+            check_id,
+            &seen,
+        )
+    });
+    let mut hosts: Vec<HostView> = views.collect();
+    if let Some(leader) = &leader
+        && !hosts.iter().any(|host| host.host == *leader)
+    {
+        hosts.push(unknown_leader(leader));
+        hosts.sort_by(|a, b| a.host.cmp(&b.host));
+    }
+    if let Some(holder) = &holder {
+        mark_other_addresses(&mut hosts, holder, &seen.below);
+    }
+    let list = leader.as_ref().and_then(|_| list_in_force(&state, &seen));
+    let voters = list.map_or_else(Vec::new, |list| voters(list, leader.as_deref()));
+    let lock_delay = list.map(|list| list.lock_delay);
+    if lock == Lock::Abandoned {
+        for host in hosts
+            .iter_mut()
+            .filter(|host| host.role == HostRole::Leader)
+        {
+            (host.fit, host.health) = (false, without_session(&voters));
+        }
+    }
+    let members = seen.below.members.iter().filter(|it| it.machine.is_some());
+    let mut view = GroupView {
+        group: group.to_owned(),
+        addresses: Vec::new(),
+        lock,
+        switchover: seen
+            .below
+            .request
+            .as_ref()
+            .map(|request| request.to.clone().unwrap_or_default()),
+        voters,
+        lock_delay_ms: lock_delay.and_then(|delay| delay.as_millis().try_into().ok()),
+        is_direct: list.is_some_and(|list| list.is_direct),
+        last_move: last_move::of(seen.last_move.clone(), leader.as_deref()),
+        leader,
+        hosts,
+        members: members.map(|member| member.value.clone()).collect(),
+        remarks: Vec::new(),
+        faults: Vec::new(),
+        verdict: Verdict::default(),
+        unseen: unseen(&seen),
+        daemon: seen.daemon.clone(),
+        session: holder,
+        host_drains: Arc::clone(&seen.host_drains),
+    };
+    let unfit = view
+        .hosts
+        .iter()
+        .filter(|it| !it.fit && (it.drained || it.role != HostRole::Missing));
+    let unfit = &unfit
+        .map(|it| (it.host.clone(), it.health.clone()))
+        .collect();
+    view.verdict = judge(&Facts {
+        leader: view.leader.as_deref(),
+        election: Some(Election {
+            lock: &state,
+            entries: &seen.below,
+            unfit,
+            ttl,
+            at,
+        }),
+        servers,
+        found: &of_sessions(&view, written.as_deref(), &parts),
+        ..Facts::of(seen.daemon.as_ref())
+    });
+    let known = view
+        .verdict
+        .reasons
+        .iter()
+        .filter(|it| it.state != State::Unknown);
+    view.faults = known.map(ToString::to_string).collect();
+    let here = why_not_here(&view, own);
+    view.remarks = view.faults.iter().cloned().chain(here).collect();
+    view
+}
+
+/// Keeps commands from counting on candidates that would hold none of the leader's addresses.
+fn mark_other_addresses(hosts: &mut [HostView], holder: &SessionId, below: &GroupRead) {
+    for candidate in &below.candidates {
+        let vips = below.vips.of(&candidate.session);
+        if differ(&vips, &below.vips.of(holder))
+            && let Some(host) = hosts
+                .iter_mut()
+                .find(|it| it.fit && it.host == candidate.value)
+        {
+            host.fit = false;
+            host.health = format!(
+                "has other virtual IPs ({}), and leads with them only if all hosts with the leader's are drained or lost",
+                mistakes::list(&vips)
+            );
+        }
+    }
+}
+
+/// Adds the hosts that are drained in all their groups to the groups that do not show them. Several groups
+/// of a process share a session, which is named after one of them, and a drained host has no entry in any.
+pub(crate) fn show_host_drains(groups: &mut [GroupView], drains: &BTreeMap<String, Note>) {
+    for (value, note) in drains {
+        let Some(known) = groups.iter().find_map(|group| group.host(value)).cloned() else {
+            continue;
+        };
+        let host = HostView {
+            role: HostRole::Standby,
+            since: None,
+            priority: None,
+            fit: false,
+            health: drained(Some(note)),
+            drained: true,
+            ..known
+        };
+        for group in groups.iter_mut().filter(|one| one.host(value).is_none()) {
+            group.hosts.push(host.clone());
+            group.hosts.sort_by(|a, b| a.host.cmp(&b.host));
+        }
+    }
+}
+
+/// Returns whether a leader whose session has ended goes on, because other hosts vouch for it. Its own
+/// daemon knows that, and so do those that vouch. Only where none of them runs on this host, the
+/// leader's service in Consul counts.
+fn goes_on(
+    leader: &str,
+    list: ListNumber,
+    parts: &BTreeMap<String, HostData>,
+    seen: &GroupData,
+) -> bool {
+    let listed = seen.below.voters.as_ref().map(|read| &read.voters);
+    let listed = listed.filter(|voters| voters.number == list);
+    let is_listed = |daemon| listed.is_some_and(|list| lists_daemon(list, daemon, &seen.below));
+    let is_namesake = |entry: &Candidate| {
+        entry.value == leader && listed.is_some_and(|list| !lists_entry(list, entry))
+    };
+    match &seen.daemon {
+        _ if leader == VACANT => false,
+        Some(daemon) if daemon.leader.as_deref() == Some(leader) => true,
+        Some(daemon) if daemon.value == leader || is_listed(daemon) => false,
+        // The service may be that of the host which has replaced the leader.
+        _ if seen.below.candidates.iter().any(is_namesake) => false,
+        Some(_) | None => parts
+            .get(leader)
+            .is_some_and(|part| part.alive == Some(true) && part.leads_since.is_some()),
+    }
+}
+
+/// Returns whether this host's daemon is a voter. Its entry says on which machine and at which address it runs.
+fn lists_daemon(list: &Voters, daemon: &GroupReport, below: &GroupRead) -> bool {
+    let mut entries = below.candidates.iter().chain(&below.witnesses);
+    match entries.find(|entry| daemon.session.as_deref() == Some(entry.session.as_str())) {
+        Some(entry) => lists_entry(list, entry),
+        None => below.members.iter().any(|member| {
+            let address = Some(member.contact.address);
+            member.value == daemon.value
+                && address != daemon.twin
+                && list.lists(&member.value, member.machine, address)
+        }),
+    }
+}
+
+fn lists_entry(list: &Voters, entry: &Candidate) -> bool {
+    let address = entry.contact.map(|contact| contact.address);
+    list.lists(&entry.value, entry.machine, address)
+}
+
+/// Returns whether the daemon of a host that has the lock does not lead: it says so itself, or does not
+/// live.
+fn is_silent(
+    leader: &str,
+    holder: &SessionId,
+    parts: &BTreeMap<String, HostData>,
+    seen: &GroupData,
+) -> bool {
+    match &seen.daemon {
+        // A session that has just got or lost the lock may still be in the other role.
+        Some(daemon) if daemon.value == leader => {
+            daemon.role == Own::Standby && daemon.session.as_deref() == Some(holder.as_str())
+        }
+        Some(_) | None => parts
+            .get(leader)
+            .is_some_and(|part| part.alive == Some(false)),
+    }
+}
+
+/// Returns the list of voters beside the lock, if the lock is guarded by it.
+fn list_in_force<'a>(state: &LockState, seen: &'a GroupData) -> Option<&'a Voters> {
+    let (LockState::Held { list, .. } | LockState::Abandoned { list, .. }) = state else {
+        return None;
+    };
+    let read = seen.below.voters.as_ref()?;
+    (Some(read.voters.number) == *list).then_some(&read.voters)
+}
+
+/// Returns the hosts that vouch for the leader, as the list says.
+fn voters(list: &Voters, leader: Option<&str>) -> Vec<String> {
+    let values = list.hosts.iter().map(|host| one_line(&host.value));
+    values
+        .filter(|value| Some(value.as_str()) != leader)
+        .collect()
+}
+
+fn view(
+    value: &str,
+    part: &HostData,
+    leads: bool,
+    here: bool,
+    check_id: Option<&str>,
+    seen: &GroupData,
+) -> HostView {
+    let daemon = seen.daemon.as_ref().filter(|_| here);
+    // A session that groups share is named after one of them, so only the daemon knows it for the others.
+    let has_session = !part.sessions.is_empty() || daemon.is_some_and(|own| own.session.is_some());
+    let role = if leads {
+        HostRole::Leader
+    } else if part.candidate.is_some() {
+        HostRole::Candidate
+    } else if part.is_witness {
+        HostRole::Witness
+    } else if part.is_known && part.is_off() && daemon.is_none() {
+        HostRole::Missing
+    } else if !has_session {
+        HostRole::Absent
+    } else {
+        HostRole::Standby
+    };
+    let (fit, health) = health(value, part, role, check_id, seen, daemon);
+    let told = daemon.filter(|daemon| (daemon.role == Own::Leader) == leads);
+    let since = match told {
+        Some(daemon) => Some(daemon.since.clone()),
+        // The service of a process with several groups says since when it leads any of them.
+        None if leads => list_in_force(&seen.lock, seen)
+            .and(seen.led_since.clone())
+            .or_else(|| part.leads_since.clone()),
+        None => part.since.clone(),
+    };
+    HostView {
+        host: value.to_owned(),
+        role,
+        since: since.as_deref().map(moment),
+        node: part.node.clone(),
+        priority: part.candidate.or(daemon.map(|daemon| daemon.priority)),
+        fit,
+        health,
+        drained: part.drained,
+        here,
+    }
+}
+
+const HEALTH_UNKNOWN: &str = "not known: its session is not vip-elector's, or cannot be read";
+
+/// Returns the view of a leader about which only the value that it has written is known.
+fn unknown_leader(value: &str) -> HostView {
+    HostView {
+        host: value.to_owned(),
+        role: HostRole::Leader,
+        since: None,
+        node: None,
+        priority: None,
+        fit: true,
+        health: HEALTH_UNKNOWN.to_owned(),
+        drained: false,
+        here: false,
+    }
+}
+
+/// Returns the health of a leader that goes on although its session has ended.
+fn without_session(voters: &[String]) -> String {
+    let who = match voters {
+        [] => "others vouch".to_owned(),
+        voters => vouching(voters),
+    };
+    format!("its session has ended; {who} for it")
+}
+
+/// Returns the hosts with the verb: `web2, web3 vouch`.
+pub(crate) fn vouching(hosts: &[String]) -> String {
+    let verb = if hosts.len() == 1 { "vouches" } else { "vouch" };
+    format!("{} {verb}", named(hosts))
+}
+
+fn health(
+    value: &str,
+    part: &HostData,
+    role: HostRole,
+    check_id: Option<&str>,
+    seen: &GroupData,
+    daemon: Option<&GroupReport>,
+) -> (bool, String) {
+    if part.drained {
+        let note = seen.notes.get(value);
+        return (false, drained(note.or(seen.host_drains.get(value))));
+    }
+    if role == HostRole::Missing {
+        return (
+            false,
+            format!(
+                "off, or cut off; if it is gone for good: vip-elector retire {}",
+                shell_word(value)
+            ),
+        );
+    }
+    let check = part.node.as_ref().and_then(|node| seen.checks.get(node));
+    match (check_id, check) {
+        (Some(id), Some(Some(check))) if check.state == CheckState::Critical => {
+            // Consul does not say since when the check is critical. The host does, if it has no
+            // session because of the check.
+            let word = part
+                .why_not_leading
+                .as_ref()
+                .filter(|_| part.sessions.is_empty());
+            let since = word.map(|word| format!(" since {}", moment(&word.since)));
+            let state = format!("check {id} is critical{}", since.unwrap_or_default());
+            return (false, with(&state, &check.output));
+        }
+        (Some(id), Some(None)) => {
+            return (false, format!("no check {id} is to be seen on its node"));
+        }
+        (_, _) => {}
+    }
+    if let Some(daemon) = daemon.filter(|daemon| daemon.healthy == Some(false)) {
+        let only_prefers = daemon
+            .host_report
+            .as_ref()
+            .is_some_and(|it| it.failing.is_some());
+        let may_lead = matches!(role, HostRole::Leader | HostRole::Candidate);
+        return (only_prefers && may_lead, sentence(&daemon.health));
+    }
+    match role {
+        _ if part.alive == Some(false) => (false, "its daemon does not answer".to_owned()),
+        HostRole::Leader if part.is_off() && daemon.is_none() => (true, HEALTH_UNKNOWN.to_owned()),
+        _ if part.candidate.is_some_and(is_demoted) => {
+            let report = HostReport::stored(&seen.below, value);
+            (true, sentence(HostReport::why_failing(report.as_ref())))
+        }
+        HostRole::Leader | HostRole::Candidate => (true, "healthy".to_owned()),
+        HostRole::Witness => (true, "vouches for the leader, and never leads".to_owned()),
+        HostRole::Standby | HostRole::Absent | HostRole::Missing => {
+            let own = daemon.filter(|daemon| !daemon.candidate && part.sessions.is_empty());
+            if let Some(why) = own.and_then(|daemon| daemon.why.as_ref()) {
+                return (false, sentence(why));
+            }
+            let why = match (&part.why_not_leading, role, part.alive) {
+                (Some(word), _, Some(true)) => since_when(&sentence(&word.why), &word.since),
+                (_, HostRole::Standby, _) => {
+                    // Other groups may still use the session and the service that are named after this one.
+                    "no standby yet: it has just started, is not healthy, lacks the right to be one, or no longer \
+                     has this group"
+                        .to_owned()
+                }
+                (_, _, Some(true)) => {
+                    "no session: it is being started, its check fails, or it no longer has this group".to_owned()
+                }
+                (_, _, _) => "not running, or without a session".to_owned(),
+            };
+            (false, why)
+        }
+    }
+}
+
+pub(crate) fn drained(note: Option<&Note>) -> String {
+    let mut text = "drained".to_owned();
+    if let Some(Note { by, since }) = note {
+        for (word, what) in [(" by ", one_line(by)), (" since ", moment(since))] {
+            if !what.is_empty() {
+                text += word;
+                text += &what;
+            }
+        }
+    }
+    text
+}
+
+fn unseen(seen: &GroupData) -> Vec<String> {
+    let sessions = seen.sessions.as_ref().err().cloned();
+    let services = seen.services.as_ref().err().cloned();
+    let held = seen.lock.holder().is_some();
+    // Consul before 1.11 leaves out what a token may not read, and does not say so.
+    let hidden = held && seen.sessions.as_ref().is_ok_and(|all| all.is_empty());
+    let store = wording::store();
+    let hidden = store.read_sessions.filter(|_| hidden).map(|right| {
+        format!(
+            "somebody holds the lock by a session that is not shown: the {} needs {right}",
+            store.account
+        )
+    });
+    [sessions, services, hidden].into_iter().flatten().collect()
+}

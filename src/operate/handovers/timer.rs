@@ -1,0 +1,112 @@
+//! Pure: measures how long the lock takes to get from one holder to the next, as blocking reads
+//! show it.
+
+use std::time::Duration;
+
+use vip_core::election::lock::LockState;
+use vip_core::election::session::SessionId;
+
+/// Follows the lock from one holder to the next.
+#[derive(Clone, Debug)]
+pub(crate) struct HandoverTimer {
+    from: Option<SessionId>,
+    began: Duration,
+    free_since: Option<Duration>,
+}
+
+/// The result: the lock has a new holder.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Handover {
+    /// The trigger value that the new holder has written.
+    pub(crate) to: String,
+    /// The time from the start of the timer until the new holder was first seen.
+    pub(crate) after: Duration,
+    /// For how long nobody was seen to hold the lock.
+    pub(crate) free: Duration,
+}
+
+impl HandoverTimer {
+    /// Starts the timer. `from` is the present holder of the lock.
+    pub(crate) fn new(from: Option<SessionId>, now: Duration) -> Self {
+        Self {
+            from,
+            began: now,
+            free_since: None,
+        }
+    }
+
+    /// Records the state of the lock at `now`. Returns the handover once the lock has a new holder.
+    pub(crate) fn see(&mut self, now: Duration, state: &LockState) -> Option<Handover> {
+        match state {
+            LockState::Held { by, .. } if self.from.as_ref() == Some(by) => None,
+            LockState::Held { value, .. } => Some(Handover {
+                to: value.clone(),
+                after: now.saturating_sub(self.began),
+                free: self
+                    .free_since
+                    .map_or(Duration::ZERO, |since| now.saturating_sub(since)),
+            }),
+            LockState::Missing
+            | LockState::Released { .. }
+            | LockState::Abandoned { .. }
+            | LockState::NotALock { .. } => {
+                self.free_since.get_or_insert(now);
+                None
+            }
+        }
+    }
+}
+
+impl Handover {
+    /// Returns the times as text that continues "web2 leads now,".
+    pub(crate) fn words(&self) -> String {
+        let after = seconds(self.after);
+        if self.free.is_zero() {
+            format!("after {after}")
+        } else {
+            format!("after {after}; nobody led for {}", seconds(self.free))
+        }
+    }
+}
+
+fn seconds(time: Duration) -> String {
+    format!("{:.2} s", time.as_secs_f64())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn held(by: &str) -> LockState {
+        LockState::Held {
+            by: SessionId::new(by),
+            value: format!("host of {by}"),
+            index: 7,
+            is_marked: true,
+            list: None,
+        }
+    }
+
+    fn ms(millis: u64) -> Duration {
+        Duration::from_millis(millis)
+    }
+
+    #[test]
+    fn a_handover_has_nothing_between_the_hands() {
+        let mut timer = HandoverTimer::new(Some(SessionId::new("a")), ms(1000));
+        assert_eq!(timer.see(ms(1100), &held("a")), None);
+        let passed = timer.see(ms(1210), &held("b")).unwrap();
+        assert_eq!(passed.to, "host of b");
+        assert_eq!(passed.words(), "after 0.21 s");
+    }
+
+    #[test]
+    fn a_lock_that_was_free_was_so_from_the_first_sight_of_it() {
+        let mut timer = HandoverTimer::new(Some(SessionId::new("a")), ms(1000));
+        let index = 7;
+        assert_eq!(timer.see(ms(1100), &LockState::Released { index }), None);
+        assert_eq!(timer.see(ms(1300), &LockState::Released { index }), None);
+        let passed = timer.see(ms(1440), &held("b")).unwrap();
+        assert_eq!(passed.words(), "after 0.44 s; nobody led for 0.34 s");
+    }
+}

@@ -1,0 +1,91 @@
+//! Driver: a command that moves leaders ends when others vouch for the new ones.
+//!
+//! An operator may stop Consul on a host as soon as its groups have been moved. If that is Consul's own leader,
+//! the store is silent for seconds, and only leaders that others vouch for keep their addresses.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+use vip_store::admin::Admin;
+
+use crate::config::Group;
+use crate::operate::{GroupView, HostRole, Operator, PACE};
+
+/// How long to wait for that. Hundreds of groups that have moved at once need a second or two.
+const LIMIT: Duration = Duration::from_secs(5);
+
+impl<S: Admin> Operator<'_, S> {
+    /// Returns the groups whose leader other hosts vouch for.
+    pub(crate) async fn vouched_groups(&self) -> Vec<Arc<Group>> {
+        let views = self.inspector.look_at_all(self.groups).await;
+        let views = views.map(|(views, _)| views).unwrap_or_default();
+        let groups = self.groups.iter().zip(&views);
+        let vouched = groups.filter(|(_, view)| !view.voters.is_empty());
+        vouched.map(|(group, _)| Arc::clone(group)).collect()
+    }
+
+    /// Waits until other hosts vouch for the leader of each of these groups.
+    pub(crate) async fn until_vouched(&self, mut groups: Vec<Arc<Group>>) {
+        let vouched = async {
+            while !groups.is_empty() {
+                let Ok((views, _)) = self.inspector.look_at_all(&groups).await else {
+                    return;
+                };
+                let mut views = views.into_iter();
+                groups.retain(|_| views.next().is_some_and(|view| lacks_voters(&view)));
+                if !groups.is_empty() {
+                    sleep(PACE).await;
+                }
+            }
+        };
+        let _ = timeout(LIMIT, vouched).await;
+    }
+}
+
+/// Returns whether nobody vouches for a leader yet, although a host could.
+/// The next leader may not know that it leads yet, so none is no reason to stop.
+fn lacks_voters(view: &GroupView) -> bool {
+    let vouches = |role| matches!(role, HostRole::Candidate | HostRole::Witness);
+    let has_others = view.hosts.iter().any(|host| vouches(host.role));
+    view.voters.is_empty() && (has_others || !view.members.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::operate::HostView;
+    use crate::operate::group::alone;
+
+    #[test]
+    fn who_leads_alone_is_not_waited_for() {
+        let lacks_with = |leader: Option<&str>, role: HostRole, voters: &[&str]| {
+            let host = |host: &str, role| HostView {
+                host: host.to_owned(),
+                role,
+                since: None,
+                node: None,
+                priority: Some(0),
+                fit: true,
+                health: String::new(),
+                drained: false,
+                here: false,
+            };
+            let mut view = alone::view("vip/web", "", None);
+            view.leader = leader.map(str::to_owned);
+            view.voters = voters.iter().map(ToString::to_string).collect();
+            view.hosts = vec![host("web1", HostRole::Leader), host("web2", role)];
+            lacks_voters(&view)
+        };
+        let lacks = |role, voters: &[&str]| lacks_with(Some("web1"), role, voters);
+        assert!(lacks(HostRole::Candidate, &[]));
+        assert!(lacks(HostRole::Witness, &[]));
+        assert!(!lacks(HostRole::Candidate, &["web2"]));
+        assert!(!lacks(HostRole::Standby, &[]), "it is no member");
+        let mut view = alone::view("vip/web", "", None);
+        view.members = vec!["web2".to_owned()];
+        assert!(lacks_voters(&view), "a drained host vouches, too");
+        let next = lacks_with(None, HostRole::Candidate, &[]);
+        assert!(next, "it is about to lead");
+    }
+}

@@ -1,0 +1,72 @@
+//! Driver: asks a daemon of this host over its control socket.
+
+use std::io::{self, Read, Write};
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use nix::sys::socket::{getsockopt, sockopt};
+
+use crate::runtime::{RuntimeDirectory, control};
+
+/// The longest answer that is read, in bytes: 10,000 files of 6 KiB.
+const MAX_ANSWER: u64 = 64 * 1024 * 1024;
+
+/// The control socket of a running daemon.
+#[derive(Debug)]
+pub(crate) struct Control {
+    pub(crate) pid: u32,
+    pub(crate) user: u32,
+    path: PathBuf,
+}
+
+impl Control {
+    /// Returns those that this user may use. Daemons of earlier versions have none.
+    pub(crate) fn all() -> Vec<Self> {
+        let directories = directories();
+        let paths = directories.iter().flat_map(control::sockets);
+        paths.filter_map(Self::at).collect()
+    }
+
+    /// Returns that of a process.
+    pub(crate) fn of(pid: u32) -> Option<Self> {
+        Self::all().into_iter().find(|control| control.pid == pid)
+    }
+
+    /// Sends a request, and returns the answer.
+    pub(crate) fn ask(&self, request: &str, patience: Duration) -> io::Result<Vec<u8>> {
+        let mut stream = UnixStream::connect(&self.path)?;
+        // How far the answer is trusted depends on the user, and the path may lead elsewhere by now.
+        if peer(&stream) != Some((self.pid, self.user)) {
+            return Err(io::ErrorKind::ConnectionReset.into());
+        }
+        stream.set_read_timeout(Some(patience))?;
+        stream.write_all(request.as_bytes())?;
+        let mut length = [0; 8];
+        stream.read_exact(&mut length)?;
+        let (length, mut answer) = (u64::from_be_bytes(length), Vec::new());
+        stream
+            .take(length.min(MAX_ANSWER))
+            .read_to_end(&mut answer)?;
+        match answer.len() as u64 == length {
+            true => Ok(answer),
+            false => Err(io::ErrorKind::InvalidData.into()),
+        }
+    }
+
+    fn at(path: PathBuf) -> Option<Self> {
+        let (pid, user) = peer(&UnixStream::connect(&path).ok()?)?;
+        Some(Self { pid, user, path })
+    }
+}
+
+/// Returns the directories in which daemons are looked for.
+pub(crate) fn directories() -> Vec<RuntimeDirectory> {
+    RuntimeDirectory::all(RuntimeDirectory::variable().as_deref())
+}
+
+/// Returns the process and the user at the other end.
+fn peer(stream: &UnixStream) -> Option<(u32, u32)> {
+    let peer = getsockopt(stream, sockopt::PeerCredentials).ok()?;
+    Some((peer.pid().try_into().ok()?, peer.uid()))
+}

@@ -1,0 +1,78 @@
+//! Applier: finds the daemons that run on this host, by their status sockets.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use nix::sys::socket::{getsockopt, sockopt};
+
+use super::{PATIENCE, reports_at};
+use crate::runtime::RuntimeDirectory;
+use crate::status::GroupReport;
+
+/// A daemon that runs on this host.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RunningDaemon {
+    pub(crate) pid: u32,
+    socket: PathBuf,
+}
+
+/// The daemons of this host.
+#[derive(Debug, Default)]
+pub(crate) struct RunningDaemons {
+    /// Those that this user may ask, by process id.
+    pub(crate) seen: Vec<RunningDaemon>,
+    /// Whether there is a socket that this user may not use.
+    pub(crate) is_one_hidden: bool,
+}
+
+impl RunningDaemon {
+    /// Asks the daemon for the reports on its groups; none if it does not answer in time.
+    pub(crate) fn reports(&self, patience: Duration) -> Vec<GroupReport> {
+        reports_at(&self.socket, patience)
+    }
+
+    /// Asks the daemon for the trigger keys of its groups.
+    pub(crate) fn groups(&self) -> Vec<String> {
+        let reports = self.reports(PATIENCE).into_iter();
+        reports.map(|report| report.group).collect()
+    }
+}
+
+/// Finds the daemons that have a socket in one of these directories. A socket that a dead daemon has
+/// left there does not count.
+pub(crate) fn running(directories: &[RuntimeDirectory]) -> RunningDaemons {
+    let (mut found, mut known) = (RunningDaemons::default(), BTreeSet::new());
+    // systemd keeps the directory of a dynamic user where only root can look.
+    let is_closed = |it: &RuntimeDirectory| {
+        fs::read_dir(it.path()).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
+    };
+    found.is_one_hidden = directories.iter().any(is_closed);
+    for socket in directories.iter().flat_map(RuntimeDirectory::sockets) {
+        // All groups of a daemon share one socket, which has a path for each.
+        let is_new = fs::symlink_metadata(&socket)
+            .is_ok_and(|about| known.insert((about.dev(), about.ino())));
+        if !is_new {
+            continue;
+        }
+        match UnixStream::connect(&socket) {
+            Ok(stream) => {
+                let peer = getsockopt(&stream, sockopt::PeerCredentials);
+                // The kernel says 0 for a process of a container that this one cannot see.
+                let pid = peer.ok().and_then(|peer| u32::try_from(peer.pid()).ok());
+                match pid.filter(|pid| *pid > 0) {
+                    Some(pid) if found.seen.iter().any(|other| other.pid == pid) => {}
+                    Some(pid) => found.seen.push(RunningDaemon { pid, socket }),
+                    None => found.is_one_hidden = true,
+                }
+            }
+            Err(error) => found.is_one_hidden |= error.kind() == ErrorKind::PermissionDenied,
+        }
+    }
+    found.seen.sort_by_key(|daemon| daemon.pid);
+    found
+}

@@ -1,0 +1,403 @@
+//! Applier: the settings of a command: those that were typed or, if none name a group, those of the
+//! daemon that runs on this host.
+//!
+//! The latter are the arguments and the environment that the daemon was started with, as an
+//! administrator would look them up. Only root may read them (proc(5)). They do not come over the
+//! daemon's socket, because there are secrets among them.
+//!
+//! The daemon's user could have forged both, and must gain nothing by that. So the files that they name
+//! are read with the rights of that user, and the variables of this process, which may hold another
+//! token, do not count beside them.
+
+use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
+use std::fs;
+use std::io::{self, Write};
+use std::os::unix::ffi::OsStrExt;
+use std::path::PathBuf;
+
+use thiserror::Error;
+
+use super::PATIENCE;
+use super::control::directories;
+use super::daemons::{RunningDaemon, running};
+use super::service::{installed_files, why_none_runs};
+use crate::cli::{self, Cli, Command};
+use crate::config::process_environment;
+use crate::operate::pick;
+use crate::operate::text::one_line;
+use crate::process::privileges::{self, FileRights};
+use crate::status::GroupReport;
+
+/// How many daemons are listed at most.
+const LISTED: usize = 20;
+
+/// The settings of a command.
+#[derive(Debug)]
+pub struct Settings {
+    /// The flags: those that were typed, after those of the daemon.
+    pub cli: Cli,
+    /// The daemon whose settings are used, and how it was started.
+    daemon: Option<(RunningDaemon, Startup)>,
+}
+
+/// Why there are no settings.
+#[derive(Debug, Error)]
+pub enum SettingsError {
+    /// Only root can see how the daemon was started.
+    #[error("only root may ask the vip-elector of this host: sudo vip-elector {command}")]
+    NotRoot {
+        /// The command that was typed.
+        command: String,
+    },
+    /// No daemon runs, and there is not exactly one file that could be meant.
+    #[doc(hidden)]
+    #[error("{0}; name a file with --config, or a group with --trigger-key{1}")]
+    NoneRuns(String, String),
+    /// It is not clear which daemon is meant.
+    #[error("several vip-electors run on this host; choose one by a group that it has:{listed}")]
+    Several {
+        /// A line for each daemon.
+        listed: String,
+    },
+    /// No daemon has the group.
+    #[error("no vip-elector of this host has this group; there are:{listed}")]
+    NoSuchDaemon {
+        /// A line for each daemon.
+        listed: String,
+    },
+    /// Two flags name the group.
+    #[error("--daemon is for where neither a file nor a group is named: leave one of them out")]
+    NotNeeded,
+    /// Another version of the program may have been installed since the daemon was started.
+    #[error(
+        "the flags of the running vip-elector (process {pid}) mean nothing to this version: restart it, or name its \
+         file with --config"
+    )]
+    Flags {
+        /// The process id of the daemon.
+        pid: u32,
+    },
+    /// The daemon has ended meanwhile, or the kernel hides it.
+    #[error("looking up how vip-elector (process {pid}) was started")]
+    Startup {
+        /// The process id of the daemon.
+        pid: u32,
+        /// The kernel's error.
+        #[source]
+        source: io::Error,
+    },
+}
+
+/// How a daemon was started.
+#[derive(Debug)]
+struct Startup {
+    arguments: Vec<OsString>,
+    environment: BTreeMap<OsString, OsString>,
+    /// Where its relative paths begin.
+    directory: PathBuf,
+    rights: FileRights,
+}
+
+impl Settings {
+    /// Returns the settings of a command that was typed like this.
+    ///
+    /// # Errors
+    /// When a daemon runs whose settings this user may not use, or several do.
+    pub fn of(typed: &[OsString], cli: Cli) -> Result<Self, SettingsError> {
+        match names_a_group(&cli) {
+            true if cli.flags.daemon.is_some() => return Err(SettingsError::NotNeeded),
+            true => return Ok(Self { cli, daemon: None }),
+            false => {}
+        }
+        let found = running(&directories());
+        let Some(daemon) = choose(found.seen, &cli)? else {
+            if found.is_one_hidden {
+                return Err(not_root(&cli));
+            }
+            return Self::of_installed_file(cli);
+        };
+        Self::of_daemon(daemon, typed, &cli)
+    }
+
+    /// Returns the settings of this host's only file, and says that no daemon runs.
+    fn of_installed_file(mut cli: Cli) -> Result<Self, SettingsError> {
+        let (why, files) = (why_none_runs(), installed_files());
+        let [file] = files.as_slice() else {
+            let lines = files
+                .iter()
+                .take(LISTED)
+                .map(|it| format!("\n  --config={}", it.display()));
+            return Err(SettingsError::NoneRuns(why, lines.collect()));
+        };
+        let _ = writeln!(io::stderr(), "vip-elector: {why}; using {}", file.display());
+        cli.add_files(files);
+        Ok(Self { cli, daemon: None })
+    }
+
+    /// Returns the settings of each daemon of this host for a command that was typed without saying which
+    /// one is meant. Empty if that was said, or if there is one at most.
+    ///
+    /// # Errors
+    /// See [`of`](Self::of).
+    pub fn of_each(typed: &[OsString], cli: &Cli) -> Result<Vec<Self>, SettingsError> {
+        if names_a_group(cli) || cli.flags.daemon.is_some() || !cli.groups().is_empty() {
+            return Ok(Vec::new());
+        }
+        let found = running(&directories()).seen;
+        if found.len() < 2 {
+            return Ok(Vec::new());
+        }
+        let each = found.into_iter();
+        each.map(|daemon| Self::of_daemon(daemon, typed, cli))
+            .collect()
+    }
+
+    /// Returns the settings of the daemon with this process id, if this user may use them.
+    pub(crate) fn of_process(pid: u32, typed: &[OsString], cli: &Cli) -> Option<Self> {
+        let mut daemons = running(&directories()).seen.into_iter();
+        Self::of_daemon(daemons.find(|daemon| daemon.pid == pid)?, typed, cli).ok()
+    }
+
+    /// Returns the process id of the daemon whose settings these are.
+    pub(crate) fn pid(&self) -> Option<u32> {
+        self.daemon.as_ref().map(|(daemon, _)| daemon.pid)
+    }
+
+    fn of_daemon(
+        daemon: RunningDaemon,
+        typed: &[OsString],
+        cli: &Cli,
+    ) -> Result<Self, SettingsError> {
+        let pid = daemon.pid;
+        let startup = Startup::of(pid).map_err(|source| {
+            if source.kind() == io::ErrorKind::PermissionDenied {
+                not_root(cli)
+            } else {
+                SettingsError::Startup { pid, source }
+            }
+        })?;
+        let cli = startup.with(typed).ok_or(SettingsError::Flags { pid })?;
+        Ok(Self {
+            cli,
+            daemon: Some((daemon, startup)),
+        })
+    }
+
+    /// Returns whether they are those of a daemon.
+    pub const fn has_daemon(&self) -> bool {
+        self.daemon.is_some()
+    }
+
+    /// Returns what the daemon says whose settings these are; nothing if they are not those of a daemon.
+    pub fn reports(&self) -> Vec<GroupReport> {
+        let daemon = self.daemon.as_ref();
+        daemon.map_or_else(Vec::new, |(daemon, _)| daemon.reports(PATIENCE))
+    }
+
+    /// Returns the user and the group of the daemon whose settings these are.
+    pub fn user(&self) -> Option<(u32, u32)> {
+        self.daemon
+            .as_ref()
+            .map(|(_, startup)| startup.rights.user())
+    }
+
+    /// Returns a variable of the environment that counts.
+    pub fn environment(&self, name: &str) -> Option<String> {
+        match &self.daemon {
+            Some((_, startup)) => {
+                let value = startup.environment.get(OsStr::new(name))?;
+                Some(value.to_string_lossy().into_owned())
+            }
+            None => process_environment(name),
+        }
+    }
+
+    /// Reads the configuration with the rights that count.
+    ///
+    /// # Errors
+    /// When the kernel does not allow to change the rights of this process.
+    pub fn reading<T>(&self, read: impl FnOnce() -> T) -> Result<T, privileges::Error> {
+        match &self.daemon {
+            Some((_, startup)) => startup.rights.during(read),
+            None => Ok(read()),
+        }
+    }
+}
+
+pub(crate) fn not_root(cli: &Cli) -> SettingsError {
+    let command = cli.command.map(Command::name).into_iter();
+    let words = Vec::from_iter(command.chain(cli.names.iter().map(|name| one_line(name))));
+    SettingsError::NotRoot {
+        command: words.join(" "),
+    }
+}
+
+/// Returns whether the flags or the environment of this process name a group, so that no daemon has to
+/// be asked.
+pub(crate) fn names_a_group(cli: &Cli) -> bool {
+    let flags = &cli.flags;
+    let is_named = |path: &PathBuf| !path.as_os_str().is_empty();
+    let is_set = |name: &str| process_environment(name).is_some_and(|key| !key.is_empty());
+    let has_file = flags
+        .vip_manager_config
+        .iter()
+        .chain(&flags.config_dir)
+        .any(is_named);
+    has_file
+        || cli.follows()
+        || flags.trigger_key.is_some()
+        || flags.daemon.is_none() && ["VIP_TRIGGER_KEY", "VIP_KEY"].into_iter().any(is_set)
+}
+
+/// Returns the daemon that a command is about; `None` if none runs.
+pub(crate) fn choose(
+    found: Vec<RunningDaemon>,
+    cli: &Cli,
+) -> Result<Option<RunningDaemon>, SettingsError> {
+    let named: Vec<String> = match (&cli.flags.daemon, cli.command) {
+        (Some(group), _) => vec![group.clone()],
+        (None, _) if found.len() < 2 => return Ok(found.into_iter().next()),
+        (None, _) => cli.groups().to_vec(),
+    };
+    let known: Vec<_> = found.into_iter().map(|one| (one.groups(), one)).collect();
+    let has_all = |groups: &[String]| {
+        let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
+        pick::named(&groups, &named).is_ok()
+    };
+    let listed = listed(&known);
+    let mut fitting = known.into_iter().filter(|(groups, _)| has_all(groups));
+    match (fitting.next(), fitting.next()) {
+        (Some((_, daemon)), None) => Ok(Some(daemon)),
+        (Some(_), Some(_)) => Err(SettingsError::Several { listed }),
+        (None, _) if listed.is_empty() => Ok(None),
+        (None, _) => Err(SettingsError::NoSuchDaemon { listed }),
+    }
+}
+
+fn listed(known: &[(Vec<String>, RunningDaemon)]) -> String {
+    let line = |(groups, daemon): &(Vec<String>, RunningDaemon)| {
+        let first = groups
+            .first()
+            .map_or_else(String::new, |group| one_line(group));
+        let more = match groups.len() {
+            0 | 1 => String::new(),
+            count => format!(" and {} more", count - 1),
+        };
+        format!("\n  --daemon={first}{more}  (process {})", daemon.pid)
+    };
+    known.iter().take(LISTED).map(line).collect()
+}
+
+impl Startup {
+    fn of(pid: u32) -> io::Result<Self> {
+        let about = PathBuf::from(format!("/proc/{pid}"));
+        let words = |name: &str| fs::read(about.join(name)).map(|bytes| words(&bytes));
+        let variables = words("environ")?.into_iter();
+        Ok(Self {
+            arguments: words("cmdline")?,
+            environment: variables.filter_map(variable).collect(),
+            directory: fs::read_link(about.join("cwd"))?,
+            rights: FileRights::of(pid)?,
+        })
+    }
+
+    /// Returns the flags of the daemon together with what was typed, which counts more. `None` if this
+    /// version does not know them.
+    fn with(&self, typed: &[OsString]) -> Option<Cli> {
+        let own = cli::parse(self.arguments.iter().cloned()).ok()?;
+        let flags = self.arguments.len().checked_sub(own.ignored)?;
+        let mut all = self.arguments[..flags].to_vec();
+        if own.follows() {
+            // The typed command takes the place of the daemon's.
+            *all.iter_mut().skip(1).find(|word| *word == "follow")? = cli::FOLLOW.into();
+        }
+        let mut cli = cli::parse(all.into_iter().chain(typed.iter().skip(1).cloned())).ok()?;
+        let files = cli
+            .flags
+            .vip_manager_config
+            .iter_mut()
+            .chain(&mut cli.flags.follow.config);
+        for path in files.chain(&mut cli.flags.config_dir) {
+            *path = self.directory.join(&path);
+        }
+        Some(cli)
+    }
+}
+
+/// Splits what proc(5) has between NUL bytes.
+fn words(bytes: &[u8]) -> Vec<OsString> {
+    let bytes = bytes.strip_suffix(&[0]).unwrap_or(bytes);
+    let words = bytes.split(|byte| *byte == 0);
+    words
+        .map(|word| OsStr::from_bytes(word).to_owned())
+        .collect()
+}
+
+fn variable(word: OsString) -> Option<(OsString, OsString)> {
+    let bytes = word.as_bytes();
+    let end = bytes.iter().position(|byte| *byte == b'=')?;
+    let part = |bytes: &[u8]| OsStr::from_bytes(bytes).to_owned();
+    Some((part(&bytes[..end]), part(&bytes[end + 1..])))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+
+    fn typed(words: &[&str]) -> Vec<OsString> {
+        words.iter().map(Into::into).collect()
+    }
+
+    fn startup(arguments: &[u8]) -> Startup {
+        Startup {
+            arguments: words(arguments),
+            environment: words(b"VIP_TRIGGER_VALUE=web1\0EMPTY=\0odd\0A=b=c\0")
+                .into_iter()
+                .filter_map(variable)
+                .collect(),
+            directory: "/srv".into(),
+            rights: FileRights::default(),
+        }
+    }
+
+    #[test]
+    fn the_flags_of_the_daemon_come_before_those_that_were_typed() {
+        let startup =
+            startup(b"/usr/bin/vip-elector\0--vip-manager-config=vip.yml\0-ttl\0" as &[u8]);
+        assert!(startup.with(&typed(&["vip-elector", "status"])).is_none());
+
+        let unit =
+            b"vip-elector\0--vip-manager-config=vip.yml\0--ttl=20s\0--check-id\0\0#\0leads\0";
+        let daemon = self::startup(unit);
+        let cli = daemon
+            .with(&typed(&["vip-elector", "status", "web", "--ttl=30s"]))
+            .unwrap();
+        assert_eq!(cli.command, Some(Command::Status));
+        assert_eq!(cli.names, ["web"]);
+        assert_eq!(cli.flags.vip_manager_config, [Path::new("/srv/vip.yml")]);
+        assert_eq!(cli.flags.ttl.as_deref(), Some("30s"));
+        assert_eq!(cli.flags.check_id.as_deref(), Some(""));
+
+        let without_file =
+            b"vip-elector\0--ip=192.0.2.10/24\0--interface=eth0\0--trigger-key=web\0";
+        let daemon = self::startup(without_file);
+        let chosen = daemon.with(&typed(&["vip-elector", "status", "--daemon=web"]));
+        assert_eq!(chosen.unwrap().flags.trigger_key.as_deref(), Some("web"));
+    }
+
+    #[test]
+    fn only_the_variables_of_the_daemon_count() {
+        let settings = Settings {
+            cli: cli::parse(typed(&["vip-elector", "status"])).unwrap(),
+            daemon: Some((RunningDaemon::default(), startup(b"vip-elector\0"))),
+        };
+        let variable = |name| settings.environment(name);
+        assert_eq!(variable("VIP_TRIGGER_VALUE").as_deref(), Some("web1"));
+        assert_eq!(variable("EMPTY").as_deref(), Some(""));
+        assert_eq!(variable("A").as_deref(), Some("b=c"));
+        assert_eq!(variable("PATH"), None);
+    }
+}

@@ -1,0 +1,41 @@
+//! Driver: `rebalance`: moves leaders until each host has its share.
+
+use std::collections::BTreeMap;
+
+use tokio::time::Instant;
+use vip_store::admin::Admin;
+
+use super::group::balance;
+use super::handovers::Order;
+use super::{Error, GroupView, Operator, text};
+
+impl<S: Admin> Operator<'_, S> {
+    /// Spreads the groups evenly over their hosts, and prints what was moved. Returns whether all moves
+    /// have worked.
+    pub(super) async fn rebalance(&self) -> Result<bool, Error> {
+        let began = Instant::now();
+        let (views, _) = self.inspector.look_at_all(self.groups).await?;
+        let unled = views.iter().filter(|view| view.leader.is_none()).count();
+        if unled > 0 {
+            let unled = text::groups(unled);
+            self.say(&format!(
+                "left out {unled} without a leader: vip-elector status says why"
+            ));
+        }
+        let moves = balance::moves(&views);
+        if moves.is_empty() {
+            self.say("no group has to move: they are spread as evenly as their hosts allow");
+            return Ok(true);
+        }
+        let views: BTreeMap<&str, &GroupView> = views
+            .iter()
+            .map(|view| (view.group.as_str(), view))
+            .collect();
+        let orders = moves.iter().filter_map(|one| {
+            let view = views.get(one.group.as_str())?;
+            Some(Order::new(view, Some(&one.to)))
+        });
+        let outcomes = self.hand_over(orders.collect()).await?;
+        Ok(self.report(&outcomes, began))
+    }
+}

@@ -1,0 +1,7 @@
+//! Pure: turns the views of groups into tables and lines.
+
+pub(super) mod layout;
+pub(super) mod list;
+pub(super) mod reasons;
+pub(super) mod summary;
+pub(super) mod table;

@@ -1,0 +1,207 @@
+//! Pure: fits a report to its reader: ages instead of times, and lines that the terminal shows whole.
+
+use std::time::SystemTime;
+
+use vip_base::calendar;
+
+use crate::cli::style::Style;
+
+/// The narrowest column that text is broken into. On a narrower terminal, the text goes on to the
+/// terminal's next line by itself.
+const NARROWEST: usize = 24;
+
+/// How a report is shown.
+#[derive(Clone, Copy, Debug)]
+pub struct Layout {
+    /// Whether to print colours.
+    pub style: Style,
+    /// How many characters a line may have; `None` if the output is not a terminal.
+    pub width: Option<usize>,
+    /// The time from which ages are counted; `None` to show times as they are.
+    pub now: Option<SystemTime>,
+}
+
+/// A layout that shows everything as it is.
+impl From<Style> for Layout {
+    fn from(style: Style) -> Self {
+        Self {
+            style,
+            width: None,
+            now: None,
+        }
+    }
+}
+
+impl Layout {
+    /// Returns how long ago a time was, or the time itself. Any other text is returned unchanged.
+    pub(crate) fn age(&self, moment: &str) -> String {
+        self.age_of(moment).unwrap_or_else(|| moment.to_owned())
+    }
+
+    fn age_of(&self, moment: &str) -> Option<String> {
+        let age = self.now?.duration_since(calendar::parse(moment)?);
+        // The clock of another host may be ahead of this one.
+        Some(match age.unwrap_or_default().as_secs() {
+            seconds @ 0..60 => format!("{seconds}s"),
+            seconds @ 60..3_600 => format!("{}m", seconds / 60),
+            seconds @ 3_600..86_400 => format!("{}h", seconds / 3_600),
+            seconds => format!("{}d", seconds / 86_400),
+        })
+    }
+
+    /// Replaces the times in a text by ages: `since 2026-11-22T12:03:11Z` by `for 5m`.
+    pub(crate) fn with_ages(&self, text: &str) -> String {
+        let (mut done, mut rest) = (String::new(), text);
+        while let Some((before, moment, after)) = self.now.and_then(|_| split_at_time(rest)) {
+            let age = self.age(moment);
+            if let Some(before) = before.strip_suffix(", since ") {
+                done += &format!("{before} (for {age})");
+                rest = after;
+                continue;
+            }
+            match before.strip_suffix("since ") {
+                // `drained by root for 5m` would say that the drain ends by itself.
+                Some(before) if before.trim_end().rsplit(' ').nth(1) == Some("by") => {
+                    done += &format!("{before}{age} ago");
+                }
+                Some(before) => done += &format!("{before}for {age}"),
+                None => done += &format!("{before}{age} ago"),
+            }
+            rest = after;
+        }
+        done + rest
+    }
+
+    /// Breaks lines that are longer than the layout.
+    pub(crate) fn fit(&self, text: &str) -> String {
+        let Some(width) = self.width else {
+            return text.to_owned();
+        };
+        let mut fitting = String::with_capacity(text.len());
+        for line in text.lines() {
+            if visible(line) <= width {
+                fitting += line;
+                fitting.push('\n');
+                continue;
+            }
+            let indent = line.len() - line.trim_start_matches(' ').len();
+            let gap = " ".repeat(indent + 2);
+            let parts = broken(&line[indent..], width.saturating_sub(gap.len()));
+            for (number, part) in parts.iter().enumerate() {
+                fitting += if number == 0 { &gap[..indent] } else { &gap };
+                fitting += part;
+                fitting.push('\n');
+            }
+        }
+        fitting
+    }
+
+    /// Breaks a text into lines for the column that begins at `start`.
+    pub(crate) fn column(&self, start: usize, text: &str) -> Vec<String> {
+        match self.width {
+            Some(width) => broken(text, width.saturating_sub(start)),
+            None => vec![text.to_owned()],
+        }
+    }
+}
+
+/// Splits a text at the first time in it.
+fn split_at_time(text: &str) -> Option<(&str, &str, &str)> {
+    let times = text.match_indices('T').filter_map(|(place, _)| {
+        let start = place.checked_sub("2026-11-22".len())?;
+        let end = start + text.get(start..)?.find('Z')? + 1;
+        let moment = text.get(start..end)?;
+        calendar::parse(moment)?;
+        Some((&text[..start], moment, &text[end..]))
+    });
+    times.into_iter().next()
+}
+
+/// Breaks a text at its spaces into lines of at most `width` characters, without counting colours. A
+/// longer word has a line of its own. There is always a line.
+fn broken(text: &str, width: usize) -> Vec<String> {
+    if width < NARROWEST || visible(text) <= width {
+        return vec![text.to_owned()];
+    }
+    let mut lines = vec![String::new()];
+    for word in text.split(' ') {
+        let (Some(line), length) = (lines.last_mut(), visible(word)) else {
+            continue;
+        };
+        match visible(line) {
+            0 if line.is_empty() => line.push_str(word),
+            before if before + 1 + length <= width => {
+                line.push(' ');
+                line.push_str(word);
+            }
+            _ => lines.push(word.to_owned()),
+        }
+    }
+    lines
+}
+
+/// Returns how many characters of a text are shown: all but the colours of [`Style`].
+fn visible(text: &str) -> usize {
+    let mut parts = text.split("\x1b[");
+    let first = parts.next().map_or(0, |part| part.chars().count());
+    let behind = |part: &str| {
+        part.split_once('m')
+            .map_or(0, |(_, text)| text.chars().count())
+    };
+    first + parts.map(behind).sum::<usize>()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn layout(width: usize) -> Layout {
+        Layout {
+            style: Style::Plain,
+            width: Some(width),
+            now: calendar::parse("2026-11-22T12:03:11Z"),
+        }
+    }
+
+    #[test]
+    fn times_become_ages() {
+        for (text, expected) in [
+            (
+                "web1 leads since 2026-11-22T12:02:30Z, 2.1 s",
+                "web1 leads for 41s, 2.1 s",
+            ),
+            (
+                "critical, since 2026-11-22T11:58:11.123Z",
+                "critical (for 5m)",
+            ),
+            (
+                "drained by root@web1 since 2026-11-22T09:03:10Z",
+                "drained by root@web1 3h ago",
+            ),
+            (
+                "on the word of web2 since 2026-11-20T12:03:11Z",
+                "on the word of web2 for 2d",
+            ),
+            ("  2026-11-22T12:03:19Z  Tor", "  0s ago  Tor"),
+            ("TZ 2026-11-22T é T", "TZ 2026-11-22T é T"),
+        ] {
+            assert_eq!(layout(80).with_ages(text), expected);
+            assert_eq!(Layout::from(Style::Plain).with_ages(text), text);
+        }
+        assert_eq!(layout(80).age("2026-11-22T12:03:01Z"), "10s");
+        assert_eq!(layout(80).age("-"), "-");
+    }
+
+    #[test]
+    fn long_lines_go_on_below_their_beginning_and_nothing_is_lost() {
+        let text =
+            "  the check says that \x1b[31mthe database\x1b[0m is not there, start it\n\nshort\n";
+        let fitted = layout(30).fit(text);
+        assert_eq!(
+            fitted,
+            "  the check says that \x1b[31mthe\n    database\x1b[0m is not there,\n    start it\n\nshort\n"
+        );
+        assert_eq!(layout(10).fit(text), text, "too narrow to be of use");
+        assert_eq!(Layout::from(Style::Plain).fit(text), text);
+    }
+}

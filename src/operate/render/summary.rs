@@ -1,0 +1,209 @@
+//! Pure: shows many groups on one screen: what each host does, and which groups have a problem.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use vip_store::admin::Note;
+
+use super::layout::Layout;
+use super::reasons::{Quoted, Reasons};
+use super::table::{aligned, colour, refused_reloads, unseen};
+use crate::cli::style::Colour;
+use crate::operate::group::balance;
+use crate::operate::group::remarks::TAKES_NO_PART;
+use crate::operate::group::survey::drained;
+use crate::operate::group::view::{GroupView, HostRole, HostView, Lock};
+use crate::status::verdict::State;
+
+/// How many groups are shown one by one. If there are more, they are summarized.
+pub(crate) const FEW: usize = 8;
+
+const HEADINGS: [&str; 5] = ["HOST", "LEADS", "STANDBY", "UNFIT", ""];
+
+/// What a host does in all groups.
+#[derive(Default)]
+struct HostSummary<'a> {
+    leads: usize,
+    /// In how many groups it could lead next.
+    ready: usize,
+    /// In how many groups it only vouches for the leader.
+    vouches: usize,
+    here: bool,
+    /// Whether it is drained in any of them.
+    drained: bool,
+    /// Why it is not ready, in the first group that says so.
+    why_not: Option<&'a str>,
+    /// Why its check fails, if that only prefers.
+    failing: Option<&'a str>,
+}
+
+/// Returns the summary of many groups. `drains` are the hosts that are drained in all their groups.
+pub(crate) fn summarize(
+    groups: &[GroupView],
+    drains: &BTreeMap<String, Note>,
+    layout: impl Into<Layout>,
+) -> String {
+    let layout = layout.into();
+    let hosts = hosts(groups);
+    let rows = hosts
+        .iter()
+        .map(|(name, host)| row(name, host, groups.len(), layout));
+    let rows: Vec<_> = rows.collect();
+    let mut text = format!(
+        "{}\n\n{}",
+        headline(groups, layout),
+        aligned(HEADINGS, &rows, layout)
+    );
+    for (host, note) in drains
+        .iter()
+        .filter(|(host, _)| !hosts.contains_key(host.as_str()))
+    {
+        let drained = drained(Some(note));
+        text += &format!("  {host} is not there, and {drained}\n");
+    }
+    let problems = problems(groups, &hosts);
+    if !problems.is_empty() {
+        text += &format!(
+            "\n{}\n  one group in full: vip-elector status GROUP\n",
+            problems.show()
+        );
+    }
+    for what in BTreeSet::from_iter(groups.iter().flat_map(|it| &it.verdict.unchecked))
+        .into_iter()
+        .take(FEW)
+    {
+        text += &format!("\n  not checked: {what}\n");
+    }
+    if let Some(advice) = balance::advice(groups) {
+        text += &format!("\n  {advice}\n");
+    }
+    text + &refused_reloads(groups, layout) + &unseen(groups, layout)
+}
+
+fn headline(groups: &[GroupView], layout: Layout) -> String {
+    let led = groups.iter().filter(|group| group.leader.is_some()).count();
+    let is_unknown = |group: &&GroupView| group.leader.is_none() && group.lock == Lock::Unknown;
+    let unknown = groups.iter().filter(is_unknown).count();
+    let count = layout
+        .style
+        .paint(Colour::Bold, &format!("{} groups", groups.len()));
+    let without = groups.len() - led - unknown;
+    let what = match (without, unknown) {
+        (0, 0) => layout.style.paint(Colour::Green, "all have a leader"),
+        (0, _) => format!("this host leads {led}; who leads the others is not known"),
+        (_, _) => layout
+            .style
+            .paint(Colour::Red, &format!("{without} without a leader")),
+    };
+    let states = State::ALL.into_iter().filter_map(|state| {
+        let count = groups.iter().filter(|it| it.verdict.state == state).count();
+        (count > 0).then(|| {
+            layout
+                .style
+                .paint(colour(state), &format!("{count} {}", state.name()))
+        })
+    });
+    format!("{count}  {what}; {}", Vec::from_iter(states).join(", "))
+}
+
+fn hosts(groups: &[GroupView]) -> BTreeMap<&str, HostSummary<'_>> {
+    let mut hosts: BTreeMap<&str, HostSummary<'_>> = BTreeMap::new();
+    for host in groups.iter().flat_map(|group| &group.hosts) {
+        let summary = hosts.entry(&host.host).or_default();
+        summary.here |= host.here;
+        summary.drained |= host.drained;
+        if host.is_failing() {
+            summary.failing = Some(&host.health);
+        }
+        match (host.role, host.fit) {
+            (HostRole::Leader, _) => summary.leads += 1,
+            (HostRole::Witness, true) => summary.vouches += 1,
+            (HostRole::Candidate, true) => summary.ready += 1,
+            (_, _) => {
+                summary.why_not.get_or_insert(&host.health);
+            }
+        }
+    }
+    hosts
+}
+
+impl HostSummary<'_> {
+    /// Returns whether the reason for one group stands for all: the host leads none, and is ready in none.
+    fn is_out(&self) -> bool {
+        self.leads + self.ready + self.vouches == 0
+    }
+}
+
+fn row(
+    name: &str,
+    host: &HostSummary<'_>,
+    groups: usize,
+    layout: Layout,
+) -> ([String; 5], Option<Colour>) {
+    let here = if host.here { " (this host)" } else { "" };
+    let not_ready = groups.saturating_sub(host.leads + host.ready + host.vouches);
+    let note = match host.why_not.filter(|_| host.is_out()).or(host.failing) {
+        Some(why) => layout.with_ages(why),
+        None if host.vouches > 0 => format!("vouches in {}, and never leads there", host.vouches),
+        None => String::new(),
+    };
+    let colour = match (host.is_out(), host.drained) {
+        (true, true) => Some(Colour::Yellow),
+        (true, false) => Some(Colour::Red),
+        (false, _) => None,
+    };
+    let counts = [host.leads, host.ready, not_ready].map(|count| count.to_string());
+    let [leads, ready, not_ready] = counts;
+    (
+        [format!("{name}{here}"), leads, ready, not_ready, note],
+        colour,
+    )
+}
+
+/// Returns what is wrong, without what the table of the hosts says already.
+fn problems<'a>(
+    groups: &'a [GroupView],
+    hosts: &BTreeMap<&str, HostSummary<'_>>,
+) -> Reasons<'a, Quoted> {
+    let mut problems = Reasons::new();
+    for group in groups {
+        for reason in &group.verdict.reasons {
+            problems.add(
+                &group.group,
+                Quoted(format!("{}: {reason}", reason.state.name())),
+            );
+        }
+    }
+    let is_out = |name: &str| hosts.get(name).is_some_and(HostSummary::is_out);
+    let is_new = |host: &&HostView| !host.fit && !is_out(&host.host);
+    let expected = hosts
+        .iter()
+        .filter(|(_, host)| 2 * (host.leads + host.ready) > groups.len());
+    let expected: Vec<&str> = expected.map(|(name, _)| *name).collect();
+    let daemon = groups.iter().find_map(|group| group.daemon.as_ref());
+    let has_daemon = daemon.is_some();
+    let is_refused = daemon.is_some_and(|daemon| daemon.refused_reload.is_some());
+    for group in groups {
+        for host in group.hosts.iter().filter(is_new) {
+            problems.add(
+                &group.group,
+                Quoted(format!("{}: {}", host.host, host.health)),
+            );
+        }
+        // Several groups share a session, and Consul shows its host only where it has an entry.
+        for host in expected.iter().filter(|host| group.host(host).is_none()) {
+            let is_here = hosts.get(host).is_some_and(|host| host.here);
+            let why = match is_here && has_daemon {
+                true if is_refused => {
+                    "its daemon does not have this group: its last reload was refused"
+                }
+                true => "its daemon does not have this group: reload it",
+                false => TAKES_NO_PART,
+            };
+            problems.add(&group.group, Quoted(format!("{host}: {why}")));
+        }
+    }
+    problems
+}
+
+#[cfg(test)]
+mod tests;

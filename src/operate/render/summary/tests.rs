@@ -1,0 +1,157 @@
+use std::sync::Arc;
+
+use super::*;
+use crate::cli::style::Style;
+use crate::operate::group::view::GroupView;
+use crate::operate::tests::daemon;
+use crate::status::verdict::{Verdict, code};
+use crate::status::{RefusedReload, Role};
+
+fn host(name: &str, role: HostRole, health: &str) -> HostView {
+    let drained = health.starts_with("drained");
+    HostView {
+        host: name.to_owned(),
+        role,
+        since: None,
+        node: None,
+        priority: Some(0),
+        fit: health == "healthy",
+        health: health.to_owned(),
+        drained,
+        here: name == "web1",
+    }
+}
+
+/// A group that web1 or web2 leads. web3 can lead it, too.
+fn group(number: usize) -> GroupView {
+    let (leader, other) = [("web1", "web2"), ("web2", "web1")][number % 2];
+    GroupView {
+        group: format!("vip/{number:03}"),
+        addresses: Vec::new(),
+        leader: Some(leader.to_owned()),
+        lock: Lock::Held,
+        switchover: None,
+        last_move: None,
+        voters: Vec::new(),
+        members: Vec::new(),
+        lock_delay_ms: None,
+        is_direct: false,
+        hosts: vec![
+            host(leader, HostRole::Leader, "healthy"),
+            host(other, HostRole::Candidate, "healthy"),
+            host("web3", HostRole::Candidate, "healthy"),
+        ],
+        remarks: Vec::new(),
+        faults: Vec::new(),
+        verdict: Verdict::default().conclude(Some(std::time::Duration::from_secs(1))),
+        unseen: Vec::new(),
+        daemon: None,
+        session: None,
+        host_drains: Arc::default(),
+    }
+}
+
+fn groups() -> Vec<GroupView> {
+    (0..200).map(group).collect()
+}
+
+fn shown(groups: &[GroupView]) -> String {
+    summarize(groups, &BTreeMap::new(), Style::Plain)
+}
+
+#[test]
+fn what_is_well_takes_a_few_lines() {
+    insta::assert_snapshot!("well", shown(&groups()));
+}
+
+#[test]
+fn a_host_that_is_out_is_one_line_and_not_a_problem_of_each_group() {
+    let mut groups = groups();
+    let drained = "drained by ada@desk since 2026-11-22T12:00:00Z";
+    for group in &mut groups {
+        group.hosts[2] = host("web3", HostRole::Standby, drained);
+        let gone = "its daemon does not answer";
+        group.hosts.push(host("web4", HostRole::Absent, gone));
+    }
+    let note = Note {
+        by: "ada@desk".to_owned(),
+        since: "2026-11-22T12:00:00Z".to_owned(),
+    };
+    let drains = ["web3", "web5"].map(|host| (host.to_owned(), note.clone()));
+    insta::assert_snapshot!("out", summarize(&groups, &drains.into(), Style::Plain));
+}
+
+#[test]
+fn each_problem_is_said_once_with_its_groups() {
+    let mut groups = groups();
+    for group in &mut groups[10..17] {
+        group.leader = None;
+        group.hosts[0].role = HostRole::Candidate;
+        group.verdict = down("nobody leads: the last leader was lost");
+    }
+    for (second, group) in groups[20..22].iter_mut().enumerate() {
+        let why = format!("check vip-http is critical, since 2026-11-22T12:00:0{second}Z");
+        group.hosts[2] = host("web3", HostRole::Standby, &why);
+    }
+    groups[25].hosts[2] = host("web3", HostRole::Standby, "drained by ada@desk");
+    // It has a session with the others, and Consul does not show it here.
+    groups[30].hosts.pop();
+    groups[31].unseen = vec!["cannot list sessions".to_owned()];
+    insta::assert_snapshot!("problems", shown(&groups));
+
+    for (number, group) in groups.iter_mut().enumerate().take(100) {
+        group.verdict = down(&format!("fault {}", "x".repeat(number)));
+    }
+    let many = shown(&groups);
+    assert!(many.lines().count() < 60, "{many}");
+    assert!(many.contains("and other reasons in 8"), "{many}");
+}
+
+#[test]
+fn without_consul_this_host_knows_only_what_it_leads() {
+    let mut groups = groups();
+    for group in &mut groups {
+        group.lock = Lock::Unknown;
+        group.leader = group.leader.take().filter(|leader| leader == "web1");
+    }
+    let text = shown(&groups);
+    let expected = "this host leads 100; who leads the others is not known";
+    assert!(text.contains(expected), "{text}");
+}
+
+#[test]
+fn a_refused_reload_is_said_once() {
+    let mut groups = groups();
+    for group in &mut groups {
+        let mut daemon = daemon("web1", Role::Standby, None);
+        daemon.refused_reload = Some(RefusedReload {
+            at: "2026-11-22T12:00:00Z".to_owned(),
+            why: "a.yml has a mistake".to_owned(),
+        });
+        group.daemon = Some(daemon);
+    }
+    let text = shown(&groups);
+    assert_eq!(text.matches("a.yml has a mistake").count(), 1, "{text}");
+}
+
+/// The host that was restarted last leads nothing.
+#[test]
+fn after_a_rolling_restart_a_rebalance_is_recommended() {
+    let mut groups = groups();
+    let text = shown(&groups);
+    let advice = "`vip-elector rebalance` moves 66 groups to them";
+    assert!(text.contains(advice), "{text}");
+    for group in &mut groups {
+        group.hosts.pop();
+    }
+    assert!(!shown(&groups).contains("rebalance"));
+}
+
+fn down(what: &str) -> Verdict {
+    let reasons = vec![State::Down.because(code::NO_LEADER, what, "wait")];
+    Verdict {
+        reasons,
+        ..Verdict::default()
+    }
+    .conclude(None)
+}

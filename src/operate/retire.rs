@@ -1,0 +1,45 @@
+//! Driver: `retire`: forgets a host that is gone for good.
+
+use vip_store::admin::Admin;
+use vip_store::entries::host_drain_key;
+use vip_store::text::shell_word;
+
+use super::group::inspect::PATIENCE;
+use super::group::view::{HostRole, groups_where};
+use super::{Error, Operator, refuse, text};
+use crate::wording;
+
+impl<S: Admin> Operator<'_, S> {
+    /// Forgets a host, with its drain, in each group in which it is missing.
+    pub(super) async fn retire(&self, host: &str) -> Result<(), Error> {
+        let (views, _) = self.inspector.look_at_all(self.groups).await?;
+        let missed = groups_where(&views, |view| {
+            view.host(host)
+                .is_some_and(|it| it.role == HostRole::Missing)
+        });
+        if missed.is_empty() {
+            let known = match views.as_slice() {
+                [view] => refuse::resume(view, host),
+                views => refuse::resume_everywhere(views, host),
+            };
+            return Err(Error::Refused(known.err().unwrap_or_else(|| {
+                format!("{host} is not missing: stop and disable vip-elector there first; one that has died while it was unfit is missed after 10 minutes")
+            })));
+        }
+        self.store().resume_each(&missed, host, PATIENCE).await?;
+        self.store().retire(&missed, host, PATIENCE).await?;
+        self.say(&match missed.as_slice() {
+            [group] => format!("{group}: {host} is retired"),
+            groups => format!("{host} is retired from {}", text::groups(groups.len())),
+        });
+        // It may hold for groups that this command does not know.
+        if views.iter().any(|view| view.host_drains.contains_key(host)) {
+            let (delete, key) = (wording::store().delete, host_drain_key(host));
+            self.say(&format!(
+                "{host} stays drained for all groups; if it has none left: {delete} {}",
+                shell_word(&key)
+            ));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,60 @@
+//! Applier: opens the page of this host's daemon in a browser.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::process::{Command, Stdio};
+
+use crate::operate::{Error, write};
+
+/// Opens the page, or says where it is if there is no browser. `listen` is the daemon's `--listen`.
+///
+/// # Errors
+/// When the daemon does not listen, or nothing can be printed.
+pub fn open_page(listen: Option<SocketAddr>) -> Result<(), Error> {
+    let Some(listen) = listen else {
+        let why = "the daemon has no page: set --listen=127.0.0.1:8548, or listen in its file";
+        return Err(Error::Refused(why.to_owned()));
+    };
+    let page = address(listen);
+    // Without a display, xdg-open would start a browser for terminals, or wait for one.
+    let has_display = ["DISPLAY", "WAYLAND_DISPLAY"]
+        .iter()
+        .any(|name| std::env::var_os(name).is_some_and(|value| !value.is_empty()));
+    let opened = has_display && {
+        let mut browser = Command::new("xdg-open");
+        let browser = browser.arg(&page).stdin(Stdio::null());
+        let browser = browser.stdout(Stdio::null()).stderr(Stdio::null());
+        browser.spawn().is_ok()
+    };
+    write(&match opened {
+        true => format!("opening {page}\n"),
+        false => format!("there is no browser here; the page is at {page}\n"),
+    })?;
+    Ok(())
+}
+
+/// Returns the address at which this host reaches the page.
+fn address(mut listen: SocketAddr) -> String {
+    match listen.ip() {
+        IpAddr::V4(ip) if ip.is_unspecified() => listen.set_ip(Ipv4Addr::LOCALHOST.into()),
+        IpAddr::V6(ip) if ip.is_unspecified() => listen.set_ip(Ipv6Addr::LOCALHOST.into()),
+        IpAddr::V4(_) | IpAddr::V6(_) => {}
+    }
+    format!("http://{listen}/")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_daemon_that_listens_everywhere_is_asked_here() {
+        for (listen, page) in [
+            ("127.0.0.1:8548", "http://127.0.0.1:8548/"),
+            ("0.0.0.0:80", "http://127.0.0.1:80/"),
+            ("[::]:8548", "http://[::1]:8548/"),
+            ("192.0.2.1:8548", "http://192.0.2.1:8548/"),
+        ] {
+            assert_eq!(address(listen.parse().unwrap()), page);
+        }
+    }
+}
