@@ -144,7 +144,10 @@ pub(crate) fn run_with(
     });
     runtime.shutdown_background();
     // Before the health checks, for which capabilities are given up.
-    let (service, verdicts) = (gather::service::look(config, &facts.host), verdicts(config));
+    let service = gather::service::look(config, &facts.host);
+    // A store without a leader got little time above. It counts as silent only after as long as `status` waits.
+    let is_unread = facts.groups.iter().any(|(group, _)| group.view.is_none());
+    let retried = is_unread.then(|| verdicts(config));
     let health = gather::health::look(config, &facts.host, user).map_err(Error::Runtime)?;
     let groups = config.groups.iter();
     let ttls: BTreeSet<_> = groups.clone().map(|group| group.session.ttl).collect();
@@ -203,11 +206,9 @@ pub(crate) fn run_with(
         owner::judge(&group.key, whose, &mut own);
         if !matches!(whose, Ok(Ownership::Foreign { .. })) {
             let unjudged = Verdict::unknown("the group was not judged", "see vip-elector status");
-            verdict::judge(
-                verdicts.get(&group.key).unwrap_or(&unjudged),
-                group.is_new(),
-                &mut own,
-            );
+            let judged = group.view.as_ref().map(|view| &view.verdict);
+            let judged = judged.or_else(|| retried.as_ref()?.get(&group.key));
+            verdict::judge(judged.unwrap_or(&unjudged), group.is_new(), &mut own);
             election::judge(group, &mut own);
         }
         for address in addresses {

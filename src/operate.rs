@@ -37,6 +37,7 @@ pub use vip_store::admin::Note;
 pub use self::consent::Consent;
 use self::group::alone;
 pub use self::group::data::GroupData;
+pub(crate) use self::group::inspect::Examined;
 pub use self::group::inspect::Inspector;
 pub use self::group::survey::survey;
 pub use self::group::view::{GroupView, HostRole, HostView, Lock, Survey};

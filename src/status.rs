@@ -9,6 +9,7 @@ pub(crate) mod checks;
 pub mod counters;
 pub mod hosts;
 pub mod http;
+pub(crate) mod leader;
 mod metrics;
 pub(crate) mod mistakes;
 pub mod overview;

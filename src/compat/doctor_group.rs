@@ -36,7 +36,7 @@ pub struct Facts {
 impl Facts {
     /// Returns the trigger value of the leader, if there is one.
     pub fn leader(&self) -> Option<String> {
-        self.converted().leader()
+        self.converted().holder()
     }
 
     /// Returns the last leader, if its session has ended and nobody has said that its address is off.
@@ -46,7 +46,8 @@ impl Facts {
 
     /// Returns the leader that goes on although its session has ended.
     pub fn leader_without_session(&self) -> Option<String> {
-        self.converted().leader_without_session()
+        let leader = self.daemon.as_ref()?.leader.as_ref();
+        self.lost_leader().filter(|lost| Some(lost) == leader)
     }
 
     /// Returns the leader if no other host vouches for it, although all of them can.
@@ -72,6 +73,7 @@ impl Facts {
             members: facts.members,
             vouching: facts.vouching,
             daemon: facts.daemon,
+            view: None,
         }
     }
 }

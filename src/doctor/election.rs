@@ -6,6 +6,7 @@ use vip_core::election::status::NoVotersReason;
 use vip_store::admin::{READ_SESSIONS, RegularKey, TriggerKey};
 
 use super::report::Findings;
+use crate::operate::GroupView;
 use crate::status::verdict::leader::lost_leader;
 use crate::status::{GroupReport, Role};
 use crate::wording;
@@ -35,6 +36,8 @@ pub(crate) struct Facts {
     pub vouching: Vouching,
     /// The report of this host's daemon, if one runs.
     pub daemon: Option<GroupReport>,
+    /// The group as `status` shows it, if it could be read.
+    pub view: Option<GroupView>,
 }
 
 /// A host that has an entry below the trigger key.
@@ -62,8 +65,8 @@ pub enum Vouching {
 }
 
 impl Facts {
-    /// Returns the trigger value of the leader, if there is one.
-    pub(crate) fn leader(&self) -> Option<String> {
+    /// Returns the value of the key, if a session holds it.
+    pub(crate) fn holder(&self) -> Option<String> {
         let (key, _) = self.lock.as_ref().ok()?;
         key.lock.holder().map(|_| key.value.clone())
     }
@@ -73,19 +76,12 @@ impl Facts {
         lost_leader(self.lock_state()?).map(str::to_owned)
     }
 
-    /// Returns the leader that goes on although its session has ended. Its own daemon knows that, and
-    /// so do those that vouch for it.
-    pub(crate) fn leader_without_session(&self) -> Option<String> {
-        let leader = self.daemon.as_ref()?.leader.as_ref();
-        self.lost_leader().filter(|lost| Some(lost) == leader)
-    }
-
     /// Returns the leader if no other host vouches for it, although all of them can: they do not reach
     /// one another. The leader's own daemon says so. Elsewhere, the lock shows it: no list of voters
     /// guards it.
     pub(crate) fn unheard_leader(&self) -> Option<String> {
         let candidates = self.candidates.as_ref().ok()?;
-        let leader = self.leader()?;
+        let leader = self.holder()?;
         let is_ready = candidates.iter().any(|it| it.value == leader);
         let mut hosts = candidates.iter().chain(&self.members);
         let can_vouch = hosts.clone().any(|it| it.value != leader) && hosts.all(|it| it.vouches);
@@ -187,7 +183,7 @@ fn judge_lock(facts: &Facts, findings: &mut Findings) {
             },
         );
     }
-    let Some(leader) = facts.leader() else {
+    let Some(leader) = facts.holder() else {
         return findings.ok("lock", format!("{key} is a lock, and free"));
     };
     findings.ok("lock", format!("{key} is held by {leader}"));
@@ -284,7 +280,7 @@ fn is_elsewhere(facts: &Facts, node: Option<&String>) -> bool {
 /// Returns whether a host takes part under this host's name, on a node that may or may not be this
 /// one.
 fn is_unclear(facts: &Facts, candidates: &[Candidate]) -> bool {
-    let leader = facts.leader().filter(|leader| *leader == facts.value);
+    let leader = facts.holder().filter(|leader| *leader == facts.value);
     let lock = facts.lock.as_ref().ok();
     let leads_on = leader.and(lock).map(|(_, node)| node);
     let same = candidates.iter().filter(|one| one.value == facts.value);

@@ -17,7 +17,6 @@ mod speed;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use vip_store::any::Any;
 
@@ -25,7 +24,9 @@ use crate::config::Config;
 use crate::daemon::store::AdminClient;
 use crate::doctor::election::Vouching;
 use crate::doctor::{self, DaemonProcess};
+use crate::operate::Inspector;
 use crate::peers::own;
+use crate::runtime::RuntimeDirectory;
 use crate::status::GroupReport;
 
 /// How long to wait before looking again at a leader for which nobody vouches. One that has just begun
@@ -105,20 +106,29 @@ pub(super) async fn look(config: &Config, store: &AdminClient, host_name: &str) 
         (false, _) => Vouching::NotNeeded,
     };
     let reader = &election::Reader {
-        store,
+        inspector: Inspector {
+            client: store.clone(),
+            directories: RuntimeDirectory::all(RuntimeDirectory::variable().as_deref()),
+        },
         patience,
         has_nodes: matches!(store, Any::Consul(_)),
         host_name,
         lacks_daemons_token: lacks_token,
         vouching,
     };
-    let turns = &Semaphore::new(READS_AT_ONCE);
-    let looks = config.groups.iter().zip(&host.daemons);
-    let looks = looks.map(|(group, (_, daemon))| async move {
-        let turn = turns.acquire().await;
-        let facts = reader.look(group).await;
-        drop(turn);
-        let leader = facts.leader().or(facts.leader_without_session());
+    let mut elections = reader.look(&config.groups).await;
+    if elections
+        .iter()
+        .any(|facts| facts.unheard_leader().is_some())
+    {
+        sleep(SETTLED).await;
+        elections = reader.look(&config.groups).await;
+    }
+    let looks = config.groups.iter().zip(&host.daemons).zip(elections);
+    let looks = looks.map(|((group, (_, daemon)), facts)| async move {
+        let leader = facts.view.as_ref().and_then(|view| view.leader.clone());
+        // A host that has the lock may have the address, even if its daemon is silent.
+        let leader = leader.or(facts.holder());
         let leader = leader.map(|leader| {
             let is_twin = facts.daemon.as_ref().is_some_and(GroupReport::is_idle_twin);
             let here = leader == group.trigger_value && !is_twin;
@@ -146,18 +156,7 @@ pub(super) async fn look(config: &Config, store: &AdminClient, host_name: &str) 
         }
         (facts, addresses)
     });
-    let mut groups: Vec<_> = stream::iter(looks).buffered(GROUPS_AT_ONCE).collect().await;
-    if groups
-        .iter()
-        .any(|(facts, _)| facts.unheard_leader().is_some())
-    {
-        sleep(SETTLED).await;
-    }
-    for (group, (facts, _)) in config.groups.iter().zip(&mut groups) {
-        if facts.unheard_leader().is_some() {
-            *facts = reader.look(group).await;
-        }
-    }
+    let groups: Vec<_> = stream::iter(looks).buffered(GROUPS_AT_ONCE).collect().await;
     let owners = groups.iter().map(|(facts, _)| reader.owner(facts));
     let owners = stream::iter(owners).buffered(READS_AT_ONCE).collect().await;
     Facts {

@@ -89,6 +89,26 @@ fn the_requests_of_status_do_not_grow_with_the_square_of_the_groups() {
     assert!(asked.len() < GROUPS / 10, "{asked:?}");
 }
 
+#[test]
+fn the_doctor_reads_each_group_once() {
+    let names: Vec<String> = (0..20).map(|number| format!("vip/{number}")).collect();
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    let (consul, folder) = (Consul::with(led(&names)), folder(names.iter().copied()));
+    let (_, text) = said(&consul.run(folder.path(), &["doctor", "--json"]));
+    assert!(!text.contains("was not judged"), "{text}");
+
+    let asked = consul.paths();
+    let count = |path: &str| asked.iter().filter(|one| *one == path).count();
+    assert_eq!(count("/v1/session/list"), 1);
+    assert_eq!(count("/v1/health/service/vip-elector"), 1);
+    assert_eq!(count("/v1/txn"), 0);
+    for name in names {
+        assert!(text.contains(&format!("{name} is held by web1")), "{text}");
+        assert_eq!(count(&format!("/v1/kv/{name}")), 1, "{asked:?}");
+        assert_eq!(count(&format!("/v1/kv/{name}/")), 1, "{asked:?}");
+    }
+}
+
 /// Returns groups that web1 leads, and web2 or web3 could.
 fn led(groups: &[&str]) -> Content {
     let three = |content: Content, name: &&str| content.group(name, &["web1", "web2", "web3"]);

@@ -1,22 +1,22 @@
-//! Applier: reads the election of one group from any store, with the calls that `status` uses, too.
+//! Applier: reads the elections from any store, into the views that `status` shows.
 //!
 //! Unlike `status`, it goes on where something cannot be read: that is a finding of its own.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use vip_core::election::session::SessionId;
-use vip_store::admin::{Admin, Freshness, GroupEntries, Ownership};
+use vip_store::admin::{Admin, GroupEntries, Ownership};
 
 use crate::config::Group;
 use crate::doctor::election::{Candidate, Facts, Vouching};
 use crate::doctor::owner;
-use crate::operate::ask_daemon;
-use crate::runtime::RuntimeDirectory;
+use crate::operate::{Examined, Inspector};
 
 /// Reads groups.
 pub(super) struct Reader<'a, S> {
-    pub(super) store: &'a S,
+    pub(super) inspector: Inspector<S>,
     /// The timeout of each request.
     pub(super) patience: Duration,
     /// Whether the store has names for hosts.
@@ -27,27 +27,39 @@ pub(super) struct Reader<'a, S> {
 }
 
 impl<S: Admin> Reader<'_, S> {
-    /// Asks the store and this host's daemon about a group.
-    pub(super) async fn look(&self, group: &Group) -> Facts {
-        let (store, patience, key) = (self.store, self.patience, group.name());
-        let node = store.own_node(patience).await;
-        let sessions = store.list_sessions(patience).await.unwrap_or_default();
-        let nodes: BTreeMap<_, _> = sessions.into_iter().map(|it| (it.id, it.node)).collect();
-        let lock = store.read_lock(key, Freshness::Recent, patience).await;
-        let lock = lock.map(|found| {
+    /// Asks the store and this host's daemon about the groups.
+    pub(super) async fn look(&self, groups: &[Arc<Group>]) -> Vec<Facts> {
+        let node = self.inspector.client.own_node(self.patience).await;
+        let (read, sessions) = self.inspector.examine(groups, self.patience).await;
+        let nodes = BTreeMap::from_iter(
+            sessions
+                .iter()
+                .map(|session| (session.id.clone(), session.node.clone())),
+        );
+        let facts = |(group, read): (&Arc<Group>, _)| self.facts(group, read, node.clone(), &nodes);
+        groups.iter().zip(read).map(facts).collect()
+    }
+
+    fn facts(
+        &self,
+        group: &Group,
+        read: Examined,
+        node: Option<String>,
+        nodes: &BTreeMap<SessionId, String>,
+    ) -> Facts {
+        let lock = read.key.map(|found| {
             let node = found.lock.holder().and_then(|it| nodes.get(it)).cloned();
             (found, node)
         });
-        let entries = store.read_entries(key, patience).await;
+        let entries = read.entries;
         let members = entries.iter().flat_map(|entries| &entries.read.members);
         let members = members.map(|member| Candidate {
             value: member.value.clone(),
             node: None,
             vouches: member.machine.is_some(),
         });
-        let variable = RuntimeDirectory::variable();
         Facts {
-            key: key.to_owned(),
+            key: group.name().to_owned(),
             value: group.trigger_value.clone(),
             host_name: self.host_name.to_owned(),
             node,
@@ -55,16 +67,18 @@ impl<S: Admin> Reader<'_, S> {
             lacks_daemons_token: self.lacks_daemons_token,
             lock,
             members: members.collect(),
-            candidates: entries.map(|entries| candidates(&entries, &nodes)),
+            candidates: entries.map(|entries| candidates(&entries, nodes)),
             vouching: self.vouching,
-            daemon: ask_daemon(&RuntimeDirectory::all(variable.as_deref()), key),
+            daemon: read.daemon,
+            view: read.view,
         }
     }
 
     /// Finds out whose a trigger key is.
     pub(super) async fn owner(&self, group: &Facts) -> owner::Facts {
+        let store = &self.inspector.client;
         match group.lock_state() {
-            Some(lock) => self.store.ownership(&group.key, lock, self.patience).await,
+            Some(lock) => store.ownership(&group.key, lock, self.patience).await,
             // A key that cannot be read is a finding of its own.
             None => Ok(Ownership::Ours),
         }

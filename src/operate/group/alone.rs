@@ -6,19 +6,18 @@ use std::sync::Arc;
 use super::remarks::why_not_here;
 use super::view::{GroupView, HostRole, HostView, Lock};
 use crate::operate::text::{moment, sentence};
+use crate::status::leader::{Asker, who_leads};
 use crate::status::verdict::{Facts, judge};
 use crate::status::{GroupReport, Role as Own};
 
 /// Returns the state of a group without Consul, which does not show it for the reason `why`.
-///
-/// Only the leader's own daemon is sure that there is a leader. What another one says about the
-/// leader may be old.
 pub(crate) fn view(group: &str, why: &str, daemon: Option<GroupReport>) -> GroupView {
-    let leads = daemon.as_ref().filter(|daemon| daemon.role == Own::Leader);
+    let leader = who_leads(Asker::CommandWithoutStore, None, daemon.as_ref());
+    let leads = leader.and(daemon.as_ref());
     let mut view = GroupView {
         group: group.to_owned(),
         addresses: Vec::new(),
-        leader: leads.map(|daemon| daemon.value.clone()),
+        leader: leader.map(str::to_owned),
         verdict: judge(&Facts {
             silent_store: Some(why),
             ..Facts::of(daemon.as_ref())

@@ -7,7 +7,9 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream;
 use vip_core::election::call::Failure;
-use vip_store::admin::{Admin, Check, Freshness, GroupState, Instance, Note, Session};
+use vip_store::admin::{
+    Admin, Check, Freshness, GroupEntries, GroupState, Instance, Note, Session, TriggerKey,
+};
 use vip_store::entries;
 use vip_store::servers::Servers;
 use vip_store::session_name::value_of;
@@ -28,6 +30,9 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 /// Of how many nodes the checks are read at once.
 const NODES_AT_ONCE: usize = 8;
 
+/// How many groups are examined at once.
+const GROUPS_AT_ONCE: usize = 16;
+
 /// The note of each host that is drained in all its groups, by trigger value.
 pub(crate) type HostDrains = Arc<BTreeMap<String, Note>>;
 
@@ -38,6 +43,15 @@ pub struct Inspector<S = ReleasedClient> {
     pub client: S,
     /// The directories where the daemons of this host may have their sockets.
     pub directories: Vec<RuntimeDirectory>,
+}
+
+/// A group as far as it could be read.
+pub(crate) struct Examined {
+    pub(crate) key: Result<TriggerKey, Failure>,
+    pub(crate) entries: Result<GroupEntries, Failure>,
+    pub(crate) daemon: Option<GroupReport>,
+    /// What `status` shows, if both reads have succeeded.
+    pub(crate) view: Option<GroupView>,
 }
 
 /// What is read once for all groups.
@@ -100,7 +114,7 @@ impl<S: Admin> Inspector<S> {
             return Ok((vec![self.see_whose(group).await?], HostDrains::default()));
         }
         let keys: Vec<&str> = groups.iter().map(|group| group.name()).collect();
-        let common = async { Ok(self.common().await) };
+        let common = async { Ok(self.common(PATIENCE).await) };
         let (read, common) = tokio::try_join!(self.states(&keys), common)?;
         let mut daemons = local::reports(&self.directories, &keys);
         let host_drains = Arc::clone(&common.host_drains);
@@ -126,22 +140,76 @@ impl<S: Admin> Inspector<S> {
     /// When the store does not show the trigger key or the keys below it.
     pub async fn see(&self, group: &Group) -> Result<GroupData, Failure> {
         let name = group.name();
-        let key = || self.client.read_lock(name, Freshness::Confirmed, PATIENCE);
-        let mut lock = key().await?.lock;
+        let key = self.key(name, PATIENCE).await?;
         let entries = self.client.read_entries(name, PATIENCE).await?;
-        // The leader may have written another list between the two reads.
-        if lock.list().is_some()
-            && lock.list() != entries.read.voters.as_ref().map(|it| it.voters.number)
-        {
-            lock = key().await?.lock;
-        }
-        let common = self.common().await;
+        let lock = self.key_beside(name, key, &entries, PATIENCE).await?.lock;
+        let common = self.common(PATIENCE).await;
         let daemon = local::report(&self.directories, name);
         let mut seen = combine(GroupState { lock, entries }, &common, daemon);
         if let Some(id) = &group.session.check_id {
             seen.checks = self.checks(id, nodes(name, &seen)).await;
         }
         Ok(seen)
+    }
+
+    async fn key(&self, group: &str, timeout: Duration) -> Result<TriggerKey, Failure> {
+        self.client
+            .read_lock(group, Freshness::Confirmed, timeout)
+            .await
+    }
+
+    /// Reads a key again if the leader has written another list of voters before its entries were read.
+    async fn key_beside(
+        &self,
+        group: &str,
+        key: TriggerKey,
+        entries: &GroupEntries,
+        timeout: Duration,
+    ) -> Result<TriggerKey, Failure> {
+        let listed = entries.read.voters.as_ref().map(|read| read.voters.number);
+        match key.lock.list() {
+            Some(list) if Some(list) != listed => self.key(group, timeout).await,
+            Some(_) | None => Ok(key),
+        }
+    }
+
+    /// Returns each group, and all sessions. Each group has requests of its own, so that a refusal shows
+    /// which right is missing, and hides no other group. Whose the keys are is left to the caller.
+    pub(crate) async fn examine(
+        &self,
+        groups: &[Arc<Group>],
+        timeout: Duration,
+    ) -> (Vec<Examined>, Arc<Vec<Session>>) {
+        let reads = groups.iter().map(|group| async move {
+            let name = group.name();
+            let key = self.key(name, timeout).await;
+            let entries = self.client.read_entries(name, timeout).await;
+            let key = match (key, &entries) {
+                (Ok(key), Ok(entries)) => self.key_beside(name, key, entries, timeout).await,
+                (key, _) => key,
+            };
+            Examined {
+                key,
+                entries,
+                daemon: local::report(&self.directories, name),
+                view: None,
+            }
+        });
+        let mut all: Vec<_> = stream::iter(reads).buffered(GROUPS_AT_ONCE).collect().await;
+        let common = self.common(timeout).await;
+        let readable = groups.iter().zip(&mut all).filter_map(|(group, read)| {
+            let (lock, entries) = (read.key.clone().ok()?.lock, read.entries.clone().ok()?);
+            let seen = combine(GroupState { lock, entries }, &common, read.daemon.clone());
+            Some(((group, seen), &mut read.view))
+        });
+        let (mut seen, places): (Vec<_>, Vec<_>) = readable.unzip();
+        if !seen.is_empty() {
+            let (servers, ()) = tokio::join!(self.servers(), self.add_checks(&mut seen));
+            for ((group, seen), place) in seen.into_iter().zip(places) {
+                *place = Some(view(group, seen, Some(&servers)));
+            }
+        }
+        (all, common.sessions.unwrap_or_default())
     }
 
     /// Reads the locks and the entries of several groups.
@@ -152,12 +220,12 @@ impl<S: Admin> Inspector<S> {
         self.client.read_groups(groups, PATIENCE).await
     }
 
-    async fn common(&self) -> Common {
+    async fn common(&self, timeout: Duration) -> Common {
         let say = |failure: Failure| failure.message;
-        let sessions = self.client.list_sessions(PATIENCE).await;
-        let services = self.client.list_daemons(PATIENCE).await;
+        let sessions = self.client.list_sessions(timeout).await;
+        let services = self.client.list_daemons(timeout).await;
         // A token that may not read these drains may belong to hosts that do not know them.
-        let host_drains = self.client.read_host_drains(PATIENCE).await;
+        let host_drains = self.client.read_host_drains(timeout).await;
         Common {
             sessions: sessions.map(Arc::new).map_err(say),
             services: services.map(Arc::new).map_err(say),

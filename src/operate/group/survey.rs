@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use vip_core::election::candidate::{Candidate, GroupRead, differ, is_demoted};
-use vip_core::election::lock::{LockState, VACANT};
+use vip_core::election::candidate::{GroupRead, differ, is_demoted};
+use vip_core::election::lock::LockState;
 use vip_core::election::session::SessionId;
-use vip_core::election::voters::{ListNumber, Voters};
+use vip_core::election::voters::Voters;
 use vip_store::admin::{CheckState, Note};
 use vip_store::servers::Servers;
 use vip_store::text::shell_word;
@@ -17,6 +17,7 @@ use super::last_move;
 use super::remarks::{of_sessions, why_not_here};
 use super::view::{GroupView, HostRole, HostView, Lock};
 use crate::operate::text::{moment, named, one_line, sentence, since_when, with};
+use crate::status::leader::{Asker, HostSigns, who_leads};
 use crate::status::verdict::{Election, Facts, HostReport, State, Verdict, judge};
 use crate::status::{GroupReport, Role as Own, mistakes};
 use crate::wording;
@@ -37,32 +38,32 @@ pub(crate) fn judged(
 ) -> GroupView {
     let parts = parts(group, &seen);
     let state = seen.lock.clone();
-    let (lock, holder, written) = match &state {
-        LockState::Held { by, value, .. } => {
-            let written = Some(one_line(value)).filter(|value| !value.is_empty());
-            (Lock::Held, Some(by.clone()), written)
-        }
-        LockState::Released { .. } => (Lock::Released, None, None),
-        LockState::Abandoned { value, list, .. } => {
-            let goes_on = list.is_some_and(|list| goes_on(value, list, &parts, &seen));
-            let leader = goes_on.then(|| one_line(value));
-            (Lock::Abandoned, None, leader)
-        }
-        LockState::Missing => (Lock::Missing, None, None),
-        LockState::NotALock { .. } => (Lock::NotALock, None, None),
+    let (lock, written) = match &state {
+        LockState::Held { value, .. } => (Lock::Held, Some(one_line(value))),
+        LockState::Released { .. } => (Lock::Released, None),
+        LockState::Abandoned { .. } => (Lock::Abandoned, None),
+        LockState::Missing => (Lock::Missing, None),
+        LockState::NotALock { .. } => (Lock::NotALock, None),
     };
-    // The owner of the session is more reliable than the value of the key, which anybody may have
-    // overwritten.
-    let known = holder.as_ref().and_then(|holder| {
-        let mut parts = parts.iter();
-        parts.find(|(_, part)| part.sessions.iter().any(|(id, _)| id == holder))
-    });
-    let leader = known
-        .map(|(value, _)| value.clone())
-        .or_else(|| written.clone());
-    let leader = leader.filter(|leader| match &holder {
-        Some(holder) => !is_silent(leader, holder, &parts, &seen),
-        None => true,
+    let written = written.filter(|value| !value.is_empty());
+    let holder = state.holder().cloned();
+    let hosts = Vec::from_iter(parts.iter().map(|(value, part)| {
+        HostSigns {
+            value,
+            has_lock: part
+                .sessions
+                .iter()
+                .any(|(id, _)| Some(id) == state.holder()),
+            alive: part.alive,
+            says_it_leads: part.leads_since.is_some(),
+        }
+    }));
+    let asker = Asker::Command(&seen.below, &hosts);
+    let leader = who_leads(asker, Some(&state), seen.daemon.as_ref());
+    // A name that only the key has may be any text.
+    let leader = leader.map(|name| match parts.contains_key(name) {
+        true => name.to_owned(),
+        false => one_line(name),
     });
     let own = seen.daemon.as_ref().map_or(own, |daemon| &daemon.value);
     let views = parts.iter().map(|(value, part)| {
@@ -192,71 +193,6 @@ pub(crate) fn show_host_drains(groups: &mut [GroupView], drains: &BTreeMap<Strin
             group.hosts.push(host.clone());
             group.hosts.sort_by(|a, b| a.host.cmp(&b.host));
         }
-    }
-}
-
-/// Returns whether a leader whose session has ended goes on, because other hosts vouch for it. Its own
-/// daemon knows that, and so do those that vouch. Only where none of them runs on this host, the
-/// leader's service in Consul counts.
-fn goes_on(
-    leader: &str,
-    list: ListNumber,
-    parts: &BTreeMap<String, HostData>,
-    seen: &GroupData,
-) -> bool {
-    let listed = seen.below.voters.as_ref().map(|read| &read.voters);
-    let listed = listed.filter(|voters| voters.number == list);
-    let is_listed = |daemon| listed.is_some_and(|list| lists_daemon(list, daemon, &seen.below));
-    let is_namesake = |entry: &Candidate| {
-        entry.value == leader && listed.is_some_and(|list| !lists_entry(list, entry))
-    };
-    match &seen.daemon {
-        _ if leader == VACANT => false,
-        Some(daemon) if daemon.leader.as_deref() == Some(leader) => true,
-        Some(daemon) if daemon.value == leader || is_listed(daemon) => false,
-        // The service may be that of the host which has replaced the leader.
-        _ if seen.below.candidates.iter().any(is_namesake) => false,
-        Some(_) | None => parts
-            .get(leader)
-            .is_some_and(|part| part.alive == Some(true) && part.leads_since.is_some()),
-    }
-}
-
-/// Returns whether this host's daemon is a voter. Its entry says on which machine and at which address it runs.
-fn lists_daemon(list: &Voters, daemon: &GroupReport, below: &GroupRead) -> bool {
-    let mut entries = below.candidates.iter().chain(&below.witnesses);
-    match entries.find(|entry| daemon.session.as_deref() == Some(entry.session.as_str())) {
-        Some(entry) => lists_entry(list, entry),
-        None => below.members.iter().any(|member| {
-            let address = Some(member.contact.address);
-            member.value == daemon.value
-                && address != daemon.twin
-                && list.lists(&member.value, member.machine, address)
-        }),
-    }
-}
-
-fn lists_entry(list: &Voters, entry: &Candidate) -> bool {
-    let address = entry.contact.map(|contact| contact.address);
-    list.lists(&entry.value, entry.machine, address)
-}
-
-/// Returns whether the daemon of a host that has the lock does not lead: it says so itself, or does not
-/// live.
-fn is_silent(
-    leader: &str,
-    holder: &SessionId,
-    parts: &BTreeMap<String, HostData>,
-    seen: &GroupData,
-) -> bool {
-    match &seen.daemon {
-        // A session that has just got or lost the lock may still be in the other role.
-        Some(daemon) if daemon.value == leader => {
-            daemon.role == Own::Standby && daemon.session.as_deref() == Some(holder.as_str())
-        }
-        Some(_) | None => parts
-            .get(leader)
-            .is_some_and(|part| part.alive == Some(false)),
     }
 }
 

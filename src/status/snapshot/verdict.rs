@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use vip_base::lock::lock;
 use vip_core::election::call::FailureKind;
 use vip_core::election::health::Health;
-use vip_core::election::lock::LockState;
 use vip_core::election::status::{Feature, StoreOperation, StoreProblem};
 use vip_core::election::time::Timestamp;
 use vip_core::election::voters::UNLISTED_WAIT;
@@ -15,6 +14,7 @@ use vip_store::etcd::probe::WRONG_PASSWORD;
 
 use super::Snapshot;
 use crate::status::checks::{Checks, OF_SERVER};
+use crate::status::leader::{Asker, who_leads};
 use crate::status::verdict::State::{AtRisk, Down};
 use crate::status::verdict::store::keep_running;
 use crate::status::verdict::{self, Election, Facts, HostReport, Patroni, Reason, State, code};
@@ -60,8 +60,7 @@ impl Snapshot {
                 patroni
                     .as_ref()
                     .and_then(|it| it.replica(self.chosen.as_ref()))
-                    .or(self.leader())
-                    .or(self.other_holder())
+                    .or(who_leads(Asker::Daemon, self.lock.as_ref(), Some(&report)))
             },
             silent_store: trouble
                 .map(|it| &it.message)
@@ -85,14 +84,6 @@ impl Snapshot {
             ..verdict
         });
         report
-    }
-
-    /// Returns another host that had the lock at the last read. A standby names no leader while it makes sure of that.
-    fn other_holder(&self) -> Option<&str> {
-        let Some(LockState::Held { value, .. }) = &self.lock else {
-            return None;
-        };
-        (*value != self.about.value).then_some(value)
     }
 
     /// Returns why this session does without the keys below the trigger key. The status also remembers earlier sessions.
