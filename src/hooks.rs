@@ -22,8 +22,8 @@ use self::state::{Follower, HookState};
 pub use crate::compat::renamed::hooks::*;
 use crate::config::duration::Go;
 use crate::config::{HookKind, Hooks};
-use crate::process::command::{Running, check_exit_status, sandbox_advice};
-use crate::process::output::Output;
+use crate::process::command::{Running, sandbox_advice};
+use crate::process::output::{Failed, Output};
 use crate::status::counters::HookRuns;
 use crate::status::snapshot::Snapshot;
 
@@ -171,7 +171,7 @@ async fn run_and_log(
     let environment = environment(about, state);
     // Boxed, because most groups run no command most of the time.
     let ended = Box::pin(run_one(group, hook, &command, &environment, limit)).await;
-    let Err(error) = ended else {
+    let Err(error) = ended.map_err(String::from) else {
         let took_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         info!(group, hook, term = state.term, took_ms, "hook done");
         return true;
@@ -210,7 +210,7 @@ pub(crate) async fn run_one(
     command: &str,
     environment: &[(&'static str, String)],
     limit: Duration,
-) -> Result<(), String> {
+) -> Result<(), Failed> {
     let (mut running, pipe) = Running::start_with(command, environment).await?;
     let mut lines = 0;
     let mut output = Output::new(pipe, move |line: &str| {
@@ -230,7 +230,7 @@ pub(crate) async fn run_one(
     })
     .await;
     let result = match ended {
-        Ok(status) => status.and_then(check_exit_status),
+        Ok(status) => status,
         Err(_) => {
             running.kill();
             let _ = timeout(KILLED_WITHIN, running.end()).await;

@@ -14,8 +14,11 @@ pub(crate) const FOLLOW: &str = "--follow";
 /// Where `vip-elector-follow@.service` has its files.
 pub(crate) const FOLLOWER_FILES: &str = "/etc/vip-elector/follow";
 
+/// What the help lists these flags under.
+pub(super) const HEADING: &str = "Following Patroni";
+
 #[derive(Clone, Debug, Default, Args)]
-#[command(next_help_heading = "Following Patroni", about = None, long_about = None)]
+#[command(next_help_heading = HEADING, about = None, long_about = None)]
 pub struct FollowFlags {
     /// Configuration file; an elector takes one for each group
     #[arg(long, value_name = "FILE", help_heading = None::<&str>, display_order = 0)]

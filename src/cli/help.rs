@@ -82,7 +82,7 @@ pub(super) fn of_command(command: Command, asked: super::Command) -> Command {
         .mut_args(|flag| {
             let id = flag.get_id().as_str();
             let is_followers =
-                flag.get_help_heading() == Some("Following Patroni") && id != "follow";
+                flag.get_help_heading() == Some(super::follow::HEADING) && id != "follow";
             let is_shown = flags.contains(&id) || is_follower && is_followers;
             let flag = match id {
                 "dcs_type" if is_follower => {

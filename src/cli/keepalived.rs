@@ -20,63 +20,95 @@ pub(super) fn with_advice(mut error: clap::Error) -> clap::Error {
 
 /// Returns the advice for `word`, if that is a common directive.
 pub(crate) fn instead_of(word: &str) -> Option<&'static str> {
-    Some(match word.to_lowercase().replace('-', "_").as_str() {
-        "nopreempt" | "no_preempt" => "leave it out: by default, the address stays where it is",
-        "state" => "leave it out: the first healthy host leads, and `priority` says who is next",
-        "weight" => "use `health-mode: prefer`",
-        "advert_int" => "leave it out: `lock-delay` says how soon a dead host is replaced",
-        "vrrp_instance" => "write a file for each instance",
-        "vrrp_sync_group" => "list what moves together in `addresses`",
-        "virtual_router_id" => "name the group with `trigger-key`",
-        "virtual_ipaddress" | "virtual_ipaddress_excluded" => {
-            "use `ip`, and `addresses` for more than one"
+    advice(word).map(|advice| advice.instead)
+}
+
+/// What to do about a directive.
+pub(crate) struct Advice {
+    /// For somebody who has written it as an option.
+    instead: &'static str,
+    /// For the reader of an import, which has left it out already.
+    pub(crate) once_left_out: &'static str,
+}
+
+macro_rules! needless {
+    ($why:literal) => {
+        Advice {
+            instead: concat!("leave it out: ", $why),
+            once_left_out: $why,
         }
-        "dev" => "use `interface`",
-        "virtual_routes" => "use `routes`",
+    };
+}
+
+pub(crate) fn advice(word: &str) -> Option<Advice> {
+    let replace = |instead| Advice {
+        instead,
+        once_left_out: instead,
+    };
+    Some(match word.to_lowercase().replace('-', "_").as_str() {
+        "nopreempt" | "no_preempt" => needless!("by default, the address stays where it is"),
+        "state" => needless!("the first healthy host leads, and `priority` says who is next"),
+        "weight" => replace("use `health-mode: prefer`"),
+        "advert_int" => needless!("`lock-delay` says how soon a dead host is replaced"),
+        "vrrp_instance" => replace("write a file for each instance"),
+        "vrrp_sync_group" => replace("list what moves together in `addresses`"),
+        "virtual_router_id" => replace("name the group with `trigger-key`"),
+        "virtual_ipaddress" | "virtual_ipaddress_excluded" => {
+            replace("use `ip`, and `addresses` for more than one")
+        }
+        "dev" => replace("use `interface`"),
+        "virtual_routes" => replace("use `routes`"),
         "virtual_rules" | "static_rules" | "static_routes" | "static_ipaddress" => {
-            "leave that to the network's configuration"
+            replace("leave that to the network's configuration")
         }
         "track_script" | "vrrp_script" | "script" | "track_file" | "vrrp_track_file" => {
-            "use `health-command`"
+            replace("use `health-command`")
         }
-        "track_process" | "vrrp_track_process" => "use `health-unit`",
-        "track_interface" => "use `health-interface`",
-        "fall" => "use `health-fall`",
-        "rise" => "use `health-rise`",
-        "notify_master" => "use `on-leader`",
-        "notify_backup" | "notify_stop" => "use `on-standby`",
-        "notify_fault" => "use `on-fault`",
+        "track_process" | "vrrp_track_process" => replace("use `health-unit`"),
+        "track_interface" => replace("use `health-interface`"),
+        "fall" => replace("use `health-fall`"),
+        "rise" => replace("use `health-rise`"),
+        "notify_master" => replace("use `on-leader`"),
+        "notify_backup" | "notify_stop" => replace("use `on-standby`"),
+        "notify_fault" => replace("use `on-fault`"),
         "notify"
         | "smtp_alert"
         | "smtp_server"
         | "smtp_connect_timeout"
         | "notification_email"
-        | "notification_email_from" => "use `on-leader`, `on-standby` and `on-fault`",
-        "garp_master_repeat" => "use `announce-count`",
-        "garp_master_delay" | "garp_interval" => "use `announce-count` and `announce-interval`",
-        "garp_master_refresh" => "use `announce-refresh`",
+        | "notification_email_from" => replace("use `on-leader`, `on-standby` and `on-fault`"),
+        "garp_master_repeat" => replace("use `announce-count`"),
+        "garp_master_delay" | "garp_interval" => {
+            replace("use `announce-count` and `announce-interval`")
+        }
+        "garp_master_refresh" => replace("use `announce-refresh`"),
         "unicast_peer" | "unicast_src_ip" | "mcast_src_ip" => {
-            "leave it out: the hosts find each other in the store"
+            needless!("the hosts find each other in the store")
         }
         "authentication" | "auth_type" | "auth_pass" => {
-            "leave it out: datagrams are signed with secrets from the store"
+            needless!("datagrams are signed with secrets from the store")
         }
-        "use_vmac" => "leave it out: the address has the interface's own MAC",
+        "use_vmac" => needless!("the address has the interface's own MAC"),
         "virtual_server" | "real_server" => {
-            "leave it out: vip-elector does not balance load; keep keepalived for that, or use HAProxy"
+            needless!("vip-elector does not balance load; keep keepalived for that, or use HAProxy")
         }
         "enable_script_security" => {
-            "leave it out: see for yourself that only root can change the scripts"
+            needless!("see for yourself that only root can change the scripts")
         }
-        "net_namespace" => "set `NetworkNamespacePath=` in the service",
+        "net_namespace" => replace("set `NetworkNamespacePath=` in the service"),
         "no_accept" | "vrrp_strict" | "vrrp_iptables" => {
-            "leave it out: the leader accepts what is sent to the address, unless your firewall drops it"
+            needless!(
+                "the leader accepts what is sent to the address, unless your firewall drops it"
+            )
         }
         "global_defs"
         | "router_id"
         | "script_user"
         | "vrrp_version"
-        | "vrrp_skip_check_adv_addr" => "leave it out",
+        | "vrrp_skip_check_adv_addr" => Advice {
+            instead: "leave it out",
+            once_left_out: "it is not needed",
+        },
         _ => return None,
     })
 }

@@ -98,9 +98,9 @@ impl Reach {
                 )),
             }
         }
-        checks.certificates = files
-            .chain(self.shown.values().map(|(_, it)| it.clone()))
-            .collect();
+        let shown = self.shown.values().map(|(_, certificate)| certificate);
+        checks.of_servers = Vec::from_iter(shown.clone().filter_map(|shown| shown.judge(now)));
+        checks.certificates = files.chain(shown.cloned()).collect();
         checks
             .reasons
             .extend(checks.certificates.iter().filter_map(|it| it.judge(now)));

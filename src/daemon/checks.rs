@@ -56,6 +56,7 @@ pub(super) async fn of_store(
             }
             (checks.certificates, checks.reasons, checks.unchecked) =
                 (found.certificates, found.reasons, found.unchecked);
+            checks.of_servers = found.of_servers;
         });
         board.hear_of_servers(servers.map_err(|it| it.message));
         let pause = if is_silent {

@@ -5,11 +5,10 @@ use std::time::Duration;
 use vip_core::election::call::Failure;
 use vip_core::election::health::Health;
 use vip_store::admin::{Check, CheckState};
-use vip_store::clusters::OTHER_CLUSTER;
+use vip_store::cause::Cause;
 use vip_store::consul::GOES_WITHOUT_TOKEN;
 use vip_store::consul::probe::{AgentSettings, CheckSettings, Token, Verdict};
 
-use super::finding::is_about_tls;
 use super::report::Findings;
 use crate::config::duration::{self, Go};
 
@@ -128,7 +127,7 @@ fn judge_endpoint(one: &Endpoint, reached: bool, wanted: &Wanted, findings: &mut
         took,
     } = one;
     match answer {
-        Err(why) if why.contains(OTHER_CLUSTER) => findings.problem(
+        Err(why) if Cause::OtherCluster.is_in(why) => findings.problem(
             "consul",
             why,
             "name the agents of one cluster only: each cluster would elect a leader of its own",
@@ -138,7 +137,7 @@ fn judge_endpoint(one: &Endpoint, reached: bool, wanted: &Wanted, findings: &mut
             why,
             format!("{label} is no help when the others fail: start it, or leave it out"),
         ),
-        Err(why) if is_about_tls(why) => findings.problem("consul", why, "the agent runs there: correct the settings for TLS"),
+        Err(why) if Cause::may_be_tls(why) => findings.problem("consul", why, "the agent runs there: correct the settings for TLS"),
         Err(why) => findings.problem(
             "consul",
             why,

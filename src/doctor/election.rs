@@ -2,11 +2,11 @@
 
 use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::lock::LockState;
-use vip_core::election::status::NoVotersReason;
 use vip_store::admin::{READ_SESSIONS, RegularKey, TriggerKey};
 
 use super::report::Findings;
 use crate::operate::GroupView;
+use crate::status::reported::Reported;
 use crate::status::verdict::leader::lost_leader;
 use crate::status::{GroupReport, Role};
 use crate::wording;
@@ -90,7 +90,7 @@ impl Facts {
         }
         let daemon = self.daemon.as_ref();
         let is_unheard = match daemon.filter(|daemon| daemon.role == Role::Leader) {
-            Some(daemon) => daemon.no_voters == Some(NoVotersReason::NobodyAnswers.to_string()),
+            Some(daemon) => Reported::Unheard.is_in(daemon.no_voters.as_ref()?),
             None => self.lock_state()?.list().is_none(),
         };
         is_unheard.then_some(leader)

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use vip_core::election::call::{Failure, FailureKind};
-use vip_store::etcd::probe::{Asked, OTHER_CLUSTER, Status, WRONG_PASSWORD};
+use vip_store::cause::Cause;
+use vip_store::etcd::probe::{Asked, Status};
 use vip_store::text::shell_word;
 
 use super::acl::etcd::Need;
-use super::finding::is_about_tls;
 use super::report::Findings;
 
 const GIVE_USER: &str =
@@ -67,7 +67,7 @@ fn judge_endpoint(
 ) {
     let (label, took) = (&endpoint.label, endpoint.took.as_millis());
     match &endpoint.status {
-        Err(failure) if failure.message.contains(OTHER_CLUSTER) => findings.problem(
+        Err(failure) if Cause::OtherCluster.is_in(&failure.message) => findings.problem(
             "etcd",
             &failure.message,
             "name the members of one cluster only: each cluster would elect a leader of its own",
@@ -77,10 +77,10 @@ fn judge_endpoint(
             &failure.message,
             format!("{label} is no help when the others fail: start it, or leave it out"),
         ),
-        Err(failure) if failure.kind == FailureKind::Denied || failure.message.contains(WRONG_PASSWORD) => {
+        Err(failure) if failure.kind == FailureKind::Denied || Cause::WrongPassword.is_in(&failure.message) => {
             findings.problem("user", &failure.message, GIVE_USER);
         }
-        Err(failure) if is_about_tls(&failure.message) => {
+        Err(failure) if Cause::may_be_tls(&failure.message) => {
             findings.problem("etcd", &failure.message, "etcd runs there: correct the settings for TLS");
         }
         Err(failure) => findings.problem(
@@ -188,7 +188,7 @@ fn judge_rights(Facts { user, rights, .. }: &Facts, findings: &mut Findings) {
                     "see what is said of etcd above",
                 );
             }
-            _ if !failure.message.contains("permission denied") => {
+            _ if !Cause::NoPermission.is_in(&failure.message) => {
                 return findings.problem("user", &failure.message, GIVE_USER);
             }
             (true, None) => findings.problem(

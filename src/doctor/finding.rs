@@ -58,6 +58,14 @@ impl Level {
 }
 
 impl Finding {
+    /// How the finding of a ready group begins. The struct is released, and has no field for that.
+    const READY: &str = "ready: ";
+
+    /// Returns whether [`Findings::ready`] has made it.
+    pub(super) fn is_ready(&self) -> bool {
+        self.level == Level::Ok && self.about == "verdict" && self.what.starts_with(Self::READY)
+    }
+
     /// Adds the finding to a text, with its subject padded to `width`.
     pub(super) fn write(&self, text: &mut String, width: usize, style: Style) {
         let level = format!("{:<7}", self.level.name());
@@ -73,11 +81,6 @@ impl Finding {
             let _ = writeln!(text, "{:7}  {:width$}  -> {}", "", "", plain(remedy));
         }
     }
-}
-
-/// Returns whether the message of a failed request is about TLS, which shows that something listens there.
-pub(super) fn is_about_tls(message: &str) -> bool {
-    message.contains("certificate") || message.contains("TLS")
 }
 
 /// Replaces control characters, because text from other programs must not be able to control the
@@ -111,6 +114,11 @@ impl Findings {
     /// Adds a finding that all is well.
     pub fn ok(&mut self, about: &'static str, what: impl Into<String>) {
         self.add(Level::Ok, about, what.into(), None);
+    }
+
+    /// Adds the finding that a failover would work.
+    pub(super) fn ready(&mut self, summary: &str) {
+        self.ok("verdict", format!("{}{summary}", Finding::READY));
     }
 
     /// Adds a finding that a check was not possible, with what would make it possible.
@@ -152,5 +160,19 @@ impl Findings {
             what,
             remedy,
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ready_group_is_known_by_its_finding() {
+        let mut findings = Findings::default();
+        findings.ready("web2 takes over");
+        findings.ok("verdict", "none yet");
+        let ready = Vec::from_iter(findings.done().iter().map(Finding::is_ready));
+        assert_eq!(ready, [true, false]);
     }
 }

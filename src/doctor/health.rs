@@ -1,10 +1,12 @@
 //! Pure: judges this host's health, from one run of the probe and from what the running daemon
 //! reports.
 
+use vip_store::cause::Cause;
+
 use super::AS_ROOT;
 use super::report::Findings;
 use crate::config::{Probe, ProbeTarget};
-use crate::health::{ProbeResult, UNIT_ADVICE};
+use crate::health::{NotRunning, ProbeResult, UNIT_ADVICE};
 use crate::process::command::SCRIPTS_DROP_IN;
 use crate::wording;
 
@@ -96,13 +98,9 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
             } else {
                 format!("{what} {why}: this host does not lead")
             },
-            match why
-                .split_once("TLS: ")
-                .and_then(|(_, error)| error.split_once("; "))
-            {
-                Some((_, advice)) => advice.to_owned(),
-                None => remedy(what, why),
-            },
+            Cause::Tls
+                .remedy_in(why)
+                .map_or_else(|| remedy(what, why), str::to_owned),
         ),
     }
 }
@@ -125,7 +123,7 @@ fn remedy(what: &ProbeTarget, why: &str) -> String {
         | ProbeTarget::All(_) => {
             format!("start what should answer there, or correct --{option}")
         }
-        ProbeTarget::Unit(unit) if why.ends_with("(activating)") => {
+        ProbeTarget::Unit(unit) if NotRunning::STARTING.is_in(why) => {
             format!("it is starting; if that does not end, see `systemctl status {unit}`")
         }
         ProbeTarget::Unit(unit) => format!(

@@ -41,16 +41,8 @@ impl Report {
         let Self {
             groups, addresses, ..
         } = self;
-        let verdicts = self
-            .findings
-            .iter()
-            .filter(|it| it.level == Level::Ok && it.about == "verdict");
-        let verdicts = match &Vec::from_iter(
-            verdicts
-                .map(|it| &it.what)
-                .filter(|it| it.starts_with("ready")),
-        )[..]
-        {
+        let ready = self.findings.iter().filter(|finding| finding.is_ready());
+        let verdicts = match &Vec::from_iter(ready.map(|finding| &finding.what))[..] {
             [] => String::new(),
             [only] if *groups == 1 => format!("{only}\n"),
             ready => format!("ready: {} of {groups} groups\n", ready.len()),

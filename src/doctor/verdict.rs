@@ -12,10 +12,7 @@ pub(super) fn judge(verdict: &Verdict, is_new: bool, findings: &mut Findings) {
                 .iter()
                 .map(|it| format!("; not checked: {it}")),
         );
-        findings.ok(
-            "verdict",
-            format!("ready: {}{unchecked}", verdict.summary()),
-        );
+        findings.ready(&format!("{}{unchecked}", verdict.summary()));
     }
     for reason in &verdict.reasons {
         match is_new && reason.code == code::NO_LEADER {

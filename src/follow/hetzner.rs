@@ -10,15 +10,16 @@ use vip_base::lock::lock;
 
 use crate::hooks::run_one;
 use crate::peers::own;
+use crate::process::output::Failed;
 use crate::runtime::RuntimeDirectory;
 use crate::status::Role;
 use crate::status::snapshot::{About, Snapshot};
 
 const HOOK: &str = include_str!("hetzner.sh");
 
-/// What the hook says if another server has the address, and if it cannot keep itself from repeating a refused login.
-const ELSEWHERE: &str = "Hetzner routes it to";
-const NOT_NOTED: &str = "which cannot be noted";
+/// The hook's exit status if another server has the address, and if it cannot keep itself from repeating a refused login.
+const ELSEWHERE: i32 = 10;
+const NOT_NOTED: i32 = 11;
 
 /// How long a move may take. Hetzner answers a change only when it has made it, which takes up to a minute or two.
 const LIMIT: Duration = Duration::from_secs(180);
@@ -57,18 +58,18 @@ async fn keep_routed(about: &About, addresses: &[IpAddr]) {
             true => EARLY_PAUSE,
             false => CHECK_INTERVAL,
         };
-        let Err(error) = route(about, addresses).await else {
+        let Err(failed) = route(about, addresses).await else {
             retry = FIRST_PAUSE;
             sleep(longest).await;
             continue;
         };
-        let pause = match error.contains(NOT_NOTED) {
+        let pause = match failed.code == Some(NOT_NOTED) {
             true => CHECK_INTERVAL,
             false => retry.min(longest),
         };
         warn!(
             group = about.group,
-            error,
+            error = sentence(&failed),
             again_in_s = pause.as_secs(),
             "having Hetzner route the address here failed, trying again; see what the hook has said"
         );
@@ -77,13 +78,15 @@ async fn keep_routed(about: &About, addresses: &[IpAddr]) {
     }
 }
 
-async fn route(about: &About, addresses: &[IpAddr]) -> Result<(), String> {
+async fn route(about: &About, addresses: &[IpAddr]) -> Result<(), Failed> {
     let host = own::sources(&[])
         .into_iter()
         .find(|it| it.is_ipv4() && !addresses.contains(it));
     for &address in addresses {
         match ask(about, "look", address, host).await {
-            Err(said) if said.contains(ELSEWHERE) => ask(about, "move", address, host).await?,
+            Err(failed) if failed.code == Some(ELSEWHERE) => {
+                ask(about, "move", address, host).await?
+            }
             result => result?,
         }
     }
@@ -96,7 +99,7 @@ async fn ask(
     step: &str,
     address: IpAddr,
     host: Option<IpAddr>,
-) -> Result<(), String> {
+) -> Result<(), Failed> {
     let directory = RuntimeDirectory::of(RuntimeDirectory::variable().as_deref());
     let refusal = directory.path().join("hetzner-refused");
     let environment = [
@@ -109,13 +112,17 @@ async fn ask(
         ("VIP_ELECTOR_REFUSAL", refusal.display().to_string()),
     ];
     let result = run_one(&about.group, "hetzner", HOOK, &environment, LIMIT).await;
-    let result = result.map_err(|why| match why.split_once(", and said ") {
-        Some((_, said)) => said.trim_matches('"').to_owned(),
-        None => format!("the request to Hetzner {why}"),
-    });
-    let before = lock(&about.address_counters.routes).insert(address, result.clone());
+    let routed = result.as_ref().copied().map_err(sentence);
+    let before = lock(&about.address_counters.routes).insert(address, routed);
     if result.is_ok() && before != Some(Ok(())) {
         info!(group = about.group, %address, "Hetzner routes the address to this host");
     }
     result
+}
+
+fn sentence(failed: &Failed) -> String {
+    match failed.said.as_str() {
+        "" => format!("the request to Hetzner {}", failed.why),
+        said => said.trim_matches('"').to_owned(),
+    }
 }

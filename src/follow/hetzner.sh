@@ -6,7 +6,9 @@ url=${HETZNER_URL:-https://robot-ws.your-server.de}/failover/$VIP_ELECTOR_ADDRES
 # The times of these files are those of the last two refused logins. They outlast the daemon.
 last=$VIP_ELECTOR_REFUSAL earlier=$VIP_ELECTOR_REFUSAL-before
 refused="Hetzner refuses the login (UNAUTHORIZED)"
-fail() { printf '%s\n' "$*" >&2; exit 1; }
+# The daemon acts on these exit statuses.
+elsewhere=10 not_noted=11
+fail() { printf '%s\n' "$1" >&2; exit "${2:-1}"; }
 
 # Prints the value of a line like user="name", as it stands between the quotes in a file of curl's.
 setting() { sed -n "s/^$1=\"\(.*\)\"[[:space:]]*\$/\1/p" "$credentials" | sed -n '1{s/[\\"]/\\&/g;p;}'; }
@@ -19,7 +21,7 @@ ask() {
   answer=$(printf 'user = "%s:%s"\n' "$user" "$pass" |
     curl -q --ipv4 --silent --show-error --connect-timeout 10 --write-out ' %{http_code}' --config - "$@" "$url") || fail "cannot reach $url"
   if [ "${answer##* }" = 401 ]; then
-    note_refusal || fail "$refused, which cannot be noted in the runtime directory; correct $credentials"
+    note_refusal || fail "$refused, which cannot be noted in the runtime directory; correct $credentials" "$not_noted"
     fail "$refused; correct $credentials"
   fi
   [ -z "$(field code)" ] || fail "Hetzner refuses: $(field code): $(field message)"
@@ -39,4 +41,4 @@ user=$(setting user) pass=$(setting pass)
 [ "$VIP_ELECTOR_STEP" != move ] || ask --data "active_server_ip=$VIP_ELECTOR_SERVER"
 ask
 active=$(field active_server_ip)
-[ "$active" = "$VIP_ELECTOR_SERVER" ] || fail "Hetzner routes it to ${active:-no server}; a move takes about a minute"
+[ "$active" = "$VIP_ELECTOR_SERVER" ] || fail "Hetzner routes it to ${active:-no server}; a move takes about a minute" "$elsewhere"

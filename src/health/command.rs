@@ -6,7 +6,7 @@ use tokio::net::unix::pipe;
 use tokio::time::{Instant, timeout_at};
 
 use super::probe::{Ask, ProbeResult, too_late};
-use crate::process::command::{Running, check_exit_status, sandbox_advice};
+use crate::process::command::{Running, sandbox_advice};
 use crate::process::output::Output;
 
 /// A command that exits with status 0 if this host is healthy.
@@ -88,5 +88,5 @@ async fn answer(
     };
     running.kill();
     let status = ended.unwrap_or_else(|_| Err(too_late(timeout)));
-    output.finish(status.and_then(check_exit_status))
+    Ok(output.finish(status)?)
 }

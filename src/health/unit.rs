@@ -111,12 +111,27 @@ pub(super) async fn try_once(name: &str, limit: Duration) -> ProbeResult {
     }
 }
 
+/// The state of a unit that fails the check. It travels as text, because `ProbeResult` is released.
+pub(crate) struct NotRunning<'a>(&'a str);
+
+impl NotRunning<'_> {
+    pub(crate) const STARTING: Self = Self("activating");
+
+    fn message(&self) -> String {
+        format!("does not run ({})", self.0)
+    }
+
+    pub(crate) fn is_in(&self, why: &str) -> bool {
+        why.ends_with(&self.message())
+    }
+}
+
 /// Passes the states for which `is-active` exits with 0. The status itself is not used: in a chroot, it is always 0.
 fn judge(state: &str) -> ProbeResult {
     ProbeResult::Answered(match state {
         "active" | "reloading" | "refreshing" => Ok(()),
         "inactive" => Err("does not run".to_owned()),
-        state => Err(format!("does not run ({state})")),
+        state => Err(NotRunning(state).message()),
     })
 }
 
@@ -193,5 +208,20 @@ fn link(name: &str) -> Result<(), String> {
         )),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Err("does not run".to_owned()),
         Err(error) => Err(format!("cannot be seen in {LINKS}: {error}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_unit_that_starts_is_known_by_its_result() {
+        for state in ["activating", "deactivating", "inactive", "failed"] {
+            let ProbeResult::Answered(Err(why)) = judge(state) else {
+                panic!("{state} passes")
+            };
+            assert_eq!(NotRunning::STARTING.is_in(&why), state == "activating");
+        }
     }
 }

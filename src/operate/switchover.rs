@@ -15,7 +15,7 @@ use super::group::view::{GroupView, groups_where};
 use super::handovers::timer::{Handover, HandoverTimer};
 use super::{Error, Operator, refuse};
 use crate::config::Group;
-use crate::status::why::PAUSES;
+use crate::status::reported::Reported;
 use crate::wording;
 
 /// How long a leader may take to hand over. It learns of the request at once, and removes its
@@ -183,7 +183,8 @@ impl<S: Admin> Operator<'_, S> {
     async fn end_pause(&self, views: &[GroupView], to: Option<&str>) -> Result<(), Error> {
         let Some(to) = to else { return Ok(()) };
         let paused = groups_where(views, |view| {
-            view.host(to).is_some_and(|it| it.health.contains(PAUSES))
+            view.host(to)
+                .is_some_and(|host| Reported::Pausing.is_in(&host.health))
         });
         Ok(self.store().enrol(&paused, to, PATIENCE).await?)
     }

@@ -2,6 +2,8 @@
 
 use vip_base::calendar::whole_seconds;
 
+use crate::status::since::Since;
+
 /// How many characters of a text from outside are shown at most in a table.
 const SHOWN: usize = 120;
 
@@ -27,7 +29,7 @@ pub(super) fn named(hosts: &[String]) -> String {
 pub(super) fn since_when(what: &str, since: &str) -> String {
     match moment(since).as_str() {
         "" => what.to_owned(),
-        since => format!("{what}, since {since}"),
+        since => Since::Aside.time(what, since),
     }
 }
 

@@ -2,8 +2,11 @@
 
 use std::convert::Infallible;
 use std::future;
+use std::process::ExitStatus;
 
 use tokio::net::unix::pipe::Receiver;
+
+use super::command::check_exit_status;
 
 /// How many characters of the last line a message quotes.
 const QUOTED: usize = 160;
@@ -15,6 +18,34 @@ const LONGEST_LINE: usize = 1000;
 /// processes may still be writing.
 const CHUNK: usize = 4096;
 const LAST_CHUNKS: usize = 32;
+
+/// How a command has failed.
+#[derive(Debug, Default)]
+pub(crate) struct Failed {
+    pub(crate) why: String,
+    /// Its exit status, if it has ended by itself.
+    pub(crate) code: Option<i32>,
+    /// The last line that it has printed; empty if there is none.
+    pub(crate) said: String,
+}
+
+impl From<String> for Failed {
+    fn from(why: String) -> Self {
+        Self {
+            why,
+            ..Self::default()
+        }
+    }
+}
+
+impl From<Failed> for String {
+    fn from(Failed { why, said, .. }: Failed) -> Self {
+        match said.as_str() {
+            "" => why,
+            said => format!("{why}, and said \"{said}\""),
+        }
+    }
+}
 
 /// The output of one run of a command. `show` gets each line.
 pub(crate) struct Output<F> {
@@ -50,7 +81,7 @@ impl<F: FnMut(&str)> Output<F> {
 
     /// Reads the rest of the output, and adds the last line to the reason of a failure. What other processes print later is
     /// ignored.
-    pub(crate) fn finish(mut self, result: Result<(), String>) -> Result<(), String> {
+    pub(crate) fn finish(mut self, ended: Result<ExitStatus, String>) -> Result<(), Failed> {
         for _ in 0..LAST_CHUNKS {
             match self.read(true) {
                 Read::Some => {}
@@ -62,11 +93,10 @@ impl<F: FnMut(&str)> Output<F> {
         }
         let last = String::from_utf8_lossy(&self.last);
         let last = last.trim().chars().take(QUOTED);
-        let last: String = last.map(|c| if c.is_control() { ' ' } else { c }).collect();
-        result.map_err(|why| match last.as_str() {
-            "" => why,
-            last => format!("{why}, and said \"{last}\""),
-        })
+        let said = last.map(|c| if c.is_control() { ' ' } else { c }).collect();
+        let code = ended.as_ref().ok().and_then(ExitStatus::code);
+        let result = ended.and_then(check_exit_status);
+        result.map_err(|why| Failed { why, code, said })
     }
 
     fn read(&mut self, is_last: bool) -> Read {

@@ -14,8 +14,6 @@ use crate::status::verdict::{Patroni, Reason, State, code};
 const LAST_PART: u32 = 12;
 const LONGEST_WARNING: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
-pub(super) const OF_SERVER: &str = "the certificate of";
-
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Checks {
     /// When the store was last looked at, in seconds since 1970.
@@ -29,6 +27,8 @@ pub(crate) struct Checks {
     /// What is wrong with this host's way to the store, and what could not be checked.
     pub(crate) reasons: Vec<Reason>,
     pub(crate) unchecked: Vec<String>,
+    /// Those of the reasons that lie with a server, and not with this host.
+    pub(crate) of_servers: Vec<Reason>,
     /// What would keep this host from serving each group.
     pub(crate) of_groups: BTreeMap<String, Vec<Reason>>,
     /// For a follower: whether each member could get the address.
@@ -49,9 +49,10 @@ impl Certificate {
         let warning =
             (until.duration_since(from).unwrap_or_default() / LAST_PART).min(LONGEST_WARNING);
         let (which, remedy) = match self.name.as_str() {
-            server if server.contains(':') => {
-                (format!("{OF_SERVER} {server}"), "renew it on that server")
-            }
+            server if server.contains(':') => (
+                format!("the certificate of {server}"),
+                "renew it on that server",
+            ),
             own => (
                 format!("the {own} certificate"),
                 "renew the file; if the unit loads it as a credential, run vip-elector-renew then",

@@ -15,13 +15,8 @@ use vip_core::election::target::Blocker;
 pub use crate::compat::renamed::status_why::*;
 use crate::status::change::stopped;
 use crate::status::mistakes::STILL_HELD;
+use crate::status::reported::Reported;
 use crate::wording;
-
-/// The words by which a command knows that a host pauses after setbacks.
-pub(crate) const PAUSES: &str = "lets others go first";
-
-/// The words by which a command knows that the program which has the address may be stopped.
-pub(crate) const PREPARED: &str = "the address is already on this host, which leads as soon as the program that added it is stopped";
 
 /// Why a host does not lead; its `Display` text is a sentence.
 #[derive(Clone, Copy, Debug)]
@@ -157,11 +152,12 @@ impl fmt::Display for NotLeading<'_> {
             }
             Self::WasBlocked(blocker) => write!(
                 f,
-                "it {PAUSES} for up to 10 minutes, or until `vip-elector switchover` names it, because it lost the \
+                "it {} for up to 10 minutes, or until `vip-elector switchover` names it, because it lost the \
                  address several times; the last time, {}",
+                Reported::Pausing,
                 wording::of_core(*blocker)
             ),
-            Self::Prepared => f.write_str(PREPARED),
+            Self::Prepared => Reported::Prepared.fmt(f),
             Self::Occupied(occupant) => write!(f, "nobody has led by this trigger key, and {occupant}"),
             Self::StillHeld(holder) => write!(f, "{STILL_HELD}: {holder}"),
             Self::Follows(leader) => write!(f, "{leader} leads"),

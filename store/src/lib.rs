@@ -18,6 +18,8 @@ pub mod admin;
 pub mod any;
 mod build_error;
 #[doc(hidden)]
+pub mod cause;
+#[doc(hidden)]
 pub mod clusters;
 pub mod connection;
 pub mod consul;

@@ -18,6 +18,8 @@ use super::remarks::{of_sessions, why_not_here};
 use super::view::{GroupView, HostRole, HostView, Lock};
 use crate::operate::text::{moment, named, one_line, sentence, since_when, with};
 use crate::status::leader::{Asker, HostSigns, who_leads};
+use crate::status::reported::Reported;
+use crate::status::since::Since;
 use crate::status::verdict::{Election, Facts, HostReport, State, Verdict, judge};
 use crate::status::{GroupReport, Role as Own, mistakes};
 use crate::wording;
@@ -322,7 +324,7 @@ fn health(
                 .why_not_leading
                 .as_ref()
                 .filter(|_| part.sessions.is_empty());
-            let since = word.map(|word| format!(" since {}", moment(&word.since)));
+            let since = word.map(|word| Since::State.time("", &moment(&word.since)));
             let state = format!("check {id} is critical{}", since.unwrap_or_default());
             return (false, with(&state, &check.output));
         }
@@ -372,9 +374,9 @@ fn health(
 }
 
 pub(crate) fn drained(note: Option<&Note>) -> String {
-    let mut text = "drained".to_owned();
+    let mut text = Reported::Drained.to_string();
     if let Some(Note { by, since }) = note {
-        for (word, what) in [(" by ", one_line(by)), (" since ", moment(since))] {
+        for (word, what) in [(" by ", one_line(by)), (Since::Deed.words(), moment(since))] {
             if !what.is_empty() {
                 text += word;
                 text += &what;

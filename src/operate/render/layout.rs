@@ -5,6 +5,7 @@ use std::time::SystemTime;
 use vip_base::calendar;
 
 use crate::cli::style::Style;
+use crate::status::since::Since;
 
 /// The narrowest column that text is broken into. On a narrower terminal, the text goes on to the
 /// terminal's next line by itself.
@@ -54,17 +55,8 @@ impl Layout {
         let (mut done, mut rest) = (String::new(), text);
         while let Some((before, moment, after)) = self.now.and_then(|_| split_at_time(rest)) {
             let age = self.age(moment);
-            if let Some(before) = before.strip_suffix(", since ") {
-                done += &format!("{before} (for {age})");
-                rest = after;
-                continue;
-            }
-            match before.strip_suffix("since ") {
-                // `drained by root for 5m` would say that the drain ends by itself.
-                Some(before) if before.trim_end().rsplit(' ').nth(1) == Some("by") => {
-                    done += &format!("{before}{age} ago");
-                }
-                Some(before) => done += &format!("{before}for {age}"),
+            match Since::read(before) {
+                Some((since, what)) => done += &since.age(what, &age),
                 None => done += &format!("{before}{age} ago"),
             }
             rest = after;

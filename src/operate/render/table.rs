@@ -10,6 +10,7 @@ use crate::operate::group::last_move;
 use crate::operate::group::survey::vouching;
 use crate::operate::group::view::{GroupView, HostRole, HostView, Lock, Survey};
 use crate::operate::text::{one_line, seconds, sentence};
+use crate::status::since::Since;
 use crate::status::verdict::{State, Verdict, code};
 use crate::status::{GroupReport, RefusedReload, Role as Own, Transition};
 use crate::wording;
@@ -38,8 +39,9 @@ pub(crate) fn refused_reloads(groups: &[GroupView], layout: Layout) -> String {
         refused.map(|one| (one.at.as_str(), one)).collect();
     let line = |refused: &RefusedReload| {
         format!(
-            "\n  {} an earlier configuration is in force, since {}: {}\n",
+            "\n  {} an earlier configuration is in force{}{}: {}\n",
             layout.style.paint(Colour::Red, "not reloaded:"),
+            Since::Aside.words(),
             one_line(&refused.at),
             sentence(&refused.why)
         )
@@ -60,10 +62,11 @@ pub(crate) fn unseen(groups: &[GroupView], layout: Layout) -> String {
 /// Returns what this host's daemon says about a group, for the case that Consul shows nothing.
 pub(crate) fn show_daemon(daemon: &GroupReport, judged: &Verdict, layout: Layout) -> String {
     let mut text = format!(
-        "{}  {}, this host, is {} since {}",
+        "{}  {}, this host, is {}{}{}",
         layout.style.paint(Colour::Bold, &one_line(&daemon.group)),
         one_line(&daemon.value),
         daemon.role,
+        Since::State.words(),
         one_line(&daemon.since),
     );
     text += &addresses(daemon.addresses.iter().map(|it| it.address));
@@ -266,7 +269,7 @@ fn headline(view: &GroupView, layout: Layout) -> String {
         .style
         .paint(Colour::Green, &format!("{leader} leads"));
     if let Some(since) = view.host(leader).and_then(|host| host.since.as_ref()) {
-        text += &format!(" since {since}");
+        text = Since::State.time(&text, since);
     }
     text
 }

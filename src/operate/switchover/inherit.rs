@@ -6,7 +6,6 @@
 use std::sync::Arc;
 
 use tokio::time::{Instant, sleep};
-use vip_core::election::target::Blocker;
 use vip_store::admin::Admin;
 
 use super::{LIMIT, UNTIL_READY};
@@ -15,7 +14,7 @@ use crate::operate::group::inspect::PATIENCE;
 use crate::operate::group::view::GroupView;
 use crate::operate::{Error, NAMED, Operator, PACE, listed};
 use crate::status::Role;
-use crate::status::why::PREPARED;
+use crate::status::reported::Reported::{self, ForeignAddress, Prepared};
 
 impl<S: Admin> Operator<'_, S> {
     /// Waits until the daemon would add the addresses at once. Returns `false`, and writes nothing, if no group is such a case.
@@ -70,8 +69,8 @@ impl<S: Admin> Operator<'_, S> {
                 .zip(&views)
                 .filter(|(_, view)| view.leader.is_none());
             if Instant::now() >= until || !unled.clone().any(|(_, view)| is_starting(view)) {
-                let foreign = Blocker::Foreign.to_string();
-                let held = unled.filter(|(_, view)| says(view, &foreign) || says(view, PREPARED));
+                let held =
+                    unled.filter(|(_, view)| says(view, ForeignAddress) || says(view, Prepared));
                 return Ok(held.map(|(group, _)| Arc::clone(group)).collect());
             }
             sleep(PACE).await;
@@ -101,7 +100,7 @@ impl<S: Admin> Operator<'_, S> {
         loop {
             let (views, _) = self.inspector.look_at_all(groups).await?;
             let waits =
-                |view: &&GroupView| !says(view, PREPARED) && view.leader.as_deref() != Some(to);
+                |view: &&GroupView| !says(view, Prepared) && view.leader.as_deref() != Some(to);
             let Some(view) = views.iter().find(waits) else {
                 return Ok(());
             };
@@ -121,7 +120,7 @@ fn is_starting(view: &GroupView) -> bool {
     daemon.is_none_or(|it| it.role == Role::Joining)
 }
 
-fn says(view: &GroupView, words: &str) -> bool {
+fn says(view: &GroupView, state: Reported) -> bool {
     let why = view.daemon.as_ref().and_then(|it| it.why.as_ref());
-    why.is_some_and(|it| it.contains(words))
+    why.is_some_and(|why| state.is_in(why))
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::rc::Rc;
 
-use crate::cli::keepalived::instead_of;
+use crate::cli::keepalived::advice;
 
 /// The words of a line, and the block behind them. The file itself is one without words.
 #[derive(Default)]
@@ -176,13 +176,12 @@ impl Directive {
     }
 
     fn advice(&self) -> &str {
-        match (self.name(), instead_of(self.name())) {
+        match (self.name(), advice(self.name())) {
             ("vrrp_script", _) if self.words.len() == 1 => {
                 "it has no name; give it the one in `track_script`"
             }
             ("vrrp_script", _) => "no `track_script` puts it to use",
-            (_, Some("leave it out")) => "it is not needed",
-            (_, Some(advice)) => advice.trim_start_matches("leave it out: "),
+            (_, Some(advice)) => advice.once_left_out,
             (_, None) => "vip-elector has nothing like it here; check that you can do without it",
         }
     }

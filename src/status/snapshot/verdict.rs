@@ -9,11 +9,11 @@ use vip_core::election::status::{Feature, StoreOperation, StoreProblem};
 use vip_core::election::time::Timestamp;
 use vip_core::election::voters::UNLISTED_WAIT;
 use vip_core::follow::Seen;
+use vip_store::cause::Cause;
 use vip_store::entries::MAX_REPORT;
-use vip_store::etcd::probe::WRONG_PASSWORD;
 
 use super::Snapshot;
-use crate::status::checks::{Checks, OF_SERVER};
+use crate::status::checks::Checks;
 use crate::status::leader::{Asker, who_leads};
 use crate::status::verdict::State::{AtRisk, Down};
 use crate::status::verdict::store::keep_running;
@@ -164,7 +164,7 @@ impl Snapshot {
         // All hosts see the same certificate of a server, and it is named once.
         for reason in reasons
             .iter_mut()
-            .filter(|it| !it.what.starts_with(OF_SERVER))
+            .filter(|reason| !checks.of_servers.contains(reason))
         {
             reason.what = format!("{host}: {}", reason.what);
         }
@@ -227,7 +227,6 @@ impl Snapshot {
 /// The election takes a login or a handshake that fails for silence, and tries again.
 fn is_refusal(trouble: &StoreProblem) -> bool {
     matches!(trouble.kind, FailureKind::Denied | FailureKind::Refused)
-        || [WRONG_PASSWORD, "TLS: "]
-            .iter()
-            .any(|it| trouble.message.contains(it))
+        || Cause::WrongPassword.is_in(&trouble.message)
+        || Cause::Tls.is_in(&trouble.message)
 }

@@ -5,6 +5,7 @@ use vip_base::calendar::whole_seconds;
 use super::value::State::{AtRisk, Down};
 use super::value::{Reason, State, code};
 use crate::status::mistakes::{CUT_OFF, IF_CUT_OFF, IF_MISMATCHED, IF_STILL_HELD, STILL_HELD};
+use crate::status::since::Since;
 use crate::status::takeover::OPEN_THE_PORT;
 use crate::status::{GroupReport, Role, twin_words};
 
@@ -56,7 +57,7 @@ pub(crate) fn reasons(daemon: &GroupReport) -> Vec<Reason> {
     }
     if let Some(unanswered) = &daemon.unanswered {
         let (what, remedy) = unanswered.words();
-        let what = format!("{what}, since {}", whole_seconds(&unanswered.since));
+        let what = Since::Aside.time(&what, &whole_seconds(&unanswered.since));
         add(
             if unanswered.silent == unanswered.asking {
                 Down

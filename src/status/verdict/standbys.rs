@@ -10,6 +10,7 @@ use super::facts::{Election, Facts, HostReport, Reports};
 use super::value::State::{AtRisk, Ready, Unknown};
 use super::value::{Reason, State, Verdict, code};
 use crate::status::mistakes::list;
+use crate::status::reported::Reported;
 use crate::status::takeover::OPEN_THE_PORT;
 use crate::wording;
 
@@ -153,7 +154,7 @@ pub(super) fn absent(election: Election<'_>, leader: &str) -> impl Iterator<Item
     hosts.into_iter().map(move |host| {
         let word = shell_word(host);
         let (what, remedy) = match election.unfit.get(host) {
-            why if drained.contains(host) || why.is_some_and(|it| it.starts_with("drained")) => {
+            why if drained.contains(host) || why.is_some_and(|why| Reported::Drained.is_in(why)) => {
                 ("is drained".to_owned(), format!("to end that: vip-elector resume {word}"))
             }
             Some(why) => (format!("cannot lead: {why}"), format!("mend that on {host}")),

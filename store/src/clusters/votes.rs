@@ -7,8 +7,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// What the message about endpoints of different clusters begins with.
-pub const OTHER_CLUSTER: &str = "an endpoint belongs to another cluster";
+use crate::cause::OTHER_CLUSTER;
 
 /// What tells one cluster from another.
 #[derive(Clone, Debug, PartialEq)]

@@ -2,14 +2,12 @@
 
 use vip_core::election::call::{Failure, FailureKind};
 
+use crate::cause::Cause::{NoPermission, WrongPassword};
 use crate::text::{cut, innermost, printable, shorten};
 use crate::tls::Certificates;
 
 /// The maximum length of a message, in characters.
 const MAX_MESSAGE: usize = 1000;
-
-/// What etcd says of a user that it does not know by this password.
-pub const WRONG_PASSWORD: &str = "authentication failed";
 
 /// Why a task has given no result.
 pub(super) const ENDING: &str = "the daemon is about to end";
@@ -61,11 +59,11 @@ impl Error {
             _ if has("user name is empty") => (Cause::NoUser, GIVE_USER),
             _ if has("invalid auth token") || has("is old") => (Cause::Token, ""),
             _ if has("authentication is not enabled") => (Cause::NoUsers, ""),
-            _ if has(WRONG_PASSWORD) => (
+            _ if WrongPassword.is_in(&said) => (
                 Cause::NoLogin,
                 "check --etcd-user and its password, or --etcd-password-file (ETCDCTL_USER, ETCDCTL_PASSWORD)",
             ),
-            _ if has("permission denied") => (
+            _ if NoPermission.is_in(&said) => (
                 Cause::Denied,
                 "the user, or else the common name of the client certificate, needs the role that vip-elector acl-policy \
                  prints",

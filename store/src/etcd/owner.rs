@@ -12,6 +12,7 @@ use super::client::Client;
 use super::keys::Read;
 use super::lock::delete_command;
 use super::seen::Keys;
+use crate::cause::Cause;
 use crate::owner::{Owner, OwnerLooks, patroni_siblings};
 
 impl Client {
@@ -32,7 +33,7 @@ impl Client {
             // A wrong password shows nothing about that: the next one may see them.
             Err(failure)
                 if failure.kind == FailureKind::Denied
-                    && failure.message.contains("permission denied") =>
+                    && Cause::NoPermission.is_in(&failure.message) =>
             {
                 Ok(None)
             }

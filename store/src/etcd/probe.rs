@@ -7,7 +7,6 @@ use tokio::time::{Instant, timeout};
 use vip_core::election::call::Failure;
 
 use super::client::Client;
-pub use super::error::WRONG_PASSWORD;
 use super::error::{Cause, Error};
 use super::keys::Read;
 use super::member::{Member, decode};
@@ -16,6 +15,7 @@ use super::seen::Keys;
 use super::transport::Transport;
 use super::txn::{Compare, NO_LEASE, Op, Txn};
 use super::wire;
+pub use crate::cause::WRONG_PASSWORD;
 pub use crate::clusters::OTHER_CLUSTER;
 pub use crate::owner::patroni_siblings;
 use crate::text::shorten;

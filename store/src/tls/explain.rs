@@ -1,5 +1,7 @@
 //! Pure: explains why TLS has failed, and what to do about it. It goes by the error's text: HTTP/2 passes on nothing else.
 
+use crate::cause::Cause;
+
 /// How rustls begins what it says about a server's certificate.
 pub(super) const INVALID: &str = "invalid peer certificate: ";
 
@@ -138,7 +140,7 @@ impl Server {
         } else {
             return None;
         };
-        Some(format!("TLS: {said}; {remedy}"))
+        Some(Cause::Tls.message(said, &remedy))
     }
 }
 
@@ -185,6 +187,7 @@ mod tests {
                 .explain(&error.to_string(), false, true)
                 .unwrap();
             assert!(said.starts_with("TLS: ") && said.contains(remedy), "{said}");
+            assert!(Cause::Tls.remedy_in(&said).unwrap().contains(remedy));
             assert!(!said.contains("Other"), "{said}");
         }
     }
