@@ -6,6 +6,7 @@ use vip_store::admin::{READ_SESSIONS, RegularKey, TriggerKey};
 
 use super::report::Findings;
 use crate::operate::GroupView;
+use crate::status::leader::{Asker, who_leads};
 use crate::status::reported::Reported;
 use crate::status::verdict::leader::lost_leader;
 use crate::status::{GroupReport, Role};
@@ -65,6 +66,16 @@ pub enum Vouching {
 }
 
 impl Facts {
+    /// Returns who leads. Without a view, only the lock and the daemon tell.
+    pub(super) fn leader(&self) -> Option<String> {
+        if let Some(view) = &self.view {
+            return view.leader.clone();
+        }
+        let (unread, _) = vip_store::entries::read(&self.key, 0, []);
+        let asker = Asker::Command(&unread, &[]);
+        who_leads(asker, self.lock_state(), self.daemon.as_ref()).map(str::to_owned)
+    }
+
     /// Returns the value of the key, if a session holds it.
     pub(crate) fn holder(&self) -> Option<String> {
         let (key, _) = self.lock.as_ref().ok()?;

@@ -126,9 +126,8 @@ pub(super) async fn look(config: &Config, store: &AdminClient, host_name: &str) 
     }
     let looks = config.groups.iter().zip(&host.daemons).zip(elections);
     let looks = looks.map(|((group, (_, daemon)), facts)| async move {
-        let leader = facts.view.as_ref().and_then(|view| view.leader.clone());
         // A host that has the lock may have the address, even if its daemon is silent.
-        let leader = leader.or(facts.holder());
+        let leader = facts.leader().or(facts.holder());
         let leader = leader.map(|leader| {
             let is_twin = facts.daemon.as_ref().is_some_and(GroupReport::is_idle_twin);
             let here = leader == group.trigger_value && !is_twin;

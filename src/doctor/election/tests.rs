@@ -1,6 +1,5 @@
 use std::num::NonZero;
 
-use vip_core::election::candidate::GroupRead;
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::ListNumber;
 use vip_store::consul::kv::Entry;
@@ -10,7 +9,6 @@ use vip_store::consul::trigger_key;
 use super::*;
 use crate::doctor::report::{Finding, Level};
 use crate::doctor::tests::{self, Bad};
-use crate::status::leader::{Asker, who_leads};
 
 fn facts(lock: Option<(u64, &str, Option<&str>)>, candidates: &[(&str, Option<&str>)]) -> Facts {
     let lock = lock.map(|(flags, value, node)| {
@@ -182,15 +180,10 @@ fn a_leader_without_a_session_is_known_where_it_is_vouched_for() {
         leader: Some("web2".to_owned()),
         ..standby()
     };
-    let entries = GroupRead::default();
-    let leader = |facts: &Facts| {
-        let asker = Asker::Command(&entries, &[]);
-        who_leads(asker, facts.lock_state(), facts.daemon.as_ref()).map(str::to_owned)
-    };
     let vouching = lost(Some(vouching));
-    assert_eq!(leader(&vouching).as_deref(), Some("web2"));
+    assert_eq!(vouching.leader().as_deref(), Some("web2"));
     let elsewhere = lost(None);
-    assert_eq!(leader(&elsewhere), None);
+    assert_eq!(elsewhere.leader(), None);
     assert_eq!(elsewhere.lost_leader().as_deref(), Some("web2"));
 }
 
