@@ -23,6 +23,9 @@ pub struct Greeter {
 }
 
 impl Greeter {
+    /// The TCP port of the service.
+    pub const PORT: u16 = PORT;
+
     /// Starts the service on a host, at all of its addresses of both families.
     pub fn start(host: &Namespace) -> Result<Self, Error> {
         let opened = host.enter(|| TcpListener::bind((Ipv6Addr::UNSPECIFIED, PORT)))?;

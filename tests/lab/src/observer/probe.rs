@@ -3,19 +3,25 @@
 //! It is an ordinary host with an ordinary neighbour table: after a move, it continues to send to
 //! the old host's hardware address until it learns the new one, for example from a gratuitous ARP.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
+use std::io::Read;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpStream, UdpSocket};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use nix::sys::socket::{setsockopt, sockopt};
+
 use super::measure::{self, Silence};
-use super::{Error, responder};
+use super::{Error, greeter, responder};
 use crate::history::History;
 use crate::netns::Namespace;
 use crate::worker::{Stop, Wake, Worker, raise_priority};
 
 /// The largest age at which the last answer still says which host answers now.
 const A_MOMENT: Duration = Duration::from_millis(100);
+
+/// The time between two connections, and for how long each is tried.
+const CONNECT_INTERVAL: Duration = Duration::from_millis(40);
 
 /// An answer that reached the client.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -67,6 +73,24 @@ impl Probe {
             probe_until(&stop, &socket, interval, &records.0, &records.1);
         })
         .map_err(|cause| Error::Socket("start a thread for", cause))?;
+        Ok(Self {
+            questions,
+            answers,
+            _worker: worker,
+        })
+    }
+
+    /// Starts connecting from `client` to the [`Greeter`](super::Greeter) at `address`. Each question is
+    /// a new connection, which a firewall cannot take for an established one.
+    pub fn connecting(client: &Namespace, address: impl Into<IpAddr>) -> Result<Self, Error> {
+        let address = address.into();
+        let (questions, answers) = (History::default(), History::default());
+        let records = (questions.clone(), answers.clone());
+        let work = move |stop| connect_until(&stop, address, &records.0, &records.1);
+        // A thread stays in the namespace in which it was started.
+        let worker = client
+            .enter(|| Worker::start("probe", work))?
+            .map_err(|cause| Error::Socket("start a thread for", cause))?;
         Ok(Self {
             questions,
             answers,
@@ -143,6 +167,37 @@ fn probe_until(
             }
         }
     }
+}
+
+fn connect_until(
+    stop: &Stop,
+    address: IpAddr,
+    questions: &History<Instant>,
+    answers: &History<Answer>,
+) {
+    raise_priority();
+    let mut names = Vec::new();
+    let mut asked = Instant::now();
+    while stop.pause(CONNECT_INTERVAL.saturating_sub(asked.elapsed())) {
+        let to = questions.len() as u64;
+        asked = Instant::now();
+        questions.push(asked);
+        if let Some(name) = greeting(address) {
+            let (at, by) = (Instant::now(), intern(&mut names, &name));
+            answers.push(Answer { at, by, to });
+        }
+    }
+}
+
+/// Returns the name of the host that greets a new connection to `address`.
+fn greeting(address: IpAddr) -> Option<String> {
+    let service = (address, responder::PORT).into();
+    let mut stream = TcpStream::connect_timeout(&service, CONNECT_INTERVAL).ok()?;
+    setsockopt(&stream, sockopt::Linger, &greeter::RESET).ok()?;
+    stream.set_read_timeout(Some(measure::IN_FLIGHT)).ok()?;
+    let mut name = [0; 64];
+    let length = stream.read(&mut name).ok().filter(|length| *length > 0)?;
+    Some(String::from_utf8_lossy(&name[..length]).into_owned())
 }
 
 /// Returns the shared copy of a name, which is created at its first use.

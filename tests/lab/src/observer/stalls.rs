@@ -39,6 +39,11 @@ impl Stalls {
         })
     }
 
+    /// Returns the length of each stall so far, in order.
+    pub fn lengths(&self) -> Vec<Duration> {
+        self.lengths.read(<[_]>::to_vec)
+    }
+
     /// Returns the longest stall so far, if there was one.
     pub fn longest(&self) -> Option<Duration> {
         self.lengths.read(|lengths| lengths.iter().max().copied())
