@@ -10,6 +10,7 @@ mod guest;
 mod logs;
 mod mixed;
 mod pictures;
+mod private;
 mod rounds;
 mod screen;
 mod silence;

@@ -60,6 +60,16 @@ impl Log {
     }
 }
 
+/// Gives a program the `Nice=-10` of the shipped units, whatever the lab's own priority, if that is allowed.
+#[expect(unsafe_code, reason = "nix has no setpriority")]
+pub fn favour(command: &mut Command) {
+    crate::netns::before_exec(command, || {
+        // SAFETY: the call takes only numbers.
+        let _ = unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, -10) };
+        Ok(())
+    });
+}
+
 /// A running program and its children, which form a process group. Killed when dropped.
 #[derive(Debug)]
 pub struct Process {

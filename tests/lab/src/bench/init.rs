@@ -2,21 +2,18 @@
 //! pairs of keepalived: when a machine dies, or at rest.
 
 mod deaths;
-mod host;
-mod site;
 
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use deaths::{Death, Role};
-use host::Software;
-use site::Site;
+use deaths::Death;
 use vip_lab::observer::{Stalls, measure};
 use vip_lab::{parts, sandbox};
 
 use super::keepalived::{self, Adverts};
 use super::stack::{PROBE_INTERVAL, Programs};
 use super::{machine, record, script, table};
+use crate::private::{Layout, Role, Service, Site, Software};
 use crate::screen::Screen;
 use crate::table::{align, milliseconds};
 
@@ -147,8 +144,10 @@ fn side_by_side<const COLUMNS: usize>(
     screen: Screen,
     work: impl Fn(&Job, Site) -> anyhow::Result<Findings<COLUMNS>> + Sync,
 ) -> Findings<COLUMNS> {
-    let one = &|job: &Job, letter| {
-        let found = Site::start(letter, &job.software, logs).and_then(|site| work(job, site));
+    let one = &|job: &Job, letter: char| {
+        let layout = Layout::plain(Service::Datagrams(PROBE_INTERVAL));
+        let site = Site::start(&letter.to_string(), &job.software, layout, logs, logs);
+        let found = site.and_then(|site| work(job, site));
         found.unwrap_or_else(|error| {
             screen.bad(&format!("{}: {error:#}", job.program));
             (Vec::new(), false)

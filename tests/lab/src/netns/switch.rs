@@ -49,6 +49,11 @@ impl Switch {
         Ok(Self { namespace })
     }
 
+    /// Returns the switch's namespace. No host can see a filter that is put there.
+    pub fn namespace(&self) -> &Namespace {
+        &self.namespace
+    }
+
     /// Connects a host to the switch. The host gets an `eth0` with `address`/24, and the result is
     /// the port at the other end of the cable.
     pub fn plug(&self, host: &Namespace, address: Ipv4Addr) -> Result<Port, Error> {

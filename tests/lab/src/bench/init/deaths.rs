@@ -8,9 +8,9 @@ use vip_lab::observer::measure::{self, Span};
 use vip_lab::random::Random;
 use vip_lab::time::until;
 
-use super::site::{Site, WITNESS};
 use crate::bench::record;
 use crate::bench::statistics::Summary;
+use crate::private::{Role, Site, WITNESS};
 use crate::screen::Screen;
 use crate::table::milliseconds;
 
@@ -35,14 +35,6 @@ pub(super) const HEADINGS: [&str; 9] = [
     "overlap",
     "etcd",
 ];
-
-/// What a machine does when it dies.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Role {
-    Leader,
-    Standby,
-    Witness,
-}
 
 /// A kind of death.
 #[derive(Clone, Copy, Debug)]

@@ -1,4 +1,4 @@
-//! Applier: one machine of `bench --init`: its files, its programs and its power.
+//! Applier: one machine of a site: its files, its programs and its power.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -7,9 +7,10 @@ use std::process::Command;
 
 use anyhow::{Context, ensure};
 use serde_json::Value;
-use vip_lab::netns::{Namespace, Port, Switch};
-use vip_lab::observer::Responder;
-use vip_lab::process::{Log, Process};
+use vip_lab::netns::{Bridge, Namespace, Port};
+use vip_lab::process::{Log, Process, favour};
+
+use super::network::{CLIENTS, Network};
 
 /// What `join` writes, below the machine's root.
 const CONFIGURATION: &str = "etc/vip-elector/vip.yml";
@@ -19,7 +20,7 @@ const VARIABLES: [&str; 2] = ["etc/vip-elector/etcd/etcd.env", "run/vip-elector-
 
 /// What runs on the machines of a site.
 #[derive(Clone, Debug)]
-pub(super) enum Software {
+pub(crate) enum Software {
     Ours {
         daemon: PathBuf,
         etcd: PathBuf,
@@ -31,42 +32,56 @@ pub(super) enum Software {
 }
 
 /// A machine, whose root is a folder.
-pub(super) struct Host {
-    pub(super) namespace: Namespace,
-    pub(super) address: Ipv4Addr,
-    root: PathBuf,
-    port: Port,
+pub(crate) struct Host {
+    pub(crate) namespace: Namespace,
+    /// Its address for etcd and the heartbeats.
+    pub(crate) address: Ipv4Addr,
+    pub(crate) root: PathBuf,
+    cables: Vec<Cable>,
     daemon: Option<Process>,
     etcd: Option<Process>,
-    _responder: Responder,
+}
+
+/// A machine's connection to one network.
+struct Cable {
+    interface: &'static str,
+    address: Ipv4Addr,
+    port: Port,
 }
 
 impl Host {
-    /// Plugs in a machine on which nothing runs yet.
+    /// Plugs in a machine on which nothing runs yet. etcd uses the last of the `networks`.
     pub(super) fn new(
         name: &str,
-        address: Ipv4Addr,
-        switch: &Switch,
+        number: u8,
+        networks: &[Network],
         folder: &Path,
     ) -> anyhow::Result<Self> {
         let namespace = Namespace::new(name)?;
+        let plug = |network: &Network| {
+            anyhow::Ok(Cable {
+                interface: network.interface,
+                address: network.address(number),
+                port: network.plug(&namespace, number)?,
+            })
+        };
+        let cables = networks.iter().map(plug).collect::<Result<Vec<_>, _>>()?;
         Ok(Self {
-            port: switch.plug(&namespace, address)?,
-            _responder: Responder::start(&namespace)?,
+            address: cables.last().context("a machine needs a network")?.address,
+            cables,
             namespace,
-            address,
             root: folder.join(name),
             daemon: None,
             etcd: None,
         })
     }
 
-    pub(super) fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         self.namespace.name()
     }
 
     /// Runs `join` with this machine's file in `folder`. Of what it writes, only the paths are changed.
-    pub(super) fn join(&self, daemon: &Path, folder: &Path) -> anyhow::Result<()> {
+    pub(crate) fn join(&self, daemon: &Path, folder: &Path) -> anyhow::Result<()> {
         let file = folder.join(format!("{}.join", self.name()));
         output(
             self.command(daemon)
@@ -88,9 +103,9 @@ impl Host {
     }
 
     /// Gives the machine its carrier, and starts its programs as their units do.
-    pub(super) fn boot(&mut self, software: &Software, logs: &Path) -> anyhow::Result<()> {
+    pub(crate) fn boot(&mut self, software: &Software, logs: &Path) -> anyhow::Result<()> {
         fs::create_dir_all(self.runtime())?;
-        self.port.up()?;
+        self.cables.iter().try_for_each(|cable| cable.port.up())?;
         let daemon = match software {
             Software::Ours { daemon, etcd } => {
                 let mut etcd = self.favoured(etcd);
@@ -127,14 +142,22 @@ impl Host {
 
     /// Cuts the power: first the cable, so that no connection is seen to end. The addresses and
     /// `/run` are lost.
-    pub(super) fn crash(&mut self) -> anyhow::Result<()> {
-        self.port.down()?;
+    pub(crate) fn crash(&mut self) -> anyhow::Result<()> {
+        // etcd's cable goes first, or the daemon would use it to hand over when it loses the other carrier.
+        for cable in self.cables.iter().rev() {
+            cable.port.down()?;
+        }
         (self.daemon, self.etcd) = (None, None);
-        self.namespace
-            .ip(&["-4", "address", "flush", "dev", "eth0"])?;
-        let own = format!("{}/24", self.address);
-        self.namespace
-            .ip(&["address", "add", &own, "dev", "eth0"])?;
+        for Cable {
+            interface, address, ..
+        } in &self.cables
+        {
+            self.namespace
+                .ip(&["-4", "address", "flush", "dev", interface])?;
+            let own = format!("{address}/24");
+            self.namespace
+                .ip(&["address", "add", &own, "dev", interface])?;
+        }
         for folder in [self.runtime(), self.root.join("run")] {
             if folder.exists() {
                 fs::remove_dir_all(folder)?;
@@ -143,15 +166,48 @@ impl Host {
         Ok(())
     }
 
+    pub(crate) fn is_on(&self) -> bool {
+        self.daemon.is_some()
+    }
+
+    /// Returns its own address on the clients' network, if it has a port there.
+    pub(crate) fn address_for_clients(&self) -> Option<Ipv4Addr> {
+        self.cable_to_clients().map(|cable| cable.address)
+    }
+
+    /// Lets its port on the clients' network pass nothing. The carrier stays.
+    pub(crate) fn isolate_port(&self) -> anyhow::Result<()> {
+        let cable = self.cable_to_clients().context("it has no such port")?;
+        Ok(cable.port.move_to(Bridge::Island)?)
+    }
+
+    /// Adds an option to the section `vip-elector`, with which the file of `join` ends.
+    pub(super) fn configure(&self, option: &str, value: &str) -> anyhow::Result<()> {
+        let file = self.root.join(CONFIGURATION);
+        let text = fs::read_to_string(&file)?;
+        Ok(fs::write(file, format!("{text}  {option}: {value}\n"))?)
+    }
+
+    /// Returns an operator's command on this machine. It is ended if it hangs.
+    pub(crate) fn operate(&self, daemon: &Path, arguments: &[&str]) -> Command {
+        let mut command = self.command("timeout");
+        command.arg("20").arg(daemon).args(arguments);
+        command.arg("--config").arg(self.root.join(CONFIGURATION));
+        command
+    }
+
     /// Fails unless the verdict on this machine is `ready`.
     pub(super) fn check(&self, daemon: &Path) -> anyhow::Result<()> {
-        let mut status = self.command(daemon);
-        status.args(["status", "--check", "--config"]);
-        output(status.arg(self.root.join(CONFIGURATION))).map(drop)
+        output(&mut self.operate(daemon, &["status", "--check"])).map(drop)
+    }
+
+    /// Returns the process id of its etcd.
+    pub(crate) fn etcd_id(&self) -> Option<u32> {
+        self.etcd.as_ref().map(Process::id)
     }
 
     /// Calls a maintenance method of this machine's etcd.
-    pub(super) fn ask_etcd(&self, method: &str, body: &Value) -> anyhow::Result<Value> {
+    pub(crate) fn ask_etcd(&self, method: &str, body: &Value) -> anyhow::Result<Value> {
         let mut curl = self.command("curl");
         curl.current_dir(self.root.join(ETCD))
             .args([
@@ -175,12 +231,12 @@ impl Host {
     }
 
     /// Returns the largest resident memory of its etcd since that was started, in KiB.
-    pub(super) fn etcd_peak(&self) -> Option<u64> {
-        let usage = vip_lab::usage::usage(&[self.etcd.as_ref()?.id()]);
+    pub(crate) fn etcd_peak(&self) -> Option<u64> {
+        let usage = vip_lab::usage::usage(&[self.etcd_id()?]);
         Some(usage.ok()?.peak_kib)
     }
 
-    fn runtime(&self) -> PathBuf {
+    pub(crate) fn runtime(&self) -> PathBuf {
         Path::new("/run/hosts").join(self.name())
     }
 
@@ -190,14 +246,23 @@ impl Host {
         command
     }
 
-    /// `Nice=-10`. Without root, `nice` warns in the log and runs the program all the same.
+    fn cable_to_clients(&self) -> Option<&Cable> {
+        self.cables.iter().find(|cable| cable.interface == CLIENTS)
+    }
+
     fn favoured(&self, program: &Path) -> Command {
-        let mut command = self.command("nice");
-        command.args(["-n", "-10"]).arg(program);
+        let mut command = self.command(program);
+        favour(&mut command);
         command
     }
 
-    fn start(&self, command: Command, logs: &Path, what: &str) -> anyhow::Result<Process> {
+    /// Starts a program whose output goes into the `logs`.
+    pub(crate) fn start(
+        &self,
+        command: Command,
+        logs: &Path,
+        what: &str,
+    ) -> anyhow::Result<Process> {
         let file = logs.join(format!("{}-{what}.log", self.name()));
         Process::start(command, &Log::default(), &file)
             .with_context(|| format!("cannot start the {what} of {}", self.name()))
@@ -205,7 +270,7 @@ impl Host {
 }
 
 /// Runs a command that must succeed, and returns its standard output.
-pub(super) fn output(command: &mut Command) -> anyhow::Result<String> {
+pub(crate) fn output(command: &mut Command) -> anyhow::Result<String> {
     let output = command
         .output()
         .with_context(|| format!("cannot run {command:?}"))?;

@@ -1,0 +1,13 @@
+//! Sites on the private etcd: two hosts and a witness that run from the files of `vip-elector init` and `join`.
+
+mod host;
+mod layout;
+mod network;
+mod service;
+mod site;
+
+pub(crate) use host::{Host, Software};
+pub(crate) use layout::{Layout, Networks, Role, Service};
+pub(crate) use network::drop_incoming;
+pub(crate) use service::Hook;
+pub(crate) use site::{Site, WITNESS, patiently};

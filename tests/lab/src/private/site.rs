@@ -1,0 +1,224 @@
+//! Driver: the machines of a site on switches of their own, with a client and the observers.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, bail};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use vip_lab::cluster::VIP;
+use vip_lab::netns::Namespace;
+use vip_lab::observer::measure::{self, Span};
+use vip_lab::observer::{Addresses, Greeter, Probe};
+use vip_lab::time::until;
+
+use super::host::{Host, Software, output};
+use super::layout::{Layout, Networks, Service};
+use super::network::{Network, drop_incoming};
+use super::service::Server;
+
+/// The witness's place among the hosts.
+pub(crate) const WITNESS: usize = 2;
+
+/// How long a site may take to become whole.
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// The pause between two looks. Each starts programs, which take the processor from other sites.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Two hosts, and with vip-elector a witness.
+pub(crate) struct Site {
+    pub(crate) hosts: Vec<Host>,
+    pub(crate) probe: Probe,
+    software: Software,
+    addresses: Addresses,
+    pub(crate) logs: PathBuf,
+    pub(crate) client: Namespace,
+    /// The clients' network comes first.
+    pub(crate) networks: Vec<Network>,
+    _gateway: Option<Namespace>,
+    _servers: Vec<Server>,
+    _files: TempDir,
+}
+
+impl Site {
+    /// Sets a site up and boots it. Its names end with `suffix`, and etcd's data is below `disk`.
+    pub(crate) fn start(
+        suffix: &str,
+        software: &Software,
+        layout: Layout,
+        disk: &Path,
+        logs: &Path,
+    ) -> anyhow::Result<Self> {
+        let files = tempfile::tempdir_in(disk)?;
+        let mut networks = vec![Network::of_clients(suffix)?];
+        if layout.networks != Networks::One {
+            networks.push(Network::of_store(suffix)?);
+        }
+        let client = Namespace::new(&format!("client{suffix}"))?;
+        networks[0].plug(&client, 1)?;
+        let host = |name, number, networks: &[Network]| {
+            Host::new(&format!("{name}{suffix}"), number, networks, files.path())
+        };
+        let mut hosts = vec![host("lb1", 11, &networks)?, host("lb2", 12, &networks)?];
+        if let Software::Ours { daemon, .. } = software {
+            let first = usize::from(layout.networks == Networks::WitnessApart);
+            hosts.push(host("arb", 13, &networks[first..])?);
+            install(daemon, &hosts, layout.service, &files.path().join("init"))?;
+        }
+        let gateway = || add_gateway(&format!("gateway{suffix}"), &networks[0], &hosts);
+        let gateway = layout.has_gateway.then(gateway).transpose()?;
+        let namespaces: Vec<_> = hosts.iter().map(|host| host.namespace.clone()).collect();
+        if layout.drops_icmp {
+            for machine in namespaces.iter().chain(&gateway).chain([&client]) {
+                drop_incoming(machine, "ip protocol icmp")?;
+            }
+        }
+        let serve = |host| Server::start(host, layout.service);
+        let mut site = Self {
+            _servers: hosts[..WITNESS]
+                .iter()
+                .map(serve)
+                .collect::<Result<_, _>>()?,
+            hosts,
+            probe: match layout.service {
+                Service::Datagrams(interval) => Probe::start(&client, VIP, interval)?,
+                Service::Checked | Service::StartedByHook => Probe::connecting(&client, VIP)?,
+            },
+            software: software.clone(),
+            addresses: Addresses::watch(&namespaces)?,
+            logs: logs.to_owned(),
+            client,
+            networks,
+            _gateway: gateway,
+            _files: files,
+        };
+        (0..site.hosts.len()).try_for_each(|host| site.boot(host))?;
+        site.settle()?;
+        Ok(site)
+    }
+
+    pub(crate) fn boot(&mut self, host: usize) -> anyhow::Result<()> {
+        self.hosts[host].boot(&self.software, &self.logs)
+    }
+
+    /// Waits until one host has the address and answers, and every verdict is `ready`.
+    pub(crate) fn settle(&self) -> anyhow::Result<()> {
+        patiently("the site to be ready", || {
+            self.leader()?;
+            self.probe.now().context("the address does not answer")?;
+            match &self.software {
+                Software::Ours { daemon, .. } => {
+                    self.hosts.iter().try_for_each(|it| it.check(daemon))
+                }
+                Software::Keepalived { .. } => Ok(()),
+            }
+        })
+    }
+
+    /// Returns the one host that has the address.
+    pub(crate) fn leader(&self) -> anyhow::Result<usize> {
+        let holders = self.addresses.holders(VIP.into());
+        let alone = |host: &Host| matches!(&*holders, [one] if **one == *host.name());
+        self.hosts
+            .iter()
+            .position(alone)
+            .with_context(|| format!("the address is on {holders:?}"))
+    }
+
+    /// Returns the host with etcd's leader, and its term.
+    pub(crate) fn raft_leader(&self) -> anyhow::Result<(usize, u64)> {
+        patiently("etcd's leader", || {
+            for host in 0..self.hosts.len() {
+                let status = self.etcd_status(host)?;
+                if status["leader"] == status["header"]["member_id"] {
+                    let term = status["raftTerm"].as_str().context("no term")?;
+                    return Ok((host, term.parse()?));
+                }
+            }
+            bail!("no member leads")
+        })
+    }
+
+    /// Makes the member on `host` etcd's leader.
+    pub(crate) fn move_raft_leader(&self, host: usize) -> anyhow::Result<()> {
+        patiently("etcd's leader to move", || {
+            let (leader, _) = self.raft_leader()?;
+            if leader != host {
+                let target = json!({"targetID": self.etcd_status(host)?["header"]["member_id"]});
+                self.hosts[leader].ask_etcd("transfer-leadership", &target)?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Returns the peak memory of the largest etcd, in MiB.
+    pub(crate) fn etcd_peak(&self) -> Option<u64> {
+        let peaks = self.hosts.iter().filter_map(Host::etcd_peak);
+        peaks.max().map(|kib| kib.div_ceil(1024))
+    }
+
+    /// Returns the longest time without an answer since `start`.
+    pub(crate) fn outage(&self, start: Instant) -> Duration {
+        measure::longest(&self.probe.silences(start..Instant::now()))
+    }
+
+    /// Returns when each host had the address.
+    pub(crate) fn tenures(&self) -> anyhow::Result<Vec<Span>> {
+        Ok(measure::tenures(&self.addresses.events()?, VIP.into()))
+    }
+
+    /// Says when a host got or lost the address, in order.
+    pub(crate) fn moves(&self) -> anyhow::Result<Vec<(Instant, String)>> {
+        let mut moves = Vec::new();
+        for Span { host, from, until } in self.tenures()? {
+            moves.push((from, format!("{host} gets the address")));
+            moves.extend(until.map(|until| (until, format!("{host} loses the address"))));
+        }
+        moves.sort();
+        Ok(moves)
+    }
+
+    fn etcd_status(&self, host: usize) -> anyhow::Result<Value> {
+        self.hosts[host].ask_etcd("status", &json!({}))
+    }
+}
+
+/// Runs `init`, and `join` on each machine.
+fn install(daemon: &Path, hosts: &[Host], service: Service, folder: &Path) -> anyhow::Result<()> {
+    let mut init = Command::new(daemon);
+    init.args(["init", "--ip", &format!("{VIP}/24")]);
+    if service == Service::Checked {
+        init.args(["--health-port", &Greeter::PORT.to_string()]);
+    }
+    for (flag, host) in ["--host", "--host", "--witness"].iter().zip(hosts) {
+        init.arg(flag)
+            .arg(format!("{}={}", host.name(), host.address));
+    }
+    output(init.arg("--output").arg(folder))?;
+    hosts.iter().try_for_each(|host| host.join(daemon, folder))
+}
+
+/// Plugs in a gateway, and gives the machines of its network a default route.
+fn add_gateway(name: &str, network: &Network, hosts: &[Host]) -> anyhow::Result<Namespace> {
+    let gateway = Namespace::new(name)?;
+    network.plug(&gateway, 254)?;
+    let address = network.address(254).to_string();
+    for host in hosts
+        .iter()
+        .filter(|host| host.address_for_clients().is_some())
+    {
+        host.namespace
+            .ip(&["route", "add", "default", "via", &address])?;
+    }
+    Ok(gateway)
+}
+
+/// Looks until there is no error, for as long as a site may take to become whole.
+pub(crate) fn patiently<T>(what: &str, look: impl Fn() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    let look = || look().inspect_err(|_| std::thread::sleep(PAUSE));
+    Ok(until(what, LIMIT, || {
+        look().map_err(|error| format!("{error:#}"))
+    })?)
+}
