@@ -15,8 +15,7 @@ use vip_lab::time::since_start;
 /// address changes, when each host answered, and when clients got no answer. Returns that directory.
 /// All times are in seconds since the start of the lab.
 pub(crate) fn keep(cluster: &Cluster, name: &str) -> io::Result<PathBuf> {
-    let target = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target");
-    let directory = target.join(name);
+    let directory = target().join(name);
     for host in cluster.hosts() {
         let kept = directory.join(host.name());
         std::fs::create_dir_all(&kept)?;
@@ -38,6 +37,18 @@ pub(crate) fn keep(cluster: &Cluster, name: &str) -> io::Result<PathBuf> {
     std::fs::write(directory.join("answers.log"), answers(cluster))?;
     std::fs::write(directory.join("silences.log"), silences(cluster))?;
     directory.canonicalize()
+}
+
+/// Makes a new directory for logs in `target/verdicts`, whose name begins with `prefix`.
+pub(crate) fn for_verdicts(prefix: &str) -> io::Result<PathBuf> {
+    let parent = target().join("verdicts");
+    std::fs::create_dir_all(&parent)?;
+    let directory = tempfile::Builder::new().prefix(prefix).tempdir_in(parent)?;
+    directory.keep().canonicalize()
+}
+
+fn target() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target")
 }
 
 fn addresses(cluster: &Cluster) -> String {

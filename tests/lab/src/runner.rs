@@ -104,8 +104,9 @@ fn prepare(parts: &[Part], at_once: usize) -> Result<(), String> {
     Ok(())
 }
 
+/// Gives this thread, and all that it starts, the `Nice=-10` of the shipped units. Call it inside the sandbox.
 #[expect(unsafe_code, reason = "nix has no setpriority")]
-fn take_priority_of_units() {
+pub fn take_priority_of_units() {
     // SAFETY: the call takes only numbers; 0 is the calling thread.
     let _ = unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, -10) };
     // A kernel with autogroups compares sessions before threads (sched(7)). The sandbox has a session of its own.

@@ -7,6 +7,6 @@ mod states;
 mod trial;
 
 pub use judge::{Cost, Expected, promise};
-pub use reading::{Reading, Reason, Verdict, read, wait_for};
+pub use reading::{Reading, Reason, Verdict, daemon_status, parse, read, wait_for};
 pub use states::{STATES, State};
 pub use trial::Outcome;

@@ -1,4 +1,14 @@
 //! Driver: `cargo lab verdicts`: tries each state in a process and a sandbox of its own, and prints a table.
+//! `--rounds` and `--rest` try the private etcd instead.
+
+mod ask;
+mod defect;
+mod judge;
+mod plan;
+mod rest;
+mod round;
+mod rounds;
+mod tally;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -28,6 +38,8 @@ const HEADINGS: [&str; 8] = [
 
 /// The arguments of `cargo lab verdicts`.
 #[derive(clap::Args, Debug)]
+#[command(group = clap::ArgGroup::new("private").args(["rounds", "round", "rest"]).conflicts_with_all(["states", "store"]))]
+#[command(group = clap::ArgGroup::new("drawn").args(["rounds", "round"]))]
 pub(super) struct Arguments {
     /// The states to try; a wrong name lists them all [default: all]
     #[arg(value_name = "STATE", value_parser = State::named)]
@@ -35,13 +47,28 @@ pub(super) struct Arguments {
     /// The stores to run on
     #[arg(long, value_enum, value_delimiter = ',', default_value = "consul,etcd")]
     store: Vec<Store>,
-    /// How many sites run at the same time; one core bears two
-    #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..))]
-    jobs: u8,
+    /// Instead of the states, play so many rounds on the private etcd, each with a hidden defect
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    rounds: Option<u16>,
+    /// Play only the rounds with these numbers, and keep their logs
+    #[arg(long, value_name = "NUMBER", value_delimiter = ',')]
+    round: Vec<u32>,
+    /// Decides the site, the defect and the loss of each round
+    #[arg(long, default_value_t = 1, requires = "drawn")]
+    seed: u64,
+    /// Play only rounds with these kinds of defect [default: all]
+    #[arg(long, value_enum, value_delimiter = ',', requires = "rounds", conflicts_with_all = ["round", "rest"])]
+    kinds: Vec<plan::Kind>,
+    /// Instead of the states, watch two sound sites on the private etcd; fail on any verdict but ready
+    #[arg(long, value_name = "MINUTES", value_parser = clap::value_parser!(u32).range(1..))]
+    rest: Option<u32>,
+    /// How many sites run at the same time [default: 4 states or 8 rounds, which two cores bear]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
+    jobs: Option<u8>,
     /// Run this program instead of building the daemon
     #[arg(long, value_name = "PATH")]
     pub(super) daemon: Option<PathBuf>,
-    /// Try the first state in this process, and print its row as JSON
+    /// Try the first state or round in this process, and print its row as JSON
     #[arg(long, hide = true)]
     row: bool,
 }
@@ -55,6 +82,13 @@ struct Row {
 
 /// Returns whether every verdict was right, and every promised time was kept.
 pub(super) fn run(arguments: &Arguments, daemon: &Path) -> anyhow::Result<bool> {
+    if let Some(minutes) = arguments.rest {
+        return rest::run(minutes, daemon);
+    }
+    if arguments.rounds.is_some() || !arguments.round.is_empty() {
+        return rounds::run(arguments, daemon);
+    }
+    let jobs = arguments.jobs.unwrap_or(4);
     let (screen, cases) = (Screen::new(), arguments.cases());
     ensure!(
         !cases.is_empty(),
@@ -64,11 +98,7 @@ pub(super) fn run(arguments: &Arguments, daemon: &Path) -> anyhow::Result<bool> 
         screen.plain(&serde_json::to_string(&try_here(cases[0], daemon)?)?);
         return Ok(true);
     }
-    screen.note(&format!(
-        "{} sites, {} at a time",
-        cases.len(),
-        arguments.jobs
-    ));
+    screen.note(&format!("{} sites, {} at a time", cases.len(), jobs));
     let (next, rows) = (AtomicUsize::new(0), vec![OnceLock::new(); cases.len()]);
     let failed = AtomicUsize::new(0);
     let work = || {
@@ -83,7 +113,7 @@ pub(super) fn run(arguments: &Arguments, daemon: &Path) -> anyhow::Result<bool> 
         }
     };
     std::thread::scope(|scope| {
-        for _ in 0..arguments.jobs {
+        for _ in 0..jobs {
             scope.spawn(work);
         }
     });

@@ -4,6 +4,7 @@ use std::error::Error;
 use std::fmt;
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use serde::Deserialize;
@@ -141,7 +142,12 @@ fn ask_command(host: &Host) -> Answer {
 }
 
 fn ask_daemon(host: &Host) -> Answer {
-    let files = std::fs::read_dir(host.directory().join("run"))?;
+    daemon_status(&host.directory().join("run"))
+}
+
+/// Returns the answer to `/status` of the daemon with this runtime directory.
+pub fn daemon_status(runtime: &Path) -> Result<String, Box<dyn Error>> {
+    let files = std::fs::read_dir(runtime)?;
     let paths = files.flatten().map(|file| file.path());
     let mut sockets = paths.filter(|path| path.extension().is_some_and(|it| it == "sock"));
     let stream = sockets.find_map(|path| UnixStream::connect(path).ok());
@@ -154,7 +160,7 @@ fn ask_daemon(host: &Host) -> Answer {
 }
 
 /// Finds a group's verdict in JSON that may stand between headers or warnings.
-fn parse(text: &str, key: &str) -> Result<Verdict, Box<dyn Error>> {
+pub fn parse(text: &str, key: &str) -> Result<Verdict, Box<dyn Error>> {
     let start = text
         .find('{')
         .ok_or_else(|| format!("no JSON in {text:?}"))?;

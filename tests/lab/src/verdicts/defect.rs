@@ -1,0 +1,153 @@
+//! Applier: puts a defect into a site, and looks whether it has its effect.
+
+use std::fs::{self, Permissions};
+use std::net::TcpStream;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use vip_lab::observer::Greeter;
+use vip_lab::process::Process;
+
+use super::plan::{Defect, Traffic};
+use crate::private::{Hook, Host, Role, Site, WITNESS, drop_incoming, patiently};
+
+/// A defect, and the machines that its roles stand for.
+pub(super) struct Sabotage {
+    defect: Defect,
+    leader: usize,
+    tracer: Option<Process>,
+}
+
+impl Sabotage {
+    /// Gives out the roles, and harms nothing yet.
+    pub(super) fn cast(defect: Defect, site: &Site) -> anyhow::Result<Self> {
+        let holder = site.leader()?;
+        // The hook only runs at a takeover, so it fails on the next leader.
+        let leader = if defect == Defect::HookFailed {
+            1 - holder
+        } else {
+            holder
+        };
+        Ok(Self {
+            defect,
+            leader,
+            tracer: None,
+        })
+    }
+
+    pub(super) fn machine(&self, role: Role) -> usize {
+        match role {
+            Role::Leader => self.leader,
+            Role::Standby => 1 - self.leader,
+            Role::Witness => WITNESS,
+        }
+    }
+
+    /// Makes the defect arise. A disk stays slow until this is dropped.
+    pub(super) fn apply(&mut self, site: &mut Site, daemon: &Path) -> anyhow::Result<()> {
+        let host = |role| &site.hosts[self.machine(role)];
+        let standbys_program = || {
+            let hook = Hook::of(host(Role::Standby));
+            hook.stop_service().map(|()| hook.program)
+        };
+        match self.defect {
+            Defect::Port(role) => {
+                host(role).isolate_port()?;
+                confirm_unreachable(site, host(role))?;
+            }
+            Defect::Firewall(role) => {
+                drop_incoming(
+                    &host(role).namespace,
+                    &format!("tcp dport {}", Greeter::PORT),
+                )?;
+                confirm_unreachable(site, host(role))?;
+            }
+            Defect::Link(ends, traffic) => {
+                let matches: &[&str] = match traffic {
+                    Traffic::Everything => &[""],
+                    Traffic::EtcdPeers => &["tcp dport 8580", "tcp sport 8580"],
+                    Traffic::Heartbeats => &["udp dport 8547", "udp sport 8547"],
+                };
+                for network in &site.networks {
+                    network.drop_between(ends.map(|role| host(role).name()), matches)?;
+                }
+            }
+            Defect::Disk { under, flush_ms } => {
+                self.tracer = Some(delay_flushes(host(under), flush_ms, &site.logs)?)
+            }
+            Defect::HookFailed => fail_takeover(host(Role::Leader), daemon)?,
+            Defect::HookMissing => fs::remove_file(standbys_program()?)?,
+            Defect::HookNotExecutable => {
+                fs::set_permissions(standbys_program()?, Permissions::from_mode(0o644))?
+            }
+            Defect::Off(role) => site.hosts[self.machine(role)].crash()?,
+            Defect::None => {}
+        }
+        Ok(())
+    }
+
+    /// Says how much a bad link or a slow disk has hit so far. That depends on what the site has sent and written.
+    pub(super) fn effect(&self, site: &Site) -> anyhow::Result<Option<String>> {
+        if let Defect::Link(..) = self.defect {
+            let counts = site.networks.iter().map(|network| network.dropped());
+            let frames = counts.sum::<anyhow::Result<u64>>()?;
+            return Ok(Some(format!("{frames} frames dropped")));
+        }
+        if let Defect::Disk { under, .. } = self.defect {
+            let name = site.hosts[self.machine(under)].name();
+            let log = fs::read_to_string(site.logs.join(format!("{name}-strace.log")))?;
+            let flushes = log.matches("DELAYED").count();
+            ensure!(flushes > 0, "strace has delayed no flush: {log}");
+            return Ok(Some(format!("{flushes} flushes delayed")));
+        }
+        Ok(None)
+    }
+}
+
+fn confirm_unreachable(site: &Site, host: &Host) -> anyhow::Result<()> {
+    let address = host.address_for_clients().context("it has no port")?;
+    let service = (address, Greeter::PORT).into();
+    let connect = || TcpStream::connect_timeout(&service, Duration::from_millis(200));
+    ensure!(
+        site.client.enter(connect)?.is_err(),
+        "the client still reaches {service}"
+    );
+    Ok(())
+}
+
+fn delay_flushes(host: &Host, milliseconds: u32, logs: &Path) -> anyhow::Result<Process> {
+    let etcd = host.etcd_id().context("its etcd does not run")?;
+    let mut strace = Command::new("strace");
+    strace
+        .args([
+            "-fqq",
+            "-e",
+            "signal=none",
+            "-e",
+            "trace=fdatasync,fsync",
+            "-e",
+        ])
+        .arg(format!(
+            "inject=fdatasync,fsync:delay_enter={milliseconds}000"
+        ))
+        .args(["-p", &etcd.to_string()]);
+    host.start(strace, logs, "strace")
+}
+
+/// Moves the address to a host whose `on-leader` fails.
+fn fail_takeover(host: &Host, daemon: &Path) -> anyhow::Result<()> {
+    let hook = Hook::of(host);
+    hook.stop_service()?;
+    hook.spoil()?;
+    // The command may rightly call this a failure.
+    let said = host
+        .operate(daemon, &["switchover", host.name()])
+        .output()?;
+    patiently("the hook to fail", || {
+        ensure!(hook.has_failed(), "switchover has ended with {said:?}");
+        Ok(())
+    })
+}
