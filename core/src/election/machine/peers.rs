@@ -82,6 +82,8 @@ pub(super) struct Peers {
     deposing: Option<(Pending, Holder, Duration)>,
     /// Whether nobody answers on the network of the address.
     cut_off: bool,
+    /// Whether the caller has found that, too. No heartbeat ends this, because it may come over another network.
+    is_isolated: bool,
     /// When to ask on that network, unless the leader has shown by then that this host is connected
     /// to it.
     neighbours_at: Timestamp,
@@ -109,6 +111,7 @@ impl Peers {
             questions: BTreeMap::new(),
             deposing: None,
             cut_off: false,
+            is_isolated: false,
             neighbours_at: now,
             neighbours_asked_at: now,
             reaches_others: false,

@@ -12,7 +12,7 @@ use core::time::Duration;
 use crate::election::candidate::Member;
 use crate::election::machine::backing::SILENT_FOR;
 use crate::election::machine::reachability::REPEAT;
-use crate::election::machine::{Action, MachineContext};
+use crate::election::machine::{Action, Machine, MachineContext};
 use crate::election::peer::{Message, Neighbours};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
@@ -25,10 +25,18 @@ pub(super) const CUT_OFF_PACE: Duration = Duration::from_secs(1);
 /// How often a host that hears no leader asks later on. Some networks let no heartbeat through.
 const UNHEARD_PACE: Duration = Duration::from_secs(60);
 
+impl Machine {
+    /// Records for the next step whether neither the leader's address nor any other machine answers this standby. It is no
+    /// candidate then, and lets others take a free lock first. It still vouches, and no lease or wait depends on this.
+    pub fn set_isolated(&mut self, is_isolated: bool) {
+        self.core.peers.is_isolated = is_isolated;
+    }
+}
+
 impl MachineContext {
     /// Returns whether this host seems to be cut off, so that nobody could reach the address here.
     pub(in crate::election::machine) const fn is_cut_off(&self) -> bool {
-        self.peers.cut_off
+        self.peers.cut_off || self.peers.is_isolated
     }
 
     /// Records who answers on the network of the address.
@@ -65,6 +73,8 @@ impl MachineContext {
         now: Timestamp,
         since: Timestamp,
     ) {
+        // The caller does not ask for our own address, so from now on the neighbours decide.
+        self.peers.cut_off |= core::mem::take(&mut self.peers.is_isolated);
         if !self.may_give_way() {
             self.peers.cut_off = false;
             return;

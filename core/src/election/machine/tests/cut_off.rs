@@ -152,3 +152,23 @@ fn an_entry_that_was_written_in_spite_of_an_error_is_deleted_too() {
     bench.answer_group(9, all(), None);
     assert!(bench.asks("UnregisterCandidate"));
 }
+
+#[test]
+fn a_standby_that_reaches_nobody_is_cut_off_although_it_hears_the_leader() {
+    let mut bench = standby(false);
+    for is_isolated in [true, false] {
+        bench.machine.set_isolated(is_isolated);
+        assert!(!deposes(&mut bench, true, |_| Neighbours::Nobody));
+        assert_eq!(bench.machine.status().cut_off, is_isolated);
+    }
+}
+
+#[test]
+fn a_leader_that_was_isolated_as_a_standby_goes_by_its_neighbours() {
+    let mut bench = leader(all());
+    bench.machine.set_isolated(true);
+    confirmed_for(&mut bench, 2_000);
+    assert!(bench.machine.status().cut_off && bench.asked_neighbours > 0);
+    bench.step(Event::Neighbours(Neighbours::Others(bench.now)));
+    assert!(!bench.machine.status().cut_off);
+}
