@@ -12,6 +12,7 @@ mod group_runtime;
 mod groups;
 mod history;
 mod host;
+mod network_checks;
 mod ownership;
 mod peer_network;
 mod plan;
@@ -61,6 +62,7 @@ use self::threads::WorkerThreads;
 pub use self::threads::set_up_heap;
 use crate::config::{Config, FenceNeed, KernelLease, WarningKind};
 use crate::health;
+use crate::hooks;
 use crate::interfaces;
 use crate::logging::Logging;
 use crate::peers::own;
@@ -231,6 +233,14 @@ async fn supervise(
     if let Some(following) = peer_network.follow() {
         beside.spawn(following);
     }
+    if let Some(checks) = peer_network.checks() {
+        beside.spawn(checks.run(
+            board.clone(),
+            settings.groups.subscribe(),
+            settings.health.subscribe(),
+        ));
+    }
+    beside.spawn(hooks::check(board.clone(), settings.hooks.subscribe()));
     if let Some(presence) = presence.clone() {
         beside.spawn(presence.answer());
     }

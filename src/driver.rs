@@ -19,9 +19,12 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use vip_base::clock::Clock;
 use vip_base::lock::lock;
+use vip_core::election::call::FailureKind;
 use vip_core::election::health::Health;
 use vip_core::election::machine::{Action, DeadlineReason, Event, Machine, Params};
 use vip_core::election::pacing::Pacing;
+use vip_core::election::peer::Reachability;
+use vip_core::election::session::SessionId;
 use vip_core::election::status::{Occupant, Outcome, Phase, Status};
 use vip_core::election::target::{VipOrder, VipReport, VipTarget};
 use vip_core::election::time::Timestamp;
@@ -35,6 +38,9 @@ pub use crate::compat::renamed::driver::*;
 use crate::peers::{Heard, News, Peers};
 use crate::status::snapshot::{EventSummary, Snapshot};
 use crate::wording;
+
+/// Stands for the session of whoever has the address.
+const UNKNOWN_LEADER: &str = "";
 
 /// How many calls in a row are answered without a wait. One may follow from another, but not for ever.
 const KNOWN_AT_ONCE: usize = 4;
@@ -125,6 +131,7 @@ pub(crate) fn run_with_probes<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
         has_withdrawn: false,
         pacing,
         published_at: Timestamp::ZERO,
+        found_without_store: None,
         countdown: journal::Countdown::default(),
         snapshot_tx: snapshot,
         turns,
@@ -151,6 +158,8 @@ struct Driver<S, C, M, O> {
     has_withdrawn: bool,
     pacing: Arc<Pacing>,
     published_at: Timestamp,
+    /// Whether the address has last answered while the store did not say who leads.
+    found_without_store: Option<Reachability>,
     countdown: journal::Countdown,
     snapshot_tx: watch::Sender<Snapshot>,
     turns: Arc<Semaphore>,
@@ -275,7 +284,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
                 News::Heard(heard) => Some(heard.into()),
                 News::Silence => None,
                 News::Moved(contact) => Some(Event::Moved(contact)),
-                News::Reachability { leader, found } => Some(Event::Reachability { leader, found }),
+                News::Reachability { leader, found } => Some(self.record_finding(leader, found)),
                 News::Vouched(answers) => Some(Event::Vouched(answers)),
             },
             found = next_answer(&mut self.runner.neighbours) => Some(Event::Neighbours(found)),
@@ -344,14 +353,8 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             return self.publish_lease();
         }
         self.published_at = now;
-        let status = self.machine.status();
-        let leader = status.holder.as_ref().filter(|_| !status.cut_off);
-        let (rank, standbys) = self.machine.rank_among_standbys(leader);
-        self.runner.peers.set_rank(rank, standbys);
-        // A host with other addresses would ask in vain.
-        let differs = status.mismatch.as_ref().is_some_and(|it| it.is_with_leader);
-        let leader = leader.filter(|_| !differs).map(|leader| &leader.session);
-        self.runner.peers.follow_address(leader);
+        let mut status = self.machine.status();
+        self.follow_address(&mut status);
         {
             let (group, before) = (&self.runner.group, &self.snapshot_tx.borrow().status);
             journal::log_pause(group, now.since(due.unwrap_or(now)), before, &status);
@@ -359,6 +362,49 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             self.countdown.log(group, now, &status);
         }
         self.publish(said, status);
+    }
+
+    /// Has the address of another leader asked. Without the store, only that shows whether any host has it.
+    fn follow_address(&mut self, status: &mut Status) {
+        let (rank, standbys) = self.machine.rank_among_standbys(status.holder.as_ref());
+        self.runner.peers.set_rank(rank, standbys);
+        // Not while the store shows a free lock: a proxy's answer would pass for one to the probe before a takeover.
+        let is_unknown = status.holder.is_none()
+            && !matches!(status.phase, Phase::Leading(_))
+            && status
+                .trouble
+                .as_ref()
+                .is_some_and(|trouble| trouble.kind == FailureKind::Unavailable);
+        let unknown = is_unknown.then(|| SessionId::new(UNKNOWN_LEADER));
+        if is_unknown {
+            status.address_answers = self
+                .found_without_store
+                .map(|found| found == Reachability::Answers);
+        }
+        let leader = status
+            .holder
+            .as_ref()
+            .map(|holder| &holder.session)
+            .or(unknown.as_ref());
+        // A host with other addresses would ask in vain.
+        let differs = status
+            .mismatch
+            .as_ref()
+            .is_some_and(|mismatch| mismatch.is_with_leader);
+        self.runner
+            .peers
+            .follow_address(leader.filter(|_| !differs));
+    }
+
+    /// The election does not learn of a silence while no leader is known, which would say nothing against any host.
+    fn record_finding(&mut self, leader: SessionId, found: Option<Reachability>) -> Event {
+        if leader.as_str() == UNKNOWN_LEADER {
+            self.found_without_store = found;
+            return Event::DeadlineReached;
+        }
+        self.found_without_store = None;
+        self.machine.set_isolated(self.runner.peers.is_isolated());
+        Event::Reachability { leader, found }
     }
 
     /// Passes an event to the machine, and carries out what it wants, also of the address. It also gets the

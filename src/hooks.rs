@@ -6,6 +6,7 @@
 //! Nothing waits for a command except the next one, and the end of the process. If the task is
 //! aborted, it leaves no process behind.
 
+mod program;
 pub mod state;
 
 use std::net::IpAddr;
@@ -16,7 +17,9 @@ use futures_util::FutureExt;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
+use vip_base::lock::lock;
 
+pub(crate) use self::program::check;
 use self::state::{Follower, HookState};
 #[doc(hidden)]
 pub use crate::compat::renamed::hooks::*;
@@ -24,7 +27,7 @@ use crate::config::duration::Go;
 use crate::config::{HookKind, Hooks};
 use crate::process::command::{Running, sandbox_advice};
 use crate::process::output::{Failed, Output};
-use crate::status::counters::HookRuns;
+use crate::status::counters::{HookRuns, Unfinished};
 use crate::status::snapshot::Snapshot;
 
 /// How long a fault must last before it is reported. One failed request is no fault.
@@ -169,13 +172,16 @@ async fn run_and_log(
 ) -> bool {
     let (group, started) = (&about.group, Instant::now());
     let environment = environment(about, state);
+    lock(&about.runs.unfinished).insert(hook, Unfinished::Running);
     // Boxed, because most groups run no command most of the time.
     let ended = Box::pin(run_one(group, hook, &command, &environment, limit)).await;
     let Err(error) = ended.map_err(String::from) else {
         let took_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         info!(group, hook, term = state.term, took_ms, "hook done");
+        lock(&about.runs.unfinished).remove(hook);
         return true;
     };
+    lock(&about.runs.unfinished).insert(hook, Unfinished::Failed);
     *failures += 1;
     warn!(
         group,

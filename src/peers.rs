@@ -99,6 +99,11 @@ pub trait Peers: Send {
     /// Asks from now on whether the address of this leader answers, or of none.
     fn follow_address(&mut self, _leader: Option<&SessionId>) {}
 
+    /// Returns whether nothing at all has answered there. A change comes with [`News::Reachability`].
+    fn is_isolated(&self) -> bool {
+        false
+    }
+
     /// Sets how many standbys ask that in turn, and how many of them come before this host.
     fn set_rank(&mut self, _rank: u32, _standbys: u32) {}
 
@@ -164,6 +169,10 @@ impl<P: Peers> Peers for Option<P> {
     fn has_listened_since(&self, then: Timestamp) -> bool {
         self.as_ref()
             .is_some_and(|peers| peers.has_listened_since(then))
+    }
+
+    fn is_isolated(&self) -> bool {
+        self.as_ref().is_some_and(Peers::is_isolated)
     }
 
     fn set_rank(&mut self, rank: u32, standbys: u32) {

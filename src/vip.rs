@@ -3,7 +3,8 @@
 pub mod add_permits;
 pub mod announcement_queue;
 pub mod answer_monitor;
-mod answer_question;
+pub(crate) mod answer_question;
+mod answer_record;
 mod answers;
 pub mod conflict_monitor;
 pub mod conflict_questions;

@@ -25,7 +25,7 @@ use crate::vip::shared_kernel::SharedKernel;
 
 /// The time between two looks at other machines, and between two at this host. After a failure, the first is as short as the second.
 const PACE: Duration = Duration::from_secs(15);
-const OWN_PACE: Duration = Duration::from_secs(2);
+pub(super) const OWN_PACE: Duration = Duration::from_secs(2);
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(3);
 

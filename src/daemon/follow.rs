@@ -150,6 +150,7 @@ pub(super) async fn supervise(
         sources.clone(),
         cluster.clone(),
     ));
+    beside.spawn(hooks::check(board.clone(), hooks.clone()));
     beside.spawn(checks::of_host(
         board.clone(),
         settings.groups.subscribe(),

@@ -22,6 +22,7 @@ use vip_core::election::time::Timestamp;
 use vip_netlink::Netlink;
 use vip_store::connection::Connection;
 
+use super::network_checks::NetworkChecks;
 use super::store::StoreConnection;
 use crate::config::{Config, Group, Vip};
 use crate::peers::contact::{self, OwnAddress};
@@ -50,7 +51,7 @@ pub(super) struct PeerNetwork {
     own: Arc<OwnContact>,
     /// Asks whether the addresses of other leaders answer. `None` where this host manages none, or could not
     /// tell the leaders.
-    answers: Option<AnswerMonitor>,
+    answers: Option<Arc<AnswerMonitor>>,
 }
 
 /// The address at which other hosts reach this one.
@@ -124,7 +125,11 @@ impl PeerNetwork {
                 .filter(|_| asks)
                 .map(|(kernel, (netlink, reach))| {
                     let announcements = Arc::clone(&kernel.announcements);
-                    AnswerMonitor::start(Arc::clone(netlink), announcements, Arc::clone(reach))
+                    Arc::new(AnswerMonitor::start(
+                        Arc::clone(netlink),
+                        announcements,
+                        Arc::clone(reach),
+                    ))
                 });
         Self {
             own: Arc::new(OwnContact {
@@ -142,6 +147,16 @@ impl PeerNetwork {
                 .filter(|_| config.pacing().shares_heartbeats)
                 .map(|interval| (interval, OnceLock::new())),
         }
+    }
+
+    /// Returns what looks at the clients' network for the verdict, if this host may hold an address there.
+    pub(super) fn checks(&self) -> Option<NetworkChecks> {
+        let (netlink, reach) = self.own.managed.clone().filter(|_| !self.own.is_witness)?;
+        Some(NetworkChecks {
+            netlink,
+            reach,
+            answers: self.answers.clone(),
+        })
     }
 
     /// Updates the list of virtual IPs that this host may hold, and at which ports they answer.
@@ -395,6 +410,10 @@ impl Peers for GroupPeers {
                 News::Reachability { leader, found }
             }
         }
+    }
+
+    fn is_isolated(&self) -> bool {
+        self.answers.as_ref().is_some_and(WatchedGroup::is_isolated)
     }
 
     fn set_rank(&mut self, rank: u32, standbys: u32) {

@@ -22,8 +22,8 @@ use crate::process::privileges;
 
 /// The number of threads. Each kind of work that may hang has its share, so that nothing else waits
 /// for it: four for name lookups (`store/src/names.rs`), one to start commands (`command.rs`), one for
-/// the token file and one for the configuration. The last one is left for short work.
-const COUNT: usize = 8;
+/// the token file, one for the configuration and one for the programs of hooks. The last one is left for short work.
+const COUNT: usize = 9;
 
 /// How long to wait for the threads to run. A thread that the kernel allows runs at once, except on
 /// a very busy host.

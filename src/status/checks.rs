@@ -1,12 +1,14 @@
 //! Pure: what a daemon checks for its verdicts beside the election.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use vip_base::calendar::{rfc3339, whole_seconds};
 use vip_store::servers::Servers;
 use vip_store::validity::Validity;
 
+use crate::status::verdict::network::NetworkReport;
 use crate::status::verdict::{Patroni, Reason, State, code};
 
 /// A certificate is near its end in the last twelfth of its life, or its last 30 days if that is less. Whatever renews
@@ -31,6 +33,10 @@ pub(crate) struct Checks {
     pub(crate) of_servers: Vec<Reason>,
     /// What would keep this host from serving each group.
     pub(crate) of_groups: BTreeMap<String, Vec<Reason>>,
+    /// What this host sees on the network of each group.
+    pub(crate) network: Arc<BTreeMap<String, NetworkReport>>,
+    /// The hooks of a takeover, each with the reason why it could not run, if there is one.
+    pub(crate) hooks: Vec<(&'static str, Option<String>)>,
     /// For a follower: whether each member could get the address.
     pub(crate) patroni: Option<Patroni>,
 }

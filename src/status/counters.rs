@@ -136,6 +136,14 @@ impl AddressCounters {
 pub struct HookRuns {
     /// For each [`HookKind`], and for `on-address`: how many failed, and how many succeeded.
     counts: [[AtomicU64; 2]; 4],
+    /// The hooks whose last run has not succeeded, by their option.
+    pub(crate) unfinished: Mutex<BTreeMap<&'static str, Unfinished>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Unfinished {
+    Running,
+    Failed,
 }
 
 impl HookRuns {

@@ -5,6 +5,7 @@
 //! copy what it needs, because the driver waits meanwhile.
 
 mod follow;
+mod hooks;
 mod report;
 mod verdict;
 

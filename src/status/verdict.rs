@@ -6,6 +6,7 @@
 mod facts;
 mod host;
 pub(crate) mod leader;
+pub(crate) mod network;
 mod patroni;
 mod standbys;
 pub(crate) mod store;

@@ -16,18 +16,22 @@ use vip_base::clock;
 use vip_base::lock::lock;
 use vip_core::election::peer::{Neighbours, Reachability};
 use vip_core::election::session::SessionId;
-use vip_core::election::time::Timestamp;
 use vip_core::vip::answer::{AnswerCount, Outcome};
 use vip_core::vip::timetable::{self, ARP_SLOT, NDP_SLOT, ROUND, Seat};
 use vip_netlink::Netlink;
 
 use crate::config::{Group, Vip};
+use crate::status::verdict::network::{Answerer, NetworkReport};
 use crate::vip::announcement_queue::AnnouncementQueue;
 use crate::vip::answer_question::{WITHIN, connect, find};
+use crate::vip::answer_record::AnswerRecord;
 use crate::vip::reach::Reach;
 
 /// The shortest time between two ARP requests outside the timetable: all addresses may fall silent at once.
 const REPEAT_GAP: Duration = Duration::from_millis(200);
+
+/// For how long an answer counts after the next question was due. A silence is noticed as soon.
+const LASTS: Duration = Duration::from_secs(5);
 
 /// How many addresses of a group are asked.
 pub(super) const MOST_ADDRESSES: usize = 8;
@@ -62,11 +66,18 @@ struct GroupState {
     /// Whether a series of questions is under way, for each address.
     is_busy: [AtomicBool; MOST_ADDRESSES],
     /// The last leader whose addresses were asked, and how each has answered.
-    asked: Mutex<Option<(SessionId, Vec<AnswerCount>)>>,
+    asked: Mutex<Option<(SessionId, Vec<AnswerRecord>)>>,
+    /// What that leader has reported.
+    reported: Mutex<NetworkReport>,
+    /// Whether nobody answers this host on the network of the first address, although somebody should.
+    is_isolated: AtomicBool,
     /// Whether that leader still leads, as far as this host knows.
     is_followed: AtomicBool,
     findings: watch::Sender<Option<Finding>>,
 }
+
+/// When to ask for which address of which group.
+type Question = (Duration, Arc<GroupState>, usize);
 
 struct Shared {
     netlink: Arc<Netlink>,
@@ -80,8 +91,8 @@ struct Shared {
     bell: watch::Sender<()>,
     /// Who repeats an ARP request holds this for [`REPEAT_GAP`] first.
     repeating: tokio::sync::Mutex<()>,
-    /// When the other machines on each interface were last asked, and whether one has answered.
-    connected: tokio::sync::Mutex<BTreeMap<String, (Instant, bool)>>,
+    /// When the other machines on each interface were last asked, and who has answered.
+    connected: tokio::sync::Mutex<BTreeMap<String, (Instant, Option<Neighbours>)>>,
 }
 
 impl AnswerMonitor {
@@ -119,6 +130,24 @@ impl AnswerMonitor {
         *lock(&self.shared.ports) = ports.collect();
     }
 
+    /// Returns who has lately answered for all addresses of a group, whose leader now reports this.
+    pub(crate) fn answerer(&self, group: &str, leader: &NetworkReport) -> Option<Answerer> {
+        let group = lock(&self.shared.groups).get(group)?.upgrade()?;
+        let before = std::mem::replace(&mut *lock(&group.reported), leader.clone());
+        let mut asked = lock(&group.asked);
+        let (_, records) = asked.as_mut()?;
+        // The leader may now answer from an Ethernet address that it does not report, as after a downgrade.
+        if before.macs != leader.macs {
+            records
+                .iter_mut()
+                .for_each(|record| record.best = Answerer::Nobody);
+        }
+        records
+            .iter()
+            .map(|record| record.answerer(clock::now()))
+            .min()
+    }
+
     /// Returns a group's access to what is found out. Nothing is asked before it follows a leader.
     pub fn watch_group(&self, group: &Group) -> WatchedGroup {
         let (sender, findings) = watch::channel(None);
@@ -128,6 +157,8 @@ impl AnswerMonitor {
             seat: Mutex::default(),
             is_busy: Default::default(),
             asked: Mutex::default(),
+            reported: Mutex::default(),
+            is_isolated: AtomicBool::new(false),
             is_followed: AtomicBool::new(false),
             findings: sender,
         });
@@ -149,7 +180,7 @@ impl WatchedGroup {
         if let Some(leader) = leader {
             let mut asked = lock(&state.asked);
             if asked.as_ref().is_none_or(|(last, _)| last != leader) {
-                let counts = state.asked_vips().map(|_| AnswerCount::default());
+                let counts = state.asked_vips().map(|_| AnswerRecord::default());
                 *asked = Some((leader.clone(), counts.collect()));
             }
         }
@@ -162,6 +193,10 @@ impl WatchedGroup {
     /// Sets how many standbys the group has, and how many of them ask before this host.
     pub(crate) fn set_rank(&self, rank: u32, standbys: u32) {
         *lock(&self.state.seat) = Seat { rank, standbys };
+    }
+
+    pub(crate) fn is_isolated(&self) -> bool {
+        self.state.is_isolated.load(Ordering::Relaxed)
     }
 
     /// Returns what has last been found, if that is about this leader.
@@ -192,35 +227,38 @@ impl GroupState {
         self.vips.iter().take(MOST_ADDRESSES).enumerate()
     }
 
-    /// Returns the leader whose address is asked, and whether one more missing answer would matter.
-    fn leader(&self, number: usize) -> Option<(SessionId, bool)> {
+    /// Returns the leader whose address is asked, and how that has answered.
+    fn leader(&self, number: usize) -> Option<(SessionId, AnswerRecord)> {
         let asked = lock(&self.asked);
-        let (leader, counts) = asked.as_ref().filter(|_| self.is_followed())?;
-        Some((leader.clone(), counts[number].is_in_doubt()))
+        let (leader, records) = asked.as_ref().filter(|_| self.is_followed())?;
+        Some((leader.clone(), records[number]))
     }
 
-    /// Counts a question for one address, and returns whether to ask again soon.
+    /// Keeps the record of one address after a question, and returns whether to ask again soon.
     fn record(
         &self,
         leader: SessionId,
         number: usize,
-        asked_at: Timestamp,
-        outcome: Outcome,
+        record: AnswerRecord,
+        is_isolated: Option<bool>,
     ) -> bool {
         let mut asked = lock(&self.asked);
         // Another host may lead meanwhile, or none.
         let still = asked.as_mut().filter(|(now, _)| *now == leader);
-        let Some((_, counts)) = still.filter(|_| self.is_followed()) else {
+        let Some((_, records)) = still.filter(|_| self.is_followed()) else {
             return false;
         };
-        counts[number].count(asked_at, outcome);
-        let finding = Some(Finding {
-            found: AnswerCount::verdict_of(counts),
-            leader,
+        records[number] = record;
+        let found =
+            AnswerCount::verdict_of(&Vec::from_iter(records.iter().map(|record| record.count)));
+        let finding = Some(Finding { leader, found });
+        let has_changed = is_isolated
+            .filter(|_| number == 0)
+            .is_some_and(|now| self.is_isolated.swap(now, Ordering::Relaxed) != now);
+        self.findings.send_if_modified(|last| {
+            std::mem::replace(last, finding.clone()) != finding || has_changed
         });
-        self.findings
-            .send_if_modified(|last| std::mem::replace(last, finding.clone()) != finding);
-        counts[number].is_changing()
+        record.count.is_changing()
     }
 }
 
@@ -240,13 +278,14 @@ impl Shared {
             let begin = Instant::now() + from.saturating_sub(now) - now.saturating_sub(from);
             let plan = self.plan(is_v4, slot, from);
             let is_idle = plan.is_none();
-            for (wait, group, number) in plan.into_iter().flatten() {
+            let (round, plan) = plan.unwrap_or_default();
+            for (wait, group, number) in plan {
                 sleep_until(begin + wait).await;
                 // To catch up after a pause would be a burst.
                 if begin.elapsed() < wait + ARP_SLOT
                     && !group.is_busy[number].swap(true, Ordering::Relaxed)
                 {
-                    questions.spawn(Arc::clone(&self).ask_until_sure(group, number));
+                    questions.spawn(Arc::clone(&self).ask_until_sure(group, number, round));
                 }
             }
             from += ROUND;
@@ -257,13 +296,13 @@ impl Shared {
         }
     }
 
-    /// Returns when to ask for which address of which group; `None` if this host follows no address of the family.
+    /// Returns how long a round takes, and the questions of the next second; `None` if this host follows no address of the family.
     fn plan(
         &self,
         is_v4: bool,
         slot: Duration,
         from: Duration,
-    ) -> Option<Vec<(Duration, Arc<GroupState>, usize)>> {
+    ) -> Option<(Duration, Vec<Question>)> {
         let groups = self.groups();
         // The groups that this host leads have their slots, too: it answers in them.
         let mut addresses = Vec::new();
@@ -284,7 +323,11 @@ impl Shared {
                 let (group, number) = addresses[index];
                 (wait, Arc::clone(group), number)
             });
-        Some(due.collect())
+        let slots: u32 = seats
+            .iter()
+            .map(|seat| seat.standbys.max(seat.rank + 1))
+            .sum();
+        Some((ROUND.max(slot * slots), due.collect()))
     }
 
     fn groups(&self) -> Vec<Arc<GroupState>> {
@@ -294,30 +337,52 @@ impl Shared {
     }
 
     /// Asks for one address of a group, and records what follows.
-    async fn ask_until_sure(self: Arc<Self>, group: Arc<GroupState>, number: usize) {
+    async fn ask_until_sure(
+        self: Arc<Self>,
+        group: Arc<GroupState>,
+        number: usize,
+        round: Duration,
+    ) {
         let vip = &group.vips[number];
-        // While only the service is in question, the leader is spared the frames.
+        // While only the service is in question, the leader is spared the frames, but for the one that decides.
         let mut found_on = None;
-        while let Some((leader, is_in_doubt)) = group.leader(number) {
+        while let Some((leader, mut record)) = group.leader(number) {
             let (asked_at, again) = (clock::now(), Instant::now() + ROUND);
             let port = lock(&self.ports).get(&group.name).copied();
-            let found = match found_on {
-                Some(interface) => Ok(interface),
-                None => find(&self.netlink, &self.announcements, vip).await,
+            let hosts = lock(&group.reported).macs.clone();
+            let found = match found_on.filter(|_| !record.count.is_in_doubt()) {
+                Some(found) => Ok(found),
+                None => find(&self.netlink, &self.announcements, vip, &hosts).await,
             };
             found_on = port.and(found.ok());
-            let mut outcome = match (found, port) {
-                (Err(outcome), _) => outcome,
-                (Ok(_), None) => Outcome::Answered,
-                (Ok(interface), Some(port)) => connect(interface, vip.address, port).await,
-            };
-            if outcome == Outcome::Missed {
-                debug!(address = %vip.address, port, "the leader's address does not answer");
-                if is_in_doubt && !self.is_connected(&group).await {
-                    outcome = Outcome::Unknown;
+            let mut answer = match (found, port) {
+                (Err(outcome), _) => Err(outcome),
+                (Ok((_, by)), None) => record.accepts(by).then_some(by).ok_or(Outcome::Missed),
+                (Ok((interface, _)), Some(port)) => {
+                    match connect(interface, vip.address, port).await {
+                        Outcome::Answered => Ok(Answerer::Host),
+                        outcome @ (Outcome::Missed | Outcome::Unknown) => Err(outcome),
+                    }
                 }
+            };
+            if answer == Err(Outcome::Missed) {
+                debug!(address = %vip.address, port, "the leader's address does not answer");
             }
-            if !group.record(leader, number, asked_at, outcome) {
+            let is_in_doubt = std::mem::take(&mut record.is_alone) || record.count.is_in_doubt();
+            let is_isolated = match (found, is_in_doubt) {
+                (Err(Outcome::Missed), false) => None,
+                (Err(Outcome::Missed), true) => {
+                    let neighbours = self.neighbours(&group).await;
+                    record.is_alone = !matches!(neighbours, Some(Neighbours::Others(_)));
+                    Some(shows_dead_port(neighbours, &lock(&group.reported)))
+                }
+                (_, _) => Some(false),
+            };
+            if record.is_alone {
+                answer = Err(Outcome::Unknown);
+            }
+            record.add(asked_at, answer.map(|by| (by, asked_at + round + LASTS)));
+            if !group.record(leader, number, record, is_isolated) {
                 break;
             }
             if vip.address.is_ipv4() && found_on.is_none() {
@@ -332,23 +397,29 @@ impl Shared {
 
     /// Returns whether any other machine answers on the network of the group's address. Without one, this
     /// host may be the one that is cut off.
-    async fn is_connected(&self, group: &GroupState) -> bool {
-        let Some(vip) = group.vips.first() else {
-            return false;
-        };
+    async fn neighbours(&self, group: &GroupState) -> Option<Neighbours> {
+        let vip = group.vips.first()?;
         let mut connected = self.connected.lock().await;
-        if let Some((_, is_connected)) = connected
+        if let Some((_, found)) = connected
             .get(&vip.interface)
             .filter(|(at, _)| at.elapsed() < ROUND)
         {
-            return *is_connected;
+            return *found;
         }
         let groups = self.groups();
         let vips = groups.iter().flat_map(|group| &group.vips);
         let vips: BTreeSet<_> = vips.map(|vip| vip.address).collect();
         let found = self.reach.ask(&vip.interface, None, &vips, WITHIN).await;
-        let is_connected = matches!(found, Some(Neighbours::Others(_)));
-        connected.insert(vip.interface.clone(), (Instant::now(), is_connected));
-        is_connected
+        connected.insert(vip.interface.clone(), (Instant::now(), found));
+        found
+    }
+}
+
+/// Of two hosts that know no third machine, either may have the dead port. So that counts only if the leader reaches one.
+fn shows_dead_port(neighbours: Option<Neighbours>, leader: &NetworkReport) -> bool {
+    match neighbours {
+        Some(Neighbours::Nobody) => leader.reaches_neighbour != Some(false),
+        Some(Neighbours::Alone) => leader.reaches_neighbour == Some(true),
+        Some(Neighbours::Others(_) | Neighbours::LeaderHost) | None => false,
     }
 }

@@ -5,39 +5,53 @@ use std::net::{IpAddr, SocketAddr, SocketAddrV6};
 use std::time::Duration;
 
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 use vip_core::vip::answer::Outcome;
 use vip_netlink::{Link, Netlink, Tables};
 
 use crate::config::Vip;
 use crate::peers::contact::{OwnAddress, same_network};
+use crate::status::verdict::network::Answerer;
 use crate::vip::announcement_queue::AnnouncementQueue;
 
 /// How long to wait for each answer: to ARP or NDP, and of the service.
 pub(super) const WITHIN: Duration = Duration::from_millis(300);
 
-/// Asks by ARP or NDP, and returns the number of the interface on which the address answers.
+/// Asks by ARP or NDP, and returns the number of the interface on which the address answers, and who does.
+/// `hosts` are the Ethernet addresses of the hosts that may have it.
 pub(super) async fn find(
     netlink: &Netlink,
     announcements: &AnnouncementQueue,
     vip: &Vip,
-) -> Result<u32, Outcome> {
+    hosts: &[String],
+) -> Result<(u32, Answerer), Outcome> {
     let place = netlink.look(|tables| {
         let link = tables.link(&vip.interface)?;
         Some((link.clone(), own_address(tables, link, vip.address)?))
     });
     let (link, own) = place.await.ok().flatten().ok_or(Outcome::Unknown)?;
-    let asked = announcements.ask_from(&link, own, vip.address, WITHIN);
-    match asked.await {
-        Err(_) => Err(Outcome::Unknown),
-        Ok(None) => Err(Outcome::Missed),
-        Ok(Some(_)) => Ok(link.index),
+    let answers = announcements.ask_all(&link, Some(own), vip.address);
+    let mut answers = answers.map_err(|_| Outcome::Unknown)?;
+    let (end, mut found) = (Instant::now() + WITHIN, Err(Outcome::Missed));
+    // A proxy may be the first to answer.
+    while let Ok(mac) = timeout_at(end, answers.next()).await {
+        if netlink.glance(|tables| tables.is_own(mac)) == Some(true) {
+            continue;
+        }
+        if hosts.contains(&mac.to_string()) {
+            return Ok((link.index, Answerer::Host));
+        }
+        found = Ok((link.index, Answerer::Anybody));
+        if hosts.is_empty() || Instant::now() >= end {
+            break;
+        }
     }
+    found
 }
 
 /// Returns an address of this host itself that `vip` can answer to, the best one first: an address of the
 /// same network.
-pub(super) fn own_address(tables: &Tables, link: &Link, vip: IpAddr) -> Option<IpAddr> {
+pub(crate) fn own_address(tables: &Tables, link: &Link, vip: IpAddr) -> Option<IpAddr> {
     let own = tables.addresses(link.index).filter(|own| {
         let is_settled = !own.tentative && !own.dad_failed;
         // To ask in the name of a virtual IP would claim it.

@@ -29,6 +29,7 @@ mod follower_peers;
 mod followers;
 mod groups;
 mod hetzner;
+mod hidden_defects;
 mod history;
 mod hooks;
 mod managed;
@@ -76,6 +77,7 @@ fn main() -> ExitCode {
         .chain(follow::trials())
         .chain(followers::trials())
         .chain(verdicts::trials())
+        .chain(hidden_defects::trials())
         .chain(many::trials())
         .chain(adoption::trials())
         .chain(etcd::trials())

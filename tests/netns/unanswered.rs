@@ -36,7 +36,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 }
 
 /// Drops what the service of a host says to other hosts, or no longer. All else works as before.
-fn silence_service(host: &Host, verb: &str) -> Tried<()> {
+pub(crate) fn silence_service(host: &Host, verb: &str) -> Tried<()> {
     let rule = ["rule", verb, "priority", "8548", "ipproto", "tcp"];
     let which = ["sport", "8548", "blackhole"];
     host.namespace().ip(&[&rule[..], &which].concat())?;

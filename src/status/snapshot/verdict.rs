@@ -16,6 +16,7 @@ use super::Snapshot;
 use crate::status::checks::Checks;
 use crate::status::leader::{Asker, who_leads};
 use crate::status::verdict::State::{AtRisk, Down};
+use crate::status::verdict::network::{Answerer, NetworkReport};
 use crate::status::verdict::store::keep_running;
 use crate::status::verdict::{self, Election, Facts, HostReport, Patroni, Reason, State, code};
 use crate::status::{GroupReport, Role};
@@ -102,6 +103,22 @@ impl Snapshot {
         patroni.with_choice(self.chosen.as_ref())
     }
 
+    /// Returns what the other hosts have last reported about the clients' network.
+    pub(crate) fn network_reports(&self) -> BTreeMap<String, NetworkReport> {
+        let all = self.entries.iter().flat_map(|entries| &entries.reports);
+        let read = |content| serde_json::from_slice::<HostReport>(content).ok()?.network;
+        all.filter(|(host, _)| *host != self.about.value)
+            .filter_map(|(host, content)| Some((host.clone(), read(content)?)))
+            .collect()
+    }
+
+    /// Returns whether the store shows a host now as this one's leader, or as a standby of this leader.
+    pub(crate) fn is_counterpart(&self, host: &str) -> bool {
+        let is_standby =
+            self.role == Role::Leader && self.ready.iter().any(|(name, _)| name == host);
+        self.status.trouble.is_none() && (is_standby || self.leader() == Some(host))
+    }
+
     /// Returns this host's report for the store, if the one there says something else or is due.
     pub(crate) fn report_to_write(&self, now: Timestamp, checks: &Checks) -> Option<Vec<u8>> {
         // A leader and an entry of ours show that the key is not another program's.
@@ -109,11 +126,8 @@ impl Snapshot {
             self.leader().and(self.entries.as_deref())?,
             self.status.session.as_ref()?,
         );
-        entries
-            .candidates
-            .iter()
-            .chain(&entries.witnesses)
-            .find(|it| it.session == *session)?;
+        let mut live = entries.candidates.iter().chain(&entries.witnesses);
+        (self.role == Role::Leader || live.any(|host| host.session == *session)).then_some(())?;
         let daemon = self.own_report(now, checks);
         let mut reasons = verdict::of_host(&daemon);
         let mut report = daemon.host_report?;
@@ -151,6 +165,8 @@ impl Snapshot {
                 .into_iter()
                 .chain(of_group.chain(&checks.reasons).cloned()),
         );
+        let mut unchecked = checks.unchecked.clone();
+        self.judge_hooks(checks, &mut reasons, &mut unchecked);
         if leads && !reasons.iter().any(|it| it.code == code::ROUTE) {
             let refused = lock(&self.about.address_counters.refused_routes);
             reasons.extend(refused.values().map(|it| {
@@ -168,12 +184,12 @@ impl Snapshot {
         {
             reason.what = format!("{host}: {}", reason.what);
         }
-        let mut unchecked = checks.unchecked.clone();
         if self.about.vips.is_empty() && checks.patroni.is_none() && self.status.candidate {
             unchecked.push(
                 "whether vip-manager, or whatever follows the key, works on each host".to_owned(),
             );
         }
+        let network = checks.network.get(&report.group);
         let is_failing = matches!(self.status.health, Health::Failing(_));
         report.host_report = Some(HostReport {
             session: report.session.clone().unwrap_or_default(),
@@ -184,7 +200,9 @@ impl Snapshot {
             reasons,
             unchecked,
             failing: is_failing.then(|| verdict::line(&report.health)),
-            address_answers: self.status.address_answers == Some(true),
+            address_answers: self.status.address_answers == Some(true)
+                && network.is_none_or(|network| network.answered_by == Answerer::Host),
+            network: network.cloned(),
         });
         report
     }

@@ -10,6 +10,7 @@ use vip_core::election::voters::Voters;
 use vip_core::follow::Seen;
 use vip_store::servers::{Server, Servers};
 
+use super::network::NetworkReport;
 use super::value::Reason;
 use crate::status::GroupReport;
 
@@ -63,7 +64,7 @@ pub(crate) struct Patroni {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct HostReport {
-    /// The key outlives the daemon, and counts only while this session holds the host's entry.
+    /// The key outlives the daemon, and counts only while this session holds the host's entry or the lock.
     pub(crate) session: String,
     /// When it was written, in seconds since 1970. A daemon that is locked out of the store may keep its session, and can show
     /// that only by no longer writing.
@@ -81,6 +82,8 @@ pub struct HostReport {
     /// Whether the address of another leader answers this host. That is not kept in the store.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) address_answers: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) network: Option<NetworkReport>,
 }
 
 pub(super) type Reports<'a> = BTreeMap<&'a str, HostReport>;
@@ -106,9 +109,14 @@ impl<'a> Facts<'a> {
     /// Returns the present report of each host that has one.
     pub(super) fn reports(&self) -> Reports<'a> {
         let stored = self.election.into_iter().flat_map(|election| {
-            election.live().filter_map(move |host| {
-                let report = HostReport::stored(election.entries, &host.value)?;
-                (report.session == host.session.as_str()).then_some((host.value.as_str(), report))
+            // A leader that is cut off has no entry.
+            let leader = self.leader.zip(election.lock.holder());
+            let live = election
+                .live()
+                .map(|host| (host.value.as_str(), &host.session));
+            live.chain(leader).filter_map(move |(host, session)| {
+                let report = HostReport::stored(election.entries, host)?;
+                (report.session == session.as_str()).then_some((host, report))
             })
         });
         let own = self

@@ -2,7 +2,7 @@
 
 use vip_base::calendar::whole_seconds;
 
-use super::value::State::{AtRisk, Down};
+use super::value::State::{AtRisk, Down, Unknown};
 use super::value::{Reason, State, code};
 use crate::status::mistakes::{CUT_OFF, IF_CUT_OFF, IF_MISMATCHED, IF_STILL_HELD, STILL_HELD};
 use crate::status::since::Since;
@@ -27,12 +27,33 @@ pub(crate) fn reasons(daemon: &GroupReport) -> Vec<Reason> {
             IF_STILL_HELD,
         );
     }
+    let network = daemon
+        .host_report
+        .as_ref()
+        .and_then(|report| report.network.as_ref());
     if daemon.cut_off {
         add(
             if leads { Down } else { AtRisk },
             code::CUT_OFF,
             CUT_OFF,
             IF_CUT_OFF,
+        );
+    } else if leads && network.is_some_and(|network| network.reaches_neighbour == Some(false)) {
+        // No standby says whether any other machine is left there.
+        add(Unknown, code::CUT_OFF, CUT_OFF, IF_CUT_OFF);
+    }
+    if let Some(port) = network
+        .filter(|network| network.is_closed)
+        .and_then(|network| network.service_port)
+    {
+        let what = format!(
+            "its TCP port {port} was closed when another host last tried it, and open on that host"
+        );
+        add(
+            if leads { Unknown } else { AtRisk },
+            code::FIREWALL,
+            &what,
+            &format!("open it in the firewall of {host}"),
         );
     }
     if let Some(lacking) = daemon.addresses.iter().find(|it| leads && !it.held) {

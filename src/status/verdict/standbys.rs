@@ -7,6 +7,7 @@ use vip_core::election::candidate::{Candidate, GroupRead, differ, is_demoted};
 use vip_store::text::shell_word;
 
 use super::facts::{Election, Facts, HostReport, Reports};
+use super::network;
 use super::value::State::{AtRisk, Ready, Unknown};
 use super::value::{Reason, State, Verdict, code};
 use crate::status::mistakes::list;
@@ -37,6 +38,21 @@ pub(super) fn judge(
     let standbys = entries.candidates.iter().filter(|it| {
         it.value != leader && is_fit(election, it) && !differ(&vips, &entries.vips.of(&it.session))
     });
+    let network_of = |host: &str| reports.get(host)?.network.as_ref();
+    for Candidate { value: standby, .. } in standbys.clone() {
+        match network_of(standby) {
+            Some(report) => {
+                network::judge((standby, report), (leader, network_of(leader)), verdict)
+            }
+            // It runs version 0.4, or has just started.
+            None if !vips.is_empty() && reports.contains_key(standby.as_str()) => {
+                verdict
+                    .unchecked
+                    .push(format!("port, firewall and hooks of {standby}"));
+            }
+            None => {}
+        }
+    }
     let standby = standbys.min_by_key(|it| is_demoted(it.priority));
     add_failing(entries, leader, standby, reports, verdict);
     let absent = Vec::from_iter(absent(election, leader));

@@ -16,6 +16,8 @@ pub(crate) mod code {
     pub(crate) const CHECK_FAILS: &str = "check-fails";
     pub(crate) const CLOSED_PORT: &str = "closed-port";
     pub(crate) const CUT_OFF: &str = "cut-off";
+    pub(crate) const FIREWALL: &str = "firewall";
+    pub(crate) const HOOK: &str = "hook";
     pub(crate) const KEY_OVERWRITTEN: &str = "key-overwritten";
     pub(crate) const NO_ADDRESS: &str = "no-address";
     pub(crate) const NO_FOLLOWER: &str = "no-follower";
@@ -161,22 +163,33 @@ impl Verdict {
         }
     }
 
-    /// Adds why it is not known whether the address is held. No risk remains one, because that would say that it is.
+    /// Adds why it is not known whether the address is held.
     pub(super) fn doubt(&mut self, code: &str, what: &str, remedy: &str) {
-        for reason in self
-            .reasons
-            .iter_mut()
-            .filter(|it| it.state == State::AtRisk)
-        {
-            reason.state = State::Unknown;
-        }
+        self.drop_risks();
         self.reasons.retain(|it| it.code != code);
         self.reasons
             .insert(0, State::Unknown.because(code, what, remedy));
     }
 
+    /// No risk remains one, because that would say that the address is served.
+    fn drop_risks(&mut self) {
+        let risks = self
+            .reasons
+            .iter_mut()
+            .filter(|reason| reason.state == State::AtRisk);
+        risks.for_each(|reason| reason.state = State::Unknown);
+    }
+
     /// Derives the state from the reasons. `takeover` is how long one takes, if it would work: nothing is ready without it.
-    pub(crate) fn conclude(self, takeover: Option<Duration>) -> Self {
+    pub(crate) fn conclude(mut self, takeover: Option<Duration>) -> Self {
+        let doubts_service = |reason: &Reason| {
+            reason.state == State::Unknown
+                && [code::CUT_OFF, code::FIREWALL, code::HOOK].contains(&&*reason.code)
+        };
+        if self.reasons.iter().any(doubts_service) {
+            self.reasons.sort_by_key(|reason| !doubts_service(reason));
+            self.drop_risks();
+        }
         let mut reasons = distinct(self.reasons.iter().map(Reason::bounded));
         reasons.sort_by_key(|it| (Reverse(it.state), it.code == code::NO_WITNESS));
         let state = reasons

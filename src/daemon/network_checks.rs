@@ -1,0 +1,222 @@
+//! Applier: finds out for the verdict what this host sees on the clients' network.
+
+mod firewall;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::timeout;
+use vip_base::clock::tick;
+use vip_core::election::peer::Neighbours;
+use vip_netlink::{Netlink, Tables};
+
+use self::firewall::Suspicion;
+use super::checks::OWN_PACE;
+use crate::config::{Group, Vip};
+use crate::health::Sources;
+use crate::status::Role;
+use crate::status::board::Board;
+use crate::status::snapshot::Snapshot;
+use crate::status::verdict::network::{Answerer, NetworkReport};
+use crate::vip::answer_monitor::AnswerMonitor;
+use crate::vip::answer_question::own_address;
+use crate::vip::reach::Reach;
+
+/// How long another machine gets to answer. TCP sends a lost SYN again after a second.
+const WITHIN: Duration = Duration::from_millis(1200);
+
+/// How many Ethernet addresses a host reports.
+const MOST_MACS: usize = 12;
+
+pub(super) struct NetworkChecks {
+    pub(super) netlink: Arc<Netlink>,
+    pub(super) reach: Arc<Reach>,
+    pub(super) answers: Option<Arc<AnswerMonitor>>,
+}
+
+/// What is known of a group without sending anything.
+struct Known {
+    group: Arc<Group>,
+    own: NetworkReport,
+    leads: bool,
+    /// The standbys of this leader, or the leader of this standby.
+    others: BTreeMap<String, NetworkReport>,
+}
+
+impl Known {
+    fn interface(&self) -> &str {
+        self.group.vips.first().map_or("", |vip| &vip.interface)
+    }
+
+    /// Returns whether this host leads, and no standby proves its port.
+    fn needs_neighbour(&self) -> bool {
+        self.leads
+            && self
+                .others
+                .values()
+                .all(|other| other.answered_by != Answerer::Host)
+    }
+}
+
+impl NetworkChecks {
+    /// Looks again and again, for as long as it is polled.
+    pub(super) async fn run(
+        self,
+        board: Board,
+        groups: watch::Receiver<Vec<Arc<Group>>>,
+        health: watch::Receiver<Sources>,
+    ) {
+        // The kernel forgets neighbours that do not answer, so that a dead port soon looks like an empty network.
+        let mut inhabited = BTreeSet::new();
+        let mut suspicions = BTreeMap::<String, Suspicion>::new();
+        loop {
+            tick(OWN_PACE).await;
+            let health_port = health
+                .borrow()
+                .probe
+                .as_ref()
+                .and_then(|probe| firewall::port_of(&probe.what));
+            let all = self.known(&board, &groups.borrow(), health_port);
+            let services = all
+                .iter()
+                .flat_map(|known| firewall::services(&known.own, &known.others));
+            let knocking = firewall::knock_at_all(services.collect(), WITHIN);
+            let (neighbours, knocks) = tokio::join!(self.neighbours(&all), knocking);
+            let answered = all
+                .iter()
+                .filter(|known| known.own.answered_by != Answerer::Nobody);
+            let answered = BTreeSet::from_iter(answered.map(Known::interface));
+            let mut reports = BTreeMap::new();
+            for known in &all {
+                let (mut own, interface) = (known.own.clone(), known.interface());
+                let found = neighbours
+                    .get(interface)
+                    .filter(|_| known.needs_neighbour());
+                let misses_standbys = inhabited.contains(interface)
+                    && known.others.values().all(|other| other.awaits_answer);
+                own.reaches_neighbour = found.and_then(|found| match found {
+                    Neighbours::Others(_) | Neighbours::LeaderHost => Some(true),
+                    Neighbours::Nobody => (!own.macs.is_empty()).then_some(false),
+                    Neighbours::Alone => misses_standbys.then_some(false),
+                });
+                let is_asked_for = known.leads && !known.needs_neighbour();
+                if is_asked_for
+                    || answered.contains(interface)
+                    || own.reaches_neighbour == Some(true)
+                {
+                    inhabited.insert(interface.to_owned());
+                }
+                own.awaits_answer &= self.answers.is_some() && !answered.contains(interface);
+                firewall::record(&mut own, &known.others, &knocks);
+                let name = known.group.name().to_owned();
+                let suspicion = suspicions.entry(name.clone()).or_default();
+                own.is_closed = suspicion.update(&known.group.trigger_value, &own, &known.others);
+                reports.insert(name, own);
+            }
+            suspicions.retain(|group, _| reports.contains_key(group));
+            board.update_checks(|checks| checks.network = Arc::new(reports));
+        }
+    }
+
+    fn known(&self, board: &Board, groups: &[Arc<Group>], health_port: Option<u16>) -> Vec<Known> {
+        let groups = BTreeMap::from_iter(groups.iter().map(|group| (group.name(), group)));
+        let of_group = |snapshot: &Snapshot| {
+            let group = Arc::clone(groups.get(snapshot.about.group.as_str())?);
+            let (leads, mut others) = (snapshot.role == Role::Leader, snapshot.network_reports());
+            let leader = match &snapshot.status.holder {
+                Some(holder) => others.get(&holder.value).cloned().unwrap_or_default(),
+                None => NetworkReport {
+                    macs: others
+                        .values()
+                        .flat_map(|other| other.macs.clone())
+                        .collect(),
+                    ..NetworkReport::default()
+                },
+            };
+            let monitor = self.answers.as_ref().filter(|_| !leads);
+            let answered_by = monitor.and_then(|monitor| monitor.answerer(group.name(), &leader));
+            let own = NetworkReport {
+                answered_by: answered_by.unwrap_or_default(),
+                service_port: group.service_port.or(health_port),
+                ..self
+                    .netlink
+                    .glance(|tables| place(tables, &group))
+                    .unwrap_or_default()
+            };
+            others.retain(|host, _| snapshot.is_counterpart(host));
+            Some(Known {
+                group,
+                own,
+                leads,
+                others,
+            })
+        };
+        let present = board.groups().borrow().present.clone();
+        present
+            .iter()
+            .filter_map(|snapshot| of_group(&snapshot.borrow()))
+            .collect()
+    }
+
+    async fn neighbours<'a>(&self, all: &'a [Known]) -> BTreeMap<&'a str, Neighbours> {
+        let mut found = BTreeMap::new();
+        let vips = BTreeSet::from_iter(
+            all.iter()
+                .flat_map(|known| &known.group.vips)
+                .map(|vip| vip.address),
+        );
+        let interfaces = BTreeSet::from_iter(
+            all.iter()
+                .filter(|known| known.needs_neighbour())
+                .map(Known::interface),
+        );
+        for interface in interfaces {
+            // The kernel may keep the list of neighbours waiting.
+            let asked = timeout(WITHIN, self.reach.ask(interface, None, &vips, WITHIN / 2));
+            found.extend(
+                asked
+                    .await
+                    .ok()
+                    .flatten()
+                    .map(|neighbours| (interface, neighbours)),
+            );
+        }
+        found
+    }
+}
+
+/// Returns by which addresses this host is known on the network of a group.
+fn place(tables: &Tables, group: &Group) -> NetworkReport {
+    let links = group
+        .vips
+        .iter()
+        .filter_map(|vip| tables.link(&vip.interface));
+    let mut macs = Vec::from_iter(links.filter(|link| link.arp).filter_map(|link| link.mac));
+    if !macs.is_empty() {
+        // A bond may answer from any of its ports.
+        let ports = tables
+            .links()
+            .filter(|link| link.is_port)
+            .filter_map(|link| link.mac);
+        macs.extend(ports);
+    }
+    macs.dedup();
+    let source = |vip: &Vip| {
+        let link = tables
+            .link(&vip.interface)
+            .filter(|link| link.arp && link.mac.is_some())?;
+        own_address(tables, link, vip.address)
+    };
+    NetworkReport {
+        macs: macs
+            .iter()
+            .take(MOST_MACS)
+            .map(ToString::to_string)
+            .collect(),
+        address: group.vips.first().and_then(source),
+        awaits_answer: group.vips.iter().all(|vip| source(vip).is_some()),
+        ..NetworkReport::default()
+    }
+}

@@ -1,0 +1,149 @@
+//! Applier: finds a host whose firewall closes the port of the service.
+//!
+//! A standby can be asked only at its own address, and sound rules may name the virtual IP or the clients. So the leader and
+//! each standby ask each other, and only a difference counts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use socket2::SockRef;
+use tokio::net::TcpSocket;
+use tokio::time::{sleep, timeout};
+
+use crate::config::ProbeTarget;
+use crate::status::verdict::network::NetworkReport;
+
+/// How many ports are asked at once.
+const AT_ONCE: usize = 8;
+
+/// After how many looks without a difference a port is no longer suspected. By then, a dead host has left the group.
+const LOOKS: u8 = 8;
+
+type Knocks = BTreeMap<SocketAddr, Result<(), ErrorKind>>;
+type Others = BTreeMap<String, NetworkReport>;
+
+/// That this host's port is closed. It outlasts the host that has shown it, because nobody else could.
+#[derive(Default)]
+pub(super) struct Suspicion {
+    looks_left: u8,
+}
+
+impl Suspicion {
+    /// Returns whether the port of this `host` counts as closed after one more look.
+    pub(super) fn update(&mut self, host: &str, own: &NetworkReport, others: &Others) -> bool {
+        let both_ways = others
+            .iter()
+            .map(|(name, other)| (other.passes.get(host), own.passes.get(name)));
+        if own.service_port.is_none() || both_ways.clone().any(|(to_us, _)| to_us == Some(&true)) {
+            self.looks_left = 0;
+        } else if own.listens
+            && both_ways
+                .clone()
+                .any(|ways| ways == (Some(&false), Some(&true)))
+        {
+            self.looks_left = LOOKS;
+        } else if !others.is_empty() {
+            self.looks_left = self.looks_left.saturating_sub(1);
+        }
+        self.looks_left > 0
+    }
+}
+
+/// Returns the first port of this host that a health check connects to.
+pub(super) fn port_of(check: &ProbeTarget) -> Option<u16> {
+    match check {
+        ProbeTarget::LocalPort(port) => Some(*port),
+        ProbeTarget::Port(address) => address.ip().is_loopback().then_some(address.port()),
+        ProbeTarget::All(checks) => checks.iter().find_map(port_of),
+        ProbeTarget::Url(_)
+        | ProbeTarget::Command(_)
+        | ProbeTarget::Unit(_)
+        | ProbeTarget::Interface(_) => None,
+    }
+}
+
+/// Returns where to ask. Whoever writes to the store must not choose the port.
+pub(super) fn services(own: &NetworkReport, others: &Others) -> impl Iterator<Item = SocketAddr> {
+    let alike = others
+        .values()
+        .filter(|other| other.service_port == own.service_port);
+    alike.flat_map(|other| other.service().into_iter().chain(own.service()))
+}
+
+pub(super) async fn knock_at_all(services: BTreeSet<SocketAddr>, within: Duration) -> Knocks {
+    let one = |service| async move {
+        match timeout(within, knock(service)).await {
+            Ok(result) => (service, result.map_err(|error| error.kind())),
+            Err(_) => (service, Err(ErrorKind::TimedOut)),
+        }
+    };
+    let knocks = stream::iter(services).map(one).buffer_unordered(AT_ONCE);
+    // What is not known in time is not checked, so that no other finding grows old.
+    knocks.take_until(sleep(2 * within)).collect().await
+}
+
+pub(super) fn record(own: &mut NetworkReport, others: &Others, knocks: &Knocks) {
+    let result = |host: &NetworkReport| knocks.get(&host.service()?).copied();
+    own.listens = result(own).is_some_and(|result| result != Err(ErrorKind::ConnectionRefused));
+    for (name, other) in others {
+        let passes = match result(other) {
+            Some(Ok(())) => true,
+            Some(Err(ErrorKind::TimedOut | ErrorKind::HostUnreachable)) => false,
+            // Where nothing listens, the kernel refuses just as a firewall that rejects.
+            Some(Err(ErrorKind::ConnectionRefused)) if other.listens => false,
+            Some(Err(_)) | None => continue,
+        };
+        own.passes.insert(name.clone(), passes);
+    }
+}
+
+/// Begins a connection, and resets it in place of the handshake's last ACK. The service never sees it: MySQL would block a host
+/// after 100 connections without a login.
+async fn knock(service: SocketAddr) -> io::Result<()> {
+    let socket = match service {
+        SocketAddr::V4(_) => TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+    };
+    SockRef::from(&socket).set_tcp_quickack(false)?;
+    SockRef::from(&socket).set_linger(Some(Duration::ZERO))?;
+    socket.connect(service).await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_service_does_not_see_a_knock() {
+        let service = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        service.set_nonblocking(true).unwrap();
+        for _ in 0..20 {
+            knock(service.local_addr().unwrap()).await.unwrap();
+        }
+        // The kernel does send the ACK if this thread stands still for 200 ms.
+        assert!(service.incoming().map_while(Result::ok).count() < 3);
+    }
+
+    #[test]
+    fn only_a_difference_counts_and_it_outlasts_the_other_host() {
+        let report = |host: &str, passes| NetworkReport {
+            service_port: Some(80),
+            listens: true,
+            passes: [(host.to_owned(), passes)].into(),
+            ..NetworkReport::default()
+        };
+        let mut suspicion = Suspicion::default();
+        let mut look = |to_us: Option<bool>, to_other| {
+            let others =
+                Others::from_iter(to_us.map(|passes| ("b".to_owned(), report("a", passes))));
+            suspicion.update("a", &report("b", to_other), &others)
+        };
+        assert!(!look(Some(false), false) && !look(Some(true), false));
+        assert!(look(Some(false), true) && !look(Some(true), true));
+        assert!(look(Some(false), true) && (0..100).all(|_| look(None, false)));
+        assert!((0..LOOKS).any(|_| !look(Some(false), false)));
+    }
+}

@@ -1,0 +1,54 @@
+//! Pure: what a host's hooks say against its group. They may be what starts the service, so they are part of a takeover.
+
+use vip_base::lock::lock;
+
+use super::Snapshot;
+use crate::status::Role;
+use crate::status::checks::Checks;
+use crate::status::counters::Unfinished::{Failed, Running};
+use crate::status::verdict::State::{AtRisk, Unknown};
+use crate::status::verdict::{Reason, code};
+
+/// A new process runs the hook of its role, and the address stays.
+const MEND: &str = "its log says why; correct the hook, and then run vip-elector-renew there";
+
+impl Snapshot {
+    pub(super) fn judge_hooks(
+        &self,
+        checks: &Checks,
+        reasons: &mut Vec<Reason>,
+        unchecked: &mut Vec<String>,
+    ) {
+        let leads = self.role == Role::Leader;
+        if !leads && !self.status.candidate {
+            return;
+        }
+        for (hook, obstacle) in &checks.hooks {
+            let last_run = lock(&self.about.hooks.unfinished).get(hook).copied();
+            let (state, what, remedy) = match (leads, last_run, obstacle) {
+                (true, None, _) => continue,
+                (true, Some(Running), _) => (Unknown, "is still running".to_owned(), "wait for it"),
+                (true, Some(Failed), _) => (
+                    Unknown,
+                    "has failed, so the service may not work".to_owned(),
+                    MEND,
+                ),
+                (false, _, Some(why)) => (
+                    AtRisk,
+                    format!("cannot run {why}"),
+                    "correct that on that host",
+                ),
+                (false, Some(Failed), None) => {
+                    (AtRisk, "failed when this host last led".to_owned(), MEND)
+                }
+                (false, Some(Running) | None, None) => {
+                    unchecked.push(format!(
+                        "whether {hook} would succeed, and the time that it takes"
+                    ));
+                    continue;
+                }
+            };
+            reasons.push(state.because(code::HOOK, format!("the hook {hook} {what}"), remedy));
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! Pure: whether clients reach the leader, and would reach a standby, by what the hosts see on their network.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+
+use serde::{Deserialize, Serialize};
+
+use super::value::State::Unknown;
+use super::value::{Verdict, code};
+
+/// What a host has seen there at its last look.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", default)]
+pub(crate) struct NetworkReport {
+    /// From which Ethernet addresses it would answer for a virtual IP.
+    pub(crate) macs: Vec<String>,
+    pub(crate) address: Option<IpAddr>,
+    pub(crate) service_port: Option<u16>,
+    /// False if that port of that address refuses even the host itself.
+    pub(crate) listens: bool,
+    /// Whether its connection to that port of other hosts passes their firewall.
+    pub(crate) passes: BTreeMap<String, bool>,
+    /// Who answers this standby for the leader's address.
+    pub(crate) answered_by: Answerer,
+    /// Whether it can ask there, and the address of no leader has answered. One that does proves the port for all groups.
+    pub(crate) awaits_answer: bool,
+    /// Whether a machine answers this leader. It asks only while no standby has an answer from it.
+    pub(crate) reaches_neighbour: Option<bool>,
+    /// Whether its service's port is closed to a host whose own is open.
+    pub(crate) is_closed: bool,
+}
+
+/// Who has answered for an address. The better proof is the greater one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Answerer {
+    #[default]
+    Nobody,
+    /// A machine that is not known as a host of the group, such as a gateway with proxy ARP.
+    Anybody,
+    /// A host of the group, or the service behind the address.
+    Host,
+}
+
+impl NetworkReport {
+    pub(crate) fn service(&self) -> Option<SocketAddr> {
+        Some(SocketAddr::new(self.address?, self.service_port?))
+    }
+}
+
+/// Adds what a standby and its leader have not proven of each other. A silence is a reason in their own reports.
+pub(super) fn judge(
+    (standby, of_standby): (&str, &NetworkReport),
+    (leader, of_leader): (&str, Option<&NetworkReport>),
+    verdict: &mut Verdict,
+) {
+    if of_standby.awaits_answer {
+        let what = format!("{standby} has had no answer from the address yet");
+        let remedy = format!("if that lasts, see the switch ports of {standby} and {leader}");
+        return verdict
+            .reasons
+            .push(Unknown.because(code::NOT_CHECKED, what, remedy));
+    }
+    verdict.unchecked.extend(match of_standby.answered_by {
+        Answerer::Nobody => Some(format!("whether the address answers {standby}")),
+        Answerer::Anybody => Some(format!(
+            "whether it is {leader} that answers for the address"
+        )),
+        Answerer::Host => None,
+    });
+    let ways = [
+        of_standby.passes.get(leader),
+        of_leader.and_then(|report| report.passes.get(standby)),
+    ];
+    if of_standby.service_port.is_none() {
+        verdict
+            .unchecked
+            .push("firewalls, for lack of a health-port or service-port".to_owned());
+    } else if ways != [Some(&true); 2] {
+        verdict
+            .unchecked
+            .push(format!("the firewalls of {leader} and {standby}"));
+    }
+}

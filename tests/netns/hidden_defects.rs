@@ -1,0 +1,177 @@
+//! Tests of defects that the store and the heartbeats do not show, because those have a network of their own.
+
+use std::error::Error;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::time::{Duration, Instant};
+
+use libtest_mimic::{Failed, Trial};
+use vip_elector::status::verdict::{State, Verdict};
+use vip_lab::cluster::{Cluster, Network, Program, Setup};
+use vip_lab::time::until;
+
+use crate::DAEMON;
+use crate::answers::report;
+use crate::unanswered::silence_service;
+
+type Tried<T = ()> = Result<T, Box<dyn Error>>;
+
+/// It gets the leader and the two standbys.
+type Test = fn(&mut Cluster, [&str; 3]) -> Tried;
+
+const LIMIT: Duration = Duration::from_secs(30);
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let service = &["--listen=0.0.0.0:8548", "--service-port=8548"];
+    let tests: [(&str, &'static [&str], Test); 6] = [
+        (
+            "heartbeats_do_not_hide_the_dead_port_of_a_standby",
+            &[],
+            standbys_port,
+        ),
+        (
+            "a_missing_standby_does_not_hide_the_dead_port_of_the_leader",
+            &[],
+            last_port,
+        ),
+        (
+            "a_proxy_does_not_hide_the_dead_port_of_the_leader",
+            &[],
+            proxy,
+        ),
+        (
+            "an_old_answer_does_not_hide_an_outage_without_the_store",
+            &[],
+            survivor,
+        ),
+        (
+            "an_address_that_is_up_does_not_hide_a_broken_hook",
+            &[],
+            hook,
+        ),
+        (
+            "a_healthy_service_does_not_hide_the_firewall_of_a_standby",
+            service,
+            firewall,
+        ),
+    ];
+    let trial = |(name, arguments, test)| Trial::test(name, move || run(arguments, test));
+    tests.map(trial).into()
+}
+
+fn run(arguments: &[&str], test: Test) -> Result<(), Failed> {
+    let setup = Setup::new().store_apart().daemon(Program::manager(DAEMON));
+    let tried = setup.run(|cluster, _| {
+        let mut hosts = Vec::from_iter(cluster.hosts().iter().map(|host| host.name().to_owned()));
+        for name in &hosts {
+            let host = cluster.host(name)?;
+            let own = [
+                format!("--peer-listen={}:8547", host.store_address()),
+                format!("--on-leader={}/hook", host.directory().display()),
+            ];
+            write_hook(cluster, name, "true", 0o755)?;
+            let program = Program::manager(DAEMON).args(own);
+            cluster.install_daemon(name, program.args(arguments.iter().copied()))?;
+            cluster.stop_daemon(name)?;
+            cluster.start_daemon(name)?;
+        }
+        let (leader, since) = (cluster.settle(LIMIT)?, Instant::now());
+        hosts.sort_by_key(|host| *host != leader);
+        let hosts = [&*hosts[0], &*hosts[1], &*hosts[2]];
+        until_ready(cluster, hosts)?;
+        test(cluster, hosts)?;
+        assert_eq!(cluster.breach(since..Instant::now())?, Duration::ZERO);
+        Ok(())
+    });
+    tried.map_err(Failed::from)
+}
+
+fn write_hook(cluster: &Cluster, host: &str, command: &str, mode: u32) -> Tried {
+    let file = cluster.host(host)?.directory().join("hook");
+    fs::write(&file, format!("#!/bin/sh\n{command}\n"))?;
+    Ok(fs::set_permissions(file, Permissions::from_mode(mode))?)
+}
+
+fn until_verdict(cluster: &Cluster, hosts: &[&str], is_right: impl Fn(&Verdict) -> bool) -> Tried {
+    for name in hosts {
+        let host = cluster.host(name)?;
+        until("the verdict", LIMIT, || {
+            let mut report = report(host, cluster.key()).map_err(|error| error.to_string())?;
+            match report.groups.pop().and_then(|group| group.verdict) {
+                Some(verdict) if is_right(&verdict) => Ok(()),
+                other => Err(format!("{name} says {other:?}")),
+            }
+        })?;
+    }
+    Ok(())
+}
+
+fn until_reason(cluster: &Cluster, hosts: &[&str], state: State, code: &str) -> Tried {
+    until_verdict(cluster, hosts, |verdict| {
+        verdict.state == state && verdict.reasons.iter().any(|reason| reason.code == code)
+    })
+}
+
+/// Waits until all is checked that concerns one of the hosts.
+fn until_ready(cluster: &Cluster, hosts: [&str; 3]) -> Tried {
+    until_verdict(cluster, &hosts, |verdict| {
+        let unchecked = verdict.unchecked.concat();
+        verdict.state == State::Ready
+            && verdict.notes.is_empty()
+            && !hosts.iter().any(|host| unchecked.contains(host))
+    })
+}
+
+fn standbys_port(cluster: &mut Cluster, hosts @ [leader, one, other]: [&str; 3]) -> Tried {
+    for standby in [one, other] {
+        cluster.cut_off(standby, Network::Clients)?;
+    }
+    until_reason(cluster, &hosts, State::AtRisk, "no-standby")?;
+    for standby in [one, other] {
+        cluster.reconnect(standby)?;
+    }
+    until_ready(cluster, hosts)?;
+    assert_eq!(cluster.settle(LIMIT)?, leader);
+    Ok(())
+}
+
+fn last_port(cluster: &mut Cluster, [leader, one, other]: [&str; 3]) -> Tried {
+    for standby in [one, other] {
+        cluster.stop_daemon(standby)?;
+    }
+    until_reason(cluster, &[leader], State::AtRisk, "no-standby")?;
+    cluster.cut_off(leader, Network::Clients)?;
+    until_reason(cluster, &[leader], State::Unknown, "cut-off")
+}
+
+fn proxy(cluster: &mut Cluster, [leader, ..]: [&str; 3]) -> Tried {
+    let gateway = cluster.client();
+    gateway.sysctl("net/ipv4/ip_forward", "1")?;
+    gateway.sysctl("net/ipv4/conf/eth0/proxy_arp_pvlan", "1")?;
+    gateway.sysctl("net/ipv4/neigh/eth0/proxy_delay", "0")?;
+    cluster.cut_off(leader, Network::Clients)?;
+    cluster.wait_for_successor(Instant::now(), leader, LIMIT)?;
+    Ok(())
+}
+
+fn survivor(cluster: &mut Cluster, [leader, standby, _]: [&str; 3]) -> Tried {
+    cluster.kill_every_store()?;
+    until_reason(cluster, &[standby], State::AtRisk, "store-silent")?;
+    cluster.crash(leader)?;
+    until_reason(cluster, &[standby], State::Down, "no-address")
+}
+
+fn hook(cluster: &mut Cluster, hosts @ [_, standby, _]: [&str; 3]) -> Tried {
+    write_hook(cluster, standby, "false", 0o644)?;
+    until_reason(cluster, &hosts, State::AtRisk, "hook")?;
+    write_hook(cluster, standby, "false", 0o755)?;
+    cluster.switch_over(standby)?;
+    until_reason(cluster, &hosts, State::Unknown, "hook")
+}
+
+fn firewall(cluster: &mut Cluster, hosts @ [_, standby, _]: [&str; 3]) -> Tried {
+    silence_service(cluster.host(standby)?, "add")?;
+    until_reason(cluster, &hosts, State::AtRisk, "firewall")?;
+    silence_service(cluster.host(standby)?, "delete")?;
+    until_ready(cluster, hosts)
+}
