@@ -408,7 +408,7 @@ pub struct Flags {
     #[arg(long, help_heading = "Operation")]
     pub force: bool,
 
-    /// For drain: refuse if no other host can lead
+    /// For drain: refuse if no other host can lead, or the store needs it
     #[arg(long, conflicts_with = "force", help_heading = "Operation")]
     pub unless_last: bool,
 

@@ -24,6 +24,7 @@ mod misplaced;
 pub(crate) mod options;
 mod origin;
 mod peers;
+mod private_etcd;
 mod probe;
 mod process;
 mod relations;
@@ -124,6 +125,7 @@ pub struct Config {
     /// How the files of [`Config::access`] are read again.
     pub(crate) renewal: Renewal,
     pub(crate) health_tls: HealthTls,
+    etcd_wording: &'static Wording,
     borrows_token: bool,
     /// Whether the password is systemd's copy, which only a restart renews.
     has_copied_password: bool,
@@ -414,6 +416,7 @@ fn load_up_to(
             Some(metrics),
             Some(log),
         ) if problems.is_empty() => Ok(Config {
+            etcd_wording: private_etcd::wording(&lines, layers.sources),
             has_copied_password: matches!(
                 lines.origin(options::ETCD_PASSWORD.name),
                 Some(Origin::Credential(_))
@@ -486,7 +489,7 @@ impl Config {
                 &wording::PATRONI
             }
             StoreKind::Consul => &wording::CONSUL,
-            StoreKind::Etcd => &wording::ETCD,
+            StoreKind::Etcd => self.etcd_wording,
         }
     }
 

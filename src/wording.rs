@@ -1,7 +1,7 @@
 //! Applier: how messages speak of the store.
 //!
 //! A process works with one store at a time, and a reload cannot change it. So the words are chosen once, where the
-//! configuration is read, and are not handed to each function that writes a sentence. Nothing but text depends on them.
+//! configuration is read, and are not handed to each function that writes a sentence. Nothing in the election depends on them.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -37,11 +37,20 @@ pub(crate) struct Wording {
     pub(crate) health_checks: &'static str,
     /// What to do for a leader without a session: the words before and after its name.
     pub(crate) bring_back: (&'static str, &'static str),
-    /// The command that shows its servers, and what makes it show them to us.
-    pub(crate) list_servers: &'static str,
+    /// What to do for a server that does not answer although its machine runs.
+    pub(crate) revive_server: &'static str,
+    /// The port on which its servers talk to one another.
+    pub(crate) server_port: &'static str,
+    /// What to do when it is full.
+    pub(crate) make_room: &'static str,
+    /// What makes it show its servers to us.
     pub(crate) show_servers: &'static str,
     /// How long a verdict says that it takes to replace its raft leader: two rounds with its default timers.
     pub(crate) election: Duration,
+    /// Whether its timers are those that `join` has written, and not just assumed.
+    pub(crate) has_known_timers: bool,
+    /// The longest commit through one server for which the time of a verdict holds.
+    pub(crate) commit_limit: Duration,
     /// Whether the log of the Go tool says lease for session.
     pub(crate) go_says_lease: bool,
     /// The words in the messages of [`vip_core`].
@@ -65,9 +74,13 @@ pub(crate) const CONSUL: Wording = Wording {
         "back, else a healthy host takes over: within 20 s if that agent is gone and --check-id is set, otherwise after \
          2.5 minutes",
     ),
-    list_servers: "consul members, consul operator raft list-peers",
+    revive_server: "start Consul there: consul members, consul operator raft list-peers",
+    server_port: "8300 by default",
+    make_room: "see the log of its servers",
     show_servers: "if that lasts, give the token node_prefix \"\" read",
     election: Duration::from_secs(30),
+    has_known_timers: false,
+    commit_limit: Duration::from_millis(500),
     go_says_lease: false,
     core: StoreWords::CONSUL,
 };
@@ -92,15 +105,37 @@ pub(crate) const ETCD: Wording = Wording {
         "let the host of",
         "reach etcd again, else a healthy host takes over after 2.5 minutes",
     ),
-    list_servers: "etcdctl endpoint health --cluster",
+    revive_server: "start etcd there: etcdctl endpoint health --cluster",
+    server_port: "2380 by default",
+    make_room: "compact and defragment etcd, then run etcdctl alarm disarm",
     show_servers: "if that lasts, name all members in dcs-endpoints",
     election: Duration::from_secs(5),
+    has_known_timers: false,
+    commit_limit: Duration::from_millis(500),
     go_says_lease: true,
     core: StoreWords {
         store: "etcd",
         account: "user",
         session_ends: "its ttl ran out, or it was destroyed",
     },
+};
+
+/// For the etcd of `init` and `join`, after somebody has changed its timers. etcdctl would ask another etcd there.
+pub(crate) const RETIMED_PRIVATE_ETCD: Wording = Wording {
+    revive_server: "run there: sudo systemctl restart vip-elector-etcd",
+    server_port: "8580 by default",
+    make_room: "raise ETCD_QUOTA_BACKEND_BYTES in /etc/vip-elector/etcd/etcd.env and restart vip-elector-etcd, on one machine at a \
+                time; then run in that folder, with one of dcs-endpoints: sudo curl --cacert ca.pem --cert cert.pem --key key.pem \
+                -d '{\"action\":2,\"alarm\":1,\"memberID\":\"ID\"}' ENDPOINT/v3/maintenance/alarm",
+    ..ETCD
+};
+
+/// For that etcd as it was installed. A round of its election takes at most twice the timeout of 400 ms.
+pub(crate) const PRIVATE_ETCD: Wording = Wording {
+    election: Duration::from_millis(1600),
+    has_known_timers: true,
+    commit_limit: Duration::from_millis(150),
+    ..RETIMED_PRIVATE_ETCD
 };
 
 /// For a follower that asks Patroni itself.

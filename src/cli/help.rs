@@ -143,7 +143,8 @@ const fn page(command: super::Command) -> (&'static str, &'static str, &'static 
             " [HOST]",
             "A leader hands over first. The host stays drained until: vip-elector resume [HOST]\n\
              If no other host can lead, the address is then on no host. On a terminal, the command asks\n\
-             first; elsewhere it warns and goes on, unless you add --unless-last.",
+             first; elsewhere it warns and goes on, unless you add --unless-last. That also refuses if the\n\
+             store could lose its quorum without this machine.",
             &["config", "trigger_key", "daemon", "force", "unless_last"],
         ),
         Of::Resume => (

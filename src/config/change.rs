@@ -32,6 +32,7 @@ impl Config {
             store,
             access,
             renewal: _,
+            etcd_wording: _,
             health_tls: _,
             borrows_token: _,
             has_copied_password,

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use vip_base::clock;
 use vip_base::clock::tick;
 use vip_core::election::call::{Failure, FailureKind};
 use vip_store::admin::Admin;
-use vip_store::servers::{Server, Servers};
+use vip_store::servers::{Server, StoreHealth};
 
 use super::certificates::Reach;
 use super::store::AdminClient;
@@ -19,13 +19,18 @@ use crate::config::Group;
 use crate::follow::{Cluster, Source};
 use crate::peers::own::{has_address, lacks_address};
 use crate::status::board::Board;
+use crate::status::verdict::servers::{ServerFaults, is_refused};
 use crate::status::verdict::{Reason, State, code};
 use crate::vip::own_routes::obstacle;
 use crate::vip::shared_kernel::SharedKernel;
+use crate::wording;
 
 /// The time between two looks at other machines, and between two at this host. After a failure, the first is as short as the second.
 const PACE: Duration = Duration::from_secs(15);
 pub(super) const OWN_PACE: Duration = Duration::from_secs(2);
+
+/// The time between two looks at the store's servers while one of them has a fault.
+const FAULT_PACE: Duration = Duration::from_secs(5);
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -36,47 +41,97 @@ pub(super) async fn of_store(
     mut newest: watch::Receiver<Reach>,
 ) {
     let mut reach = newest.borrow_and_update().clone();
+    let mut memory = ServerMemory::default();
+    // The first requests of a new process decide whether it keeps the address.
+    sleep(OWN_PACE).await;
     loop {
-        // The first requests of a new process decide whether it keeps the address.
-        sleep(OWN_PACE).await;
-        let servers = servers(store().as_ref()).await;
-        let is_silent = servers
-            .as_ref()
-            .is_err_and(|it| it.kind == FailureKind::Unavailable);
-        let mut found = reach.check(TIMEOUT).await;
+        let (began, at, signs, store) =
+            (Instant::now(), clock::now(), signs_of_loss(&board), store());
+        let (mut health, mut found) = tokio::join!(servers(store.as_ref()), reach.check(TIMEOUT));
+        let pace = match &health {
+            Err(failure) if failure.kind == FailureKind::Unavailable => OWN_PACE,
+            Ok(health) if !ServerFaults::of(health, None).is_empty() => FAULT_PACE,
+            Ok(_) | Err(_) => PACE,
+        };
+        let faults = memory.compare(&mut health);
         board.update_checks(|checks| {
             checks.at = time_of_day();
-            if let Ok(servers) = &servers {
-                checks.own_server = servers
-                    .voters
-                    .iter()
-                    .find(|it| is_here(it))
-                    .map(|it| it.name.clone());
-                found.reasons.extend(only_endpoint(&reach, servers));
+            if let Ok(health) = &health {
+                let own = health.servers.voters.iter().find(|server| is_here(server));
+                checks.own_server = own.map(|server| server.name.clone());
+                found.reasons.extend(only_endpoint(&reach, health));
             }
             (checks.certificates, checks.reasons, checks.unchecked) =
                 (found.certificates, found.reasons, found.unchecked);
             checks.of_servers = found.of_servers;
+            checks.servers = Some(health.map_err(|failure| failure.message));
+            (checks.server_faults, checks.servers_at) = (faults, Some(at));
         });
-        board.hear_of_servers(servers.map_err(|it| it.message));
-        let pause = if is_silent {
-            Duration::ZERO
-        } else {
-            PACE.saturating_sub(OWN_PACE)
+        let has_news = || newest.has_changed().unwrap_or_default();
+        let until_change = async {
+            while !has_news() && signs == signs_of_loss(&board) {
+                tick(OWN_PACE).await;
+            }
         };
-        if let Ok(Ok(())) = timeout(pause, newest.changed()).await {
+        sleep(OWN_PACE).await;
+        let _ = timeout(pace.saturating_sub(began.elapsed()), until_change).await;
+        if has_news() {
             reach = newest.borrow_and_update().clone();
         }
     }
 }
 
+/// What earlier looks at the store's servers have shown.
+#[derive(Default)]
+struct ServerMemory {
+    /// The servers that this host has asked itself, and not through an agent.
+    asked: Vec<String>,
+    slow: Vec<String>,
+}
+
+impl ServerMemory {
+    /// Returns the faults of a look. A server stays slow in it only if it was in the last one, too: any disk has bad moments.
+    fn compare(&mut self, health: &mut Result<StoreHealth, Failure>) -> Option<ServerFaults> {
+        match health {
+            Ok(health) => {
+                let asked = health
+                    .servers
+                    .voters
+                    .iter()
+                    .filter(|_| health.disks_unchecked.is_none());
+                self.asked = asked.map(|server| server.name.clone()).collect();
+                let was_slow = std::mem::replace(&mut self.slow, health.slow.clone());
+                health.slow.retain(|name| was_slow.contains(name));
+                Some(ServerFaults::of(health, None))
+            }
+            Err(failure) => (!is_refused(failure.kind, &failure.message))
+                .then(|| ServerFaults::of_silence(self.asked.clone(), failure.message.clone())),
+        }
+    }
+}
+
+/// Returns what changes in an election when a machine is lost or returns. The servers are looked at soon then.
+fn signs_of_loss(board: &Board) -> Option<(Option<usize>, Option<String>, bool)> {
+    let groups = board.groups();
+    let groups = groups.borrow();
+    let group = groups.present.first()?.borrow();
+    Some((
+        group.candidates,
+        group.leader().map(str::to_owned),
+        group.status.trouble.is_some(),
+    ))
+}
+
 /// Asks the store for its servers. A follower may have none.
-pub(crate) async fn servers(store: Option<&AdminClient>) -> Result<Servers, Failure> {
+pub(crate) async fn servers(store: Option<&AdminClient>) -> Result<StoreHealth, Failure> {
     let none = || Failure {
         kind: FailureKind::Refused,
         message: "only Patroni is asked".to_owned(),
     };
-    store.ok_or_else(none)?.servers(TIMEOUT).await
+    store
+        .ok_or_else(none)?
+        .store_health(wording::store().commit_limit, TIMEOUT)
+        .await
 }
 
 /// Returns the time as reports have it.
@@ -97,8 +152,11 @@ fn is_here(server: &Server) -> bool {
 }
 
 /// Returns a reason if this host loses the store with one other machine, although the store goes on.
-fn only_endpoint(reach: &Reach, servers: &Servers) -> Option<Reason> {
-    let ([endpoint], [_, _, ..]) = (&reach.endpoints[..], &servers.voters[..]) else {
+fn only_endpoint(reach: &Reach, health: &StoreHealth) -> Option<Reason> {
+    let (servers, endpoints) = (&health.servers, reach.endpoints.iter().enumerate());
+    let working =
+        Vec::from_iter(endpoints.filter(|(place, _)| !health.failed_endpoints.contains(place)));
+    let ([(_, endpoint)], [_, _, ..]) = (&working[..], &servers.voters[..]) else {
         return None;
     };
     let address = endpoint
@@ -116,7 +174,7 @@ fn only_endpoint(reach: &Reach, servers: &Servers) -> Option<Reason> {
             .because(
                 code::ONE_ENDPOINT,
                 what,
-                "name all servers in dcs-endpoints",
+                "name all servers in dcs-endpoints, and let that host reach them",
             )
             .if_lost(name),
     )
@@ -248,4 +306,25 @@ fn reports_to_write(board: &Board) -> BTreeMap<String, Vec<(String, Vec<u8>)>> {
         }
     }
     reports
+}
+
+#[cfg(test)]
+mod tests {
+    use vip_store::servers::Servers;
+
+    use super::*;
+
+    #[test]
+    fn a_server_is_slow_only_in_the_second_look_in_a_row() {
+        let mut memory = ServerMemory::default();
+        let found = [true, false, true, true, false].map(|is_slow| {
+            let mut health = StoreHealth::from(Servers {
+                voters: Vec::new(),
+                alarms: Ok(Vec::new()),
+            });
+            health.slow.extend(is_slow.then(|| "arb".to_owned()));
+            !memory.compare(&mut Ok(health)).unwrap().is_empty()
+        });
+        assert_eq!(found, [false, false, false, true, false]);
+    }
 }

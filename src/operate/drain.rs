@@ -2,6 +2,7 @@
 
 mod everywhere;
 
+use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use tokio::time::{Instant, timeout};
@@ -10,13 +11,14 @@ use vip_core::election::candidate::GroupRead;
 use vip_store::admin::{Admin, Note};
 use vip_store::entries;
 
+use super::consent::Consent;
 use super::group::inspect::PATIENCE;
 use super::group::view::{GroupView, HostRole};
 use super::handovers::timer::HandoverTimer;
 use super::text::one_line;
 use super::{Error, Operator, refuse};
 use crate::config::Group;
-use crate::status::verdict::store::before_shutdown;
+use crate::status::verdict::shutdown;
 use crate::wording;
 
 /// How long it may take until a running host has followed the request, and until the next host
@@ -43,18 +45,70 @@ impl<S: Admin> Operator<'_, S> {
 
     /// Returns a warning if the store cannot spare this host, which is often drained in order to be switched off.
     pub(super) async fn before_shutdown(&self, host: &str) -> Option<String> {
-        let entries = self
-            .store()
-            .read_entries(self.groups.first()?.name(), PATIENCE)
-            .await
-            .ok()?;
-        before_shutdown(&self.inspector.servers().await, &entries.read, host)
+        // Such a drain has been refused then.
+        if self.place.consent == Consent::Refused {
+            return None;
+        }
+        let view = self.inspector.look(self.groups.first()?).await.ok()?;
+        self.quorum_without(host, &[view]).await.ok()?.err()
+    }
+
+    /// Returns the hosts that must still be undrained when the drain is written, to lead or to keep the store's quorum.
+    pub(super) async fn needed_hosts<'a>(
+        &self,
+        host: &str,
+        views: &'a [GroupView],
+    ) -> Result<Vec<&'a str>, Error> {
+        let mut hosts = BTreeSet::from_iter(self.stand_ins(host, views));
+        if self.place.consent == Consent::Refused {
+            let refusal = |why| {
+                Error::Refused(format!(
+                    "{why}; {host} was not drained: leave --unless-last out to drain it all the same"
+                ))
+            };
+            hosts.extend(self.quorum_without(host, views).await?.map_err(refusal)?);
+        }
+        Ok(Vec::from_iter(hosts))
+    }
+
+    /// Returns the hosts whose servers keep the store's quorum while this one is off, or else a warning.
+    async fn quorum_without<'a>(
+        &self,
+        host: &str,
+        views: &'a [GroupView],
+    ) -> Result<Result<Vec<&'a str>, String>, Error> {
+        let Some(view) = views
+            .iter()
+            .find(|view| view.host(host).is_some())
+            .or(views.first())
+        else {
+            return Ok(Ok(Vec::new()));
+        };
+        let entries = self.store().read_entries(&view.group, PATIENCE).await?;
+        let all = views.iter().flat_map(|view| &view.hosts);
+        let mut others = BTreeSet::from_iter(all.map(|other| other.host.as_str()));
+        others.remove(host);
+        let is_drained = |other| views.iter().any(|view| refuse::is_drained(view, other));
+        let others = Vec::from_iter(others.into_iter().map(|other| (other, is_drained(other))));
+        let daemon = view
+            .daemon
+            .as_ref()
+            .and_then(|daemon| daemon.host_report.as_ref());
+        let health = self.inspector.servers().await;
+        Ok(shutdown::relies_on(
+            &health,
+            daemon,
+            &entries.read,
+            host,
+            &others,
+        ))
     }
 
     /// Drains a host in one group, waits until it neither leads nor is a candidate, and prints who leads then.
     async fn drain_in(&self, group: &Group, host: &str) -> Result<(), Error> {
         let views = self.before_drain(host).await?;
         self.agree_to_no_leader(host, &views)?;
+        let stand_ins = self.needed_hosts(host, &views).await?;
         // Somebody may have taken minutes to agree.
         let view = self.inspector.look(group).await?;
         refuse::foreign_key(&view).map_err(Error::Refused)?;
@@ -68,7 +122,6 @@ impl<S: Admin> Operator<'_, S> {
         if !already {
             let note = self.note();
             let store = self.store();
-            let stand_ins = self.stand_ins(host, &views);
             let written = store.drain(name, host, &note, &stand_ins, PATIENCE).await;
             written.map_err(Error::of_drain)?;
         }

@@ -205,7 +205,8 @@ fn seen(own: &str, seen: GroupData) -> GroupView {
     let servers = Ok(Servers {
         voters: voters.into(),
         alarms: Ok(Vec::new()),
-    });
+    }
+    .into());
     survey::judged(
         KEY,
         own,

@@ -89,7 +89,7 @@ impl Board {
     /// Records the store's servers, or why they are not known.
     #[doc(hidden)]
     pub fn hear_of_servers(&self, servers: Result<Servers, String>) {
-        self.update_checks(|it| it.servers = Some(servers));
+        self.update_checks(|checks| checks.servers = Some(servers.map(Into::into)));
     }
 
     pub(crate) fn update_checks(&self, update: impl FnOnce(&mut Checks)) {

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use vip_base::calendar::{rfc3339, whole_seconds};
-use vip_store::servers::Servers;
+use vip_core::election::time::Timestamp;
+use vip_store::servers::StoreHealth;
 use vip_store::validity::Validity;
 
 use crate::status::verdict::network::NetworkReport;
+use crate::status::verdict::servers::ServerFaults;
 use crate::status::verdict::{Patroni, Reason, State, code};
 
 /// A certificate is near its end in the last twelfth of its life, or its last 30 days if that is less. Whatever renews
@@ -16,13 +18,19 @@ use crate::status::verdict::{Patroni, Reason, State, code};
 const LAST_PART: u32 = 12;
 const LONGEST_WARNING: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
+/// After this time, two looks at the store's servers have failed to come.
+const SERVERS_OUTDATED: Duration = Duration::from_secs(40);
+
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Checks {
     /// When the store was last looked at, in seconds since 1970.
     pub(crate) at: u64,
     /// Why it has refused this host's report.
     pub(crate) refusal: Option<String>,
-    pub(crate) servers: Option<Result<Servers, String>>,
+    pub(crate) servers: Option<Result<StoreHealth, String>>,
+    pub(crate) server_faults: Option<ServerFaults>,
+    /// When the look began that has found these two.
+    pub(crate) servers_at: Option<Timestamp>,
     /// The server that runs on this host.
     pub(crate) own_server: Option<String>,
     pub(crate) certificates: Vec<Certificate>,
@@ -46,6 +54,13 @@ pub(crate) struct Certificate {
     /// `client`, `ca`, or the endpoint that shows it.
     pub(crate) name: String,
     pub(crate) validity: Validity,
+}
+
+impl Checks {
+    /// Returns whether the last look at the store's servers still counts.
+    pub(super) fn knows_servers(&self, now: Timestamp) -> bool {
+        self.servers_at.is_none_or(|at| now < at + SERVERS_OUTDATED)
+    }
 }
 
 impl Certificate {

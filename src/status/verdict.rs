@@ -8,6 +8,8 @@ mod host;
 pub(crate) mod leader;
 pub(crate) mod network;
 mod patroni;
+pub(crate) mod servers;
+pub(crate) mod shutdown;
 mod standbys;
 pub(crate) mod store;
 #[cfg(test)]

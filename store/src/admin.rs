@@ -15,7 +15,7 @@ use vip_core::election::lock::{LockRead, LockState};
 pub use self::group::{GroupEntries, GroupState, Note, Ownership, RegularKey, TriggerKey};
 pub(crate) use self::hosts::service_id;
 pub use self::hosts::{Check, CheckState, Instance, LIVENESS_SERVICE, READ_SESSIONS, Session};
-use crate::servers::Servers;
+use crate::servers::{Servers, StoreHealth};
 
 /// How old a read may be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,6 +98,21 @@ pub trait Admin {
     #[doc(hidden)]
     async fn servers(&self, _timeout: Duration) -> Result<Servers, Failure> {
         Err(unsupported("list its servers"))
+    }
+
+    /// Does the same, and finds out whether they could commit with one another. One that needs more than `commit_limit` is slow.
+    #[doc(hidden)]
+    async fn store_health(
+        &self,
+        _commit_limit: Duration,
+        timeout: Duration,
+    ) -> Result<StoreHealth, Failure> {
+        let unchecked = Some("it does not show them".to_owned());
+        Ok(StoreHealth {
+            disks_unchecked: unchecked.clone(),
+            links_unchecked: unchecked,
+            ..self.servers(timeout).await?.into()
+        })
     }
 
     /// Writes what a host adds to the verdict of each of these groups.

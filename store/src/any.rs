@@ -21,7 +21,7 @@ use crate::connection::{
 };
 use crate::follow::{Key, Reader};
 use crate::reason::ListedHosts;
-use crate::servers::Servers;
+use crate::servers::{Servers, StoreHealth};
 use crate::{Outcome, Store, consul, etcd};
 
 /// Something that each store has.
@@ -172,6 +172,7 @@ impl<C: Admin, E: Admin> Admin for Any<C, E> {
         list_sessions(timeout: Duration) -> Result<Vec<Session>, Failure>;
         list_daemons(timeout: Duration) -> Result<Vec<Instance>, Failure>;
         servers(timeout: Duration) -> Result<Servers, Failure>;
+        store_health(commit_limit: Duration, timeout: Duration) -> Result<StoreHealth, Failure>;
         write_reports(reports: &[(&str, &[u8])], host: &str, timeout: Duration) -> Result<(), Failure>;
         own_node(timeout: Duration) -> Option<String>;
         read_check(node: &str, id: &str, timeout: Duration) -> Result<Option<Check>, Failure>;

@@ -17,6 +17,7 @@ mod group;
 mod history;
 mod keys;
 mod leases;
+mod links;
 mod liveness;
 pub mod lock;
 mod login;

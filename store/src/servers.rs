@@ -27,3 +27,39 @@ impl Server {
         self == other || self.addresses.iter().any(|it| other.addresses.contains(it))
     }
 }
+
+/// The servers, and what would keep those that are up from committing with one another. The lists have their names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StoreHealth {
+    pub servers: Servers,
+    pub raft_leader: Option<String>,
+    /// They run, but do not reach a raft leader. So they are not up.
+    pub leaderless: Vec<String>,
+    /// They have committed none of several entries in time.
+    pub slow: Vec<String>,
+    /// They follow the raft leader, but do not hear every other server that is up.
+    pub deaf: Vec<String>,
+    /// Why more servers may be slow.
+    pub disks_unchecked: Option<String>,
+    /// Why more servers may be deaf.
+    pub links_unchecked: Option<String>,
+    /// The places of the endpoints through which this client has not reached the raft leader.
+    pub failed_endpoints: Vec<usize>,
+}
+
+impl From<Servers> for StoreHealth {
+    /// Takes every server that is up for sound.
+    fn from(servers: Servers) -> Self {
+        Self {
+            servers,
+            raft_leader: None,
+            leaderless: Vec::new(),
+            slow: Vec::new(),
+            deaf: Vec::new(),
+            disks_unchecked: None,
+            links_unchecked: None,
+            failed_endpoints: Vec::new(),
+        }
+    }
+}

@@ -136,7 +136,7 @@ fn it_shows_the_verdict_with_its_remedy() {
     browser.wait("document.title.startsWith('! Consul has 3 servers, and is down on store3')");
     let shown = browser.text("#problems li");
     assert!(
-        shown.contains("at risk: ") && shown.contains("bring store3 back"),
+        shown.contains("at risk: ") && shown.contains("switch on store3"),
         "{shown}"
     );
     daemon.board.hear_of_servers(Err(EVIL.to_owned()));

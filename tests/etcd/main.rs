@@ -21,6 +21,7 @@ mod model;
 mod others;
 #[path = "../store/relay.rs"]
 mod relay;
+mod servers;
 #[path = "../store/suite.rs"]
 mod store;
 mod trio;
@@ -78,6 +79,7 @@ fn main() -> ExitCode {
             }),
         ],
         others::trials(),
+        servers::trials(),
         watches::trials(),
     ];
     let parts = [Part::Etcd34, Part::Etcd35, Part::Etcd3530, Part::Etcdctl];

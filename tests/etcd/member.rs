@@ -252,6 +252,19 @@ impl Member {
         lease.to_owned()
     }
 
+    /// Delays each of its flushes, until the result is dropped.
+    pub(crate) fn slow_disk(&self, delay: Duration) -> Process {
+        let mut strace = Command::new("strace");
+        strace.args(["-fqq", "--trace=fdatasync,fsync"]);
+        strace.arg(format!(
+            "--inject=fdatasync,fsync:delay_enter={}",
+            delay.as_micros()
+        ));
+        strace.arg(format!("--attach={}", self.process.id()));
+        Process::start(strace, &Log::default(), Path::new("/dev/null"))
+            .expect("strace is installed")
+    }
+
     pub(crate) fn signal(&self, signal: Signal) {
         self.process.signal(signal).unwrap();
     }

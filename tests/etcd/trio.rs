@@ -41,6 +41,15 @@ impl Trio {
         Self { members, lines }
     }
 
+    /// Passes nothing more on the connections that one member opens to another.
+    pub(crate) fn block(&self, from: usize, to: usize) {
+        self.lines[to].lose_those_that_name(&self.lines[from].url);
+    }
+
+    pub(crate) fn unblock(&self, to: usize) {
+        self.lines[to].lose_those_that_name("no member");
+    }
+
     /// Parts a member from the others, but not from its clients. Every request between members names the peer URLs of both.
     pub(crate) fn cut_off(&self, number: usize) {
         for line in &self.lines {

@@ -140,6 +140,25 @@ fn a_drain_that_leaves_nobody_is_refused_if_the_script_wants_that() {
 }
 
 #[test]
+fn a_drain_that_endangers_the_quorum_is_refused_if_the_script_wants_that() {
+    for groups in [&["vip/a"][..], &["vip/a", "vip/b"]] {
+        // The hosts have the names of Consul's three servers.
+        let add = |content: Content, name: &&str| content.group(name, &["s1", "s2", "s3"]);
+        let sound = || groups.iter().fold(Content::default(), add);
+        for (content, is_refused) in [(sound(), false), (sound().drained("s3"), true)] {
+            let (consul, folder) = (Consul::with(content), folder(groups.iter().copied()));
+            let (_, text) = said(&consul.run(folder.path(), &["drain", "s2", "--unless-last"]));
+            assert_eq!(
+                text.contains("would lose its majority"),
+                is_refused,
+                "{text}"
+            );
+            assert_eq!(consul.changes().is_empty(), is_refused, "{text}");
+        }
+    }
+}
+
+#[test]
 fn a_leader_that_is_being_drained_does_not_stand_in_for_the_last_candidate() {
     let groups = ["vip/a", "vip/b"];
     let consul = Consul::with(led(&groups).drained("web1").drained("web3"));

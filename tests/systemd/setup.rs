@@ -102,9 +102,13 @@ fn init(hosts: &Hosts) -> Outcome {
 }
 
 fn until_ready(hosts: &Hosts) -> Outcome {
-    NAMES
-        .iter()
-        .try_for_each(|it| hosts.shows(it, "vip-elector status --check", "READY: ..."))
+    NAMES.iter().try_for_each(|it| {
+        hosts.shows(
+            it,
+            "vip-elector status --check",
+            "READY: ...within 2.2 s...",
+        )
+    })
 }
 
 fn lead(hosts: &Hosts, name: &str) -> Outcome {

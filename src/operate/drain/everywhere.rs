@@ -49,7 +49,7 @@ impl<S: Admin> Operator<'_, S> {
         let began = Instant::now();
         let note = self.note();
         let store = self.store();
-        let stand_ins = self.stand_ins(host, &views);
+        let stand_ins = self.needed_hosts(host, &views).await?;
         let written = store
             .drain_everywhere(host, &note, &stand_ins, PATIENCE)
             .await;

@@ -11,7 +11,7 @@ use vip_store::admin::{
     Admin, Check, Freshness, GroupEntries, GroupState, Instance, Note, Session, TriggerKey,
 };
 use vip_store::entries;
-use vip_store::servers::Servers;
+use vip_store::servers::StoreHealth;
 use vip_store::session_name::value_of;
 
 use super::data::GroupData;
@@ -99,9 +99,9 @@ impl<S: Admin> Inspector<S> {
         Ok(views(groups, seen, Some(&servers)))
     }
 
-    pub(crate) async fn servers(&self) -> Result<Servers, String> {
+    pub(crate) async fn servers(&self) -> Result<StoreHealth, String> {
         self.client
-            .servers(checks::TIMEOUT)
+            .store_health(crate::wording::store().commit_limit, checks::TIMEOUT)
             .await
             .map_err(|it| it.message)
     }
@@ -278,7 +278,7 @@ impl<S: Admin> Inspector<S> {
 fn views(
     groups: &[Arc<Group>],
     (seen, drains): (Vec<GroupData>, HostDrains),
-    servers: Option<&Result<Servers, String>>,
+    servers: Option<&Result<StoreHealth, String>>,
 ) -> (Vec<GroupView>, HostDrains) {
     let mut views = Vec::from_iter(
         groups
@@ -290,7 +290,11 @@ fn views(
     (views, drains)
 }
 
-fn view(group: &Group, seen: GroupData, servers: Option<&Result<Servers, String>>) -> GroupView {
+fn view(
+    group: &Group,
+    seen: GroupData,
+    servers: Option<&Result<StoreHealth, String>>,
+) -> GroupView {
     let (own, check_id) = (&group.trigger_value, group.session.check_id.as_deref());
     judged(
         group.name(),

@@ -9,7 +9,7 @@ use vip_core::election::lock::LockState;
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::Voters;
 use vip_store::admin::{CheckState, Note};
-use vip_store::servers::Servers;
+use vip_store::servers::StoreHealth;
 use vip_store::text::shell_word;
 
 use super::data::{GroupData, HostData, parts};
@@ -35,7 +35,7 @@ pub(crate) fn judged(
     own: &str,
     check_id: Option<&str>,
     seen: GroupData,
-    servers: Option<&Result<Servers, String>>,
+    servers: Option<&Result<StoreHealth, String>>,
     (ttl, at): (Duration, u64),
 ) -> GroupView {
     let parts = parts(group, &seen);

@@ -9,7 +9,6 @@ use vip_core::election::status::{Feature, StoreOperation, StoreProblem};
 use vip_core::election::time::Timestamp;
 use vip_core::election::voters::UNLISTED_WAIT;
 use vip_core::follow::Seen;
-use vip_store::cause::Cause;
 use vip_store::entries::MAX_REPORT;
 
 use super::Snapshot;
@@ -17,6 +16,7 @@ use crate::status::checks::Checks;
 use crate::status::leader::{Asker, who_leads};
 use crate::status::verdict::State::{AtRisk, Down};
 use crate::status::verdict::network::{Answerer, NetworkReport};
+use crate::status::verdict::servers::is_refused;
 use crate::status::verdict::store::keep_running;
 use crate::status::verdict::{self, Election, Facts, HostReport, Patroni, Reason, State, code};
 use crate::status::{GroupReport, Role};
@@ -75,7 +75,10 @@ impl Snapshot {
                 at: checks.at,
             }),
             patroni: patroni.as_ref(),
-            servers: checks.servers.as_ref(),
+            servers: checks
+                .servers
+                .as_ref()
+                .filter(|_| checks.knows_servers(now)),
             ..Facts::of(Some(&report))
         };
         let verdict = verdict::judge(&facts);
@@ -131,6 +134,7 @@ impl Snapshot {
         let daemon = self.own_report(now, checks);
         let mut reasons = verdict::of_host(&daemon);
         let mut report = daemon.host_report?;
+        report.server_faults = None;
         // The leader hears from all standbys whether its address answers, and alone says that it is down. A silent store is over
         // once this is written.
         reasons.retain(|it| (report.leads || it.state != Down) && it.code != code::STORE_SILENT);
@@ -196,6 +200,10 @@ impl Snapshot {
             at: None,
             leads,
             server: checks.own_server.clone(),
+            server_faults: checks
+                .server_faults
+                .clone()
+                .filter(|_| checks.knows_servers(now)),
             beside_raft_leader: report.beside_raft_leader,
             reasons,
             unchecked,
@@ -242,9 +250,6 @@ impl Snapshot {
     }
 }
 
-/// The election takes a login or a handshake that fails for silence, and tries again.
 fn is_refusal(trouble: &StoreProblem) -> bool {
-    matches!(trouble.kind, FailureKind::Denied | FailureKind::Refused)
-        || Cause::WrongPassword.is_in(&trouble.message)
-        || Cause::Tls.is_in(&trouble.message)
+    is_refused(trouble.kind, &trouble.message)
 }

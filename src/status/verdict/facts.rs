@@ -8,11 +8,13 @@ use vip_core::election::candidate::{Candidate, GroupRead};
 use vip_core::election::lock::LockState;
 use vip_core::election::voters::Voters;
 use vip_core::follow::Seen;
-use vip_store::servers::{Server, Servers};
+use vip_store::servers::{Server, Servers, StoreHealth};
 
 use super::network::NetworkReport;
+use super::servers::ServerFaults;
 use super::value::Reason;
 use crate::status::GroupReport;
+use crate::wording::{self, Wording};
 
 #[derive(Clone, Copy)]
 pub(crate) struct Facts<'a> {
@@ -25,7 +27,8 @@ pub(crate) struct Facts<'a> {
     pub(crate) election: Option<Election<'a>>,
     pub(crate) patroni: Option<&'a Patroni>,
     /// `None` if they have not been asked for.
-    pub(crate) servers: Option<&'a Result<Servers, String>>,
+    pub(crate) servers: Option<&'a Result<StoreHealth, String>>,
+    pub(crate) store: &'static Wording,
     /// What the caller has found by means of its own.
     pub(crate) found: &'a [Reason],
 }
@@ -73,6 +76,9 @@ pub struct HostReport {
     pub(crate) leads: bool,
     /// The server of the store that runs on this host.
     pub(crate) server: Option<String>,
+    /// What the daemon has lately seen of all servers. That is for commands on its host, and is not kept in the store.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) server_faults: Option<ServerFaults>,
     pub(crate) beside_raft_leader: bool,
     pub(crate) reasons: Vec<Reason>,
     pub(crate) unchecked: Vec<String>,
@@ -98,6 +104,7 @@ impl<'a> Facts<'a> {
             election: None,
             patroni: None,
             servers: None,
+            store: wording::store(),
             found: &[],
         }
     }
@@ -128,7 +135,7 @@ impl<'a> Facts<'a> {
 
     /// Returns the server of the store that runs on a host.
     pub(super) fn server_on(&self, host: &str, reports: &Reports<'_>) -> Option<&'a Server> {
-        let servers = self.servers?.as_ref().ok()?;
+        let servers = &self.servers?.as_ref().ok()?.servers;
         server_on(
             servers,
             host,

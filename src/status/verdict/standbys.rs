@@ -77,12 +77,21 @@ pub(super) fn judge(
     let lock_delay = own.unwrap_or(standby?).lock_delay;
     judge_vouching(facts, election, leader, reports, verdict);
     let list = election.list();
+    let store = facts.store;
     let wait = match list {
-        // One late answer of a voter brings the long lock-delay back, so the short one is never promised.
+        // The first round of the store's election runs during the lock-delay. A split vote needs a second one.
+        Some(list) if list.is_direct && store.has_known_timers => {
+            let round = store.election / 2;
+            return Some(list.lock_delay.max(round) + round + TAKING);
+        }
+        // One late answer of a voter brings the long lock-delay back.
         Some(list) if list.is_direct => NOTICING + lock_delay.max(list.lock_delay),
         Some(list) => election.ttl + list.lock_delay,
         None => election.ttl + lock_delay,
     };
+    if store.has_known_timers {
+        return Some(store.election + wait + TAKING);
+    }
     let is_beside_raft_leader = match reports
         .get(leader)
         .filter(|it| it.leads && it.server.is_some())
@@ -94,7 +103,6 @@ pub(super) fn judge(
     if list.is_some() && !is_beside_raft_leader {
         return Some(wait + TAKING);
     }
-    let store = wording::store();
     verdict.unchecked.push(format!(
         "{}'s timers: the time allows {} s for it to elect another raft leader",
         store.title,

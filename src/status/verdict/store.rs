@@ -1,9 +1,9 @@
 //! Pure: whether the store could give the lock to another host, now and without one of its machines.
 
-use vip_core::election::candidate::GroupRead;
-use vip_store::servers::{Server, Servers};
+use vip_store::servers::{Server, StoreHealth};
 
-use super::facts::{Facts, HostReport, Reports, server_on};
+use super::facts::{Facts, Reports};
+use super::servers::{ServerFaults, switch_on};
 use super::value::State::{AtRisk, Ready, Unknown};
 use super::value::{Verdict, code};
 use crate::status::Role;
@@ -41,83 +41,150 @@ pub(super) fn judge_silent(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) 
         );
         verdict.reasons.insert(0, reason.if_lost(facts.leader));
     }
+    if let Some((cause, remedy)) = cause_of_silence(facts)
+        && let Some(place) = verdict
+            .reasons
+            .iter()
+            .position(|reason| reason.code == code::STORE_SILENT)
+    {
+        let mut reason = verdict.reasons.remove(place);
+        (reason.what, reason.remedy) = (format!("{cause}: {}", reason.what), remedy);
+        verdict.reasons.insert(0, reason);
+    }
+}
+
+/// Returns why the store is silent and what to do, if that is known of its servers.
+pub(super) fn cause_of_silence(facts: &Facts<'_>) -> Option<(String, String)> {
+    let (store, faults) = (facts.store, faults(facts)?);
+    let (fault, mut remedy) = faults.explain(store, None)?;
+    let silent = faults.silent.len();
+    // The store goes on without a minority, so the cause is another one.
+    if 2 * (silent + faults.leaderless.len() + faults.slow.len()) < faults.voters {
+        return None;
+    }
+    if silent == faults.voters.div_ceil(2) {
+        remedy = switch_on(store, &faults.silent.join(" or "));
+    }
+    Some((
+        format!("{} {fault}", store.title),
+        format!("{remedy}; do not stop any vip-elector meanwhile"),
+    ))
+}
+
+fn faults(facts: &Facts<'_>) -> Option<ServerFaults> {
+    let daemon = facts
+        .own_report()
+        .and_then(|report| report.server_faults.as_ref());
+    match facts.servers {
+        Some(Ok(health)) => Some(ServerFaults::of(health, daemon)),
+        Some(Err(_)) | None => daemon.cloned(),
+    }
 }
 
 /// Returns whether the store takes writes after the loss of the leader's host.
 pub(super) fn judge(facts: &Facts<'_>, reports: &Reports<'_>, verdict: &mut Verdict) -> bool {
-    let store = wording::store();
-    let title = store.title;
-    let servers = match facts.servers {
-        Some(Ok(servers)) if !servers.voters.is_empty() => servers,
+    let (store, title) = (facts.store, facts.store.title);
+    let health = match facts.servers {
+        Some(Ok(health)) if !health.servers.voters.is_empty() => health,
         Some(Ok(_)) => return not_checked(facts, "it lists no server", verdict),
         Some(Err(why)) => return not_checked(facts, why, verdict),
-        None => return not_checked(facts, "it has not been asked yet", verdict),
+        None => return not_checked(facts, "it has not been asked lately", verdict),
     };
-    let alarm = servers.alarms.iter().flatten().next();
+    let faults = faults(facts).unwrap_or_default();
+    let has_quorum = judge_quorum(facts, health, &faults, reports, verdict);
+    let alarm = health.servers.alarms.iter().flatten().next();
     if let Some(alarm) = alarm {
         let reason = AtRisk.because(
             code::STORE_FULL,
             format!("{title} takes no writes ({alarm}): no other host can take over"),
-            "do not stop or restart any vip-elector; after NOSPACE, compact and defragment etcd, then run etcdctl alarm disarm",
+            format!(
+                "do not stop or restart any vip-elector; after NOSPACE, {}",
+                store.make_room
+            ),
         );
         verdict.reasons.insert(0, reason.if_lost(facts.leader));
     }
-    if let Err(why) = &servers.alarms {
+    if let Err(why) = &health.servers.alarms {
         verdict
             .unchecked
             .push(format!("whether {title} is full: {why}"));
     }
-    let all = &servers.voters;
-    let down = names(all.iter().filter(|it| it.is_up == Some(false)));
-    let bring_back = format!("bring {down} back: {}", store.list_servers);
+    let unchecked = match (&health.disks_unchecked, &faults.links_unchecked) {
+        (Some(why), Some(_)) => Some(("disks and links", why)),
+        (Some(why), None) => Some(("disks", why)),
+        (None, Some(why)) => Some(("links", why)),
+        (None, None) => None,
+    };
+    verdict
+        .unchecked
+        .extend(unchecked.map(|(what, why)| format!("the {what} of {title}'s servers: {why}")));
+    has_quorum && alarm.is_none()
+}
+
+/// Returns whether a majority could commit after the loss of the leader's host.
+fn judge_quorum(
+    facts: &Facts<'_>,
+    health: &StoreHealth,
+    faults: &ServerFaults,
+    reports: &Reports<'_>,
+    verdict: &mut Verdict,
+) -> bool {
+    let (title, all) = (facts.store.title, &health.servers.voters);
+    let can_spare =
+        |server: &Server, if_unseen| faults.leave_quorum(&health.servers, &[server], if_unseen);
+    let fault = faults.explain(facts.store, health.raft_leader.as_ref());
     let needed = Vec::from_iter(
         all.iter()
-            .filter(|it| it.is_up != Some(false) && !has_quorum_without(servers, it, true)),
+            .filter(|server| server.is_up != Some(false) && !can_spare(server, true)),
     );
-    let Some(first) = needed.first().copied().or(all
+    let Some(first) = needed
         .first()
-        .filter(|it| !has_quorum_without(servers, it, true)))
+        .copied()
+        .or(all.first().filter(|server| !can_spare(server, true)))
     else {
-        if !down.is_empty() {
-            verdict.notes.push(Ready.because(
-                code::STORE_QUORUM,
-                format!("{title} is down on {down}"),
-                bring_back,
-            ));
-        }
+        verdict.notes.extend(fault.map(|(fault, remedy)| {
+            Ready.because(code::STORE_QUORUM, format!("{title} {fault}"), remedy)
+        }));
         let unseen = format!(
             "it is not shown whether it is up on {}",
-            names(all.iter().filter(|it| it.is_up.is_none()))
+            names(all.iter().filter(|server| server.is_up.is_none()))
         );
-        let is_sure = all.iter().all(|it| has_quorum_without(servers, it, false));
-        return (is_sure || not_checked(facts, &unseen, verdict)) && alarm.is_none();
+        return all.iter().all(|server| can_spare(server, false))
+            || not_checked(facts, &unseen, verdict);
     };
-    let leader = facts.leader.filter(|it| {
+    let leader = facts.leader.filter(|leader| {
         facts
-            .server_on(it, reports)
-            .is_some_and(|it| needed.contains(&it))
+            .server_on(leader, reports)
+            .is_some_and(|server| needed.contains(&server))
     });
     let machine = leader.unwrap_or(&first.name);
     let spread = "run three or five servers, each on a machine of its own";
-    let (why, remedy) = match all.len() {
-        count if !down.is_empty() => (
-            format!("{title} has {count} servers, and is down on {down}"),
-            bring_back.as_str(),
+    let (why, remedy) = match (&fault, all.len()) {
+        (Some((fault, remedy)), count @ 2..) => (
+            format!("{title} has {count} servers, and {fault}"),
+            remedy.as_str(),
         ),
-        1 => (format!("{title} has only one server"), spread),
-        2 => (format!("{title} has only two servers"), spread),
-        _ => (
+        (_, 1) => (format!("{title} has only one server"), spread),
+        (_, 2) => (format!("{title} has only two servers"), spread),
+        (_, _) => (
             format!("several servers of {title} share a machine"),
             spread,
         ),
     };
     let what = format!("{why}: if {machine} is lost, it has no quorum, and no host can take over");
-    verdict.reasons.push(
+    // A machine that is off is also why a standby or its heartbeats are missing.
+    let place = if faults.silent.is_empty() {
+        verdict.reasons.len()
+    } else {
+        0
+    };
+    verdict.reasons.insert(
+        place,
         AtRisk
             .because(code::STORE_QUORUM, what, remedy)
             .if_lost(machine),
     );
-    all.len() == 1 && leader.is_none() && alarm.is_none()
+    all.len() == 1 && leader.is_none()
 }
 
 /// A follower's rights are for Patroni's keys alone, and it may not know the store at all.
@@ -132,51 +199,6 @@ fn not_checked(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) -> bool {
         )),
     }
     facts.patroni.is_some()
-}
-
-/// Returns a warning if the store would have no quorum while this host is off, or if that is not known.
-pub(crate) fn before_shutdown(
-    servers: &Result<Servers, String>,
-    entries: &GroupRead,
-    host: &str,
-) -> Option<String> {
-    let store = wording::store();
-    let unknown = |why: &str| {
-        format!(
-            "it is not known whether {} keeps its quorum if {host} is switched off: {why}",
-            store.title
-        )
-    };
-    let servers = match servers {
-        Ok(servers) => servers,
-        Err(why) => return Some(unknown(why)),
-    };
-    let server = server_on(
-        servers,
-        host,
-        HostReport::stored(entries, host).as_ref(),
-        Some(entries),
-    )?;
-    if has_quorum_without(servers, server, true) {
-        return (!has_quorum_without(servers, server, false)).then(|| unknown(store.show_servers));
-    }
-    let remedy = match names(servers.voters.iter().filter(|it| it.is_up == Some(false))).as_str() {
-        "" => "it needs three servers, each on a machine of its own".to_owned(),
-        down => format!("bring it back on {down} first"),
-    };
-    Some(format!(
-        "do not switch {host} off: {} would lose its majority, so that no host could take over, or keep the address for long; {remedy}",
-        store.title
-    ))
-}
-
-/// `if_unseen` says whether a server counts of which it is not known whether it is up.
-fn has_quorum_without(servers: &Servers, lost: &Server, if_unseen: bool) -> bool {
-    let left = servers
-        .voters
-        .iter()
-        .filter(|it| it.is_up.unwrap_or(if_unseen) && !it.shares_machine_with(lost));
-    2 * left.count() > servers.voters.len()
 }
 
 fn names<'a>(servers: impl Iterator<Item = &'a Server>) -> String {

@@ -1,5 +1,7 @@
 //! The verdict of sound and unsound sites. `cargo lab verdicts` compares it with what then happens.
 
+mod servers;
+
 use std::collections::BTreeMap;
 use std::num::NonZero;
 use std::time::{Duration, UNIX_EPOCH};
@@ -9,12 +11,13 @@ use vip_core::election::candidate::GroupRead;
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::ListNumber;
 use vip_store::entries::{self, Entry};
-use vip_store::servers::{Server, Servers};
+use vip_store::servers::{Server, Servers, StoreHealth};
 use vip_store::validity::Validity;
 
 use super::State::{AtRisk, Down, Ready, Unknown};
 use super::*;
 use crate::status::checks::Certificate;
+use crate::wording::{self, Wording};
 
 /// A site in which `a` leads, as a command on another machine sees it.
 struct Site {
@@ -80,6 +83,10 @@ impl Site {
     }
 
     fn verdict(&self) -> Verdict {
+        self.verdict_on(wording::store(), self.servers.clone().into())
+    }
+
+    fn verdict_on(&self, store: &'static Wording, health: StoreHealth) -> Verdict {
         let list = self
             .keys
             .get("voters")
@@ -100,7 +107,8 @@ impl Site {
                 ttl: Duration::from_secs(10),
                 at: 1000,
             }),
-            servers: Some(&Ok(self.servers.clone())),
+            servers: Some(&Ok(health)),
+            store,
             ..Facts::of(None)
         })
     }
@@ -161,22 +169,6 @@ fn the_store_must_keep_its_quorum_without_any_one_machine() {
         code::STORE_FULL,
         Some("a"),
     );
-}
-
-#[test]
-fn a_drain_warns_only_if_the_store_needs_that_host() {
-    let mut site = Site::sound();
-    let warning = |site: &Site, host| {
-        store::before_shutdown(&Ok(site.servers.clone()), &site.entries(), host)
-    };
-    assert_eq!(warning(&site, "b"), None);
-    site.servers.voters[2].is_up = Some(false);
-    assert!(
-        warning(&site, "b")
-            .unwrap()
-            .ends_with("bring it back on sc first")
-    );
-    assert_eq!(warning(&site, "c"), None);
 }
 
 #[test]

@@ -23,7 +23,7 @@ use crate::entries::{
     voters_key,
 };
 use crate::owner::{Owner, patroni_siblings};
-use crate::servers::Servers;
+use crate::servers::{Servers, StoreHealth};
 use crate::text::shell_word;
 
 impl Admin for Client {
@@ -279,7 +279,15 @@ impl Admin for Client {
     }
 
     async fn servers(&self, timeout: Duration) -> Result<Servers, Failure> {
-        super::servers::of(self, timeout).await
+        Ok(self.store_health(timeout, timeout).await?.servers)
+    }
+
+    async fn store_health(
+        &self,
+        commit_limit: Duration,
+        timeout: Duration,
+    ) -> Result<StoreHealth, Failure> {
+        super::servers::health(self, commit_limit, timeout).await
     }
 
     async fn write_reports(

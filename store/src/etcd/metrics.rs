@@ -1,5 +1,6 @@
 //! Driver: what a member says about itself at `/metrics`, which it serves to every client that may connect.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use reqwest::Response;
@@ -19,6 +20,12 @@ pub(super) struct Metrics {
     pub(super) is_leader: bool,
     /// The other members to which it is connected.
     pub(super) peers: Vec<u64>,
+    /// When its process began, which is when the counters did.
+    pub(super) started: String,
+    /// The bytes that it has sent to each other member.
+    pub(super) sent: BTreeMap<u64, f64>,
+    /// The bytes of the link heartbeats that it has received. They name no sender.
+    pub(super) heard: f64,
     /// The address that has answered.
     pub(super) from: Option<IpAddr>,
 }
@@ -45,6 +52,15 @@ impl Metrics {
             has_leader: after("etcd_server_has_leader ")? == "1",
             is_leader: after("etcd_server_is_leader ")? == "1",
             peers: page.lines().filter_map(active_peer).collect(),
+            started: shorten(
+                after("process_start_time_seconds ")
+                    .unwrap_or_default()
+                    .as_bytes(),
+            ),
+            sent: page.lines().filter_map(sent_to_peer).collect(),
+            heard: after("etcd_network_peer_received_bytes_total{From=\"0\"} ")
+                .and_then(|bytes| bytes.parse().ok())
+                .unwrap_or_default(),
             from,
         })
     }
@@ -55,6 +71,13 @@ fn active_peer(line: &str) -> Option<u64> {
         .strip_prefix("etcd_network_active_peers{")?
         .strip_suffix("\"} 1")?;
     u64::from_str_radix(labels.split_once("Remote=\"")?.1, 16).ok()
+}
+
+fn sent_to_peer(line: &str) -> Option<(u64, f64)> {
+    let (peer, bytes) = line
+        .strip_prefix("etcd_network_peer_sent_bytes_total{To=\"")?
+        .split_once("\"} ")?;
+    Some((u64::from_str_radix(peer, 16).ok()?, bytes.parse().ok()?))
 }
 
 async fn page(member: &Member) -> Option<Response> {

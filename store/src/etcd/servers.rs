@@ -1,14 +1,17 @@
-//! Driver: finds out which of etcd's members are up. It connects to the configured endpoints only.
+//! Driver: finds out which of etcd's members are up, and could commit. It connects to the configured endpoints only.
 
 use std::net::IpAddr;
+use std::ops::Range;
 use std::time::Duration;
 
-use futures_util::future::{join_all, join3};
-use tokio::time::{timeout, timeout_at};
+use futures_util::future::{join, join_all, join4};
+use tokio::time::{Instant, timeout};
 use url::Url;
+use vip_base::lock::lock;
 use vip_core::election::call::Failure;
 
 use super::client::Client;
+use super::links::{self, Pages};
 use super::member::{Member, decode};
 use super::metrics::Metrics;
 use super::transport::Transport;
@@ -16,48 +19,142 @@ use super::wire;
 use crate::access::Endpoint;
 use crate::deadline::Deadline;
 use crate::names::NamedHost;
-use crate::servers::{MAX_SERVERS, Server, Servers};
+use crate::servers::{MAX_SERVERS, Server, Servers, StoreHealth};
 use crate::text::shorten;
 
-pub(super) async fn of(client: &Client, within: Duration) -> Result<Servers, Failure> {
+pub(super) async fn health(
+    client: &Client,
+    commit_limit: Duration,
+    within: Duration,
+) -> Result<StoreHealth, Failure> {
     let (deadline, transport) = (Deadline::within(within), client.transport());
     let mut members = client.members(within).await?;
-    members.retain(|it| !it.is_learner);
+    let has_learner = members.iter().any(|member| member.is_learner);
+    members.retain(|member| !member.is_learner);
     members.truncate(MAX_SERVERS);
     let (endpoints, half) = (transport.members(), deadline.left() / 2);
-    let (ids, addresses, alarms) = join3(
-        join_all(endpoints.iter().map(|it| id_of(&transport, it, half))),
-        join_all(members.iter().map(|it| addresses_of(it, half))),
+    let ask = |endpoint| {
+        join(
+            id_of(&transport, endpoint, half),
+            is_slow(&transport, endpoint, commit_limit, half),
+        )
+    };
+    let (answers, (mut pages, read), addresses, alarms) = join4(
+        join_all(endpoints.iter().map(ask)),
+        read_pages(endpoints, half),
+        join_all(members.iter().map(|member| addresses_of(member, half))),
         client.alarms(half),
     )
     .await;
-    let mut up = Vec::from_iter(ids.iter().flatten().copied());
-    let unheard = members.iter().filter(|it| !up.contains(&it.id)).count();
+    let mut up = Vec::from_iter(answers.iter().filter_map(|(id, _)| *id));
+    let unheard = members
+        .iter()
+        .filter(|member| !up.contains(&member.id))
+        .count();
     let mut is_sure = unheard <= endpoints.len() - up.len();
     // Some member is none of the endpoints. Another one knows whether it is connected to it.
     if !is_sure
-        && let Some((endpoint, _)) = endpoints.iter().zip(&ids).find(|(_, id)| id.is_some())
-        && let Ok(Some(metrics)) = timeout_at(deadline.at, Metrics::of(endpoint)).await
+        && !up.is_empty()
+        && let Some(page) = pages.values().find(|page| page.has_leader)
     {
-        up.extend(metrics.peers.into_iter().chain([metrics.id]));
+        up.extend(page.peers.iter().chain([&page.id]));
         is_sure = true;
     }
     let voters = members
         .iter()
         .zip(addresses)
         .map(|(member, addresses)| Server {
-            name: match member.name.as_bytes() {
-                // It was added, and has never run.
-                [] => format!("{:x}", member.id),
-                name => shorten(name),
-            },
+            name: name_of(member),
             addresses,
             is_up: Some(up.contains(&member.id)).filter(|is_up| *is_up || is_sure),
         });
-    Ok(Servers {
-        voters: voters.collect(),
-        alarms: alarms.map_err(|it| it.message),
+    let names = |is_meant: &dyn Fn(u64) -> bool| {
+        Vec::from_iter(
+            members
+                .iter()
+                .filter(|member| is_meant(member.id))
+                .map(name_of),
+        )
+    };
+    let unseen = |what: &str, is_seen: &dyn Fn(u64) -> bool| {
+        let unseen = names(&|id| up.contains(&id) && !is_seen(id)).join(", ");
+        (!unseen.is_empty()).then(|| format!("no endpoint shows the {what} of {unseen}"))
+    };
+    let leaderless = names(&|id| pages.contains_key(&id) && !up.contains(&id));
+    pages.retain(|id, _| up.contains(id));
+    let raft_leader = names(&|id| pages.get(&id).is_some_and(|page| page.is_leader)).pop();
+    let disconnected = links::disconnected(&pages);
+    let deaf = match unseen("metrics", &|id| pages.contains_key(&id)) {
+        _ if members.len() < 3 => Ok(Vec::new()),
+        Some(why) => Err(why),
+        None if has_learner => Err("the heartbeats of a learner could hide a loss".to_owned()),
+        None => lock(client.links()).deaf(pages, read),
+    };
+    let was_timed = |id, is_slow| answers.contains(&(Some(id), Some(is_slow)));
+    let failed = endpoints
+        .iter()
+        .zip(&answers)
+        .filter(|(_, (id, _))| id.is_none());
+    Ok(StoreHealth {
+        servers: Servers {
+            voters: voters.collect(),
+            alarms: alarms.map_err(|failure| failure.message),
+        },
+        raft_leader,
+        leaderless,
+        slow: names(&|id| was_timed(id, true)),
+        deaf: names(&|id| deaf.as_ref().unwrap_or(&disconnected).contains(&id)),
+        disks_unchecked: unseen("commits", &|id| was_timed(id, true) || was_timed(id, false)),
+        links_unchecked: deaf.err(),
+        failed_endpoints: failed.map(|(endpoint, _)| endpoint.number).collect(),
     })
+}
+
+fn name_of(member: &wire::Member) -> String {
+    match member.name.as_bytes() {
+        // It was added, and has never run.
+        [] => format!("{:x}", member.id),
+        name => shorten(name),
+    }
+}
+
+/// Returns the metrics of the endpoints that serve them, and between which instants they were counted.
+async fn read_pages(endpoints: &[Member], within: Duration) -> (Pages, Range<Instant>) {
+    let began = Instant::now();
+    let pages = join_all(
+        endpoints
+            .iter()
+            .map(|endpoint| timeout(within, Metrics::of(endpoint))),
+    )
+    .await;
+    let pages = pages.into_iter().flatten().flatten();
+    (
+        pages.map(|page| (page.id, page)).collect(),
+        began..Instant::now(),
+    )
+}
+
+/// Returns whether every commit through a member takes longer than `limit`, for as long as `within`; `None` if it refuses.
+///
+/// The question for the alarms changes nothing, but is an entry of the log, which a member answers after its own flush. The
+/// histogram of flushes would not show one that hangs.
+async fn is_slow(
+    transport: &Transport,
+    endpoint: &Member,
+    limit: Duration,
+    within: Duration,
+) -> Option<bool> {
+    let body = wire::frames([&wire::Empty {}]);
+    let until_quick = async {
+        loop {
+            let began = Instant::now();
+            transport.call(endpoint, wire::ALARMS, &body).await.ok()?;
+            if began.elapsed() <= limit {
+                return Some(false);
+            }
+        }
+    };
+    timeout(within, until_quick).await.unwrap_or(Some(true))
 }
 
 /// Returns which member answers at an endpoint. The question for a lease needs no right, and is passed on to the leader.

@@ -1,0 +1,139 @@
+//! Pure: which servers of the store can be counted on, and what is wrong with the others.
+
+use serde::{Deserialize, Serialize};
+use vip_core::election::call::FailureKind;
+use vip_store::cause::Cause;
+use vip_store::servers::{Server, Servers, StoreHealth};
+
+use crate::wording::Wording;
+
+/// The names of the servers that could not help to commit. [`StoreHealth`] explains the fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", default)]
+pub(crate) struct ServerFaults {
+    /// How many servers there are.
+    pub(super) voters: usize,
+    /// They do not answer at all.
+    pub(super) silent: Vec<String>,
+    pub(super) leaderless: Vec<String>,
+    pub(super) slow: Vec<String>,
+    pub(super) deaf: Vec<String>,
+    pub(super) links_unchecked: Option<String>,
+}
+
+impl ServerFaults {
+    /// Returns the faults of one look. It cannot tell a slow disk from a slow flush, or count heartbeats: this host's `daemon` can.
+    pub(crate) fn of(health: &StoreHealth, daemon: Option<&Self>) -> Self {
+        let voters = health.servers.voters.iter();
+        let silent = voters.filter(|server| {
+            server.is_up == Some(false) && !health.leaderless.contains(&server.name)
+        });
+        let has_lasted = |name: &&String| daemon.is_none_or(|daemon| daemon.slow.contains(name));
+        let watched = daemon.filter(|daemon| daemon.links_unchecked.is_none());
+        Self {
+            voters: health.servers.voters.len(),
+            silent: silent.map(|server| server.name.clone()).collect(),
+            leaderless: health.leaderless.clone(),
+            slow: health.slow.iter().filter(has_lasted).cloned().collect(),
+            deaf: watched.map_or(&health.deaf, |daemon| &daemon.deaf).clone(),
+            links_unchecked: health.links_unchecked.clone().filter(|_| watched.is_none()),
+        }
+    }
+
+    /// Returns the faults if none of these servers answers.
+    pub(crate) fn of_silence(silent: Vec<String>, why: String) -> Self {
+        Self {
+            voters: silent.len(),
+            silent,
+            links_unchecked: Some(why),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        [&self.silent, &self.leaderless, &self.slow, &self.deaf]
+            .iter()
+            .all(|names| names.is_empty())
+    }
+
+    /// Returns whether a majority could commit without the machines of these servers. `if_unseen` says whether a server counts of
+    /// which it is not known whether it is up.
+    pub(super) fn leave_quorum(
+        &self,
+        servers: &Servers,
+        lost: &[&Server],
+        if_unseen: bool,
+    ) -> bool {
+        let left = servers.voters.iter().filter(|server| {
+            server.is_up.unwrap_or(if_unseen)
+                && !self.slow.contains(&server.name)
+                && !lost.iter().any(|lost| server.shares_machine_with(lost))
+        });
+        let (deaf, sound): (Vec<_>, Vec<_>) =
+            left.partition(|server| self.deaf.contains(&server.name));
+        // Two deaf servers are the ends of one link, and either of them can commit with the rest.
+        let one_end = usize::from(self.deaf.len() == 2 && !deaf.is_empty());
+        2 * (sound.len() + one_end) > servers.voters.len()
+    }
+
+    /// Returns the gravest fault, as words that follow the store's name, and its remedy.
+    pub(super) fn explain(
+        &self,
+        store: &Wording,
+        raft_leader: Option<&String>,
+    ) -> Option<(String, String)> {
+        let [silent, leaderless, slow, deaf] =
+            [&self.silent, &self.leaderless, &self.slow, &self.deaf].map(|names| names.join(", "));
+        let connect = format!(
+            "let TCP through between all its servers, both ways (port {})",
+            store.server_port
+        );
+        Some(if !silent.is_empty() {
+            (
+                format!("is down on {silent}"),
+                switch_on(store, &self.silent.join(" and ")),
+            )
+        } else if !leaderless.is_empty() {
+            (
+                format!("reaches no raft leader on {leaderless}"),
+                format!("{connect}, and check their disks"),
+            )
+        } else if !slow.is_empty() {
+            // Every commit waits for the raft leader.
+            let first = raft_leader
+                .filter(|name| self.slow.contains(name))
+                .unwrap_or(&slow);
+            (
+                format!(
+                    "is slow on {slow}, where a write takes more than {:?}",
+                    store.commit_limit
+                ),
+                format!("relieve or replace the disk of {first}, or else check the network there"),
+            )
+        } else {
+            match &self.deaf[..] {
+                [] => return None,
+                [one, other] => (format!("has no link between {one} and {other}"), connect),
+                _ => (
+                    format!("does not hear all its other servers on {deaf}"),
+                    connect,
+                ),
+            }
+        })
+    }
+}
+
+/// Returns whether a server has answered. The election takes a login or a handshake that fails for silence, and tries again.
+pub(crate) fn is_refused(kind: FailureKind, message: &str) -> bool {
+    matches!(kind, FailureKind::Denied | FailureKind::Refused)
+        || Cause::WrongPassword.is_in(message)
+        || Cause::Tls.is_in(message)
+}
+
+/// Returns the remedy for servers that do not answer.
+pub(super) fn switch_on(store: &Wording, names: &str) -> String {
+    format!(
+        "switch on {names}; if it is on, check the network to it, or {}",
+        store.revive_server
+    )
+}

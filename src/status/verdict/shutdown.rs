@@ -1,0 +1,79 @@
+//! Pure: whether the store can spare the machine of a host, which is often drained in order to be switched off.
+
+use vip_core::election::candidate::GroupRead;
+use vip_store::servers::StoreHealth;
+use vip_store::text::shell_word;
+
+use super::facts::{HostReport, server_on};
+use super::servers::ServerFaults;
+use crate::wording;
+
+/// Returns those of the `others` whose servers have to stay while `host` is off. Each comes with whether it is drained: such a
+/// host may be switched off at any moment.
+///
+/// # Errors
+/// A warning, if the store would have no quorum, or if that is not known.
+pub(crate) fn relies_on<'a>(
+    health: &Result<StoreHealth, String>,
+    daemon: Option<&HostReport>,
+    entries: &GroupRead,
+    host: &str,
+    others: &[(&'a str, bool)],
+) -> Result<Vec<&'a str>, String> {
+    let store = wording::store();
+    let title = store.title;
+    let unknown = |why: &str| {
+        format!("it is not known whether {title} keeps its quorum if {host} is switched off: {why}")
+    };
+    let health = health.as_ref().map_err(|why| unknown(why))?;
+    let servers = &health.servers;
+    if servers.voters.is_empty() {
+        return Err(unknown("it lists no server"));
+    }
+    let server_of = |host| {
+        server_on(
+            servers,
+            host,
+            HostReport::stored(entries, host).as_ref(),
+            Some(entries),
+        )
+    };
+    let Some(own) = server_of(host) else {
+        return Ok(Vec::new());
+    };
+    let (mut lost, mut drained, mut staying) = (vec![own], Vec::new(), Vec::new());
+    for &(other, is_drained) in others {
+        match server_of(other) {
+            Some(server) if is_drained => {
+                lost.push(server);
+                drained.push(other);
+            }
+            Some(_) => staying.push(other),
+            None => {}
+        }
+    }
+    let faults = ServerFaults::of(
+        health,
+        daemon.and_then(|report| report.server_faults.as_ref()),
+    );
+    if faults.leave_quorum(servers, &lost, false) {
+        return Ok(staying);
+    }
+    if faults.leave_quorum(servers, &lost, true) {
+        return Err(unknown(store.show_servers));
+    }
+    let drained = drained
+        .first()
+        .filter(|_| faults.leave_quorum(servers, &[own], true));
+    let remedy = match (drained, faults.explain(store, health.raft_leader.as_ref())) {
+        (Some(other), _) => format!(
+            "{other} is drained, and may be switched off, too; first run vip-elector resume {}",
+            shell_word(other)
+        ),
+        (None, Some((fault, remedy))) => format!("it {fault}; first {remedy}"),
+        (None, None) => "it needs three servers, each on a machine of its own".to_owned(),
+    };
+    Err(format!(
+        "do not switch {host} off: {title} would lose its majority, so that no host could take over, or keep the address for long; {remedy}"
+    ))
+}

@@ -1,0 +1,158 @@
+//! The verdict of sites whose store has a fault.
+
+use serde_json::json;
+use vip_store::servers::{Server, StoreHealth};
+
+use super::{AtRisk, Ready, Site, assert_only};
+use crate::status::verdict::servers::ServerFaults;
+use crate::status::verdict::{Facts, Verdict, code, shutdown, store};
+use crate::wording::{PRIVATE_ETCD, RETIMED_PRIVATE_ETCD};
+
+fn health(change: impl FnOnce(&mut StoreHealth)) -> StoreHealth {
+    let mut health = Site::sound().servers.into();
+    change(&mut health);
+    health
+}
+
+fn verdict(change: impl FnOnce(&mut StoreHealth)) -> Verdict {
+    Site::sound().verdict_on(&PRIVATE_ETCD, health(change))
+}
+
+fn names(names: &str) -> Vec<String> {
+    names.split(' ').map(str::to_owned).collect()
+}
+
+fn switch_c_off(health: &mut StoreHealth) {
+    health.servers.voters[2].is_up = Some(false);
+}
+
+#[test]
+fn a_slow_server_does_not_count() {
+    let slow = verdict(|health| health.slow = names("sc"));
+    assert_only(&slow, AtRisk, code::STORE_QUORUM, Some("a"));
+    assert!(slow.reasons[0].remedy.contains("disk of sc,"));
+    let all = verdict(|health| {
+        (health.slow, health.raft_leader) = (names("sa sb sc"), Some("sb".into()))
+    });
+    assert!(all.reasons[0].remedy.contains("disk of sb,"));
+}
+
+#[test]
+fn three_servers_need_every_link_and_five_can_spare_one() {
+    let three = verdict(|health| health.deaf = names("sa sc"));
+    assert_only(&three, AtRisk, code::STORE_QUORUM, Some("sb"));
+    assert_eq!(verdict(|health| health.deaf = names("sc")).state, AtRisk);
+    let five = verdict(|health| {
+        let more = names("sd se").into_iter().map(|name| Server {
+            name,
+            addresses: Vec::new(),
+            is_up: Some(true),
+        });
+        health.servers.voters.extend(more);
+        health.deaf = names("sa sc");
+    });
+    assert_eq!(
+        (five.state, &*five.notes[0].what),
+        (Ready, "etcd has no link between sa and sc")
+    );
+}
+
+#[test]
+fn a_command_takes_from_its_daemon_what_one_look_cannot_show() {
+    let look = health(|health| {
+        (health.slow, health.links_unchecked) = (names("sb sc"), Some("one look".into()))
+    });
+    let daemon = ServerFaults::of(
+        &health(|health| (health.slow, health.deaf) = (names("sc"), names("sa"))),
+        None,
+    );
+    assert_eq!(ServerFaults::of(&look, Some(&daemon)), daemon);
+    let alone = Site::sound().verdict_on(&PRIVATE_ETCD, look);
+    assert_eq!(alone.unchecked, ["the links of etcd's servers: one look"]);
+}
+
+#[test]
+fn a_machine_that_is_off_comes_before_its_symptoms() {
+    let mut site = Site::sound();
+    site.keys.remove("voters");
+    let reasons = site.verdict_on(&PRIVATE_ETCD, health(switch_c_off)).reasons;
+    assert!(
+        reasons[0].remedy.starts_with("switch on sc;") && !reasons[0].remedy.contains("etcdctl")
+    );
+    assert_eq!(reasons[1].code, code::CLOSED_PORT);
+}
+
+#[test]
+fn silence_is_blamed_on_servers_only_if_too_few_are_left() {
+    let cause = |health| {
+        store::cause_of_silence(&Facts {
+            servers: Some(&Ok(health)),
+            store: &PRIVATE_ETCD,
+            ..Facts::of(None)
+        })
+    };
+    assert_eq!(cause(health(switch_c_off)), None);
+    let (what, remedy) = cause(health(|health| {
+        health
+            .servers
+            .voters
+            .iter_mut()
+            .for_each(|server| server.is_up = Some(false));
+        health.leaderless = names("sb");
+    }))
+    .unwrap();
+    assert_eq!(what, "etcd is down on sa, sc");
+    assert!(remedy.starts_with("switch on sa or sc;"), "{remedy}");
+}
+
+#[test]
+fn the_time_on_the_private_etcd_does_not_depend_on_its_raft_leader() {
+    let mut site = Site::sound();
+    let time = |site: &Site, store| {
+        let verdict = site.verdict_on(store, site.servers.clone().into());
+        (verdict.within_ms.unwrap(), verdict.unchecked.len())
+    };
+    assert_eq!(time(&site, &PRIVATE_ETCD), (2150, 0));
+    site.says("a", "beside-raft-leader", json!(true));
+    assert_eq!(time(&site, &PRIVATE_ETCD), (2150, 0));
+    assert_eq!(time(&site, &RETIMED_PRIVATE_ETCD), (10_000, 1));
+    site.keys.insert(
+        "voters".into(),
+        json!({"number": 1, "lock_delay_ms": 3000, "hosts": {}}),
+    );
+    assert_eq!(time(&site, &PRIVATE_ETCD), (15_100, 0));
+}
+
+#[test]
+fn a_machine_can_be_spared_only_if_the_others_are_sound_and_stay() {
+    let entries = Site::sound().entries();
+    let without_b = |health, is_c_drained| {
+        shutdown::relies_on(
+            &health,
+            None,
+            &entries,
+            "b",
+            &[("a", false), ("c", is_c_drained)],
+        )
+    };
+    assert_eq!(without_b(Ok(health(|_| ())), false), Ok(vec!["a", "c"]));
+    for (health, is_c_drained, words) in [
+        (Ok(health(switch_c_off)), false, "first switch on sc"),
+        (
+            Ok(health(|health| health.deaf = names("sa sc"))),
+            false,
+            "no link",
+        ),
+        (Ok(health(|_| ())), true, "resume c"),
+        (
+            Ok(health(|health| health.servers.voters[2].is_up = None)),
+            false,
+            "not known",
+        ),
+        (Err("denied".to_owned()), false, "not known"),
+    ] {
+        let warning = without_b(health, is_c_drained).unwrap_err();
+        assert!(warning.contains(words), "{warning}");
+    }
+    assert!(shutdown::relies_on(&Ok(health(switch_c_off)), None, &entries, "c", &[]).is_ok());
+}
