@@ -35,12 +35,9 @@ pub use self::actions::SessionRecorder;
 use self::actions::{ActionRunner, next_answer, next_known};
 #[doc(hidden)]
 pub use crate::compat::renamed::driver::*;
-use crate::peers::{Heard, News, Peers};
+use crate::peers::{Heard, News, Peers, UNKNOWN_LEADER};
 use crate::status::snapshot::{EventSummary, Snapshot};
 use crate::wording;
-
-/// Stands for the session of whoever has the address.
-const UNKNOWN_LEADER: &str = "";
 
 /// How many calls in a row are answered without a wait. One may follow from another, but not for ever.
 const KNOWN_AT_ONCE: usize = 4;

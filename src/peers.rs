@@ -20,6 +20,9 @@ use vip_core::election::peer::{Datagram, Neighbours, Reachability, VoterAnswer};
 use vip_core::election::session::SessionId;
 use vip_core::election::time::Timestamp;
 
+/// Stands for the session of whoever has the address, while the store does not say who that is.
+pub(crate) const UNKNOWN_LEADER: &str = "";
+
 /// A datagram from another host. Its sender knows this host's secret, but it may be old: whether it
 /// has been received before is not checked.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -25,11 +25,11 @@ use vip_store::connection::Connection;
 use super::network_checks::NetworkChecks;
 use super::store::StoreConnection;
 use crate::config::{Config, Group, Vip};
-use crate::peers::contact::{self, OwnAddress};
+use crate::peers::contact::{self, OwnAddress, same_network};
 use crate::peers::own;
 use crate::peers::socket::{Inbox, Listeners, PeerSocket};
 use crate::peers::wire::group_id;
-use crate::peers::{Heard, News, Peers};
+use crate::peers::{Heard, News, Peers, UNKNOWN_LEADER};
 use crate::vip::answer_monitor::{AnswerMonitor, Finding, WatchedGroup};
 use crate::vip::reach::Reach;
 use crate::vip::shared_kernel::SharedKernel;
@@ -118,19 +118,17 @@ impl PeerNetwork {
             );
             (Arc::clone(&kernel.netlink), Arc::new(reach))
         });
-        let asks = socket.is_some() && !config.address_options.is_witness;
-        let answers =
-            kernel
-                .zip(managed.as_ref())
-                .filter(|_| asks)
-                .map(|(kernel, (netlink, reach))| {
-                    let announcements = Arc::clone(&kernel.announcements);
-                    Arc::new(AnswerMonitor::start(
-                        Arc::clone(netlink),
-                        announcements,
-                        Arc::clone(reach),
-                    ))
-                });
+        let answers = kernel
+            .zip(managed.as_ref())
+            .filter(|_| socket.is_some())
+            .map(|(kernel, (netlink, reach))| {
+                let announcements = Arc::clone(&kernel.announcements);
+                Arc::new(AnswerMonitor::start(
+                    Arc::clone(netlink),
+                    announcements,
+                    Arc::clone(reach),
+                ))
+            });
         Self {
             own: Arc::new(OwnContact {
                 socket: socket.clone(),
@@ -227,6 +225,7 @@ impl PeerNetwork {
                  or set --peer-listen to one"
             );
         }
+        let asks = !self.own.is_witness || self.own.is_on_network_of(group).await;
         Some(GroupPeers {
             inbox,
             own: Arc::clone(&self.own),
@@ -235,6 +234,7 @@ impl PeerNetwork {
             answers: self
                 .answers
                 .as_ref()
+                .filter(|_| asks)
                 .map(|answers| answers.watch_group(group)),
         })
     }
@@ -268,6 +268,20 @@ impl PeerNetwork {
 }
 
 impl OwnContact {
+    /// Returns whether this host has an address of its own in the network of each virtual IP.
+    async fn is_on_network_of(&self, group: &Group) -> bool {
+        let Some((netlink, _)) = &self.managed else {
+            return false;
+        };
+        for vip in &group.vips {
+            let own = own_addresses(netlink, &vip.interface).await;
+            if !own.iter().any(|own| same_network(own, vip.address)) {
+                return false;
+            }
+        }
+        true
+    }
+
     /// Returns the addresses that this host's own one is looked up by. A witness may have its Consul
     /// on the same machine and no default route, but it reaches the hosts that have the virtual IP.
     fn towards(&self) -> Vec<IpAddr> {
@@ -424,7 +438,10 @@ impl Peers for GroupPeers {
 
     fn follow_address(&mut self, leader: Option<&SessionId>) {
         if let Some(answers) = &self.answers {
-            answers.follow(leader);
+            // A witness has no turn among the standbys, and no say about a leader.
+            let is_asked =
+                |leader: &&SessionId| !self.own.is_witness || leader.as_str() == UNKNOWN_LEADER;
+            answers.follow(leader.filter(is_asked));
         }
     }
 

@@ -209,7 +209,9 @@ impl Snapshot {
             unchecked,
             failing: is_failing.then(|| verdict::line(&report.health)),
             address_answers: self.status.address_answers == Some(true)
-                && network.is_none_or(|network| network.answered_by == Answerer::Host),
+                && network.map_or(checks.patroni.is_some(), |network| {
+                    network.answered_by == Answerer::Host
+                }),
             network: network.cloned(),
         });
         report

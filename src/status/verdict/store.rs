@@ -4,7 +4,7 @@ use vip_store::servers::{Server, StoreHealth};
 
 use super::facts::{Facts, Reports};
 use super::servers::{ServerFaults, switch_on};
-use super::value::State::{AtRisk, Ready, Unknown};
+use super::value::State::{AtRisk, Down, Ready, Unknown};
 use super::value::{Verdict, code};
 use crate::status::Role;
 use crate::wording;
@@ -23,11 +23,26 @@ pub(super) fn judge_silent(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) 
     let store = wording::store().title;
     let is_held = facts.daemon.is_some_and(|it| it.role == Role::Leader)
         || facts.own_report().is_some_and(|it| it.address_answers);
+    let remedy = format!(
+        "see that this host reaches {store}, and that most of its servers run; do not stop any vip-elector meanwhile"
+    );
+    let silence = facts.daemon.and_then(|daemon| daemon.unanswered.as_ref());
+    if let Some(silence) = silence.filter(|_| !is_held) {
+        let (cause, remedy) = cause_of_silence(facts).unwrap_or((why.to_owned(), remedy));
+        let what = format!(
+            "{} does not answer, and no host can take over: {cause}",
+            silence.address
+        );
+        let symptoms = [code::CLOSED_PORT, code::NO_ADDRESS, code::STORE_SILENT];
+        verdict
+            .reasons
+            .retain(|reason| !symptoms.contains(&&*reason.code));
+        return verdict
+            .reasons
+            .insert(0, Down.because(code::NO_ADDRESS, what, remedy));
+    }
     if !is_held {
         let what = format!("it is not known whether a host has the address: {why}");
-        let remedy = format!(
-            "see that this host reaches {store}, and that most of its servers run; do not stop any vip-elector meanwhile"
-        );
         verdict.doubt(code::STORE_SILENT, &what, &remedy);
     } else if !verdict
         .reasons
