@@ -85,7 +85,7 @@ fn main() -> ExitCode {
         operate::trials(),
         conformance::trials(),
     ];
-    vip_lab::runner::main(&[Part::Consul], trials.into_iter().flatten().collect())
+    vip_lab::runner::main_with_priority(&[Part::Consul], trials.into_iter().flatten().collect())
 }
 
 /// Returns the call that releases the lock of a host that is not a candidate.

@@ -40,10 +40,12 @@ pub(crate) fn trials() -> Vec<Trial> {
             each_address_is_tried,
         ),
         trial("consul_may_move_to_another_address", consul_may_move),
+        // The request names the cause only if it ends before the election's timeout, a few milliseconds later.
         trial(
             "a_daemon_leads_though_its_first_name_server_is_dead",
             a_daemon_leads,
-        ),
+        )
+        .with_kind(vip_lab::runner::ALONE),
         trial(
             "a_host_stays_healthy_though_no_name_server_answers",
             a_host_stays_healthy,

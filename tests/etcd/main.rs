@@ -83,7 +83,7 @@ fn main() -> ExitCode {
         watches::trials(),
     ];
     let parts = [Part::Etcd34, Part::Etcd35, Part::Etcd3530, Part::Etcdctl];
-    vip_lab::runner::main(&parts, trials.into_iter().flatten().collect())
+    vip_lab::runner::main_with_priority(&parts, trials.into_iter().flatten().collect())
 }
 
 /// A read that is not may be old, on these versions.

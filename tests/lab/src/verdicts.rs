@@ -62,7 +62,7 @@ pub(super) struct Arguments {
     /// Instead of the states, watch two sound sites on the private etcd; fail on any verdict but ready
     #[arg(long, value_name = "MINUTES", value_parser = clap::value_parser!(u32).range(1..))]
     rest: Option<u32>,
-    /// How many sites run at the same time [default: 4 states or 8 rounds, which two cores bear]
+    /// How many sites run at the same time [default: 4 states or 6 rounds, which two cores bear]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
     jobs: Option<u8>,
     /// Run this program instead of building the daemon

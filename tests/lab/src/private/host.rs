@@ -190,8 +190,9 @@ impl Host {
 
     /// Returns an operator's command on this machine. It is ended if it hangs.
     pub(crate) fn operate(&self, daemon: &Path, arguments: &[&str]) -> Command {
-        let mut command = self.command("timeout");
-        command.arg("20").arg(daemon).args(arguments);
+        let mut command = self.command("nice");
+        // An operator's command does not have the priority of the units, which the lab may have taken.
+        command.args(["timeout", "20"]).arg(daemon).args(arguments);
         command.arg("--config").arg(self.root.join(CONFIGURATION));
         command
     }

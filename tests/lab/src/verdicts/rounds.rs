@@ -33,7 +33,7 @@ pub(super) fn run(arguments: &Arguments, daemon: &Path) -> anyhow::Result<bool> 
         )?)?);
         return Ok(true);
     }
-    let jobs = arguments.jobs.unwrap_or(8);
+    let jobs = arguments.jobs.unwrap_or(6);
     screen.note(&format!(
         "{} rounds of seed {seed}, {jobs} at a time",
         numbers.len()
