@@ -373,6 +373,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
                 .as_ref()
                 .is_some_and(|trouble| trouble.kind == FailureKind::Unavailable);
         let unknown = is_unknown.then(|| SessionId::new(UNKNOWN_LEADER));
+        self.found_without_store.take_if(|_| !is_unknown);
         if is_unknown {
             status.address_answers = self
                 .found_without_store
@@ -399,7 +400,6 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             self.found_without_store = found;
             return Event::DeadlineReached;
         }
-        self.found_without_store = None;
         self.machine.set_isolated(self.runner.peers.is_isolated());
         Event::Reachability { leader, found }
     }

@@ -122,10 +122,12 @@ impl NetworkChecks {
 
     fn known(&self, board: &Board, groups: &[Arc<Group>], health_port: Option<u16>) -> Vec<Known> {
         let groups = BTreeMap::from_iter(groups.iter().map(|group| (group.name(), group)));
-        let of_group = |snapshot: &Snapshot| {
+        // Thousands of groups may share an interface that has as many addresses.
+        let mut places = BTreeMap::new();
+        let mut of_group = |snapshot: &Snapshot| {
             let group = Arc::clone(groups.get(snapshot.about.group.as_str())?);
             let (leads, mut others) = (snapshot.role == Role::Leader, snapshot.network_reports());
-            let leader = match &snapshot.status.holder {
+            let mut leader = match &snapshot.status.holder {
                 Some(holder) => others.get(&holder.value).cloned().unwrap_or_default(),
                 None => NetworkReport {
                     macs: others
@@ -135,15 +137,26 @@ impl NetworkChecks {
                     ..NetworkReport::default()
                 },
             };
+            let mut standbys = snapshot
+                .ready
+                .iter()
+                .filter_map(|(host, _)| others.get(host));
+            if standbys.any(|standby| standby.answered_by == Answerer::Host) {
+                leader.reaches_neighbour.get_or_insert(true);
+            }
+            let interfaces = group
+                .vips
+                .iter()
+                .map(|vip| (vip.interface.clone(), vip.address.is_ipv4()));
+            let place = places
+                .entry(Vec::from_iter(interfaces))
+                .or_insert_with(|| self.netlink.glance(|tables| place(tables, &group)));
             let monitor = self.answers.as_ref().filter(|_| !leads);
             let answered_by = monitor.and_then(|monitor| monitor.answerer(group.name(), &leader));
             let own = NetworkReport {
                 answered_by: answered_by.unwrap_or_default(),
                 service_port: group.service_port.or(health_port),
-                ..self
-                    .netlink
-                    .glance(|tables| place(tables, &group))
-                    .unwrap_or_default()
+                ..place.clone().unwrap_or_default()
             };
             others.retain(|host, _| snapshot.is_counterpart(host));
             Some(Known {
@@ -194,12 +207,14 @@ fn place(tables: &Tables, group: &Group) -> NetworkReport {
         .iter()
         .filter_map(|vip| tables.link(&vip.interface));
     let mut macs = Vec::from_iter(links.filter(|link| link.arp).filter_map(|link| link.mac));
-    if !macs.is_empty() {
-        // A bond may answer from any of its ports.
-        let ports = tables
+    // A bond has the Ethernet address of one of its ports, and may answer from any other.
+    let ports = Vec::from_iter(
+        tables
             .links()
             .filter(|link| link.is_port)
-            .filter_map(|link| link.mac);
+            .filter_map(|link| link.mac),
+    );
+    if ports.iter().any(|mac| macs.contains(mac)) {
         macs.extend(ports);
     }
     macs.dedup();

@@ -159,7 +159,8 @@ impl PeerNetwork {
 
     /// Updates the list of virtual IPs that this host may hold, and at which ports they answer.
     pub(super) fn set_vips(&self, groups: &[Arc<Group>]) {
-        if let Some(answers) = &self.answers {
+        // No firewall has to let a witness through to the service.
+        if let Some(answers) = self.answers.as_ref().filter(|_| !self.own.is_witness) {
             answers.set_ports(groups);
         }
         let vips = groups.iter().flat_map(|group| &group.vips);

@@ -21,6 +21,7 @@ use vip_core::vip::timetable::{self, ARP_SLOT, NDP_SLOT, ROUND, Seat};
 use vip_netlink::Netlink;
 
 use crate::config::{Group, Vip};
+use crate::peers::UNKNOWN_LEADER;
 use crate::status::verdict::network::{Answerer, NetworkReport};
 use crate::vip::announcement_queue::AnnouncementQueue;
 use crate::vip::answer_question::{WITHIN, connect, find};
@@ -184,6 +185,12 @@ impl WatchedGroup {
                 *asked = Some((leader.clone(), counts.collect()));
             }
         }
+        // What was found in one outage of the store says nothing about the next.
+        let is_over =
+            |(last, _): &mut (SessionId, _)| leader.is_none() && last.as_str() == UNKNOWN_LEADER;
+        if lock(&state.asked).take_if(is_over).is_some() {
+            state.findings.send_replace(None);
+        }
         let is_followed = leader.is_some();
         if state.is_followed.swap(is_followed, Ordering::Relaxed) != is_followed {
             self.bell.send_replace(());
@@ -252,11 +259,12 @@ impl GroupState {
         let found =
             AnswerCount::verdict_of(&Vec::from_iter(records.iter().map(|record| record.count)));
         let finding = Some(Finding { leader, found });
-        let has_changed = is_isolated
+        // An isolation is told in every round, because the election takes it only while it hears the leader.
+        let is_news = is_isolated
             .filter(|_| number == 0)
-            .is_some_and(|now| self.is_isolated.swap(now, Ordering::Relaxed) != now);
+            .is_some_and(|now| self.is_isolated.swap(now, Ordering::Relaxed) || now);
         self.findings.send_if_modified(|last| {
-            std::mem::replace(last, finding.clone()) != finding || has_changed
+            std::mem::replace(last, finding.clone()) != finding || is_news
         });
         record.count.is_changing()
     }
@@ -378,6 +386,9 @@ impl Shared {
                 }
                 (_, _) => Some(false),
             };
+            if lock(&group.reported).macs != hosts {
+                record.best = Answerer::Nobody;
+            }
             if record.is_alone {
                 answer = Err(Outcome::Unknown);
             }

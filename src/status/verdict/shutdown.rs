@@ -30,13 +30,13 @@ pub(crate) fn relies_on<'a>(
     if servers.voters.is_empty() {
         return Err(unknown("it lists no server"));
     }
-    let server_of = |host| {
-        server_on(
-            servers,
-            host,
-            HostReport::stored(entries, host).as_ref(),
-            Some(entries),
-        )
+    let server_of = |host: &str| {
+        // A large process keeps no report in the store.
+        let entry = entries.candidates.iter().find(|entry| entry.value == host);
+        let local = daemon
+            .filter(|report| entry.is_some_and(|entry| entry.session.as_str() == report.session));
+        let stored = HostReport::stored(entries, host);
+        server_on(servers, host, stored.as_ref().or(local), Some(entries))
     };
     let Some(own) = server_of(host) else {
         return Ok(Vec::new());

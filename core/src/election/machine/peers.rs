@@ -83,7 +83,7 @@ pub(super) struct Peers {
     /// Whether nobody answers on the network of the address.
     cut_off: bool,
     /// Whether the caller has found that, too. No heartbeat ends this, because it may come over another network.
-    is_isolated: bool,
+    pub(super) is_isolated: bool,
     /// When to ask on that network, unless the leader has shown by then that this host is connected
     /// to it.
     neighbours_at: Timestamp,

@@ -29,7 +29,13 @@ impl Machine {
     /// Records for the next step whether neither the leader's address nor any other machine answers this standby. It is no
     /// candidate then, and lets others take a free lock first. It still vouches, and no lease or wait depends on this.
     pub fn set_isolated(&mut self, is_isolated: bool) {
-        self.core.peers.is_isolated = is_isolated;
+        let peers = &mut self.core.peers;
+        // A leader that is not heard may be dead, and have been the only other machine.
+        let is_heard = peers
+            .hearing
+            .as_ref()
+            .is_some_and(|hearing| !hearing.is_missed());
+        peers.is_isolated = is_isolated && (is_heard || peers.is_isolated);
     }
 }
 

@@ -156,7 +156,10 @@ fn an_entry_that_was_written_in_spite_of_an_error_is_deleted_too() {
 #[test]
 fn a_standby_that_reaches_nobody_is_cut_off_although_it_hears_the_leader() {
     let mut bench = standby(false);
+    bench.machine.set_isolated(true);
+    assert!(!bench.machine.status().cut_off, "that leader may be dead");
     for is_isolated in [true, false] {
+        bench.step(heartbeat(bench.now.sequence()));
         bench.machine.set_isolated(is_isolated);
         assert!(!deposes(&mut bench, true, |_| Neighbours::Nobody));
         assert_eq!(bench.machine.status().cut_off, is_isolated);
@@ -166,7 +169,7 @@ fn a_standby_that_reaches_nobody_is_cut_off_although_it_hears_the_leader() {
 #[test]
 fn a_leader_that_was_isolated_as_a_standby_goes_by_its_neighbours() {
     let mut bench = leader(all());
-    bench.machine.set_isolated(true);
+    bench.machine.core.peers.is_isolated = true;
     confirmed_for(&mut bench, 2_000);
     assert!(bench.machine.status().cut_off && bench.asked_neighbours > 0);
     bench.step(Event::Neighbours(Neighbours::Others(bench.now)));
