@@ -71,6 +71,7 @@ impl NetworkChecks {
         // The kernel forgets neighbours that do not answer, so that a dead port soon looks like an empty network.
         let mut inhabited = BTreeSet::new();
         let mut suspicions = BTreeMap::<String, Suspicion>::new();
+        board.update_checks(|checks| checks.network = Some(Arc::default()));
         loop {
             tick(OWN_PACE).await;
             let health_port = health
@@ -116,7 +117,7 @@ impl NetworkChecks {
                 reports.insert(name, own);
             }
             suspicions.retain(|group, _| reports.contains_key(group));
-            board.update_checks(|checks| checks.network = Arc::new(reports));
+            board.update_checks(|checks| checks.network = Some(Arc::new(reports)));
         }
     }
 

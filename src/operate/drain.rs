@@ -18,7 +18,7 @@ use super::handovers::timer::HandoverTimer;
 use super::text::one_line;
 use super::{Error, Operator, refuse};
 use crate::config::Group;
-use crate::status::verdict::shutdown;
+use crate::status::verdict::{State, code, shutdown};
 use crate::wording;
 
 /// How long it may take until a running host has followed the request, and until the next host
@@ -66,6 +66,17 @@ impl<S: Admin> Operator<'_, S> {
                     "{why}; {host} was not drained: leave --unless-last out to drain it all the same"
                 ))
             };
+            // Such a standby would take the address, and serve nobody.
+            let led = views
+                .iter()
+                .filter(|view| view.leader.as_deref() == Some(host));
+            let defect = led.flat_map(|view| &view.verdict.reasons).find(|reason| {
+                reason.state == State::AtRisk
+                    && [code::FIREWALL, code::HOOK].contains(&&*reason.code)
+            });
+            if let Some(defect) = defect {
+                return Err(refusal(defect.to_string()));
+            }
             hosts.extend(self.quorum_without(host, views).await?.map_err(refusal)?);
         }
         Ok(Vec::from_iter(hosts))

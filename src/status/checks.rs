@@ -41,8 +41,8 @@ pub(crate) struct Checks {
     pub(crate) of_servers: Vec<Reason>,
     /// What would keep this host from serving each group.
     pub(crate) of_groups: BTreeMap<String, Vec<Reason>>,
-    /// What this host sees on the network of each group.
-    pub(crate) network: Arc<BTreeMap<String, NetworkReport>>,
+    /// What this host sees on the network of each group; `None` if it holds no address by an election.
+    pub(crate) network: Option<Arc<BTreeMap<String, NetworkReport>>>,
     /// The hooks of a takeover, each with the reason why it could not run, if there is one.
     pub(crate) hooks: Vec<(&'static str, Option<String>)>,
     /// For a follower: whether each member could get the address.

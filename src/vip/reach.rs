@@ -114,14 +114,6 @@ impl Reach {
         }
         let is_third = |one: &IpAddr| !vips.contains(one) && Some(*one) != leader;
         others.retain(is_third);
-        // In a wrong VLAN, IPv6 finds neighbours by itself. They prove nothing where an IPv4 gateway should answer.
-        if vips.iter().all(IpAddr::is_ipv4)
-            && gateways
-                .iter()
-                .any(|gateway| gateway.is_ipv4() && is_third(gateway))
-        {
-            others.retain(IpAddr::is_ipv4);
-        }
         // If only the leader's host was asked, its silence says nothing about this host.
         let nobody = match others.is_empty() {
             true => (link.arp && link.mac.is_some()).then_some(Neighbours::Alone),

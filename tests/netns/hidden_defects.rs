@@ -96,6 +96,8 @@ fn until_verdict(cluster: &Cluster, hosts: &[&str], is_right: impl Fn(&Verdict) 
     for name in hosts {
         let host = cluster.host(name)?;
         until("the verdict", LIMIT, || {
+            // Each question starts curl.
+            std::thread::sleep(Duration::from_millis(200));
             let mut report = report(host, cluster.key()).map_err(|error| error.to_string())?;
             match report.groups.pop().and_then(|group| group.verdict) {
                 Some(verdict) if is_right(&verdict) => Ok(()),
@@ -122,14 +124,12 @@ fn until_ready(cluster: &Cluster, hosts: [&str; 3]) -> Tried {
     })
 }
 
-fn standbys_port(cluster: &mut Cluster, hosts @ [leader, one, other]: [&str; 3]) -> Tried {
-    for standby in [one, other] {
-        cluster.cut_off(standby, Network::Clients)?;
-    }
-    until_reason(cluster, &hosts, State::AtRisk, "no-standby")?;
-    for standby in [one, other] {
-        cluster.reconnect(standby)?;
-    }
+fn standbys_port(cluster: &mut Cluster, hosts @ [leader, standby, other]: [&str; 3]) -> Tried {
+    cluster.stop_daemon(other)?;
+    cluster.cut_off(standby, Network::Clients)?;
+    until_reason(cluster, &[leader, standby], State::AtRisk, "no-standby")?;
+    cluster.reconnect(standby)?;
+    cluster.start_daemon(other)?;
     until_ready(cluster, hosts)?;
     assert_eq!(cluster.settle(LIMIT)?, leader);
     Ok(())
@@ -161,9 +161,11 @@ fn survivor(cluster: &mut Cluster, [leader, standby, _]: [&str; 3]) -> Tried {
     until_reason(cluster, &[standby], State::Down, "no-address")
 }
 
-fn hook(cluster: &mut Cluster, hosts @ [_, standby, _]: [&str; 3]) -> Tried {
+fn hook(cluster: &mut Cluster, hosts @ [leader, standby, _]: [&str; 3]) -> Tried {
     write_hook(cluster, standby, "false", 0o644)?;
     until_reason(cluster, &hosts, State::AtRisk, "hook")?;
+    let (is_drained, said) = crate::failover::run(cluster, leader, &["drain", "--unless-last"])?;
+    assert!(!is_drained && said.contains("cannot run"), "{said}");
     write_hook(cluster, standby, "false", 0o755)?;
     cluster.switch_over(standby)?;
     until_reason(cluster, &hosts, State::Unknown, "hook")

@@ -36,13 +36,13 @@ impl Suspicion {
     pub(super) fn update(&mut self, host: &str, own: &NetworkReport, others: &Others) -> bool {
         let both_ways = others
             .iter()
-            .map(|(name, other)| (other.passes.get(host), own.passes.get(name)));
-        if own.service_port.is_none() || both_ways.clone().any(|(to_us, _)| to_us == Some(&true)) {
+            .map(|(name, other)| (other.passes_to(host), own.passes_to(name)));
+        if own.service_port.is_none() || both_ways.clone().any(|(to_us, _)| to_us == Some(true)) {
             self.looks_left = 0;
         } else if own.listens
             && both_ways
                 .clone()
-                .any(|ways| ways == (Some(&false), Some(&true)))
+                .any(|ways| ways == (Some(false), Some(true)))
         {
             self.looks_left = LOOKS;
         } else if !others.is_empty() {
@@ -90,11 +90,11 @@ pub(super) fn record(own: &mut NetworkReport, others: &Others, knocks: &Knocks) 
     own.listens = result(own).is_some_and(|result| result != Err(ErrorKind::ConnectionRefused));
     for (name, other) in others {
         let passes = match result(other) {
-            Some(Ok(())) => true,
-            Some(Err(ErrorKind::TimedOut | ErrorKind::HostUnreachable)) => false,
+            Some(Ok(())) => Some(true),
+            Some(Err(ErrorKind::TimedOut | ErrorKind::HostUnreachable)) => Some(false),
             // Where nothing listens, the kernel refuses just as a firewall that rejects.
-            Some(Err(ErrorKind::ConnectionRefused)) if other.listens => false,
-            Some(Err(_)) | None => continue,
+            Some(Err(ErrorKind::ConnectionRefused)) if other.listens => Some(false),
+            Some(Err(_)) | None => None,
         };
         own.passes.insert(name.clone(), passes);
     }
@@ -132,7 +132,7 @@ mod tests {
         let report = |host: &str, passes| NetworkReport {
             service_port: Some(80),
             listens: true,
-            passes: [(host.to_owned(), passes)].into(),
+            passes: [(host.to_owned(), Some(passes))].into(),
             ..NetworkReport::default()
         };
         let mut suspicion = Suspicion::default();

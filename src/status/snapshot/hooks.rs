@@ -10,7 +10,7 @@ use crate::status::verdict::State::{AtRisk, Unknown};
 use crate::status::verdict::{Reason, code};
 
 /// A new process runs the hook of its role, and the address stays.
-const MEND: &str = "its log says why; correct the hook, and then run vip-elector-renew there";
+const MEND: &str = "journalctl -u 'vip-elector*' there says why; correct the hook, and run vip-elector-renew, which restarts the daemon and keeps the address";
 
 impl Snapshot {
     pub(super) fn judge_hooks(

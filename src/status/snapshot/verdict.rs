@@ -193,7 +193,11 @@ impl Snapshot {
                 "whether vip-manager, or whatever follows the key, works on each host".to_owned(),
             );
         }
-        let network = checks.network.get(&report.group);
+        let network = checks.network.as_ref().map(|all| {
+            all.get(&report.group)
+                .cloned()
+                .unwrap_or_else(NetworkReport::pending)
+        });
         let is_failing = matches!(self.status.health, Health::Failing(_));
         report.host_report = Some(HostReport {
             session: report.session.clone().unwrap_or_default(),
@@ -209,10 +213,12 @@ impl Snapshot {
             unchecked,
             failing: is_failing.then(|| verdict::line(&report.health)),
             address_answers: self.status.address_answers == Some(true)
-                && network.map_or(checks.patroni.is_some(), |network| {
-                    network.answered_by == Answerer::Host
-                }),
-            network: network.cloned(),
+                && network
+                    .as_ref()
+                    .map_or(checks.patroni.is_some(), |network| {
+                        network.answered_by == Answerer::Host
+                    }),
+            network,
         });
         report
     }

@@ -46,14 +46,19 @@ pub(crate) fn reasons(daemon: &GroupReport) -> Vec<Reason> {
         .filter(|network| network.is_closed)
         .and_then(|network| network.service_port)
     {
-        let what = format!(
-            "its TCP port {port} was closed when another host last tried it, and open on that host"
-        );
+        let what = format!("another host could not reach its TCP port {port}");
         add(
             if leads { Unknown } else { AtRisk },
             code::FIREWALL,
             &what,
-            &format!("open it in the firewall of {host}"),
+            &format!(
+                "open it in the firewall of {host}{}",
+                if leads {
+                    ", or run vip-elector switchover"
+                } else {
+                    ""
+                }
+            ),
         );
     }
     if let Some(lacking) = daemon.addresses.iter().find(|it| leads && !it.held) {

@@ -18,8 +18,8 @@ pub(crate) struct NetworkReport {
     pub(crate) service_port: Option<u16>,
     /// False if that port of that address refuses even the host itself.
     pub(crate) listens: bool,
-    /// Whether its connection to that port of other hosts passes their firewall.
-    pub(crate) passes: BTreeMap<String, bool>,
+    /// Whether its connection to that port of other hosts passes their firewall; `None` if the try does not tell.
+    pub(crate) passes: BTreeMap<String, Option<bool>>,
     /// Who answers this standby for the leader's address.
     pub(crate) answered_by: Answerer,
     /// Whether it can ask there, and the address of no leader has answered. One that does proves the port for all groups.
@@ -43,6 +43,18 @@ pub(crate) enum Answerer {
 }
 
 impl NetworkReport {
+    /// Returns the report of a host before its first look.
+    pub(crate) fn pending() -> Self {
+        Self {
+            awaits_answer: true,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn passes_to(&self, host: &str) -> Option<bool> {
+        *self.passes.get(host)?
+    }
+
     pub(crate) fn service(&self) -> Option<SocketAddr> {
         Some(SocketAddr::new(self.address?, self.service_port?))
     }
@@ -69,14 +81,23 @@ pub(super) fn judge(
         Answerer::Host => None,
     });
     let ways = [
-        of_standby.passes.get(leader),
-        of_leader.and_then(|report| report.passes.get(standby)),
+        of_standby.passes_to(leader),
+        of_leader.and_then(|report| report.passes_to(standby)),
     ];
+    // The standby itself says that its port is closed, once it has read the leader's report.
+    let is_pending = of_leader.is_some_and(|report| !report.passes.contains_key(standby))
+        || of_standby.listens && ways == [Some(true), Some(false)] && !of_standby.is_closed;
     if of_standby.service_port.is_none() {
         verdict
             .unchecked
             .push("firewalls, for lack of a health-port or service-port".to_owned());
-    } else if ways != [Some(&true); 2] {
+    } else if is_pending {
+        let what = format!("{leader} has not reached the service's port on {standby} yet");
+        let remedy = format!("if that lasts, see the firewall of {standby}");
+        verdict
+            .reasons
+            .push(Unknown.because(code::NOT_CHECKED, what, remedy));
+    } else if ways != [Some(true); 2] {
         verdict
             .unchecked
             .push(format!("the firewalls of {leader} and {standby}"));

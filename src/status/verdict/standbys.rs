@@ -7,7 +7,7 @@ use vip_core::election::candidate::{Candidate, GroupRead, differ, is_demoted};
 use vip_store::text::shell_word;
 
 use super::facts::{Election, Facts, HostReport, Reports};
-use super::network;
+use super::network::{self, NetworkReport};
 use super::value::State::{AtRisk, Ready, Unknown};
 use super::value::{Reason, State, Verdict, code};
 use crate::status::mistakes::list;
@@ -38,17 +38,34 @@ pub(super) fn judge(
     let standbys = entries.candidates.iter().filter(|it| {
         it.value != leader && is_fit(election, it) && !differ(&vips, &entries.vips.of(&it.session))
     });
+    let has_reported =
+        |host| HostReport::stored(entries, host).is_some_and(|report| report.network.is_some());
+    // Processes that have grown large leave their last reports behind.
+    let shares_reports = HostReport::stored(entries, leader)
+        .and_then(|report| report.at)
+        .is_some_and(|at| election.at.saturating_sub(at) <= HostReport::OUTDATED);
     let network_of = |host: &str| reports.get(host)?.network.as_ref();
     for Candidate { value: standby, .. } in standbys.clone() {
         match network_of(standby) {
             Some(report) => {
                 network::judge((standby, report), (leader, network_of(leader)), verdict)
             }
-            // It runs version 0.4, or has just started.
+            // It runs version 0.4.
             None if !vips.is_empty() && reports.contains_key(standby.as_str()) => {
                 verdict
                     .unchecked
                     .push(format!("port, firewall and hooks of {standby}"));
+            }
+            // It has just started or was resumed, and its last process did report.
+            None if !reports.contains_key(standby.as_str())
+                && has_reported(standby)
+                && shares_reports =>
+            {
+                network::judge(
+                    (standby, &NetworkReport::pending()),
+                    (leader, None),
+                    verdict,
+                );
             }
             None => {}
         }

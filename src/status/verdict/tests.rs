@@ -310,3 +310,29 @@ fn a_check_that_only_prefers_must_pass_on_the_leader_and_on_one_standby() {
         );
     }
 }
+
+#[test]
+fn a_standby_that_has_just_returned_is_not_ready_before_it_was_checked() {
+    let verdict = |session: &str, awaits_answer: bool, passes: Value| {
+        after(|site| {
+            site.says("a", "at", json!(1000));
+            site.says(
+                "a",
+                "network",
+                json!({"service-port": 80, "passes": passes}),
+            );
+            site.says("b", "session", json!(session));
+            let network = json!({"service-port": 80, "listens": true, "passes": {"a": true}, "awaits-answer": awaits_answer});
+            site.says("b", "network", network);
+        })
+    };
+    assert_eq!(verdict("b", false, json!({"b": true})).state, Ready);
+    for pending in [
+        verdict("its last one", false, json!({"b": true})),
+        verdict("b", true, json!({"b": true})),
+        verdict("b", false, json!({})),
+        verdict("b", false, json!({"b": false})),
+    ] {
+        assert_only(&pending, Unknown, code::NOT_CHECKED, None);
+    }
+}
