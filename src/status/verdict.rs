@@ -76,6 +76,9 @@ pub(crate) fn judge(facts: &Facts<'_>) -> Verdict {
         }
         let outlives_leader = store::judge(facts, &reports, &mut verdict);
         takeover = takeover.filter(|_| outlives_leader);
+        if facts.patroni.is_none() && store::shows_only_lock(facts, &reports) {
+            verdict.drop_risks();
+        }
     }
     verdict.conclude(takeover)
 }

@@ -21,8 +21,7 @@ pub(crate) fn keep_running() -> String {
 /// Judges a group that the store does not show. Only a daemon can know then that the address is held.
 pub(super) fn judge_silent(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) {
     let store = wording::store().title;
-    let is_held = facts.daemon.is_some_and(|it| it.role == Role::Leader)
-        || facts.own_report().is_some_and(|it| it.address_answers);
+    let is_held = sees_address(facts);
     let remedy = format!(
         "see that this host reaches {store}, and that most of its servers run; do not stop any vip-elector meanwhile"
     );
@@ -66,6 +65,32 @@ pub(super) fn judge_silent(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) 
         (reason.what, reason.remedy) = (format!("{cause}: {}", reason.what), remedy);
         verdict.reasons.insert(0, reason);
     }
+}
+
+/// Returns whether this host knows without the store that the address is served.
+fn sees_address(facts: &Facts<'_>) -> bool {
+    facts
+        .daemon
+        .is_some_and(|daemon| daemon.role == Role::Leader)
+        || facts
+            .own_report()
+            .is_some_and(|report| report.address_answers)
+}
+
+/// Returns whether the store names a leader that may well lack the address. One that is too slow for leases and reports still
+/// answers a patient read.
+pub(super) fn shows_only_lock(facts: &Facts<'_>, reports: &Reports<'_>) -> bool {
+    let health = facts.servers.and_then(|health| health.as_ref().ok());
+    let cannot_commit = health.is_some_and(|health| {
+        !ServerFaults::of(health, None).leave_quorum(&health.servers, &[], true)
+    });
+    let mut own = facts
+        .own_report()
+        .into_iter()
+        .flat_map(|report| &report.reasons);
+    let is_late = own.any(|reason| reason.code == code::STORE_SILENT);
+    let leader = facts.leader.and_then(|leader| reports.get(leader));
+    (cannot_commit || is_late || leader.is_some_and(|report| !report.leads)) && !sees_address(facts)
 }
 
 /// Returns why the store is silent and what to do, if that is known of its servers.

@@ -172,7 +172,7 @@ impl Verdict {
     }
 
     /// No risk remains one, because that would say that the address is served.
-    fn drop_risks(&mut self) {
+    pub(super) fn drop_risks(&mut self) {
         let risks = self
             .reasons
             .iter_mut()

@@ -3,7 +3,7 @@
 use serde_json::json;
 use vip_store::servers::{Server, StoreHealth};
 
-use super::{AtRisk, Ready, Site, assert_only};
+use super::{AtRisk, Ready, Site, Unknown, assert_only};
 use crate::status::verdict::servers::ServerFaults;
 use crate::status::verdict::{Facts, Verdict, code, shutdown, store};
 use crate::wording::{PRIVATE_ETCD, RETIMED_PRIVATE_ETCD};
@@ -155,4 +155,16 @@ fn a_machine_can_be_spared_only_if_the_others_are_sound_and_stay() {
         assert!(warning.contains(words), "{warning}");
     }
     assert!(shutdown::relies_on(&Ok(health(switch_c_off)), None, &entries, "c", &[]).is_ok());
+}
+
+#[test]
+fn a_lock_in_a_store_that_cannot_commit_does_not_show_that_the_address_is_served() {
+    let stuck = verdict(|health| {
+        switch_c_off(health);
+        health.slow = names("sb");
+    });
+    assert_eq!(
+        (verdict(switch_c_off).state, stuck.state),
+        (AtRisk, Unknown)
+    );
 }
