@@ -11,6 +11,7 @@ use nix::sys::socket::{
     AddressFamily, LinkAddr, SockFlag, SockProtocol, SockType, recvfrom, socket,
 };
 use vip_lab::cluster::{Cluster, Program, Setup};
+use vip_lab::runner::ALONE;
 
 use crate::alone::LIMIT;
 use crate::doctor::doctor;
@@ -36,7 +37,8 @@ pub(crate) fn trials() -> Vec<Trial> {
                 .run(rate)
                 .map_err(Failed::from)
         },
-    );
+    )
+    .with_kind(ALONE);
     let probes = Trial::test(
         "where_probes_are_dropped_only_a_dead_leader_is_replaced",
         move || setup().store_apart().run(no_probes).map_err(Failed::from),

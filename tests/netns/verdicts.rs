@@ -2,6 +2,7 @@
 
 use libtest_mimic::{Failed, Trial};
 use vip_lab::cluster::Store;
+use vip_lab::runner::ALONE;
 use vip_lab::verdict::State;
 
 use crate::DAEMON;
@@ -24,9 +25,10 @@ pub(crate) fn trials() -> Vec<Trial> {
             Store::Etcd,
         ),
     ];
-    tests
-        .map(|(name, state, store)| Trial::test(name, move || run(state, store)))
-        .into()
+    let trial = |(name, state, store)| Trial::test(name, move || run(state, store));
+    let [ready, at_risk, down] = tests.map(trial);
+    // On a full machine, a leader with a short lease may lose it, and the site is rightly not ready then.
+    vec![at_risk, down, ready.with_kind(ALONE)]
 }
 
 fn run(state: &str, store: Store) -> Result<(), Failed> {
