@@ -86,11 +86,12 @@ pub(super) async fn of_store(
 struct ServerMemory {
     /// The servers that this host has asked itself, and not through an agent.
     asked: Vec<String>,
-    slow: Vec<String>,
+    /// The servers that were slow or did not answer in the last look.
+    suspects: Vec<String>,
 }
 
 impl ServerMemory {
-    /// Returns the faults of a look. A server stays slow in it only if it was in the last one, too: any disk has bad moments.
+    /// Returns the faults of a look. A server stays slow in it only if the last one had a doubt, too: any disk has bad moments.
     fn compare(&mut self, health: &mut Result<StoreHealth, Failure>) -> Option<ServerFaults> {
         match health {
             Ok(health) => {
@@ -100,8 +101,11 @@ impl ServerMemory {
                     .iter()
                     .filter(|_| health.disks_unchecked.is_none());
                 self.asked = asked.map(|server| server.name.clone()).collect();
-                let was_slow = std::mem::replace(&mut self.slow, health.slow.clone());
-                health.slow.retain(|name| was_slow.contains(name));
+                let voters = health.servers.voters.iter();
+                let down = voters.filter(|server| server.is_up == Some(false));
+                let suspects = down.map(|server| &server.name).chain(&health.slow);
+                let earlier = std::mem::replace(&mut self.suspects, suspects.cloned().collect());
+                health.slow.retain(|name| earlier.contains(name));
                 Some(ServerFaults::of(health, None))
             }
             Err(failure) => (!is_refused(failure.kind, &failure.message))
@@ -326,5 +330,22 @@ mod tests {
             !memory.compare(&mut Ok(health)).unwrap().is_empty()
         });
         assert_eq!(found, [false, false, false, true, false]);
+    }
+
+    #[test]
+    fn a_slow_server_does_not_become_sound_by_missing_an_answer() {
+        let mut memory = ServerMemory::default();
+        for answers in [false, true] {
+            let mut health = StoreHealth::from(Servers {
+                voters: vec![Server {
+                    name: "arb".to_owned(),
+                    addresses: Vec::new(),
+                    is_up: Some(answers),
+                }],
+                alarms: Ok(Vec::new()),
+            });
+            health.slow.extend(answers.then(|| "arb".to_owned()));
+            assert!(!memory.compare(&mut Ok(health)).unwrap().is_empty());
+        }
     }
 }
