@@ -176,7 +176,8 @@ fn takeover(daemon: &GroupReport) -> String {
                 Some(why) => format!("after that is noticed: {why}"),
                 None => "later".to_owned(),
             };
-            let election = match daemon.beside_raft_leader {
+            // The private etcd holds its election during the lock-delay.
+            let election = match daemon.beside_raft_leader && !wording::store().has_known_timers {
                 true => format!(
                     "  if {0}'s raft leader dies with it, which runs here, too, {0} first elects another one, \
                      which takes seconds; `vip-elector switchover` moves the address to another host\n",

@@ -28,11 +28,13 @@ impl ServerFaults {
         let silent = voters.filter(|server| {
             server.is_up == Some(false) && !health.leaderless.contains(&server.name)
         });
+        let mut silent = Vec::from_iter(silent.map(|server| server.name.clone()));
+        silent.sort();
         let has_lasted = |name: &&String| daemon.is_none_or(|daemon| daemon.slow.contains(name));
         let watched = daemon.filter(|daemon| daemon.links_unchecked.is_none());
         Self {
             voters: health.servers.voters.len(),
-            silent: silent.map(|server| server.name.clone()).collect(),
+            silent,
             leaderless: health.leaderless.clone(),
             slow: health.slow.iter().filter(has_lasted).cloned().collect(),
             deaf: watched.map_or(&health.deaf, |daemon| &daemon.deaf).clone(),

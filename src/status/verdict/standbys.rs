@@ -173,7 +173,8 @@ fn is_fit(election: Election<'_>, host: &Candidate) -> bool {
     !election.entries.drained.contains(&host.value) && !election.unfit.contains_key(&host.value)
 }
 
-/// Returns the hosts that belong to the group and could not lead, each with what would bring it back.
+/// Returns the hosts that belong to the group and could not lead, each with what would bring it back. Drained ones
+/// come first, because one command does it.
 pub(super) fn absent(election: Election<'_>, leader: &str) -> impl Iterator<Item = Reason> {
     let GroupRead {
         known,
@@ -192,6 +193,8 @@ pub(super) fn absent(election: Election<'_>, leader: &str) -> impl Iterator<Item
                 .live()
                 .any(|it| it.value == **host && is_fit(election, it))
     });
+    let mut hosts = Vec::from_iter(hosts);
+    hosts.sort_by_key(|host| !drained.contains(host));
     hosts.into_iter().map(move |host| {
         let word = shell_word(host);
         let (what, remedy) = match election.unfit.get(host) {
@@ -200,7 +203,7 @@ pub(super) fn absent(election: Election<'_>, leader: &str) -> impl Iterator<Item
             }
             Some(why) => (format!("cannot lead: {why}"), format!("mend that on {host}")),
             None if members.iter().any(|it| it.value == *host) => ("cannot lead".to_owned(), "vip-elector status says why".to_owned()),
-            None => ("is missing".to_owned(), format!("start vip-elector there, or see its log; if it is gone for good: vip-elector retire {word}")),
+            None => ("is missing".to_owned(), format!("switch on {host}, or start vip-elector there; if it is gone for good: vip-elector retire {word}")),
         };
         Ready.because(code::NO_STANDBY, format!("{host} {what}"), remedy)
     })
@@ -289,7 +292,13 @@ fn judge_vouching(
         let what = format!(
             "if {only} is lost while it runs {store}'s raft leader, nobody vouches for {leader}, which drops the address and its connections"
         );
-        let remedy = "run vip-elector on a third machine, as a standby or with `witness: true`";
+        let remedy = absent(election, leader).last().map_or_else(
+            || {
+                "run vip-elector on a third machine, as a standby or with `witness: true`"
+                    .to_owned()
+            },
+            |third| third.remedy,
+        );
         verdict.reasons.push(
             AtRisk
                 .because(code::NO_WITNESS, what, remedy)

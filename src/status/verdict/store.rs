@@ -63,6 +63,10 @@ pub(super) fn judge_silent(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) 
     {
         let mut reason = verdict.reasons.remove(place);
         (reason.what, reason.remedy) = (format!("{cause}: {}", reason.what), remedy);
+        // Machines that are off send no heartbeats either.
+        verdict
+            .reasons
+            .retain(|other| other.code != code::CLOSED_PORT);
         verdict.reasons.insert(0, reason);
     }
 }

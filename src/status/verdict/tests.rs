@@ -336,3 +336,21 @@ fn a_standby_that_has_just_returned_is_not_ready_before_it_was_checked() {
         assert_only(&pending, Unknown, code::NOT_CHECKED, None);
     }
 }
+
+#[test]
+fn a_site_whose_third_host_is_off_is_not_told_to_get_one() {
+    let verdict = after(|site| site.stop("c"));
+    assert!(verdict.reasons[0].remedy.starts_with("switch on c,"));
+}
+
+#[test]
+fn a_host_that_runs_is_the_first_remedy_for_the_lack_of_a_standby() {
+    let verdict = after(|site| {
+        site.stop("b");
+        site.keys.insert("drain/c".to_owned(), json!(""))
+    });
+    assert!(
+        verdict.reasons[0].remedy.ends_with("resume c"),
+        "{verdict:?}"
+    );
+}

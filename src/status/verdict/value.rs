@@ -187,7 +187,12 @@ impl Verdict {
                 && [code::CUT_OFF, code::FIREWALL, code::HOOK].contains(&&*reason.code)
         };
         if self.reasons.iter().any(doubts_service) {
-            self.reasons.sort_by_key(|reason| !doubts_service(reason));
+            // The last machine of a site reaches nobody, although its port works.
+            let is_cause = |reason: &Reason| {
+                reason.state == State::Unknown && reason.code == code::STORE_SILENT
+            };
+            self.reasons
+                .sort_by_key(|reason| (!is_cause(reason), !doubts_service(reason)));
             self.drop_risks();
         }
         let mut reasons = distinct(self.reasons.iter().map(Reason::bounded));

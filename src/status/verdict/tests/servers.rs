@@ -5,7 +5,7 @@ use vip_store::servers::{Server, StoreHealth};
 
 use super::{AtRisk, Ready, Site, Unknown, assert_only};
 use crate::status::verdict::servers::ServerFaults;
-use crate::status::verdict::{Facts, Verdict, code, shutdown, store};
+use crate::status::verdict::{Facts, Verdict, code, judge, shutdown, store};
 use crate::wording::{PRIVATE_ETCD, RETIMED_PRIVATE_ETCD};
 
 fn health(change: impl FnOnce(&mut StoreHealth)) -> StoreHealth {
@@ -167,4 +167,25 @@ fn a_lock_in_a_store_that_cannot_commit_does_not_show_that_the_address_is_served
         (verdict(switch_c_off).state, stuck.state),
         (AtRisk, Unknown)
     );
+}
+
+#[test]
+fn the_last_machine_names_those_that_are_off_and_not_its_cable_or_firewall() {
+    let health = health(|health| {
+        health.servers.voters.reverse();
+        for server in &mut health.servers.voters {
+            server.is_up = Some(false);
+        }
+        health.leaderless = names("sb");
+    });
+    let verdict = judge(&Facts {
+        silent_store: Some("no answer"),
+        servers: Some(&Ok(health)),
+        store: &PRIVATE_ETCD,
+        found: &[code::CUT_OFF, code::CLOSED_PORT].map(|code| AtRisk.because(code, "?", "?")),
+        ..Facts::of(None)
+    });
+    let codes = Vec::from_iter(verdict.reasons.iter().map(|reason| &*reason.code));
+    assert_eq!(codes, [code::STORE_SILENT, code::CUT_OFF]);
+    assert!(verdict.reasons[0].remedy.starts_with("switch on sa or sc;"));
 }
