@@ -86,8 +86,8 @@ pub(super) async fn of_store(
 struct ServerMemory {
     /// The servers that this host has asked itself, and not through an agent.
     asked: Vec<String>,
-    /// The servers that were slow or did not answer in the last look.
-    suspects: Vec<String>,
+    /// The faults of the last look that had an answer.
+    last: ServerFaults,
 }
 
 impl ServerMemory {
@@ -101,11 +101,8 @@ impl ServerMemory {
                     .iter()
                     .filter(|_| health.disks_unchecked.is_none());
                 self.asked = asked.map(|server| server.name.clone()).collect();
-                let voters = health.servers.voters.iter();
-                let down = voters.filter(|server| server.is_up == Some(false));
-                let suspects = down.map(|server| &server.name).chain(&health.slow);
-                let earlier = std::mem::replace(&mut self.suspects, suspects.cloned().collect());
-                health.slow.retain(|name| earlier.contains(name));
+                let last = std::mem::replace(&mut self.last, ServerFaults::of(health, None));
+                health.slow.retain(|name| last.doubts(name));
                 Some(ServerFaults::of(health, None))
             }
             Err(failure) => (!is_refused(failure.kind, &failure.message))

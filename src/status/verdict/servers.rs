@@ -30,7 +30,7 @@ impl ServerFaults {
         });
         let mut silent = Vec::from_iter(silent.map(|server| server.name.clone()));
         silent.sort();
-        let has_lasted = |name: &&String| daemon.is_none_or(|daemon| daemon.slow.contains(name));
+        let has_lasted = |name: &&String| daemon.is_none_or(|daemon| daemon.doubts(name));
         let watched = daemon.filter(|daemon| daemon.links_unchecked.is_none());
         Self {
             voters: health.servers.voters.len(),
@@ -50,6 +50,13 @@ impl ServerFaults {
             links_unchecked: Some(why),
             ..Self::default()
         }
+    }
+
+    /// Returns whether a server has been slow, or worse.
+    pub(crate) fn doubts(&self, name: &String) -> bool {
+        [&self.silent, &self.leaderless, &self.slow]
+            .iter()
+            .any(|names| names.contains(name))
     }
 
     pub(crate) fn is_empty(&self) -> bool {

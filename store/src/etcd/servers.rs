@@ -148,9 +148,11 @@ async fn is_slow(
     let until_quick = async {
         loop {
             let began = Instant::now();
-            transport.call(endpoint, wire::ALARMS, &body).await.ok()?;
-            if began.elapsed() <= limit {
-                return Some(false);
+            match transport.call(endpoint, wire::ALARMS, &body).await {
+                Ok(_) if began.elapsed() <= limit => return Some(false),
+                Ok(_) => {}
+                // A commit that gets lost is no better than a late one.
+                Err(error) => return error.is_of_member().then_some(true),
             }
         }
     };

@@ -189,3 +189,10 @@ fn the_last_machine_names_those_that_are_off_and_not_its_cable_or_firewall() {
     assert_eq!(codes, [code::STORE_SILENT, code::CUT_OFF]);
     assert!(verdict.reasons[0].remedy.starts_with("switch on sa or sc;"));
 }
+
+#[test]
+fn a_command_believes_its_own_slow_look_if_its_daemon_has_had_no_answer() {
+    let look = health(|health| health.slow = names("sc"));
+    let daemon = ServerFaults::of(&health(switch_c_off), None);
+    assert_eq!(ServerFaults::of(&look, Some(&daemon)).slow, ["sc"]);
+}
