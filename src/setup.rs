@@ -4,6 +4,7 @@
 mod certificates;
 mod checks;
 mod etcd;
+mod etcd_stop;
 mod files;
 mod group;
 mod init;
@@ -51,6 +52,10 @@ fn carry_out(command: Setup) -> anyhow::Result<()> {
         Setup::Init(flags) => init::run(&flags),
         Setup::Join(flags) => runtime()?.block_on(join::run(&flags)),
         Setup::Leave { force } => runtime()?.block_on(leave::run(force)),
+        Setup::BeforeEtcdStops => {
+            runtime()?.block_on(etcd_stop::run());
+            Ok(())
+        }
         Setup::Import { file, name } => {
             let text = keepalived::import(&file)?.text(name.as_deref())?;
             output::print(&text)

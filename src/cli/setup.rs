@@ -27,6 +27,9 @@ pub(crate) enum Setup {
         #[arg(long)]
         name: Option<String>,
     },
+    /// For vip-elector-etcd.service: warn the leaders if its stop takes the quorum away
+    #[command(hide = true)]
+    BeforeEtcdStops,
 }
 
 const EXAMPLES: &str = "\
@@ -131,5 +134,9 @@ pub(crate) fn parse(arguments: &[OsString]) -> Option<Result<Setup, clap::Error>
 
 /// Returns their definitions, for the help, the manual page and the completions.
 pub fn commands() -> Vec<clap::Command> {
-    Setup::command().get_subcommands().cloned().collect()
+    Setup::command()
+        .get_subcommands()
+        .filter(|command| !command.is_hide_set())
+        .cloned()
+        .collect()
 }

@@ -42,7 +42,7 @@ impl Countdown {
                 group,
                 left_s = until.since(now).as_secs(),
                 "nobody holds the lock, and this host waits: it was no voter of the last leader, which may still have the \
-                 address; if you know that this leader is off, end the wait with `vip-elector failover --force`"
+                 address; to end the wait, switch the leader off first, and then run `vip-elector failover --force`"
             );
         }
     }
@@ -260,6 +260,12 @@ fn log_backing(group: &str, before: Option<&VoterSupport>, after: Option<&VoterS
         Some(VoterSupport::Voters { hosts, .. }) => {
             let hosts = hosts.join(", ");
             match (needed(before), needed(after)) {
+                (false, true) if hosts.is_empty() => warn!(
+                    group,
+                    "{} has lost its quorum to a shutdown: this host goes on leading alone, for up to 10 minutes; switch another \
+                     machine on",
+                    wording::store().name
+                ),
                 (false, true) => warn!(
                     group,
                     hosts,

@@ -164,8 +164,8 @@ impl fmt::Display for NotLeading<'_> {
             Self::HealthUnknown => f.write_str("it is not known yet whether this host is healthy"),
             Self::Trouble(trouble) => f.write_str(&trouble.message),
             Self::LockDelay(LockDelay::Unlisted(_)) => f.write_str(
-                "it is no voter of a leader that was lost, and waits until that one cannot have the address any more; if \
-                 you are sure that it is off, end the wait with `vip-elector failover --force`",
+                "it is no voter of a leader that was lost, and waits until that one cannot have the address any more; to \
+                 end the wait, switch the leader off first, and then run `vip-elector failover --force`",
             ),
             Self::LockDelay(LockDelay::Until(_)) => {
                 f.write_str("it waits until a leader that was lost cannot have the address any more")

@@ -8,7 +8,7 @@
 //! <trigger key>/members/<trigger value>      a host that is no candidate now, as JSON; held by no session
 //! <trigger key>/reports/<trigger value>      what this host adds to the verdict, as JSON
 //! <trigger key>/switchover                   the trigger value of the host that should lead;
-//!                                            empty for the best candidate
+//!                                            empty for the best candidate; or `store/quorum-ends`
 //! <trigger key>/witnesses/<trigger value>    a host that vouches and never leads, like a candidate
 //! <trigger key>/voters                       the hosts that vouch for the leader, as JSON
 //! vip-elector/drain/<trigger value>          this host must not lead in any group

@@ -14,8 +14,8 @@ use crate::DAEMON;
 use crate::hosts::{Hosts, VIP};
 use crate::site::Outcome;
 
-const NAMES: [&str; 3] = ["lb1", "lb2", "arb"];
-const HAPROXY: &str = "/usr/sbin/haproxy";
+pub(crate) const NAMES: [&str; 3] = ["lb1", "lb2", "arb"];
+pub(crate) const HAPROXY: &str = "/usr/sbin/haproxy";
 
 const INSTALL: &str =
     "mkdir -p /var/lib/dpkg/{info,updates,triggers} /etc/haproxy /var/lib/haproxy/dev
@@ -87,12 +87,12 @@ pub(crate) fn trial(
         .with_ignored_flag(!is_there)
 }
 
-fn install(hosts: &Hosts, name: &str) -> Outcome {
+pub(crate) fn install(hosts: &Hosts, name: &str) -> Outcome {
     crate::hosts::copy("/run/packages".as_ref(), &hosts.machine(name)?.path("/srv"))?;
     hosts.run(name, INSTALL).map(drop)
 }
 
-fn init(hosts: &Hosts) -> Outcome {
+pub(crate) fn init(hosts: &Hosts) -> Outcome {
     hosts
         .run(
             "client",
@@ -101,7 +101,7 @@ fn init(hosts: &Hosts) -> Outcome {
         .map(drop)
 }
 
-fn until_ready(hosts: &Hosts) -> Outcome {
+pub(crate) fn until_ready(hosts: &Hosts) -> Outcome {
     NAMES.iter().try_for_each(|it| {
         hosts.shows(
             it,
@@ -111,7 +111,7 @@ fn until_ready(hosts: &Hosts) -> Outcome {
     })
 }
 
-fn lead(hosts: &Hosts, name: &str) -> Outcome {
+pub(crate) fn lead(hosts: &Hosts, name: &str) -> Outcome {
     // It may lead already.
     let command =
         format!("vip-elector switchover {name} --daemon=vip/vip || true; ip -brief address");
@@ -119,7 +119,7 @@ fn lead(hosts: &Hosts, name: &str) -> Outcome {
     until_ready(hosts)
 }
 
-fn watch(hosts: &Hosts) -> Result<Addresses, Box<dyn Error>> {
+pub(crate) fn watch(hosts: &Hosts) -> Result<Addresses, Box<dyn Error>> {
     Ok(Addresses::watch(&Vec::from_iter(
         hosts.machines.iter().map(|it| it.network().clone()),
     ))?)
@@ -202,7 +202,7 @@ fn whole_life(hosts: &mut Hosts) -> Outcome {
 }
 
 /// Checks that `join` fails with these words, and changes nothing.
-fn is_refused(hosts: &Hosts, host: &str, file: &str, words: &[&str]) -> Outcome {
+pub(crate) fn is_refused(hosts: &Hosts, host: &str, file: &str, words: &[&str]) -> Outcome {
     let state = format!("{STATE} | grep -v member/");
     let before = hosts.run(host, &state)?;
     let said = hosts.run(host, &format!("! vip-elector join {file}"))?;

@@ -134,6 +134,11 @@ pub fn differ(one: &[IpAddr], other: &[IpAddr]) -> bool {
     !one.is_empty() && !other.is_empty() && !one.iter().any(|address| other.contains(address))
 }
 
+/// What a [`Request`] names instead of a host, to warn the leader that the store is about to lose its quorum. No trigger value
+/// has a slash.
+#[doc(hidden)]
+pub const QUORUM_ENDS: &str = "store/quorum-ends";
+
 /// A request that another host should lead: the key `<trigger key>/switchover`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {

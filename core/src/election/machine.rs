@@ -460,6 +460,7 @@ impl Machine {
             self.member.send(&mut self.core, now, None);
         }
         let core = &mut self.core;
+        let asked_at = core.backing.asked_at;
         match &mut self.state {
             State::Clearing | State::Stopped(_) => {}
             State::Adopting(adopting) => adopting.send(core, now),
@@ -471,6 +472,9 @@ impl Machine {
         if let Some(carried) = &core.carried {
             let session = carried.session.clone();
             core.beat(now, &session);
+        }
+        if core.backing.asked_at != asked_at && core.lists_nobody_else() {
+            core.prolong_by_voters(now, self.member.tenure());
         }
         // A leader may just have shortened its lease.
         self.order();

@@ -28,7 +28,8 @@
 //!
 //! - An acquire deletes the list instead of writing one, except within a tenure. The leader relies on none until a proof
 //!   shows its own.
-//! - A leader without voters removes the guard, so that a returning host waits only for D.
+//! - A leader without voters removes the guard, so that a returning host waits only for D. Only if it is warned that the
+//!   store is about to lose its quorum, it lists itself alone (`machine/backing/alone.rs`).
 //! - The last leader waits for D like a voter, which is safe without knowing which process led.
 //! - Proofs and lists are not saved, so a restart while the store is unavailable costs the address.
 //! - A list counts even beside an unguarded lock, because the guard may have been overwritten.

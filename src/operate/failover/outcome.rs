@@ -19,7 +19,7 @@ pub(super) enum Outcome {
     #[error("{0}")]
     Waits(Promise),
     #[error(
-        "nothing was changed: if you are sure, end the wait with `vip-elector failover --force`"
+        "nothing was changed: to end the wait, switch the leader off first, and then run `vip-elector failover --force`"
     )]
     NotForced,
     #[error("nothing was changed: {0}")]

@@ -199,6 +199,11 @@ fn standing_without_store(daemon: &GroupReport) -> String {
     match (&daemon.voters, &daemon.on_voters_since, &daemon.no_voters) {
         // The verdict says it.
         (Some(_), Some(_), _) => String::new(),
+        (Some(hosts), None, _) if hosts.is_empty() => {
+            format!(
+                "\n  if {store} falls silent, it goes on alone; if it is lost, the others wait for 10 minutes\n"
+            )
+        }
         (Some(hosts), None, _) => {
             format!(
                 "\n  if {store} falls silent, it goes on: {} for it\n",

@@ -239,9 +239,12 @@ impl Snapshot {
             .filter(|_| self.stands_on_voters() && checks.patroni.is_none())
         {
             Some(voters) => Some(format!(
-                "{} does not confirm the lock, and this host leads on the word of {}, with less than {} minutes left{}",
+                "{} does not confirm the lock, and this host leads {}, with less than {} minutes left{}",
                 store.name,
-                voters.join(", "),
+                match voters {
+                    [] => "alone (if it is lost now, the others wait for 10 minutes)".to_owned(),
+                    voters => format!("on the word of {}", voters.join(", ")),
+                },
                 UNLISTED_WAIT
                     .saturating_sub(now.since(self.confirmed_at))
                     .as_secs()

@@ -32,7 +32,7 @@ pub(crate) fn lost_leader(state: &LockState) -> Option<&str> {
 fn way_out(state: &LockState) -> String {
     let name = lost_leader(state).map(|name| format!(" ({})", shorten(name.as_bytes())));
     format!(
-        "if you are sure that the last leader{} is off, end the wait with `vip-elector failover --force`",
+        "to end the wait, bring the last leader{} back; or switch the leader off first, and then run `vip-elector failover --force`",
         name.unwrap_or_default()
     )
 }

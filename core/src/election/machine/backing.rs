@@ -1,6 +1,7 @@
 //! Pure: the hosts that vouch for this one while it leads, and the list of them beside the lock.
 //! [`voters`](crate::election::voters) has the argument.
 
+mod alone;
 mod direct;
 mod hosts;
 
@@ -11,6 +12,7 @@ use core::net::{Ipv4Addr, SocketAddr};
 use core::num::NonZero;
 use core::time::Duration;
 
+use self::alone::Warning;
 use self::hosts::KnownHost;
 use super::{CALL_TIMEOUT, MachineContext};
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind, OpId, Pending};
@@ -59,6 +61,9 @@ pub(super) struct VoterSupport {
     missed_at: Option<Timestamp>,
     /// The last answer of the host that has most recently fallen silent.
     silent_since: Option<Timestamp>,
+    /// When the last heartbeat was due. A leader that lists only itself answers its own question then.
+    pub(super) asked_at: Option<Timestamp>,
+    warning: Option<Warning>,
 }
 
 /// A list that was sent to the store. Without a number, the request takes the guard off.
@@ -157,6 +162,9 @@ impl MachineContext {
         {
             return None;
         }
+        if self.lists_nobody_else() {
+            return backing.asked_at;
+        }
         let voters = lists.flat_map(|list| &list.others);
         let answers = voters.map(|host| backing.known(host)?.answered);
         match terms.keeps(Rule::EveryVoterVouches) {
@@ -196,7 +204,7 @@ impl MachineContext {
     pub(super) fn forget_mode(&mut self) {
         let backing = &mut self.backing;
         (backing.wants_direct, backing.must_write) = (false, false);
-        (backing.obstacle, backing.missed_at) = (None, None);
+        (backing.obstacle, backing.missed_at, backing.warning) = (None, None, None);
     }
 
     /// Returns whether the lock is free, and nobody has had it since this host led: it says our
@@ -260,12 +268,12 @@ impl MachineContext {
         let lists = &mut backing.lists.iter();
         let list = lists.find(|list| list.number.is_some() && list.number == backing.in_force);
         match (list, self.wanted_voters(now, own)) {
-            (Some(list), Ok(_)) => Shown::Voters {
+            (Some(list), wanted) if wanted.is_ok() || list.others.is_empty() => Shown::Voters {
                 hosts: Arc::clone(&list.names),
                 needed,
             },
             (_, Err(why)) => Shown::Nobody(why),
-            (None, Ok(_)) => Shown::Nobody(NoVotersReason::NotYet),
+            (_, Ok(_)) => Shown::Nobody(NoVotersReason::NotYet),
         }
     }
 
@@ -289,15 +297,19 @@ impl MachineContext {
             return;
         }
         let wanted = self.wanted_voters(now, own).unwrap_or_default();
+        let is_guarded = !wanted.is_empty() || self.wants_lone_list(now, own);
         let lock_delay = if is_direct { direct } else { usual }.lock_delay();
         let address = self.contact.map(|own| own.address);
         let is_as_wanted = |list: &SentList| {
-            list.has_exactly(&wanted) && list.is_direct == is_direct && list.address == address
+            list.number.is_some() == is_guarded
+                && list.has_exactly(&wanted)
+                && list.is_direct == is_direct
+                && list.address == address
         };
         // A list that was lost on its way counts until the lock changes, so it is written over as well.
         let is_right = match self.backing.wrote(in_force) {
             true => self.backing.lists.iter().all(is_as_wanted) && !self.backing.must_write,
-            false => in_force.is_none() && wanted.is_empty(),
+            false => in_force.is_none() && !is_guarded,
         };
         if is_right {
             return;
@@ -309,7 +321,7 @@ impl MachineContext {
         if drawn == in_force {
             return;
         }
-        let number = drawn.filter(|_| !others.is_empty());
+        let number = drawn.filter(|_| is_guarded);
         let host = |machine| Host {
             value: self.params.value.clone(),
             machine,

@@ -187,7 +187,10 @@ impl Leading {
         let (request, taken_at) = (core.group.request()?, self.tenure.taken_at?);
         let known = |(index, _): &(u64, _)| *index >= request.index;
         // A request that waits for its turn is followed.
-        if core.wants_turn || self.dropping.as_ref().is_some_and(known) {
+        if core.wants_turn
+            || core.is_unprepared_for(request)
+            || self.dropping.as_ref().is_some_and(known)
+        {
             return None;
         }
         let old = request.index <= taken_at;
@@ -216,7 +219,7 @@ impl Leading {
             None => "there is no standby".to_owned(),
         };
         self.dropping = Some((request.index, Some(Attempt::Due(now))));
-        let is_fulfilled = old && core.is_named();
+        let is_fulfilled = old && core.is_named() || request.is_warning();
         core.refused_request = (!is_fulfilled).then_some(why);
     }
 
@@ -251,6 +254,10 @@ impl Leading {
     }
 
     pub(super) fn send(&mut self, core: &mut MachineContext, now: Timestamp, own: &SessionId) {
+        let warning = self
+            .new_request(core)
+            .filter(|request| request.is_warning());
+        core.heed_warning(now, warning.map(|request| request.index));
         core.choose_terms(now, own, &self.tenure.lease);
         if self.tenure.follow(core.tenure_terms()) {
             self.relaxed = false;

@@ -2,6 +2,7 @@
 
 mod adoption;
 mod agreement;
+mod alone;
 mod answers;
 mod bench;
 mod cut_off;

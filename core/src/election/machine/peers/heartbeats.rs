@@ -60,6 +60,7 @@ impl MachineContext {
         };
         self.peers.beat_at = now + interval.max(pause);
         self.peers.led_as = Some(own.clone());
+        self.backing.asked_at = Some(now);
         if self.gives_way() && question != 0 {
             self.say_giving_way(now);
         }

@@ -1,0 +1,154 @@
+//! Tests of a leader that is warned that the store is about to lose its quorum.
+
+use super::takeover::ours;
+use super::vouching::{backed, guarded, left, silence, voter, written};
+use super::*;
+use crate::election::candidate::{QUORUM_ENDS, Request};
+use crate::election::health::Health;
+use crate::election::voters::{ListNumber, UNLISTED_WAIT, Voters};
+
+/// A leader, and its lock as the store has it.
+struct Site {
+    bench: Bench,
+    index: u64,
+    number: Option<ListNumber>,
+    /// The last list that was written.
+    list: Option<Voters>,
+}
+
+impl Site {
+    fn backed() -> Self {
+        let (mut bench, number) = backed();
+        bench.step(Event::Moved(voter(1).contact));
+        let mut site = Self {
+            bench,
+            index: 9,
+            number: Some(number),
+            list: None,
+        };
+        site.run(ms(3_000), &[2, 3]);
+        site
+    }
+
+    fn alone() -> Self {
+        let mut site = Self::backed();
+        site.warn();
+        site.run(ms(3_000), &[]);
+        site
+    }
+
+    fn warn(&mut self) {
+        let request = Request {
+            index: 100,
+            to: Some(QUORUM_ENDS.to_owned()),
+        };
+        self.bench
+            .answer_group(100, vec![ours(), voter(2)], Some(request));
+    }
+
+    /// Lets time pass in which the store answers, and these hosts vouch.
+    fn run(&mut self, time: Duration, hosts: &[u8]) {
+        let end = self.bench.now + time;
+        while self.bench.now < end {
+            for (_, call) in self.bench.under_way.clone() {
+                if let Call::Change(Change::SetVoters { voters, .. }) = call {
+                    self.number = voters.as_ref().map(|list| list.number);
+                    (self.index, self.list) = (self.index + 1, voters);
+                    self.bench.answer("SetVoters", Ok(Answer::Done));
+                }
+            }
+            self.prove(hosts);
+        }
+    }
+
+    fn prove(&mut self, hosts: &[u8]) {
+        silence(&mut self.bench, ms(100), hosts);
+        if self.bench.asks("Read") {
+            self.bench.answer_read(match self.number {
+                Some(number) => guarded(self.index, "ours", number),
+                None => held(self.index, "ours"),
+            });
+        }
+    }
+
+    fn listed(&self) -> Vec<&str> {
+        let hosts = self.list.iter().flat_map(|list| &list.hosts);
+        hosts.map(|host| host.value.as_str()).collect()
+    }
+}
+
+#[test]
+fn a_warned_leader_goes_on_alone_until_before_an_unlisted_host_may_lead() {
+    let mut site = Site::alone();
+    assert_eq!(site.listed(), ["web1"]);
+    assert!(site.bench.asks("DropSwitchover"));
+    site.bench.pass(UNLISTED_WAIT - ms(10_000));
+    assert!(site.bench.leads());
+    site.bench.pass(ms(4_000));
+    assert!(!site.bench.leads());
+}
+
+#[test]
+fn no_leader_goes_on_alone_unwarned() {
+    let mut site = Site::backed();
+    site.run(ms(4_000), &[]);
+    assert_eq!(site.list, None);
+    site.bench.pass(D);
+    assert!(!site.bench.leads());
+}
+
+#[test]
+fn a_lone_list_counts_only_once_the_store_has_confirmed_it() {
+    let mut site = Site::backed();
+    site.run(ms(4_000), &[]);
+    site.warn();
+    (0..20).for_each(|_| site.prove(&[]));
+    assert_eq!(written(&site.bench).unwrap().1, ["web1"]);
+    site.bench.pass(D);
+    assert!(!site.bench.leads() && !site.bench.asks("DropSwitchover"));
+}
+
+#[test]
+fn beside_a_voter_the_warning_is_answered_once_the_list_lacks_the_host_that_stops() {
+    let mut site = Site::backed();
+    site.warn();
+    site.run(ms(1_000), &[2]);
+    assert!(!site.bench.asks("DropSwitchover"));
+    site.run(ms(2_000), &[2]);
+    assert!(site.bench.asks("DropSwitchover"));
+    assert_eq!(site.listed(), ["web1", "web2"]);
+    site.run(ms(4_000), &[]);
+    assert_eq!(site.list, None);
+}
+
+#[test]
+fn the_guard_goes_if_the_store_keeps_its_quorum() {
+    let mut site = Site::alone();
+    site.run(ms(20_000), &[]);
+    assert_eq!(site.list, None);
+}
+
+#[test]
+fn a_lone_leader_needs_a_host_as_soon_as_it_has_sent_a_list_with_it() {
+    let mut site = Site::alone();
+    (0..20).for_each(|_| site.prove(&[2]));
+    assert_eq!(written(&site.bench).unwrap().1, ["web1", "web2"]);
+    site.bench.pass(D);
+    assert!(!site.bench.leads());
+}
+
+#[test]
+fn a_lone_leader_outlasts_its_session_but_not_its_service() {
+    let Site {
+        mut bench,
+        index,
+        number,
+        ..
+    } = Site::alone();
+    bench.pass(ms(1_500));
+    bench.answer_read(left(index + 1, "web1", number));
+    bench.pass(D * 2);
+    assert!(bench.leads() && bench.asks("DestroySession"));
+    bench.step(Event::Health(Health::Bad("it is ill".to_owned())));
+    assert!(!bench.leads());
+}
