@@ -11,6 +11,7 @@ mod keepalived;
 mod kubeadm;
 mod no_root;
 mod patroni;
+mod reboot;
 mod recipes;
 mod renewal;
 mod service;
@@ -32,6 +33,7 @@ fn main() -> ExitCode {
     let trials = setup::trials()
         .into_iter()
         .chain(service::trials())
+        .chain(reboot::trials())
         .chain(trouble::trials())
         .chain(walls::trials())
         .chain(no_root::trials())

@@ -145,6 +145,24 @@ impl Machine {
         });
     }
 
+    /// Stops its services in order, and then switches it off.
+    pub fn shut_down(&mut self) -> Result<(), Error> {
+        self.run(&["systemctl", "start", "--no-block", "poweroff.target"])?;
+        let ended = until("systemd to end", BOOT_LIMIT, || {
+            match kill(self.init, None) {
+                Ok(()) => Err("it still runs".to_owned()),
+                Err(_) => Ok(()),
+            }
+        });
+        ended.map_err(|what| Error::Boot {
+            what,
+            console: self.console.tail(40),
+        })?;
+        self.init = Pid::from_raw(0);
+        self.power_off();
+        Ok(())
+    }
+
     /// Boots it with an empty disk and another machine id.
     pub fn reinstall(&mut self) -> Result<(), Error> {
         self.erase();

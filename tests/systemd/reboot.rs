@@ -1,0 +1,85 @@
+//! Shuts a machine down while the witness is off, so that the private etcd loses its quorum.
+
+use std::time::{Duration, Instant};
+
+use libtest_mimic::Trial;
+use vip_lab::observer::measure;
+use vip_lab::parts::Part;
+
+use crate::hosts::{Hosts, VIP};
+use crate::setup::{HAPROXY, NAMES, lead, trial, until_ready, watch};
+use crate::site::Outcome;
+
+const VERDICT: &str = "vip-elector status --check || true";
+const ALONE: &str = "AT RISK: ...leads alone...the others wait for 10 minutes...";
+const WAITS: &str =
+    "...switch the leader off first, and then run `vip-elector failover --force`...";
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let name = "a_leader_goes_on_alone_after_a_shutdown_and_the_others_wait_for_it";
+    vec![trial(
+        name,
+        ("setup.md", NAMES),
+        Part::Etcd34,
+        HAPROXY,
+        reboots,
+    )]
+}
+
+fn reboots(hosts: &mut Hosts) -> Outcome {
+    let addresses = watch(hosts)?;
+    hosts.follow("Three machines")?;
+    lead(hosts, "lb1")?;
+    let since = Instant::now();
+
+    // A daemon that stops without its etcd leaves no list behind.
+    hosts.machines[2].power_off();
+    hosts.run("lb2", "systemctl stop vip-elector@vip")?;
+    hosts.shows(
+        "lb1",
+        "vip-elector status || true",
+        "...it gives the address up...",
+    )?;
+    hosts.run("lb2", "systemctl start vip-elector@vip")?;
+    hosts.shows(
+        "lb1",
+        "vip-elector status || true",
+        "...lb2 vouches for it...",
+    )?;
+
+    // The standby goes. Two return, and do not reach the leader.
+    hosts.machines[1].shut_down()?;
+    hosts.shows("lb1", VERDICT, ALONE)?;
+    hosts.run("lb1", "ip route add blackhole 192.168.227.12/31")?;
+    hosts.machines[1].power_on()?;
+    hosts.machines[2].power_on()?;
+    hosts.shows("lb2", VERDICT, WAITS)?;
+    hosts.run("lb1", "ip route del blackhole 192.168.227.12/31")?;
+    until_ready(hosts)?;
+    let tenures = measure::tenures(&addresses.events()?, VIP);
+    assert_eq!(
+        measure::gap(&tenures, since..Instant::now()),
+        Duration::ZERO
+    );
+
+    // The leader goes.
+    hosts.machines[2].power_off();
+    hosts.machines[0].shut_down()?;
+    hosts.shows("lb2", VERDICT, ALONE)?;
+    let tenures = measure::tenures(&addresses.events()?, VIP);
+    assert_eq!(
+        measure::overlap(&tenures, &[], since..Instant::now()),
+        Duration::ZERO
+    );
+
+    // Its successor never returns.
+    hosts.machines[1].power_off();
+    hosts.machines[1]
+        .network()
+        .ip(&["link", "set", "eth0", "down"])?;
+    hosts.machines[0].power_on()?;
+    hosts.machines[2].power_on()?;
+    hosts.shows("lb1", VERDICT, WAITS)?;
+    hosts.run("lb1", "vip-elector failover --force")?;
+    hosts.shows("lb1", "ip -brief address", "...192.168.227.200/32...")
+}
