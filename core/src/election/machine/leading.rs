@@ -13,7 +13,7 @@ use super::tenure::Tenure;
 use super::times::RECOVERY;
 use super::{CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::backoff::jitter;
-use crate::election::call::{Answer, Call, Change, Failure, OpId, Pending};
+use crate::election::call::{Answer, Call, Change, Failure, FailureKind, OpId, Pending};
 use crate::election::candidate::Request;
 use crate::election::health::Health;
 use crate::election::lease::Lease;
@@ -29,8 +29,8 @@ use crate::election::time::Timestamp;
 /// handed over because it stops.
 const NEWS_DELAY: Duration = Duration::from_secs(1);
 
-/// The pause before the key is restored again, if that has not worked.
-const RESTORE_PAUSE: Duration = Duration::from_secs(1);
+/// The pause before the key is restored or a request is deleted again, if that has not worked.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Leading {
@@ -358,15 +358,15 @@ impl Leading {
                 .as_ref()
                 .is_some_and(|attempt| attempt.answered_by(op).is_some())
         {
-            // The answer does not matter: this leader does not follow the request, and neither does
-            // the next one.
-            *attempt = None;
+            // No leader follows this request, but no other one can be made while it stands.
+            let is_lost = result.is_err_and(|failure| failure.kind == FailureKind::Unavailable);
+            *attempt = is_lost.then_some(Attempt::Due(now + RETRY_PAUSE));
             return None;
         }
         self.restore.as_ref()?.answered_by(op)?;
         core.note(StoreOperation::Locking, &result);
         // The next confirm will show whether that worked.
-        self.restore = Some(Attempt::Due(now + RESTORE_PAUSE));
+        self.restore = Some(Attempt::Due(now + RETRY_PAUSE));
         None
     }
 

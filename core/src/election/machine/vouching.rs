@@ -1,8 +1,8 @@
 //! Pure: for whom this host vouches.
 //!
 //! To refuse is always safe, and so is to vouch, as long as the promise is kept. But a host vouches for one tenure
-//! only. If two hosts ever believe that they lead, the earlier one thus loses its lease. And it carries a leader
-//! over a silent store, but not past a host that could do better.
+//! only. If two hosts ever believe that they lead, the earlier one thus loses its lease if it has a voter. And it
+//! carries a leader over a silent store, but not past a host that could do better.
 
 use alloc::collections::VecDeque;
 

@@ -17,7 +17,7 @@ use crate::election::time::Timestamp;
 
 /// For how long a warning counts. A member of the private etcd has stopped by then, so a store that answers has kept its
 /// quorum, or has it again.
-const WARNING_LASTS: Duration = Duration::from_secs(20);
+const WARNING_LASTS: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Warning {

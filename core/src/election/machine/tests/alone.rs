@@ -124,7 +124,7 @@ fn beside_a_voter_the_warning_is_answered_once_the_list_lacks_the_host_that_stop
 #[test]
 fn the_guard_goes_if_the_store_keeps_its_quorum() {
     let mut site = Site::alone();
-    site.run(ms(20_000), &[]);
+    site.run(ms(30_000), &[]);
     assert_eq!(site.list, None);
 }
 
@@ -151,4 +151,13 @@ fn a_lone_leader_outlasts_its_session_but_not_its_service() {
     assert!(bench.leads() && bench.asks("DestroySession"));
     bench.step(Event::Health(Health::Bad("it is ill".to_owned())));
     assert!(!bench.leads());
+}
+
+#[test]
+fn a_warning_is_deleted_again_if_the_store_has_not_answered() {
+    let mut site = Site::alone();
+    site.bench
+        .answer("DropSwitchover", Err(failure(FailureKind::Unavailable)));
+    site.run(ms(2_000), &[]);
+    assert!(site.bench.asks("DropSwitchover"));
 }
