@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow};
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
-use vip_core::election::call::{Failure, FailureKind};
+use vip_core::election::call::Failure;
 use vip_core::election::candidate::QUORUM_ENDS;
 use vip_core::election::lock::LockState;
 use vip_store::admin::{Admin, Freshness};
@@ -25,8 +25,10 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) async fn run() {
-    // systemd also runs this after etcd has ended by itself.
-    if std::env::var_os("MAINPID").is_none() {
+    // systemd also runs this after etcd has ended by itself. A member that was disabled, as by `leave`, does not return.
+    if std::env::var_os("MAINPID").is_none()
+        || system::systemctl(&["is-enabled", files::ETCD]).is_err()
+    {
         return;
     }
     join_all(system::installed_groups().keys().map(async |name| {
@@ -43,68 +45,68 @@ pub(super) async fn run() {
 async fn warn_leaders(name: &str) -> anyhow::Result<()> {
     let config = load(name)?;
     let store = store::client(&config)?;
-    let warned = async {
-        if has_bare_majority(&store.servers(REQUEST_TIMEOUT).await?.voters) {
-            for group in &config.groups {
-                warn_leader(&store, group).await?;
-            }
-        }
-        Ok(())
-    };
-    match warned.await {
-        Ok(()) => Ok(()),
-        Err(Failure { message, .. }) => bail!(message),
+    let servers = store
+        .servers(REQUEST_TIMEOUT)
+        .await
+        .map_err(|failure| anyhow!(failure.message))?;
+    if !takes_quorum(&servers.voters, &std::env::var("ETCD_NAME")?) {
+        return Ok(());
     }
+    for group in &config.groups {
+        let mut warning = None;
+        while !matches!(take_step(&store, group, &mut warning).await, Ok(true)) {
+            sleep(POLL_PAUSE).await;
+        }
+    }
+    Ok(())
 }
 
-fn has_bare_majority(servers: &[Server]) -> bool {
-    let up = servers.iter().filter(|server| server.is_up == Some(true));
-    up.count() == servers.len() / 2 + 1
+/// A member counts as up only while it has a raft leader, and so a quorum.
+fn takes_quorum(servers: &[Server], own: &str) -> bool {
+    let up = Vec::from_iter(servers.iter().filter(|server| server.is_up == Some(true)));
+    up.iter().any(|server| server.name == own) && 2 * (up.len() - 1) <= servers.len()
 }
 
-/// Returns when the leader has deleted the warning, or if no other host leads or is about to.
-async fn warn_leader(store: &impl Admin, group: &Group) -> Result<(), Failure> {
+/// Returns whether the leader has deleted the `warning` with this index, or no other host leads or is about to.
+async fn take_step(
+    store: &impl Admin,
+    group: &Group,
+    warning: &mut Option<u64>,
+) -> Result<bool, Failure> {
     let (key, own) = (group.name(), &group.trigger_value);
-    let (leader, index) = loop {
-        let entries = store.read_entries(key, REQUEST_TIMEOUT).await?.read;
-        match store
-            .read_lock(key, Freshness::Confirmed, REQUEST_TIMEOUT)
-            .await?
-            .lock
-        {
-            LockState::Held { value, .. } if value == *own => return Ok(()),
-            LockState::Held { value, .. } => {
-                match store
-                    .ask_for_switchover(key, Some(QUORUM_ENDS), REQUEST_TIMEOUT)
-                    .await
-                {
-                    Err(failure) if failure.kind == FailureKind::Changed => {}
-                    written => break (value, written?),
-                }
-            }
-            _ if entries.candidates.iter().all(|host| host.value == *own) => return Ok(()),
-            LockState::Missing
-            | LockState::Released { .. }
-            | LockState::Abandoned { .. }
-            | LockState::NotALock { .. } => {}
-        }
-        sleep(POLL_PAUSE).await;
+    let entries = store.read_entries(key, REQUEST_TIMEOUT).await?.read;
+    let lock = store
+        .read_lock(key, Freshness::Confirmed, REQUEST_TIMEOUT)
+        .await?
+        .lock;
+    let LockState::Held { value: leader, .. } = lock else {
+        return Ok(entries.candidates.iter().all(|host| host.value == *own));
     };
-    loop {
-        sleep(POLL_PAUSE).await;
-        let entries = store.read_entries(key, REQUEST_TIMEOUT).await?.read;
-        if entries.request.is_none_or(|request| request.index != index) {
-            let voters = entries.voters.map(|read| read.voters.hosts.len());
-            let outcome = match voters {
-                Some(1) => "keeps the address alone for up to 10 minutes",
-                Some(_) | None => "keeps the address only while other hosts vouch for it",
-            };
-            say(format!(
-                "etcd has no quorum without this machine: the leader of {key}, {leader:?}, {outcome}"
-            ));
-            return Ok(());
-        }
+    if leader == *own {
+        return Ok(true);
     }
+    let Some(index) = *warning else {
+        *warning = Some(
+            store
+                .ask_for_switchover(key, Some(QUORUM_ENDS), REQUEST_TIMEOUT)
+                .await?,
+        );
+        return Ok(false);
+    };
+    if entries
+        .request
+        .is_some_and(|request| request.index == index)
+    {
+        return Ok(false);
+    }
+    let how = match entries.voters.map(|read| read.voters.hosts.len()) {
+        Some(1) => "alone, for up to 10 minutes",
+        Some(_) | None => "only while other hosts vouch for it",
+    };
+    say(format!(
+        "etcd has no quorum without this machine: {leader:?} keeps the address of {key} {how}"
+    ));
+    Ok(true)
 }
 
 /// Loads a group without the environment, which is etcd's.
@@ -124,18 +126,24 @@ fn load(name: &str) -> anyhow::Result<Config> {
 
 #[cfg(test)]
 mod tests {
+    use std::ops::Range;
+
     use super::*;
 
     #[test]
     fn only_the_member_that_takes_the_quorum_away_warns() {
-        let warns = |(up, all)| {
-            has_bare_majority(&Vec::from_iter((0..all).map(|number| Server {
+        let warns = |(up, all): (Range<u8>, u8)| {
+            let servers = (0..all).map(|number| Server {
                 name: format!("m{number}"),
                 addresses: Vec::new(),
-                is_up: Some(number < up),
-            })))
+                is_up: Some(up.contains(&number)),
+            });
+            takes_quorum(&Vec::from_iter(servers), "m0")
         };
-        assert_eq!([(2, 3), (3, 4), (3, 5)].map(warns), [true; 3]);
-        assert_eq!([(3, 3), (1, 3), (4, 4), (4, 5)].map(warns), [false; 4]);
+        assert_eq!([(0..2, 3), (0..3, 4), (0..3, 5)].map(warns), [true; 3]);
+        assert_eq!(
+            [(0..3, 3), (1..3, 3), (0..0, 3), (0..4, 5)].map(warns),
+            [false; 4]
+        );
     }
 }
