@@ -212,11 +212,16 @@ pub enum Fault {
     ForeignAddress { whom: Target },
     /// A machine that is no host of the group has the address.
     Stranger { announces: bool },
+    /// The host shuts down in order: its daemon stops, it warns the leader if the store needs it for a quorum, and its server
+    /// stops. When the fault ends, it boots.
+    Reboot { whom: Target },
+    /// Somebody warns the leader that the store is about to lose its quorum, and stops nothing.
+    StrayWarning,
 }
 
 impl Fault {
     /// The names of all kinds, as returned by [`kind`](Self::kind).
-    const KINDS: [&str; 52] = [
+    const KINDS: [&str; 54] = [
         "kill",
         "freeze",
         "freeze daemon and server",
@@ -269,6 +274,8 @@ impl Fault {
         "preferred check fails",
         "foreign address",
         "address on a stranger",
+        "reboot",
+        "stray warning",
     ];
 
     /// Returns the names of the kinds that the schedules of one group have on a store.
@@ -344,6 +351,8 @@ impl Fault {
             Self::FailPreferredCheck { .. } => 49,
             Self::ForeignAddress { .. } => 50,
             Self::Stranger { .. } => 51,
+            Self::Reboot { .. } => 52,
+            Self::StrayWarning => 53,
         }]
     }
 
@@ -366,6 +375,7 @@ impl Fault {
             | Self::FreezeBoth { whom }
             | Self::FreezeServer { whom }
             | Self::Crash { whom }
+            | Self::Reboot { whom }
             | Self::Stop { whom }
             | Self::Reconfigure { whom, .. }
             | Self::CutAgent { whom, .. }
@@ -411,6 +421,7 @@ impl Fault {
             | Self::RestoreAsNewCluster
             | Self::CopyKeys
             | Self::Silence
+            | Self::StrayWarning
             | Self::Stranger { .. }
             | Self::Replay => None,
         }

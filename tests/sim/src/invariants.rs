@@ -14,7 +14,8 @@
 //! - No session leads a group after it has sent a release or a handover of its lock.
 //! - No host has the address for longer than its lock-delay after the true sending time of the
 //!   request that last proved its lock, or of the last question that another host has answered by
-//!   vouching for it.
+//!   vouching for it. A running leader vouches for itself once the store has confirmed a list with no other host.
+//! - Such a list is sent only after a warning, and is never direct.
 //! - No lease lasts until another host may lead by a list of voters that is in force or can still be
 //!   carried out. No host takes the lock as unguarded beside a list that it is not on.
 //! - With the shipped settings, each [`Promise`] is kept in time.

@@ -9,6 +9,7 @@ mod mix;
 mod moves;
 mod plan;
 mod ports;
+mod reboots;
 mod scenarios;
 mod several;
 mod shipped;
@@ -26,6 +27,7 @@ use vip_core::election::voters;
 use vip_store::access::StoreKind;
 
 pub use self::busy::has_busy_kernel;
+pub use self::reboots::{has_reboot, has_stray_warnings};
 pub use self::scenarios::has_scenario;
 use crate::fault::{Fault, Record, Target};
 use crate::group::Identity;
@@ -105,6 +107,8 @@ pub struct HostPlan {
     pub witness: bool,
     /// Whether it runs an earlier version, which does not know about voters.
     pub old: bool,
+    /// Whether it knows voters, but not the warning that the store loses its quorum, like 0.2 to 0.4.0.
+    pub drops_warnings: bool,
     /// Whether its daemon starts without knowing the health of the host.
     pub unknown: bool,
     /// The feature that Consul's ACL refuses to it, if any.
@@ -127,7 +131,7 @@ pub struct Timed {
 impl Schedule {
     /// Draws the schedule of a seed, on Consul. The same seed always gives the same schedule.
     pub fn draw(seed: u64) -> Self {
-        busy::add(Self::draw_with_prompt_kernels(seed))
+        Self::draw_on(StoreKind::Consul, seed)
     }
 
     fn draw_with_prompt_kernels(seed: u64) -> Self {
@@ -145,6 +149,9 @@ impl Schedule {
         }
         if has_scenario(seed) {
             return scenarios::draw(seed);
+        }
+        if has_reboot(seed) {
+            return reboots::draw(seed);
         }
         if moves::has(seed) {
             return moves::draw(seed);
@@ -173,10 +180,15 @@ impl Schedule {
 
     /// Draws the schedule of a seed whose processes have several groups.
     pub fn draw_several(store: StoreKind, seed: u64) -> Self {
-        match store {
-            StoreKind::Consul => busy::add(several::draw(seed)),
-            StoreKind::Etcd => etcd::convert(busy::add(several::draw(seed))),
-        }
+        several::draw(seed).complete(store)
+    }
+
+    /// Adds the faults that schedules of every kind may have, and those of the store.
+    fn complete(self, store: StoreKind) -> Self {
+        reboots::add_stray_warnings(match store {
+            StoreKind::Consul => busy::add(self),
+            StoreKind::Etcd => etcd::convert(busy::add(self)),
+        })
     }
 
     /// Returns a schedule of one group on Consul.
@@ -208,10 +220,7 @@ impl Schedule {
 
     /// Draws the schedule of a seed on either store.
     pub fn draw_on(store: StoreKind, seed: u64) -> Self {
-        match store {
-            StoreKind::Consul => Self::draw(seed),
-            StoreKind::Etcd => etcd::convert(Self::draw(seed)),
-        }
+        Self::draw_with_prompt_kernels(seed).complete(store)
     }
 
     /// Returns the same schedule without some of its faults.
@@ -338,6 +347,7 @@ impl Schedule {
             matches!(
                 fault,
                 Fault::Crash { .. }
+                    | Fault::Reboot { .. }
                     | Fault::Replace { .. }
                     | Fault::NoMemory { .. }
                     | Fault::Restore
@@ -431,6 +441,9 @@ impl HostPlan {
         }
         if self.old {
             words += ", earlier version";
+        }
+        if self.drops_warnings {
+            words += ", drops warnings";
         }
         if let Some(feature) = self.denied {
             words += &format!(", denied {feature:?}");

@@ -21,6 +21,8 @@ pub struct Tally {
     /// How often two hosts answered and were excused: by the documented exception, and by what kept the question to the
     /// network from showing it.
     pub excused: BTreeMap<(&'static str, &'static str), u64>,
+    /// The longest of those overlaps, by the exception.
+    pub longest_overlap: BTreeMap<&'static str, Duration>,
     /// The longest time from the end of the last fault to a stable leader.
     pub longest_recovery: Duration,
     /// The longest time from the end of a leader's daemon to another leader, if nothing else went
@@ -66,6 +68,10 @@ impl Tally {
         for (cause, count) in &other.excused {
             *self.excused.entry(*cause).or_default() += count;
         }
+        for (cause, time) in &other.longest_overlap {
+            let longest = self.longest_overlap.entry(cause).or_default();
+            *longest = (*time).max(*longest);
+        }
         self.longest_recovery = self.longest_recovery.max(other.longest_recovery);
         for (longest, other) in self.longest_takeover.iter_mut().zip(other.longest_takeover) {
             *longest = other.max(*longest);
@@ -88,6 +94,9 @@ impl fmt::Display for Tally {
             f,
             "longest takeover from a dead daemon: {agent:.1} s by its agent, {peers:.1} s by other hosts"
         )?;
+        for (cause, time) in &self.longest_overlap {
+            writeln!(f, "longest overlap, {cause}: {:.1} s", time.as_secs_f64())?;
+        }
         for (title, counts) in [("faults", &self.faults), ("seen", &self.seen)] {
             writeln!(f, "{title}:")?;
             for (what, count) in counts {

@@ -17,6 +17,7 @@ mod fence;
 mod first_leader;
 mod groups;
 mod lists;
+mod lone_leader;
 mod notes;
 mod observer;
 mod operator;
@@ -28,6 +29,7 @@ mod raft;
 mod replies;
 mod requests;
 mod restore;
+mod shutdown;
 mod state;
 mod strangers;
 mod strikes;
@@ -338,6 +340,7 @@ impl<'a> World<'a> {
             Event::Expire { seat, token } => self.expire(seat, token),
             Event::Start { host } => self.start(host),
             Event::TooLong { host, process } => self.too_long(host, process),
+            Event::ShutDown { host } => self.shut_down(host),
             Event::Strike(number) => self.strike(number),
             Event::Mend(number) => self.mend(number),
             Event::Healed => self.healed(),

@@ -2,7 +2,7 @@
 //!
 //! [`Rule`](crate::election::rules::Rule) is released, so it cannot get variants for them.
 
-/// A rule of a check that only prefers, of a first leader, or of a restart.
+/// A rule of a check that only prefers, of a first leader, of a restart, or of a leader that lists only itself.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -25,6 +25,22 @@ pub enum FeatureRule {
     TenureIsRetracted,
     /// A process ends the session of the one before it that no note names. If broken, that session runs out.
     PredecessorIsEnded,
+    /// A leader knows the warning that the store loses its quorum. If broken, it drops that as 0.4.0 does.
+    WarningIsHeeded,
+    /// If nobody vouches for it then, it lists only itself. If broken, it removes the guard.
+    WarnedLeaderListsItself,
+    /// No other leader does. If broken, each does that has no voter.
+    LoneListNeedsWarning,
+    /// That list is not direct. If broken, it is.
+    LoneListIsNotDirect,
+    /// It counts once the store has confirmed it. If broken, it counts from when it is sent.
+    LoneListIsConfirmed,
+    /// The leader deletes the warning only then. If broken, it does so at once.
+    WarningWaitsForList,
+    /// A warning counts for 30 s. If broken, it counts for the whole tenure.
+    WarningExpires,
+    /// It no longer counts once another host has vouched. If broken, it still does.
+    VoterEndsWarning,
 }
 
 impl FeatureRule {
@@ -39,5 +55,13 @@ impl FeatureRule {
         Self::PreparedLeaderGivesWay,
         Self::TenureIsRetracted,
         Self::PredecessorIsEnded,
+        Self::WarningIsHeeded,
+        Self::WarnedLeaderListsItself,
+        Self::LoneListNeedsWarning,
+        Self::LoneListIsNotDirect,
+        Self::LoneListIsConfirmed,
+        Self::WarningWaitsForList,
+        Self::WarningExpires,
+        Self::VoterEndsWarning,
     ];
 }

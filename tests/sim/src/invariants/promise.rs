@@ -33,6 +33,10 @@ pub enum Promise {
     TenureIsTakenBack,
     /// If nothing else has gone wrong, a daemon that finds no note ends the session of the one before it.
     PredecessorGoes,
+    /// While one machine is off, an orderly reboot of another costs no more than a handover.
+    RebootIsFree,
+    /// A leader that reaches the store does not list only itself after its warning is over.
+    LoneListGoes,
 }
 
 impl Promise {
@@ -41,12 +45,13 @@ impl Promise {
         match self {
             Self::IllLetsGo => Duration::from_secs(5),
             Self::StaleGivesWay => Duration::from_secs(20),
-            Self::RestartIsFree => Duration::ZERO,
+            Self::RestartIsFree | Self::RebootIsFree => Duration::ZERO,
             Self::PredecessorGoes | Self::TenureIsTakenBack => Duration::from_secs(1),
             Self::FailingHandsOverAtOnce | Self::PreparedGivesWay => Duration::from_secs(2),
             Self::SomebodyLeads
             | Self::FailingHandsOver
             | Self::LongWaitShows
+            | Self::LoneListGoes
             | Self::EveryDaemonVotes
             | Self::EveryVoterExists => CATCHING_UP,
         }
@@ -58,6 +63,8 @@ impl Promise {
             Self::IllLetsGo => "an ill host with the address",
             Self::StaleGivesWay => "a leader without its agent",
             Self::RestartIsFree => "address lost to a restart",
+            Self::RebootIsFree => "address lost to a reboot",
+            Self::LoneListGoes => "a lone list stays",
             Self::SomebodyLeads => "a fit host waits in vain",
             Self::LongWaitShows => "a long wait without a word",
             Self::EveryDaemonVotes => "a daemon that is no voter",

@@ -64,6 +64,12 @@ pub enum Violation {
     SlowMigration(usize),
     /// This host was handed the lock although its preferred check fails.
     FailingSuccessor(usize),
+    /// This leader lists only itself, although no warning counts.
+    UnwarnedLoneList(usize),
+    /// This leader lists only itself, in a direct list.
+    DirectLoneList(usize),
+    /// This leader deletes a warning before it can do without the store.
+    EarlyAnswer(usize),
     /// A violation in this one of several groups.
     InGroup(usize, Box<Self>),
 }
@@ -88,6 +94,9 @@ impl Violation {
             Self::LostToStranger(_) => "address lost to a stranger",
             Self::SlowMigration(_) => "an outage in a migration",
             Self::FailingSuccessor(_) => "a handover to a failing host",
+            Self::UnwarnedLoneList(_) => "a lone list without a warning",
+            Self::DirectLoneList(_) => "a direct lone list",
+            Self::EarlyAnswer(_) => "a warning answered too early",
             Self::Idle(_) => "a session that nobody uses",
             Self::LockedForNobody(_) => "a key locked for nobody",
             Self::TooManyRequests(..) => "too many requests under way",
@@ -169,6 +178,9 @@ impl fmt::Display for Violation {
             | Self::BesideStranger(host)
             | Self::LostToStranger(host)
             | Self::SlowMigration(host)
+            | Self::UnwarnedLoneList(host)
+            | Self::DirectLoneList(host)
+            | Self::EarlyAnswer(host)
             | Self::FailingSuccessor(host) => {
                 write!(f, "{} (host{host})", self.kind())
             }

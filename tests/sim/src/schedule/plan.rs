@@ -136,6 +136,7 @@ fn host(draw: &mut Rng, common: &Common, number: usize) -> HostPlan {
         vouch: common.vouch,
         witness: false,
         old: draw.u8(..24) == 0,
+        drops_warnings: false,
         unknown: common.unknown,
         denied: common.denied,
         is_moved: false,

@@ -34,7 +34,7 @@ pub(super) fn draw(seed: u64) -> Schedule {
     }
 }
 
-fn lasting(at: Duration, time: Duration, fault: Fault) -> Timed {
+pub(super) fn lasting(at: Duration, time: Duration, fault: Fault) -> Timed {
     let until = at + time;
     Timed { at, until, fault }
 }
@@ -131,7 +131,7 @@ fn migration(draw: &mut Rng, hosts: &mut [HostPlan]) -> Vec<Timed> {
 }
 
 /// Draws an ordinary fault at about the time of a step of the scenario.
-fn disturbance(draw: &mut Rng, hosts: &[HostPlan], steps: &[Timed]) -> Timed {
+pub(super) fn disturbance(draw: &mut Rng, hosts: &[HostPlan], steps: &[Timed]) -> Timed {
     let step = steps[draw.usize(..steps.len())];
     let near = [step.at, step.until][draw.usize(..2)].max(CALM);
     let distance = spread(draw, 1.0, 5_000.0);

@@ -141,9 +141,18 @@ impl World<'_> {
         let [other, taker] = pair;
         let hidden = self.hosts[taker].taking.hidden[other.host];
         let hidden = hidden.ok_or(Violation::Unasked(taker.host, other.host, exception))?;
+        let longest = self
+            .tally
+            .longest_overlap
+            .entry(exception.name())
+            .or_default();
+        *longest = (self.now - self.hosts[taker].taking.at).max(*longest);
         let overlaps = &mut self.groups[taker.group].overlaps;
         if !overlaps.contains(&(taker.host, other.host)) {
             overlaps.push((taker.host, other.host));
+            if self.hosts[other].lone.is_confirmed {
+                self.tally.saw("overlaps beside a lone list");
+            }
             *self
                 .tally
                 .excused

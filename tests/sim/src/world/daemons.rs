@@ -17,7 +17,8 @@ impl World<'_> {
     /// Starts the daemon as a supervisor does, unless it is already running or the host has no
     /// power. It waits for rtnl and nftables.
     pub(super) fn start(&mut self, host: usize) {
-        if self.hosts[host].process.is_some() || self.hosts[host].off > 0 {
+        let machine = &self.hosts[host];
+        if machine.process.is_some() || machine.off > 0 || machine.shutdown.is_some() {
             return;
         }
         if self.hosts[host].locks.are_held() {

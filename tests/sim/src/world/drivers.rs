@@ -163,6 +163,7 @@ impl World<'_> {
 
     /// Carries out the actions of the machine, then passes its newest order on to the VIP task.
     pub(super) fn do_all(&mut self, seat: Seat, actions: Vec<Action>) {
+        self.vouch_for_itself(seat);
         for action in actions {
             match action {
                 Action::Call { op, call, timeout } => self.call(seat, op, call, timeout),
@@ -226,6 +227,7 @@ impl World<'_> {
         self.trace
             .say(self.now, Who::Seat(seat), || "leads no longer".to_owned());
         self.hosts[seat].led_until = self.now;
+        self.end_lone_tenure(seat);
         self.look_at_end_of_tenure(seat);
         if self
             .schedule

@@ -87,6 +87,8 @@ pub(super) enum Event {
     TooLong { host: usize, process: u64 },
     /// The daemons ask their agents about the check, and the promises are looked at.
     Poll,
+    /// A host that shuts down takes its next step.
+    ShutDown { host: usize },
     /// A fault begins.
     Strike(usize),
     /// A fault ends.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use vip_core::election::health::Health;
 use vip_core::election::lease::LeaseTerms;
 use vip_core::election::lock::{LockProof, LockState};
-use vip_core::election::machine::{Machine, Options, Params};
+use vip_core::election::machine::{FeatureRule, Machine, Options, Params};
 use vip_core::election::note::PreviousSession;
 use vip_core::election::pacing::Pacing;
 use vip_core::election::peer::GroupId;
@@ -16,6 +16,7 @@ use vip_core::sharing::{LocalGroupId, SessionClass};
 use vip_core::vip::announce::Announcing;
 use vip_core::vip::reconcile::Reconciler;
 
+use super::lone_leader::LoneLeader;
 use super::{Event, World};
 use crate::election::{Election, Stop};
 use crate::group::{self, Seat};
@@ -110,6 +111,9 @@ impl World<'_> {
         if let Some(InternalRule::Feature(rule)) = self.game.broken_internal {
             machine.break_rule(rule);
         }
+        if plan.drops_warnings || plan.old {
+            machine.break_rule(FeatureRule::WarningIsHeeded);
+        }
         let reconciler = Reconciler::new(Announcing::of(ADDRESS));
         let mut election = Election::new(id, self.now, machine, reconciler, first);
         election.first_wait.knows_of_leader = knows_of_leader;
@@ -123,6 +127,7 @@ impl World<'_> {
         }
         let it = &mut self.hosts[seat];
         it.question = None;
+        it.lone = LoneLeader::default();
         it.told = plan.lock_delay;
         it.kernel.fence.join();
         it.kernel.setup = Setup {

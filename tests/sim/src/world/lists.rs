@@ -37,6 +37,7 @@ pub(super) struct SentList {
 impl World<'_> {
     /// Records a request if it writes a list.
     pub(super) fn record_list(&mut self, request: &Request, part: &Part) {
+        self.look_at_lone_request(part);
         let Call::Change(Change::SetVoters { index, voters, .. }) = &part.call else {
             return;
         };

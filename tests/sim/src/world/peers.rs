@@ -114,6 +114,7 @@ impl World<'_> {
             self.tally.saw("answers that a leader stood on");
         }
         election.vouched.push_back((by, question, voter));
+        self.hosts[seat].lone.hear_voter(asked_at);
         self.pump(host);
     }
 

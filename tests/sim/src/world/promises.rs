@@ -39,6 +39,7 @@ impl World<'_> {
         open.extend(self.owed_after_restart());
         open.extend(self.owed_by_first_leader());
         open.extend(self.owed_after_lost_note());
+        open.extend(self.owed_after_reboot());
         self.overdue.retain(|owed, _| open.contains(owed));
         for (promise, host) in open {
             let since = *self.overdue.entry((promise, host)).or_insert(self.now);
@@ -105,6 +106,7 @@ impl World<'_> {
             return open;
         }
         open.extend(self.owed_to_passing_hosts(leader, in_touch.clone()));
+        open.extend(self.owed_by_lone_leader(leader, list));
         for host in in_touch {
             let is_wanted = self.cluster.leader != Some(host) && !self.has_twin(host);
             if is_wanted && !list.is_some_and(|list| self.is_listed(host, list)) {
@@ -136,6 +138,7 @@ impl World<'_> {
         hosts
             .filter(|host| self.is_fit(Seat::first(*host)) && self.is_reached(Seat::first(*host)))
             .filter(|host| !self.may_hold_back(Seat::first(*host)))
+            .filter(|host| !self.hosts[*host].plan.witness)
             .map(|host| (promise, host))
             .collect()
     }

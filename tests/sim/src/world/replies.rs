@@ -85,7 +85,10 @@ impl World<'_> {
                     self.sessions
                         .taken_up(id, request.process, |id| store.has_session(id));
                 }
-                Ok(answer) => self.record_proof(request, part, answer),
+                Ok(answer) => {
+                    self.record_lone_answer(part, answer);
+                    self.record_proof(request, part, answer);
+                }
                 Err(refused) if refused.kind == FailureKind::LockDelayed => {
                     self.tally.saw("acquires refused by lock-delay")
                 }

@@ -15,8 +15,10 @@ use super::busy::Locks;
 use super::check::Check;
 use super::clients::Outage;
 use super::lists::SentList;
+use super::lone_leader::LoneLeader;
 use super::preference::PreferredCheck;
 use super::questions::Sight;
+use super::shutdown::Shutdown;
 use crate::clock::Clock;
 use crate::election::Election;
 use crate::fault::Record;
@@ -48,6 +50,7 @@ pub(super) struct Host {
     pub(super) check: Check,
     /// How many active faults keep the host without power.
     pub(super) off: u32,
+    pub(super) shutdown: Option<Shutdown>,
     /// When its daemon was last killed or frozen.
     pub(super) gone: Duration,
     /// When its daemon last sent a request that passes its liveness check.
@@ -104,6 +107,7 @@ pub(super) struct SeatState {
     pub(super) proven: Option<(LockProof, u32)>,
     /// When it last vouched for a leader.
     pub(super) vouched: Duration,
+    pub(super) lone: LoneLeader,
     /// When the request was sent whose answer has last given it a lease.
     pub(super) granted: Duration,
     /// From when its last lease counts, and when it ends.
@@ -158,6 +162,7 @@ impl Host {
             read_only: 0,
             check: Check::default(),
             off: 0,
+            shutdown: None,
             gone: Duration::ZERO,
             fed: Duration::ZERO,
             member: (schedule.seed as usize).wrapping_mul(host + 1) % SERVERS,

@@ -54,15 +54,10 @@ impl World<'_> {
                 self.nodes[host].frozen += 1;
             }
             Fault::FreezeServer { .. } | Fault::FreezeRaftLeader => self.nodes[host].frozen += 1,
-            Fault::Crash { .. } | Fault::Replace { .. } => {
-                self.die(host);
-                self.hosts[host].off += 1;
-                self.hosts[host].locks.blocked = None;
-                self.free_locks(host, Duration::MAX);
-                for it in &mut self.hosts[host].seats {
-                    it.kernel.remove();
-                }
-                self.take_down(host, false);
+            Fault::Crash { .. } | Fault::Replace { .. } => self.switch_off(host, false),
+            Fault::Reboot { .. } => self.begin_shutdown(host),
+            Fault::StrayWarning => {
+                self.warn(key);
             }
             Fault::Stop { .. } | Fault::Rename { .. } | Fault::Reconfigure { .. } => {
                 self.ask_to_stop(host)
@@ -220,7 +215,8 @@ impl World<'_> {
                 self.thaw_node(host);
             }
             Fault::FreezeServer { .. } | Fault::FreezeRaftLeader => self.thaw_node(host),
-            Fault::Crash { .. } | Fault::Replace { .. } => {
+            Fault::Crash { .. } | Fault::Replace { .. } | Fault::Reboot { .. } => {
+                self.end_shutdown(host);
                 if let Fault::Replace { .. } = fault {
                     self.hosts[host].plan.identity.machine =
                         group::machine(self.hosts.len() + number);
@@ -292,6 +288,7 @@ impl World<'_> {
             Fault::Silence => self.silence(true),
             Fault::ChangeRaftLeader
             | Fault::CopyKeys
+            | Fault::StrayWarning
             | Fault::Restart { .. }
             | Fault::Move { .. }
             | Fault::DeleteKey
@@ -308,6 +305,17 @@ impl World<'_> {
             | Fault::DeleteEntry { .. } => {}
         }
         self.reachability_changed();
+    }
+
+    pub(super) fn switch_off(&mut self, host: usize, in_order: bool) {
+        self.die(host);
+        self.hosts[host].off += 1;
+        self.hosts[host].locks.blocked = None;
+        self.free_locks(host, Duration::MAX);
+        for seat in &mut self.hosts[host].seats {
+            seat.kernel.remove();
+        }
+        self.take_down(host, in_order);
     }
 
     /// Cuts all hosts off from the store, or with `heal` ends that.

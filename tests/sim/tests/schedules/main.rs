@@ -16,19 +16,21 @@ use vip_sim::trace::Trace;
 mod busy_kernel;
 mod etcd;
 mod follow;
+mod reboots;
 mod regressions;
 mod scenarios;
 mod sharing;
 mod simulation;
 
 /// The kinds of fault that few schedules have.
-const RARE_FAULTS: [&str; 9] = [
+const RARE_FAULTS: [&str; 10] = [
     "address on a stranger",
     "foreign address",
     "host moved",
     "keys copied",
     "nftables held",
     "preferred check fails",
+    "reboot",
     "restart",
     "restored as a new cluster",
     "store silent",

@@ -46,6 +46,7 @@ fn host(number: usize) -> HostPlan {
         vouch: true,
         witness: false,
         old: false,
+        drops_warnings: false,
         unknown: false,
         denied: None,
         is_moved: false,

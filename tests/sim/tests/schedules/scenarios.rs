@@ -11,7 +11,7 @@ use vip_sim::tally::Tally;
 use vip_sim::trace::Trace;
 use vip_sim::world::RunOptions;
 
-use crate::assert_seen;
+use crate::{assert_seen, reboots};
 
 const STORES: [StoreKind; 2] = [StoreKind::Consul, StoreKind::Etcd];
 
@@ -31,7 +31,7 @@ const MUST_BE_SEEN: [(&str, u64); 12] = [
 ];
 
 /// The violation by which each broken rule shows.
-const NOTICED_AS: [(FeatureRule, &str); FeatureRule::ALL.len()] = [
+const NOTICED_AS: [(FeatureRule, &str); FeatureRule::ALL.len() - reboots::NOTICED_AS.len()] = [
     (
         FeatureRule::FailingLeaderHandsOver,
         "a failing leader stays",

@@ -10,7 +10,7 @@
 use core::time::Duration;
 
 use crate::election::candidate::{QUORUM_ENDS, Request};
-use crate::election::machine::MachineContext;
+use crate::election::machine::{FeatureRule, MachineContext};
 use crate::election::session::SessionId;
 use crate::election::status::NoVotersReason;
 use crate::election::time::Timestamp;
@@ -47,6 +47,8 @@ impl MachineContext {
             .iter()
             .filter_map(|known| known.answered)
             .max();
+        let index = index.filter(|_| self.keeps(FeatureRule::WarningIsHeeded));
+        let expires = self.keeps(FeatureRule::WarningExpires);
         let warning = &mut self.backing.warning;
         if let Some(index) = index.filter(|index| warning.is_none_or(|last| last.index != *index)) {
             *warning = Some(Warning {
@@ -55,7 +57,7 @@ impl MachineContext {
                 has_voter: false,
             });
         }
-        warning.take_if(|warning| now >= warning.at + WARNING_LASTS);
+        warning.take_if(|warning| expires && now >= warning.at + WARNING_LASTS);
         if let Some(warning) = warning {
             warning.has_voter |= last_answer > Some(warning.at);
         }
@@ -66,14 +68,15 @@ impl MachineContext {
         let warning = self.backing.warning;
         warning.is_some_and(|warning| {
             warning.index == request.index && self.backed() <= Some(warning.at)
-        })
+        }) && self.keeps(FeatureRule::WarningWaitsForList)
     }
 
     /// Without a contact, the next process on this host would not find itself on the list.
     pub(super) fn wants_lone_list(&self, now: Timestamp, own: &SessionId) -> bool {
-        self.backing
-            .warning
-            .is_some_and(|warning| !warning.has_voter)
+        let counts =
+            |warning: Warning| !warning.has_voter || !self.keeps(FeatureRule::VoterEndsWarning);
+        (self.backing.warning.is_some_and(counts) || !self.keeps(FeatureRule::LoneListNeedsWarning))
+            && self.keeps(FeatureRule::WarnedLeaderListsItself)
             && self.contact.is_some()
             && matches!(
                 self.wanted_voters(now, own),
@@ -83,6 +86,10 @@ impl MachineContext {
 
     /// Returns whether no list that may be in force names another host.
     pub(in crate::election::machine) fn lists_nobody_else(&self) -> bool {
-        self.backing.lists.iter().all(|list| list.others.is_empty())
+        let mut lists = self.backing.lists.iter();
+        match self.keeps(FeatureRule::LoneListIsConfirmed) {
+            true => lists.all(|list| list.others.is_empty()),
+            false => lists.next_back().is_none_or(|list| list.others.is_empty()),
+        }
     }
 }

@@ -11,7 +11,7 @@ use core::time::Duration;
 
 use super::SentList;
 use crate::election::lease::{Lease, LeaseTerms};
-use crate::election::machine::MachineContext;
+use crate::election::machine::{FeatureRule, MachineContext};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
 use crate::election::status::LongLeaseReason;
@@ -67,7 +67,8 @@ impl MachineContext {
             && self.backing.lock_index.is_some()
             && !usual.keeps(Rule::ShortListFollowsList);
         let voters = self.wanted_voters(now, own);
-        let has_voters = voters.is_ok() && (self.backed().is_some() || is_first);
+        let counts_itself = !self.keeps(FeatureRule::LoneListIsNotDirect);
+        let has_voters = (voters.is_ok() || counts_itself) && (self.backed().is_some() || is_first);
         let is_seldom = voters.is_ok_and(|all| all.iter().any(|it| it.voter == VoterKind::Seldom));
         let obstacle = if is_seldom {
             Some(LongLeaseReason::SeldomVoter)

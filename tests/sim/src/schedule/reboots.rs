@@ -1,0 +1,179 @@
+//! Pure: the schedules in which a leader is warned that the store loses its quorum.
+//!
+//! In one of 32, a machine is off and another one reboots. One in 13, of every kind, has warnings that no shutdown follows.
+
+use std::time::Duration;
+
+use fastrand::Rng;
+
+use super::scenarios::{disturbance, lasting};
+use super::{CALM, HostPlan, Schedule, Timed, millis, plan, spread};
+use crate::fault::{Fault, Record, Target, Ways};
+
+/// Returns whether the schedule of this seed has such a reboot, if each process has one group.
+pub const fn has_reboot(seed: u64) -> bool {
+    seed % 32 == 24
+}
+
+/// Returns whether the schedule of this seed has stray warnings, unless the outcome of its faults is checked exactly.
+pub const fn has_stray_warnings(seed: u64) -> bool {
+    seed % 13 == 12
+}
+
+/// The three hosts that have a server.
+#[derive(Clone, Copy)]
+struct Roles {
+    staying: usize,
+    rebooting: usize,
+    lost: usize,
+}
+
+pub(super) fn draw(seed: u64) -> Schedule {
+    let draw = &mut Rng::with_seed(seed);
+    let mut servers = [0, 1, 2];
+    draw.shuffle(&mut servers);
+    let [staying, rebooting, lost] = servers;
+    let roles = Roles {
+        staying,
+        rebooting,
+        lost,
+    };
+    let is_shipped = draw.bool();
+    let mut schedule = Schedule {
+        is_shipped,
+        ..Schedule::new(seed, hosts(draw, roles, is_shipped), Vec::new())
+    };
+    // Ten minutes take long to play, so it is mostly the short unlisted wait that runs out.
+    let long = match !is_shipped || draw.u8(..16) == 0 {
+        true => schedule.unlisted_wait() + millis(draw, 0, 40_000),
+        false => millis(draw, 45_000, 60_000),
+    };
+    let lost_at = CALM + millis(draw, 1_000, 2_000);
+    let at = lost_at
+        + match draw.u8(..8) {
+            0 => spread(draw, 10.0, 10_000.0),
+            _ => millis(draw, 10_000, 12_000),
+        };
+    let mut downtime = || match draw.u8(..4) {
+        0 => long,
+        _ => spread(draw, 5_000.0, 30_000.0),
+    };
+    let whom = Target::Host(lost);
+    let loss = lasting(lost_at, at - lost_at + downtime(), Fault::Crash { whom });
+    let whom = Target::Host(rebooting);
+    let reboot = lasting(at, downtime(), Fault::Reboot { whom });
+    let mut faults = vec![loss, reboot];
+    for _ in 0..[0, 0, 1, 1, 1, 2, 3][draw.usize(..7)] {
+        faults.extend(trouble(draw, &schedule, roles, reboot, long));
+    }
+    faults.sort_by_key(|timed| timed.at);
+    schedule.faults = faults;
+    schedule
+}
+
+/// Adds warnings at about the time of other faults. Half of them reach a leader that hears nobody.
+pub(super) fn add_stray_warnings(mut schedule: Schedule) -> Schedule {
+    let others = schedule.faults.len();
+    if !has_stray_warnings(schedule.seed) || others < 2 || schedule.only_group.is_some() {
+        return schedule;
+    }
+    let draw = &mut Rng::with_seed(schedule.seed ^ 0x7761_726e);
+    for _ in 0..draw.usize(1..=4) {
+        let near = schedule.faults[draw.usize(..others)].at + millis(draw, 0, 8_000);
+        let at = near.saturating_sub(CALM).max(CALM);
+        if draw.bool() {
+            let (time, hosts) = (millis(draw, 2_000, 20_000), schedule.hosts.len());
+            schedule.faults.extend(unheard(at, time, hosts));
+        }
+        schedule
+            .faults
+            .push(lasting(at, Duration::ZERO, Fault::StrayWarning));
+    }
+    schedule.faults.sort_by_key(|timed| timed.at);
+    schedule
+}
+
+/// Draws a site as `init` makes it, perhaps with a further host that has no server, and with released versions.
+fn hosts(draw: &mut Rng, roles: Roles, is_shipped: bool) -> Vec<HostPlan> {
+    let count = [3, 3, 3, 4][draw.usize(..4)];
+    let mut hosts = plan::shipped_hosts(draw, count);
+    let leader = [roles.staying, roles.rebooting][draw.usize(..2)];
+    let witness = [Some(roles.lost), Some(roles.rebooting), None][draw.usize(..3)];
+    let has_released = draw.u8(..4) == 0;
+    for (number, host) in hosts.iter_mut().enumerate() {
+        host.has_check_id = false;
+        host.starts = millis(draw, 1_500, 2_000) * u32::from(number != leader);
+        host.witness = witness == Some(number) && number != leader;
+        host.drops_warnings = has_released && draw.bool();
+        if host.drops_warnings && !host.witness && !is_shipped && draw.u8(..4) == 0 {
+            (host.old, host.has_fence, host.direct) = (true, false, None);
+        }
+    }
+    hosts
+}
+
+/// Draws what goes wrong during a reboot.
+fn trouble(
+    draw: &mut Rng,
+    schedule: &Schedule,
+    roles: Roles,
+    reboot: Timed,
+    long: Duration,
+) -> Vec<Timed> {
+    let (whom, ways) = (Target::LastLeader, Ways::Both);
+    let record = [Record::Kept, Record::Lost][draw.usize(..2)];
+    // The lone list is written about 2 s after the daemon has stopped.
+    let at = reboot.at
+        + match draw.u8(..3) {
+            0 => millis(draw, 1_500, 3_200),
+            _ => millis(draw, 3_200, 8_000),
+        };
+    let fault = match draw.u8(..20) {
+        0..7 => return partition(draw, schedule, roles, at, long),
+        7 | 8 => return unheard(at, long, schedule.hosts.len()).collect(),
+        9 => Fault::Crash { whom },
+        10 => Fault::Kill { whom, record },
+        11 => Fault::Freeze { whom },
+        12 => Fault::Restart { whom, record },
+        13 | 14 => Fault::Unfit { whom },
+        15 => Fault::Isolate { whom, ways },
+        16 => Fault::SlowWrites,
+        _ => return vec![disturbance(draw, &schedule.hosts, &[reboot])],
+    };
+    let time = [long, spread(draw, 100.0, 20_000.0)][draw.usize(..2)];
+    vec![lasting(at, time, fault)]
+}
+
+/// Draws a cut between the two that return and all others, whom clients still reach. Somebody may then tamper with the store.
+fn partition(
+    draw: &mut Rng,
+    schedule: &Schedule,
+    roles: Roles,
+    at: Duration,
+    long: Duration,
+) -> Vec<Timed> {
+    let returning = [roles.rebooting, roles.lost];
+    let (time, ways) = (long + millis(draw, 0, 30_000), Ways::Both);
+    let mut faults = Vec::new();
+    for whom in returning.map(Target::Host) {
+        let others = (0..schedule.hosts.len()).filter(|host| !returning.contains(host));
+        faults.extend(others.map(|with| lasting(at, time, Fault::CutPair { whom, with, ways })));
+    }
+    // As elsewhere, no schedule has these in which the manual's times are checked.
+    if !schedule.is_shipped && draw.bool() {
+        let then = at + millis(draw, 5_000, 20_000);
+        faults.push(match draw.u8(..6) {
+            0 => lasting(CALM, then - CALM, Fault::Restore),
+            1 => lasting(then, Duration::ZERO, Fault::LoseData),
+            2 => lasting(then, Duration::ZERO, Fault::Overwrite),
+            _ => lasting(then, Duration::ZERO, Fault::DeleteKey),
+        });
+    }
+    faults
+}
+
+/// Returns the faults by which the leader hears no other daemon.
+fn unheard(at: Duration, time: Duration, hosts: usize) -> impl Iterator<Item = Timed> {
+    let (whom, ways) = (Target::LastLeader, Ways::In);
+    (0..hosts).map(move |with| lasting(at, time, Fault::CutPeers { whom, with, ways }))
+}

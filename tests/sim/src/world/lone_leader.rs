@@ -1,0 +1,191 @@
+//! Pure: checks a leader that lists only itself, by its requests and by the answers that have reached it.
+
+use std::time::Duration;
+
+use vip_core::election::call::{Answer, Call, Change};
+use vip_core::election::candidate::QUORUM_ENDS;
+use vip_core::election::voters::{ListNumber, Voters};
+
+use super::World;
+use crate::fault::Fault;
+use crate::group::Seat;
+use crate::invariants::{Promise, Violation};
+use crate::request::Part;
+use crate::schedule::Timed;
+
+/// For how long a warning counts on a slow clock.
+const WARNING_LASTS: Duration = Duration::from_millis(30_300);
+
+/// So many vouches end a warning. A few may be late ones of a host that the leader has forgotten.
+const CERTAIN_VOUCHES: u32 = 20;
+
+/// How long after the loss of a machine the store and the list have settled.
+const SETTLED: Duration = Duration::from_secs(10);
+
+/// How long the handover of a leader that stops may take.
+const HANDOVER: Duration = Duration::from_millis(500);
+
+/// How long before the end of the unlisted wait the quorum must be back: the lease's margin, an election and a proof.
+const RETURN_MARGIN: Duration = Duration::from_secs(20);
+
+/// What one run of a group has been told.
+#[derive(Debug, Default)]
+pub(super) struct LoneLeader {
+    /// Whether its last read of the group has shown a warning.
+    sees_warning: bool,
+    /// When a read first showed that the last warning is gone.
+    warned_at: Option<Duration>,
+    /// How many questions other hosts have answered that were sent since.
+    vouches: u32,
+    /// The lone lists that it has sent.
+    lists: Vec<ListNumber>,
+    /// Whether the store has confirmed one, and it has sent no list of another kind since.
+    pub(super) is_confirmed: bool,
+}
+
+impl LoneLeader {
+    pub(super) fn hear_voter(&mut self, asked_at: Duration) {
+        self.vouches += u32::from(self.warned_at.is_some_and(|at| at < asked_at));
+    }
+}
+
+impl World<'_> {
+    /// Checks a request if it writes a lone list or answers a warning.
+    pub(super) fn look_at_lone_request(&mut self, part: &Part) {
+        let seat = part.seat;
+        if let Call::Change(Change::DropSwitchover { .. }) = part.call {
+            return self.look_at_answered_warning(seat);
+        }
+        let Call::Change(Change::SetVoters { voters, .. }) = &part.call else {
+            return;
+        };
+        let Some(list) = voters.as_ref().filter(|list| list.hosts.len() == 1) else {
+            self.hosts[seat].lone.is_confirmed = false;
+            return;
+        };
+        self.tally.saw("lone lists");
+        self.hosts[seat].lone.lists.push(list.number);
+        if list.is_direct {
+            self.violate(seat.group, Violation::DirectLoneList(seat.host));
+        } else if !self.is_warned(seat) {
+            self.violate(seat.group, Violation::UnwarnedLoneList(seat.host));
+        }
+    }
+
+    /// Records an answer if it shows a warning or confirms a lone list.
+    pub(super) fn record_lone_answer(&mut self, part: &Part, answer: &Answer) {
+        let lone = &mut self.hosts[part.seat].lone;
+        let confirmed = match (&part.call, answer) {
+            (Call::Change(Change::SetVoters { voters, .. }), _) => {
+                voters.as_ref().map(|list| list.number)
+            }
+            (Call::Read, Answer::Lock(read)) => read.state.list(),
+            (_, Answer::Group(read)) => {
+                let to = read
+                    .request
+                    .as_ref()
+                    .and_then(|request| request.to.as_deref());
+                if std::mem::replace(&mut lone.sees_warning, to == Some(QUORUM_ENDS)) {
+                    (lone.warned_at, lone.vouches) = (Some(self.now), 0);
+                }
+                None
+            }
+            (_, _) => None,
+        };
+        lone.is_confirmed |= confirmed.is_some_and(|number| lone.lists.contains(&number));
+    }
+
+    /// Lets a step of a lone leader's machine count as the answer of its only voter.
+    pub(super) fn vouch_for_itself(&mut self, seat: Seat) {
+        if self.hosts[seat].lone.is_confirmed {
+            self.groups[seat.group]
+                .invariants
+                .vouched(seat.host, self.now);
+        }
+    }
+
+    pub(super) fn end_lone_tenure(&mut self, seat: Seat) {
+        if !std::mem::take(&mut self.hosts[seat].lone.is_confirmed) {
+            return;
+        }
+        let proof = self.groups[seat.group].invariants.last_proof(seat.host);
+        if self.hosts[seat].unfit > 0 {
+            self.tally.saw("lone leaders that fell ill");
+        } else if self.hosts[seat].lease.1 > proof + self.schedule.unlisted_wait() * 9 / 10 {
+            let has_quorum = self
+                .cluster
+                .leader
+                .is_some_and(|leader| self.quorum(leader));
+            self.tally.saw(match has_quorum {
+                true => "lone leases used up beside a quorum",
+                false => "lone leases used up without a quorum",
+            });
+        }
+    }
+
+    pub(super) fn owed_by_lone_leader(
+        &self,
+        leader: usize,
+        list: Option<&Voters>,
+    ) -> Option<(Promise, usize)> {
+        (list?.hosts.len() == 1 && !self.is_warned(Seat::first(leader)))
+            .then_some((Promise::LoneListGoes, leader))
+    }
+
+    /// After an undisturbed reboot, the address has not left the leader, or the host that it was handed to.
+    pub(super) fn owed_after_reboot(&self) -> Option<(Promise, usize)> {
+        let (reboot, host) = (self.undisturbed_reboot()?, self.victims[1]);
+        let has_led = self.hosts[Seat::first(host)].led_until >= reboot.at;
+        let from = reboot.at + HANDOVER * u32::from(has_led);
+        let returns_at = reboot.until.min(self.schedule.faults[0].until);
+        let limit = reboot.at + self.schedule.unlisted_wait() - RETURN_MARGIN;
+        let is_owed = self.now > from && self.now.min(returns_at) < limit;
+        (is_owed && self.leader_since(0).is_none_or(|since| since > from))
+            .then_some((Promise::RebootIsFree, host))
+    }
+
+    /// Returns the reboot if nothing else has happened but the earlier loss of a machine, and those that stay heed warnings.
+    fn undisturbed_reboot(&self) -> Option<&Timed> {
+        let [loss, reboot, ..] = self.schedule.faults.as_slice() else {
+            return None;
+        };
+        let mut staying = (0..self.hosts.len()).filter(|host| !self.victims[..2].contains(host));
+        let is_undisturbed = matches!(
+            (loss.fault, reboot.fault),
+            (Fault::Crash { .. }, Fault::Reboot { .. })
+        ) && self.schedule.is_shipped
+            && reboot.at >= loss.at + SETTLED
+            && self.disturbances().count() == 2
+            && staying.all(|host| !self.hosts[host].plan.drops_warnings);
+        is_undisturbed.then_some(reboot)
+    }
+
+    fn look_at_answered_warning(&mut self, seat: Seat) {
+        let lone = &self.hosts[seat].lone;
+        if lone.sees_warning && self.hosts[seat.host].plan.drops_warnings {
+            self.tally.saw("warnings dropped by a released version");
+        }
+        if self.undisturbed_reboot().is_none() {
+            return;
+        }
+        if lone.is_confirmed {
+            self.tally.saw("undisturbed reboots, leader alone");
+        } else if (0..self.hosts.len()).any(|host| host != seat.host && self.runs(host)) {
+            self.tally.saw("undisturbed reboots beside a voter");
+        } else {
+            self.violate(seat.group, Violation::EarlyAnswer(seat.host));
+        }
+    }
+
+    fn is_warned(&self, seat: Seat) -> bool {
+        let state = &self.hosts[seat];
+        // A daemon that was frozen reads its answers when it continues.
+        let awake_since = state
+            .election
+            .as_ref()
+            .map(|election| election.running_since);
+        let is_recent = |at: Duration| self.now < at.max(awake_since.unwrap_or(at)) + WARNING_LASTS;
+        let lone = &state.lone;
+        lone.sees_warning || lone.warned_at.is_some_and(is_recent) && lone.vouches < CERTAIN_VOUCHES
+    }
+}

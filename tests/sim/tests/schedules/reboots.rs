@@ -1,0 +1,104 @@
+//! Tests of a leader that lists only itself, because a reboot takes the store's quorum away.
+//!
+//! The sweeps of the other modules run these schedules too, and those with stray warnings.
+
+use vip_core::election::machine::FeatureRule;
+use vip_core::election::rules::Rule;
+use vip_sim::StoreKind;
+use vip_sim::invariants::Violation;
+use vip_sim::rules::InternalRule;
+use vip_sim::schedule::{has_reboot, has_stray_warnings};
+use vip_sim::simulation::Simulation;
+use vip_sim::tally::Tally;
+use vip_sim::trace::Trace;
+use vip_sim::world::{CountedViolations, RunOptions};
+
+use crate::assert_seen;
+
+const MUST_BE_SEEN: [(&str, u64); 7] = [
+    ("lone lists", 60),
+    ("undisturbed reboots, leader alone", 15),
+    ("undisturbed reboots beside a voter", 4),
+    ("lone leases used up beside a quorum", 4),
+    ("lone leases used up without a quorum", 2),
+    ("lone leaders that fell ill", 2),
+    ("warnings dropped by a released version", 5),
+];
+
+/// The violation by which each broken rule shows.
+pub(crate) const NOTICED_AS: [(FeatureRule, &str); 8] = [
+    (FeatureRule::WarningIsHeeded, "a warning answered too early"),
+    (
+        FeatureRule::WarnedLeaderListsItself,
+        "address lost to a reboot",
+    ),
+    (
+        FeatureRule::LoneListNeedsWarning,
+        "a lone list without a warning",
+    ),
+    (FeatureRule::LoneListIsNotDirect, "a direct lone list"),
+    (FeatureRule::LoneListIsConfirmed, "lease beyond its proof"),
+    (
+        FeatureRule::WarningWaitsForList,
+        "a warning answered too early",
+    ),
+    (FeatureRule::WarningExpires, "a lone list stays"),
+    (
+        FeatureRule::VoterEndsWarning,
+        "a lone list without a warning",
+    ),
+];
+
+fn on_both_stores() -> [RunOptions; 2] {
+    [StoreKind::Consul, StoreKind::Etcd].map(|store| RunOptions {
+        store,
+        ..RunOptions::default()
+    })
+}
+
+fn reboots() -> impl Iterator<Item = u64> {
+    (0..).filter(|seed| has_reboot(*seed)).take(200)
+}
+
+#[test]
+fn a_reboot_beside_a_machine_that_is_off_is_free_and_safe() {
+    for options in on_both_stores() {
+        let mut tally = Tally::default();
+        for seed in reboots() {
+            let ended = options.run_seed(seed, Trace::default());
+            assert_eq!(ended.violation, None, "{}", options.replay(seed, &[]));
+            tally.add(&ended.tally);
+        }
+        let faults = ["kill", "freeze", "host unfit", "pair of hosts cut"];
+        assert_seen(&tally, (&faults, 5), &MUST_BE_SEEN);
+    }
+}
+
+#[test]
+fn every_rule_of_a_lone_list_is_missed_where_it_is_broken() {
+    for mut options in on_both_stores() {
+        for (rule, kind) in NOTICED_AS {
+            options.broken_internal = Some(InternalRule::Feature(rule));
+            let is_noticed = (0..20_000)
+                .filter(|seed| has_reboot(*seed) || has_stray_warnings(*seed))
+                .filter_map(|seed| options.run_seed(seed, Trace::default()).violation)
+                .any(|(_, violation)| violation.kind() == kind);
+            assert!(is_noticed, "{rule:?} on {:?}", options.store);
+        }
+    }
+}
+
+#[test]
+fn only_the_unlisted_wait_keeps_those_that_return_from_leading_beside_a_lone_leader() {
+    for mut options in on_both_stores() {
+        options.counted_violations = CountedViolations::Overlap;
+        for rule in [Rule::UnlistedWaitsLonger, Rule::LeaseWithinUnlistedWait] {
+            options.broken = Some(rule);
+            let is_noticed = reboots()
+                .map(|seed| options.run_seed(seed, Trace::default()))
+                .filter(|ended| ended.tally.count("lone lists") > 0)
+                .any(|ended| matches!(ended.violation, Some((_, Violation::TwoHolders(..)))));
+            assert!(is_noticed, "{rule:?} on {:?}", options.store);
+        }
+    }
+}
