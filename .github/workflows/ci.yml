@@ -50,20 +50,29 @@ jobs:
     needs: [test, oldest-rust, advisories]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
+    strategy:
+      matrix:
+        arch: [x86_64, aarch64]
     steps:
       - uses: actions/checkout@v4
       - name: The tag names this version
         run: grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - run: |
           sudo apt-get update
-          sudo apt-get install -y rpm
+          sudo apt-get install -y rpm qemu-user libc6-arm64-cross
+          rustup target add ${{ matrix.arch }}-unknown-linux-gnu
           python3 -m venv "$RUNNER_TEMP/zig"
           "$RUNNER_TEMP/zig/bin/pip" install cargo-zigbuild
           echo "$RUNNER_TEMP/zig/bin" >>"$GITHUB_PATH"
-      - run: cargo pack deb --portable
-      - run: cargo pack rpm --portable
+      - run: cargo pack --portable --arch ${{ matrix.arch }}
+      - name: The packed program runs, and makes certificates
+        run: |
+          dpkg-deb --extract target/packages/*.deb "$RUNNER_TEMP/root"
+          cd "$RUNNER_TEMP"
+          qemu-${{ matrix.arch }} -L /usr/${{ matrix.arch }}-linux-gnu root/usr/bin/vip-elector \
+            init --ip 192.0.2.10/24 --host one=192.0.2.11 --output site
       - uses: actions/upload-artifact@v4
         with:
-          name: packages
+          name: packages-${{ matrix.arch }}
           path: target/packages
           if-no-files-found: error

@@ -1,6 +1,7 @@
 //! Applier: the command `cargo pack`. The paths of the packages go to standard output, and what it
 //! does meanwhile to standard error.
 
+use std::env::consts::ARCH;
 use std::ffi::OsString;
 use std::fs;
 use std::io::{self, Write};
@@ -11,6 +12,7 @@ use anyhow::Context;
 use clap::{Parser, Subcommand};
 use clap_complete::Shell;
 
+use crate::architecture::Architecture;
 use crate::release::Release;
 use crate::work::Work;
 use crate::{completions, deb, man, program, rpm, tree};
@@ -39,6 +41,10 @@ struct Arguments {
     /// cargo-zigbuild
     #[arg(long, global = true)]
     portable: bool,
+    /// Build for this processor instead of this machine's. Needs Rust's target for it and, without --portable, gcc and
+    /// OpenSSL for it
+    #[arg(long, global = true, conflicts_with = "daemon")]
+    arch: Option<Architecture>,
     /// How hard to compress, from 0 to 9. 0 takes a tenth of the time, and the packages are a fifth larger
     #[arg(
         long,
@@ -110,11 +116,14 @@ fn packages(arguments: &Arguments, release: &Release, formats: &[Format]) -> any
         (Some(path), _) => path.clone(),
         (None, true) => {
             say("building the program for all distributions; the first time takes minutes");
-            program::portable()?
+            program::portable(arguments.arch.map_or(ARCH, Architecture::name))?
         }
         (None, false) => {
             say("building the program; the first time takes minutes");
-            program::for_this_machine()?
+            match arguments.arch.filter(|chosen| chosen.name() != ARCH) {
+                Some(other) => program::cross_compiled(other)?,
+                None => program::for_this_machine()?,
+            }
         }
     };
     let out = &arguments.out;

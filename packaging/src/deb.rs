@@ -5,9 +5,10 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use clap_complete::Shell;
 
+use crate::architecture::Architecture;
 use crate::files::{files, put, put_compressed, root};
 use crate::release::Release;
 use crate::tree::{CONFIGURATION, DOC};
@@ -25,11 +26,9 @@ const SCRIPTS: [(&str, &str); 3] = [
 pub fn build(release: &Release, work: &Work, out: &Path) -> anyhow::Result<PathBuf> {
     let tree = &work.tree();
     let version = format!("{}-1", release.version);
-    let architecture = match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => bail!("Debian's name for {other} is not known here"),
-    };
+    let architecture = Architecture::of(&tree.join("usr/bin/vip-elector"))?
+        .context("cannot pack the daemon for Debian: it is no program for amd64 or arm64")?
+        .debian_name();
     put(
         tree,
         "usr/share/zsh/vendor-completions/_vip-elector",

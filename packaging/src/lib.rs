@@ -2,6 +2,7 @@
 //! both package formats contain.
 #![forbid(unsafe_code)]
 
+mod architecture;
 pub mod command;
 pub mod completions;
 pub mod deb;

@@ -5,6 +5,7 @@ use std::process::Command;
 
 use anyhow::Context;
 
+use crate::architecture::Architecture;
 use crate::{files, tool};
 
 /// The oldest C library that a portable program runs with. It is that of RHEL 7, and Rust's own
@@ -22,10 +23,46 @@ pub fn for_this_machine() -> anyhow::Result<PathBuf> {
     Ok(built)
 }
 
+/// Builds the program for this distribution on another processor, and returns its path.
+pub(crate) fn cross_compiled(architecture: Architecture) -> anyhow::Result<PathBuf> {
+    let (name, debian) = (architecture.name(), architecture.debian_name());
+    let target = format!("{name}-unknown-linux-gnu");
+    let directory = files::root().join("target/cross");
+    let mut cargo = cargo();
+    cargo.arg("build").args(arguments());
+    cargo
+        .args(["--target", &target, "--target-dir"])
+        .arg(&directory);
+    // These are Debian's places. Whoever has others sets the variables.
+    let linker = format!(
+        "CARGO_TARGET_{}_UNKNOWN_LINUX_GNU_LINKER",
+        name.to_uppercase()
+    );
+    for (variable, value) in [
+        (linker.as_str(), format!("{name}-linux-gnu-gcc")),
+        (
+            "PKG_CONFIG_LIBDIR",
+            format!("/usr/lib/{name}-linux-gnu/pkgconfig"),
+        ),
+        ("PKG_CONFIG_ALLOW_CROSS", "1".to_owned()),
+    ] {
+        if std::env::var_os(variable).is_none() {
+            cargo.env(variable, value);
+        }
+    }
+    tool::watch(&mut cargo, "a Rust toolchain").with_context(|| {
+        format!(
+            "cannot build for {debian}, which needs `rustup target add {target}`, and after `dpkg --add-architecture {debian}` \
+             the packages crossbuild-essential-{debian} and libssl-dev:{debian}"
+        )
+    })?;
+    Ok(directory.join(target).join("release/vip-elector"))
+}
+
 /// Builds a program that needs no newer C library than `OLDEST_GLIBC`, and does not contain the
 /// paths of this machine. Returns its path.
-pub fn portable() -> anyhow::Result<PathBuf> {
-    let target = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
+pub fn portable(architecture: &str) -> anyhow::Result<PathBuf> {
+    let target = format!("{architecture}-unknown-linux-gnu");
     let directory = files::root().join("target/portable");
     tool::watch(
         Command::new("cargo-zigbuild")

@@ -7,6 +7,7 @@ use std::process::Command;
 use anyhow::Context;
 use clap_complete::Shell;
 
+use crate::architecture::Architecture;
 use crate::files::{put, root};
 use crate::release::Release;
 use crate::tree::DOC;
@@ -16,6 +17,8 @@ use crate::{completions, tool};
 /// Builds a package from the tree, in the directory `out`, and returns its path.
 pub fn build(release: &Release, work: &Work, out: &Path) -> anyhow::Result<PathBuf> {
     let tree = &work.tree();
+    let architecture = Architecture::of(&tree.join("usr/bin/vip-elector"))?
+        .map_or(std::env::consts::ARCH, Architecture::name);
     put(
         tree,
         "usr/share/zsh/site-functions/_vip-elector",
@@ -54,7 +57,7 @@ pub fn build(release: &Release, work: &Work, out: &Path) -> anyhow::Result<PathB
     let define = |name: &str, value: &Path| format!("{name} {}", value.display());
     tool::run(
         Command::new("rpmbuild")
-            .arg("-bb")
+            .args(["-bb", "--target", &format!("{architecture}-linux")])
             .args(["--define", &define("_topdir", work.path())])
             .args(["--define", &define("_rpmdir", &out)])
             .arg(work.path().join("vip-elector.spec"))
@@ -62,8 +65,7 @@ pub fn build(release: &Release, work: &Work, out: &Path) -> anyhow::Result<PathB
         "the package rpm of Debian, or rpm-build of Fedora",
     )?;
     Ok(out.join(format!(
-        "vip-elector-{}-1.{}.rpm",
-        release.version,
-        std::env::consts::ARCH
+        "vip-elector-{}-1.{architecture}.rpm",
+        release.version
     )))
 }

@@ -13,6 +13,7 @@ pub(crate) fn comes_and_goes(root: &Root, builder: &Builder) -> Result<(), Strin
     for library in ["libc.so.6(GLIBC_2.", "/bin/sh"] {
         assert!(requires.contains(library), "{library}: {requires}");
     }
+    is_named_after_its_program(root, builder)?;
     let before = root.changes()?;
     // Debian's rpm installs a package only with this option.
     let rpm = "rpm --force-debian --nodeps";
@@ -30,5 +31,28 @@ pub(crate) fn comes_and_goes(root: &Root, builder: &Builder) -> Result<(), Strin
     let left: Vec<_> = root.changes()?.difference(&before).cloned().collect();
     // rpm keeps the operator's file under another name.
     assert_eq!(left, [Path::new("etc/vip-elector/vip.yml.rpmsave")]);
+    Ok(())
+}
+
+/// Packs a program whose ELF header says arm64, in both formats.
+fn is_named_after_its_program(root: &Root, builder: &Builder) -> Result<(), String> {
+    root.run(&format!(
+        "cp {} /srv/arm; printf '\\267' | dd of=/srv/arm bs=1 seek=18 conv=notrunc",
+        builder.daemon.display()
+    ))?;
+    let builder = Builder {
+        daemon: "/srv/arm".into(),
+    };
+    for (kind, query, name) in [
+        ("rpm", "rpm -qp --queryformat '%{ARCH}'", "aarch64"),
+        (
+            "deb",
+            "dpkg-deb --show --showformat '${Architecture}'",
+            "arm64",
+        ),
+    ] {
+        let package = builder.build(root, kind, "/srv/for-arm")?;
+        assert_eq!(root.run(&format!("{query} {package}"))?.trim(), name);
+    }
     Ok(())
 }
