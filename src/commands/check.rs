@@ -1,6 +1,11 @@
 //! `check-config` and `acl-policy`: what follows from the typed configuration, without a daemon or a store.
 
+use std::time::SystemTime;
+
+use vip_base::calendar::rfc3339;
 use vip_core::election::candidate::GroupRead;
+use vip_store::access::Endpoint;
+use vip_store::validity::Validity;
 
 use super::typed;
 use crate::cli::Cli;
@@ -18,7 +23,7 @@ pub(super) fn description(cli: &Cli, host_name: &str) -> anyhow::Result<String> 
         problems.lack_a_file() || cli.follows() && cli.flags.follow.config.is_empty()
     };
     if installed.is_empty() || !loaded.as_ref().is_err_and(is_unnamed) {
-        return Ok(describe(cli, &loaded.map_err(point_to_service)?)?);
+        return describe(cli, &loaded.map_err(point_to_service)?);
     }
     let mut texts = Vec::new();
     for file in installed {
@@ -30,7 +35,8 @@ pub(super) fn description(cli: &Cli, host_name: &str) -> anyhow::Result<String> 
 }
 
 /// Returns each value of the configuration with its origin, and what follows from them.
-fn describe(cli: &Cli, config: &Config) -> Result<String, daemon::Error> {
+fn describe(cli: &Cli, config: &Config) -> anyhow::Result<String> {
+    refuse_expired_ca(config)?;
     let mut text = config.describe();
     if cli.follows() {
         return Ok(text + &of_kernel(config)?);
@@ -54,6 +60,20 @@ fn describe(cli: &Cli, config: &Config) -> Result<String, daemon::Error> {
         ));
     }
     Ok(text)
+}
+
+/// Fails if no server of the store could be trusted. The daemon starts all the same, and waits for a renewed file.
+fn refuse_expired_ca(config: &Config) -> anyhow::Result<()> {
+    if config.access.endpoints.iter().any(Endpoint::speaks_tls)
+        && let Some(Validity { until, .. }) = Validity::of_ca(&config.access.tls)
+        && until < SystemTime::now()
+    {
+        anyhow::bail!(
+            "cannot trust the store: every certificate in its CA file has expired, the last at {}; renew the file, or set this host's clock right",
+            rfc3339(until)
+        );
+    }
+    Ok(())
 }
 
 /// Says whether this host's kernel can mute an address, and fails where the daemon would refuse to start for lack of that.

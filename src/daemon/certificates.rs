@@ -24,7 +24,15 @@ pub(crate) struct Reach {
     pub(super) endpoints: Vec<Endpoint>,
     tls: Tls,
     reread: Option<Reread<Tls>>,
-    shown: BTreeMap<String, (Instant, Certificate)>,
+    shown: BTreeMap<String, Shown>,
+}
+
+/// What a handshake with a server has shown.
+#[derive(Clone)]
+struct Shown {
+    at: Instant,
+    server: Certificate,
+    ca: Option<Validity>,
 }
 
 impl Reach {
@@ -57,20 +65,17 @@ impl Reach {
         if let Some(reread) = self.reread.clone()
             && let Ok(Ok(read)) = spawn_blocking(move || reread.0()).await
         {
+            if self.tls.roots != read.roots {
+                self.shown.clear();
+            }
             (self.tls.roots, self.tls.identity) = (read.roots, read.identity);
         }
-        let files = [
-            ("client", Validity::of_client(&self.tls)),
-            ("ca", Validity::of_ca(&self.tls)),
-        ];
-        let files = files.into_iter().filter_map(|(name, it)| {
-            Some(Certificate {
-                name: name.to_owned(),
-                validity: it?,
-            })
+        self.shown.retain(|_, shown| {
+            let ca = named("ca", shown.ca);
+            let mut both = ca.iter().chain([&shown.server]);
+            shown.at.elapsed() < REMEMBERED
+                && both.all(|certificate| certificate.judge(now).is_none())
         });
-        self.shown
-            .retain(|_, (at, it)| at.elapsed() < REMEMBERED && it.judge(now).is_none());
         for endpoint in self
             .endpoints
             .iter()
@@ -83,11 +88,8 @@ impl Reach {
             if self.shown.contains_key(&name) {
                 continue;
             }
-            match self.ask(endpoint, timeout).await {
-                Ok(Some(validity)) => drop(self.shown.insert(
-                    name.clone(),
-                    (Instant::now(), Certificate { name, validity }),
-                )),
+            match self.ask(endpoint, &name, timeout).await {
+                Ok(Some(shown)) => drop(self.shown.insert(name, shown)),
                 Ok(None) => checks
                     .unchecked
                     .push(format!("the certificate of {name}: no answer")),
@@ -98,7 +100,11 @@ impl Reach {
                 )),
             }
         }
-        let shown = self.shown.values().map(|(_, certificate)| certificate);
+        let in_use = self.shown.values().filter_map(|shown| shown.ca).min();
+        let ca = Validity::of_ca(&self.tls).map(|longest| in_use.unwrap_or(longest));
+        let client = named("client", Validity::of_client(&self.tls));
+        let files = client.into_iter().chain(named("ca", ca));
+        let shown = self.shown.values().map(|shown| &shown.server);
         checks.of_servers = Vec::from_iter(shown.clone().filter_map(|shown| shown.judge(now)));
         checks.certificates = files.chain(shown.cloned()).collect();
         checks
@@ -110,16 +116,24 @@ impl Reach {
     async fn ask(
         &self,
         endpoint: &Endpoint,
+        name: &str,
         timeout: Duration,
-    ) -> Result<Option<Validity>, String> {
+    ) -> Result<Option<Shown>, String> {
         let (server, tls) = (self.server, self.tls.clone());
         let certificates = spawn_blocking(move || Certificates::new(server, &tls, None)).await;
-        Validity::of_server(
-            endpoint,
-            &self.tls,
-            &certificates.map_err(|it| it.to_string())??,
-            timeout,
-        )
-        .await
+        let certificates = certificates.map_err(|error| error.to_string())??;
+        let validity = Validity::of_server(endpoint, &self.tls, &certificates, timeout).await?;
+        Ok(named(name, validity).map(|server| Shown {
+            at: Instant::now(),
+            server,
+            ca: Validity::of_ca_in_use(&certificates),
+        }))
     }
+}
+
+fn named(name: &str, validity: Option<Validity>) -> Option<Certificate> {
+    Some(Certificate {
+        name: name.to_owned(),
+        validity: validity?,
+    })
 }

@@ -1,5 +1,6 @@
 //! Driver: TLS for every client of the program: Consul, etcd, Patroni's API and `health-url`.
 
+pub(crate) mod authority;
 mod explain;
 pub mod identity;
 mod trust;
@@ -8,6 +9,7 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use openssl::x509::X509;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{ResolvesClientCert, Resumption};
 use rustls::crypto::{ring, verify_tls12_signature, verify_tls13_signature};
@@ -85,6 +87,16 @@ impl Certificates {
         is_needed
             .then(|| Self::new(server, tls, reread))
             .transpose()
+    }
+
+    /// Returns the trusted CAs on which the last handshake has rested.
+    pub(crate) fn signers(&self) -> Vec<X509> {
+        self.files
+            .current()
+            .trust
+            .iter()
+            .flat_map(Trust::signers)
+            .collect()
     }
 
     pub(crate) fn config(&self) -> ClientConfig {

@@ -2,13 +2,13 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use openssl::asn1::{Asn1Time, Asn1TimeRef};
 use openssl::x509::X509;
 use reqwest::tls::TlsInfo;
 
 use crate::access::{Endpoint, Tls};
 use crate::names::NamedHost;
 use crate::pool;
+use crate::tls::authority::time;
 use crate::tls::{Certificates, connecting_to, with_server_name};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,6 +30,11 @@ impl Validity {
             .flat_map(|it| all_in(it))
             .max()
             .filter(|_| tls.verify)
+    }
+
+    /// Returns that of the CA on which the last handshake has rested. Others in the same file may last longer.
+    pub fn of_ca_in_use(certificates: &Certificates) -> Option<Self> {
+        certificates.signers().iter().filter_map(Self::of).max()
     }
 
     /// Returns that of the certificate which a server shows now. A connection that is open may outlive it, so this makes
@@ -80,10 +85,4 @@ fn all_in(pem: &[u8]) -> impl Iterator<Item = Validity> + use<> {
         .into_iter()
         .flatten()
         .filter_map(|it| Validity::of(&it))
-}
-
-fn time(time: &Asn1TimeRef) -> Option<SystemTime> {
-    let since = Asn1Time::from_unix(0).ok()?.diff(time).ok()?;
-    let seconds = i64::from(since.days) * 86_400 + i64::from(since.secs);
-    Some(UNIX_EPOCH + Duration::from_secs(seconds.try_into().ok()?))
 }

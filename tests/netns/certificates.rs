@@ -97,8 +97,58 @@ const REFUSED: [(&str, &str, &str); 8] = [
     ),
 ];
 
+/// CAs, and the words in which Go's rules refuse them, if they do. All servers share that code, so one is asked.
+const AUTHORITIES: [(&str, &str, Option<&str>); 8] = [
+    ("a_ca_of_version_1", "ca_of_version_1", None),
+    (
+        "an_expired_ca_beside_its_renewal",
+        "cp ca.pem new.pem; expire ca ca; cat new.pem >>ca.pem",
+        None,
+    ),
+    (
+        "an_expired_ca_beside_another",
+        "expire ca ca; cat clients-ca.pem >>ca.pem",
+        Some("its CA 'ca' has expired on 2020-01-02"),
+    ),
+    (
+        "a_future_ca",
+        "expire ca ca 2120",
+        Some("its CA 'ca' is not valid before 2120-01-01"),
+    ),
+    (
+        "a_leaf_as_issuer",
+        "ca_with basicConstraints=CA:FALSE",
+        Some("its CA 'ca' lacks CA:TRUE"),
+    ),
+    (
+        "a_ca_without_constraints",
+        "ca_with keyUsage=keyCertSign",
+        Some("its CA 'ca' lacks CA:TRUE"),
+    ),
+    (
+        "a_ca_that_may_not_sign",
+        "ca_with basicConstraints=CA:TRUE keyUsage=digitalSignature",
+        Some("its CA 'ca' lacks keyCertSign"),
+    ),
+    (
+        "an_intermediate_that_may_not_sign",
+        "(extensions='basicConstraints=CA:TRUE keyUsage=cRLSign'; signed middle ca); signed server middle; cat middle.pem >>server.pem",
+        Some("its CA 'middle' lacks keyCertSign"),
+    ),
+];
+
 pub(crate) fn trials() -> Vec<Trial> {
     let mut trials = Vec::new();
+    for (kind, commands, words) in AUTHORITIES {
+        trials.push(trial(
+            SERVERS[1],
+            &format!("{kind}_is_judged"),
+            move |site| match words {
+                Some(words) => refused(site, commands, words),
+                None => accepted(site, commands),
+            },
+        ));
+    }
     for server in SERVERS {
         let mut kinds = OF_SERVERS.to_vec();
         let mut renewals = vec![("ca", "ca.pem", "new_server")];

@@ -1,5 +1,6 @@
 //! Pure: explains why TLS has failed, and what to do about it. It goes by the error's text: HTTP/2 passes on nothing else.
 
+use super::authority::UNFIT;
 use crate::cause::Cause;
 
 /// How rustls begins what it says about a server's certificate.
@@ -77,7 +78,11 @@ impl Server {
             ),
             false => format!("{name} wants a client certificate: give one with {certificate}"),
         };
-        let remedy = if is_alert && has(&["CertificateExpired"]) {
+        let remedy = if has(&[UNFIT]) {
+            format!(
+                "if this host's clock is right, issue that CA's certificate anew with CA:TRUE and keyCertSign, and name it with {ca}"
+            )
+        } else if is_alert && has(&["CertificateExpired"]) {
             format!(
                 "this host's client certificate has expired: renew it, or set the clock of {name}'s host right"
             )

@@ -4,8 +4,11 @@
 //! default of `openssl req -x509`, one that is itself named as the CA, and some curves and hashes. OpenSSL refuses some that have the
 //! same subject as their CA. So a chain is valid if either finds it so as a whole. The name is always checked by webpki, which
 //! ignores the common name as Go does.
+//!
+//! Of a trusted CA, webpki looks only at the name and the key. So neither library gets the CAs that Go would refuse.
 
-use std::sync::OnceLock;
+use std::sync::{Mutex, OnceLock};
+use std::time::{Duration, UNIX_EPOCH};
 
 use openssl::error::ErrorStack;
 use openssl::stack::Stack;
@@ -15,17 +18,54 @@ use openssl::x509::{X509, X509PurposeId, X509StoreContext, X509VerifyResult};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, ServerName, TrustAnchor, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, Error, RootCertStore};
+use vip_base::lock::lock;
 
+use super::authority::{flaw, has_signed};
 use super::explain::INVALID;
 
 pub(super) struct Trust {
-    roots: Vec<CertificateDer<'static>>,
-    for_webpki: RootCertStore,
-    /// Most sites never need it.
-    for_openssl: OnceLock<Result<X509Store, ErrorStack>>,
+    roots: Vec<Authority>,
+    /// The last chain that was found valid.
+    accepted: Mutex<Vec<Vec<u8>>>,
+}
+
+/// A certificate that is trusted, or that a server shows beside its own.
+struct Authority {
+    der: CertificateDer<'static>,
+    for_webpki: Option<TrustAnchor<'static>>,
+    /// OpenSSL reads slowly, and most of a system's CAs are never needed.
+    for_openssl: OnceLock<Option<X509>>,
+}
+
+impl Authority {
+    fn new(der: CertificateDer<'_>) -> Self {
+        let mut store = RootCertStore::empty();
+        store.add_parsable_certificates([der.clone()]);
+        Self {
+            der: der.into_owned(),
+            for_webpki: store.roots.pop(),
+            for_openssl: OnceLock::new(),
+        }
+    }
+
+    fn parsed(&self) -> Option<&X509> {
+        self.for_openssl
+            .get_or_init(|| X509::from_der(&self.der).ok())
+            .as_ref()
+    }
+
+    /// Returns it unless the chain nowhere has its name, in which case webpki cannot use it either.
+    fn if_named_in(&self, chain: &[Vec<u8>]) -> Option<&X509> {
+        let name: &[u8] = self
+            .for_webpki
+            .as_ref()
+            .map_or(&[], |anchor| anchor.subject.as_ref());
+        let has_name = |der: &Vec<u8>| der.windows(name.len()).any(|part| part == name);
+        (name.is_empty() || chain.iter().any(has_name)).then(|| self.parsed())?
+    }
 }
 
 impl Trust {
@@ -42,12 +82,9 @@ impl Trust {
             // If there are none, each handshake says that the CA has to be named.
             roots.extend(rustls_native_certs::load_native_certs().certs);
         }
-        let mut for_webpki = RootCertStore::empty();
-        for_webpki.add_parsable_certificates(roots.iter().cloned());
         Ok(Self {
-            roots,
-            for_webpki,
-            for_openssl: OnceLock::new(),
+            roots: roots.into_iter().map(Authority::new).collect(),
+            accepted: Mutex::default(),
         })
     }
 
@@ -61,45 +98,77 @@ impl Trust {
         let parsed = ParsedCertificate::try_from(leaf).map_err(|_| {
             invalid("it is of version 1, has an unknown critical extension, or is broken")
         })?;
-        let (roots, algorithms) = (
-            &self.for_webpki,
-            ring::default_provider().signature_verification_algorithms,
+        let chain = Vec::from_iter(
+            [leaf]
+                .into_iter()
+                .chain(intermediates)
+                .map(|der| der.to_vec()),
         );
+        let shown = Vec::from_iter(intermediates.iter().cloned().map(Authority::new));
+        let time = UNIX_EPOCH + Duration::from_secs(now.as_secs());
+        let mut unfit = Vec::new();
+        let mut is_fit = |authority: &&Authority| {
+            // A server's own certificate in the CA file signs nothing.
+            let ca = authority
+                .if_named_in(&chain)
+                .filter(|_| authority.der != *leaf);
+            let found = ca.and_then(|ca| Some((flaw(ca, time)?, ca.clone())));
+            found.map(|found| unfit.push(found)).is_none()
+        };
+        let roots = Vec::from_iter(self.roots.iter().filter(&mut is_fit));
+        let intermediates = Vec::from_iter(shown.iter().filter(is_fit).map(|ca| ca.der.clone()));
         if verify_server_cert_signed_by_trust_anchor(
             &parsed,
-            roots,
-            intermediates,
+            &roots
+                .iter()
+                .filter_map(|root| root.for_webpki.clone())
+                .collect(),
+            &intermediates,
             now,
-            algorithms.all,
+            ring::default_provider()
+                .signature_verification_algorithms
+                .all,
         )
         .is_err()
         {
-            let verdict = self.ask_openssl(leaf, intermediates);
-            verdict
+            ask_openssl(&roots, leaf, &intermediates)
                 .map_err(|_| invalid("its chain cannot be read"))?
-                .map_err(refusal)?;
+                .map_err(|verdict| {
+                    let signer = unfit.iter().find(|(_, ca)| has_signed(ca, &chain));
+                    refusal(verdict, signer.map(|(flaw, _)| flaw.as_str()))
+                })?;
         }
+        *lock(&self.accepted) = chain;
         verify_server_name(&parsed, name)
     }
 
-    fn ask_openssl(
-        &self,
-        leaf: &[u8],
-        intermediates: &[CertificateDer<'_>],
-    ) -> Result<Result<(), X509VerifyResult>, ErrorStack> {
-        let roots = self.for_openssl.get_or_init(|| openssl_store(&self.roots));
-        let roots = roots.as_ref().map_err(Clone::clone)?;
-        let (leaf, mut others) = (X509::from_der(leaf)?, Stack::new()?);
-        for certificate in intermediates {
-            others.push(X509::from_der(certificate)?)?;
-        }
-        X509StoreContext::new()?.init(roots, &leaf, &others, |context| {
-            Ok(context.verify_cert()?.then_some(()).ok_or(context.error()))
-        })
+    /// Returns the trusted CAs that have signed for the last server.
+    pub(super) fn signers(&self) -> Vec<X509> {
+        let chain = lock(&self.accepted).clone();
+        let named = self
+            .roots
+            .iter()
+            .filter_map(|root| root.if_named_in(&chain));
+        named.filter(|ca| has_signed(ca, &chain)).cloned().collect()
     }
 }
 
-fn openssl_store(roots: &[CertificateDer<'_>]) -> Result<X509Store, ErrorStack> {
+fn ask_openssl(
+    roots: &[&Authority],
+    leaf: &[u8],
+    intermediates: &[CertificateDer<'_>],
+) -> Result<Result<(), X509VerifyResult>, ErrorStack> {
+    let roots = openssl_store(roots)?;
+    let (leaf, mut others) = (X509::from_der(leaf)?, Stack::new()?);
+    for certificate in intermediates {
+        others.push(X509::from_der(certificate)?)?;
+    }
+    X509StoreContext::new()?.init(&roots, &leaf, &others, |context| {
+        Ok(context.verify_cert()?.then_some(()).ok_or(context.error()))
+    })
+}
+
+fn openssl_store(roots: &[&Authority]) -> Result<X509Store, ErrorStack> {
     let mut rules = X509VerifyParam::new()?;
     // Whatever is named as the CA ends a chain, also if it has not signed itself.
     rules.set_flags(X509VerifyFlags::PARTIAL_CHAIN)?;
@@ -108,17 +177,17 @@ fn openssl_store(roots: &[CertificateDer<'_>]) -> Result<X509Store, ErrorStack> 
     rules.set_auth_level(1);
     let mut store = X509StoreBuilder::new()?;
     store.set_param(&rules)?;
-    for root in roots.iter().flat_map(|root| X509::from_der(root)) {
-        store.add_cert(root)?;
+    for root in roots.iter().filter_map(|root| root.parsed()) {
+        store.add_cert(root.clone())?;
     }
     Ok(store.build())
 }
 
 /// The numbers are the `X509_V_ERR_*` of OpenSSL's `x509_vfy.h`.
-fn refusal(verdict: X509VerifyResult) -> Error {
+fn refusal(verdict: X509VerifyResult, flaw_of_signer: Option<&str>) -> Error {
     match verdict.as_raw() {
-        2 | 18..=21 => CertificateError::UnknownIssuer.into(),
-        7 => CertificateError::BadSignature.into(),
+        2 | 18..=21 => flaw_of_signer.map_or(CertificateError::UnknownIssuer.into(), invalid),
+        7 => flaw_of_signer.map_or(CertificateError::BadSignature.into(), invalid),
         9 => CertificateError::NotValidYet.into(),
         10 => CertificateError::Expired.into(),
         _ => invalid(verdict.error_string()),

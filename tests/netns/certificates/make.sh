@@ -28,15 +28,16 @@ self_signed() {
   cp server.pem ca.pem
 }
 
-# expire ISSUER: signs the server's certificate again, for a day long ago. Only `openssl ca` takes dates in all versions.
+# expire ISSUER [NAME [YEAR]]: signs the server's certificate, or that one, again for a day long ago, or of that year.
+# Only `openssl ca` takes dates in all versions.
 expire() {
   printf '%s\n' '[it]' database=index new_certs_dir=. rand_serial=yes copy_extensions=copy policy=any '[any]' \
     commonName=supplied >ca.conf
   : >index
-  openssl x509 -x509toreq -in server.pem -key server.key -copy_extensions copy -ext subjectAltName,basicConstraints -out request
+  openssl x509 -x509toreq -in "${2:-server}.pem" -key "${2:-server}.key" -copy_extensions copy -ext subjectAltName,basicConstraints -out request
   openssl ca -batch -notext -config ca.conf -name it -md $digest -cert "$1.pem" -keyfile "$1.key" -in request \
-    -startdate 200101000000Z -enddate 200102000000Z -out expired.pem
-  mv expired.pem server.pem
+    -startdate "${3:-2020}0101000000Z" -enddate "${3:-2020}0102000000Z" -out expired.pem
+  mv expired.pem "${2:-server}.pem"
 }
 
 # From OpenSSL 3.2 on, `x509 -req` makes version 3, and `req` has a flag for version 1.
@@ -44,6 +45,19 @@ client_of_version_1() {
   is_version_1() { openssl x509 -in client.pem -text | grep 'Version: 1'; }
   request client | openssl x509 -req -CA clients-ca.pem -CAkey clients-ca.key -out client.pem
   is_version_1 || request client -config /dev/null -x509v1 -CA clients-ca.pem -CAkey clients-ca.key -out client.pem
+  is_version_1
+}
+
+# ca_with EXTENSION...: makes the CA's certificate again, for the same key.
+ca_with() {
+  printf '%s\n' "$@" >extensions
+  openssl req -new -key ca.key -subj /CN=ca | openssl x509 -req -key ca.key -days $days -extfile extensions -out ca.pem
+}
+
+ca_of_version_1() {
+  is_version_1() { openssl x509 -in ca.pem -text | grep 'Version: 1'; }
+  openssl req -new -key ca.key -subj /CN=ca | openssl x509 -req -key ca.key -out ca.pem
+  is_version_1 || openssl req -new -key ca.key -subj /CN=ca -config /dev/null -x509v1 -out ca.pem
   is_version_1
 }
 
