@@ -7,5 +7,13 @@ set -e
 systemctl daemon-reload || true
 
 case "$1 $2" in
-  configure\ ?* | [2-9]*) vip-elector-renew --upgrade || true ;;
+  configure\ ?* | [2-9]*)
+    vip-elector-renew --upgrade || exit 0
+    # The private etcd is not restarted: all machines may be upgraded at once, and one may be off.
+    etcd=$(systemctl show --value --property=MainPID vip-elector-etcd.service) || exit 0
+    if grep -qsxz ETCD_LOG_LEVEL=warn "/proc/$etcd/environ"; then
+      echo "vip-elector: the private etcd logs less from its next start on. To have that now, run on one machine at a time:"
+      echo "  sudo vip-elector status --check && sudo systemctl restart vip-elector-etcd"
+    fi
+    ;;
 esac

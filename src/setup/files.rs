@@ -110,7 +110,8 @@ ETCD_SNAPSHOT_COUNT=5000
 ETCD_MAX_WALS=2
 
 ETCD_LOGGER=zap
-ETCD_LOG_LEVEL=warn
+# For warn, see: systemctl cat {ETCD}
+ETCD_LOG_LEVEL=error
 "
     );
     (SETTINGS.to_owned(), text)

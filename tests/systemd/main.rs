@@ -4,6 +4,7 @@
 //! The assertions rely on what systemd, the journal, Consul and the kernel report.
 
 mod companion;
+mod etcd_unit;
 mod health_unit;
 mod hosts;
 mod journal;
@@ -34,6 +35,7 @@ fn main() -> ExitCode {
         .into_iter()
         .chain(service::trials())
         .chain(reboot::trials())
+        .chain(etcd_unit::trials())
         .chain(trouble::trials())
         .chain(walls::trials())
         .chain(no_root::trials())

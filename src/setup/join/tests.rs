@@ -57,6 +57,8 @@ fn assert_installed(now: &Path, then: &Path) {
     for line in sample
         .lines()
         .filter(|line| !line.is_empty() && !line.starts_with('#'))
+        // That level floods the journal.
+        .filter(|line| *line != "ETCD_LOG_LEVEL=warn")
     {
         assert!(
             written.lines().any(|written| written == line),

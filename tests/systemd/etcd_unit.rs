@@ -1,0 +1,136 @@
+//! Tests what the units and the package do for a private etcd: its start, its log, and an upgrade that refuses its CA.
+
+use libtest_mimic::Trial;
+use vip_lab::parts::Part;
+
+use crate::hosts::Hosts;
+use crate::setup::{HAPROXY, NAMES, init, lead, trial, until_ready};
+use crate::site::Outcome;
+
+const UPGRADE: &str = "dpkg --force-depends --install /srv/packages/*.deb";
+const DAEMON: &str = "systemctl show -P MainPID vip-elector@vip";
+const ETCD: &str = "systemctl show -P MainPID vip-elector-etcd";
+const LOG: &str = "journalctl -o cat -t vip-elector-etcd";
+
+pub(crate) fn trials() -> Vec<Trial> {
+    vec![trial(
+        "bare_machines_start_their_etcd_bound_its_log_and_judge_its_ca",
+        ("setup.md", NAMES),
+        Part::Etcd34,
+        HAPROXY,
+        |hosts| {
+            init(hosts)?;
+            hosts.everywhere("vip-elector join $(hostname).join")?;
+            lead(hosts, "lb1")?;
+            log_level(hosts)?;
+            unfit_ca(hosts)?;
+            damaged_member(hosts)
+        },
+    )]
+}
+
+fn log_level(hosts: &Hosts) -> Outcome {
+    // The file is as 0.4 wrote it, and the owner chooses its level.
+    let drop_in = "/etc/systemd/system/vip-elector-etcd.service.d/own.conf";
+    hosts
+        .machine("lb2")?
+        .write(drop_in, "[Service]\nUnsetEnvironment=\n")?;
+    hosts.run(
+        "lb2",
+        "sed -i s/LEVEL=.*/LEVEL=warn/ /etc/vip-elector/etcd/etcd.env; systemctl daemon-reload
+         systemctl stop vip-elector@vip vip-elector-etcd; systemctl start vip-elector@vip
+         systemctl is-active vip-elector-etcd",
+    )?;
+    until_ready(hosts)?;
+
+    let before = (hosts.run("lb2", ETCD)?, hosts.run("lb2", DAEMON)?);
+    let said = hosts.run("lb2", &format!("rm {drop_in}; {UPGRADE}"))?;
+    assert_eq!(hosts.run("lb2", ETCD)?, before.0);
+    let advice = said.lines().find(|line| line.contains("systemctl restart"));
+    until_ready(hosts)?;
+    assert_ne!(hosts.run("lb2", DAEMON)?, before.1, "{said}");
+    hosts.run("lb2", advice.ok_or(said.as_str())?)?;
+    until_ready(hosts)?;
+
+    let warnings = format!("{LOG} | grep -c '\"level\":\"warn\"'");
+    let before = hosts.run("lb2", &warnings)?;
+    hosts.run(
+        "arb",
+        "systemctl stop vip-elector-etcd; sleep 2; systemctl start vip-elector-etcd",
+    )?;
+    assert_eq!(hosts.run("lb2", &warnings)?, before);
+    Ok(())
+}
+
+fn unfit_ca(hosts: &Hosts) -> Outcome {
+    // The same name and key, signed by anybody: nobody checks the signature of a trusted certificate.
+    let reissue = |days: i32, is_ca: bool| {
+        hosts.run(
+            "lb2",
+            &format!(
+                "cd /etc/vip-elector/etcd; [ -f /good.pem ] || cp ca.pem /good.pem
+                 openssl req -x509 -key key.pem -subj /CN=other -days 30000 -config /dev/null -out /other.pem
+                 openssl x509 -in /good.pem -CA /other.pem -CAkey key.pem -days {days} -clrext -out ca.pem \
+                   -extfile <(echo basicConstraints=CA:{is_ca})"
+            ),
+        )
+    };
+    let before = hosts.run("lb2", DAEMON)?;
+    for (days, is_ca, words) in [(9, false, "lacks CA:TRUE"), (0, true, "has expired")] {
+        reissue(days, is_ca)?;
+        let said = hosts.run("lb2", UPGRADE)?;
+        assert!(
+            said.contains("goes on with the old version") && said.contains(words),
+            "{said}"
+        );
+        assert_eq!(hosts.run("lb2", DAEMON)?, before);
+    }
+
+    // A CA that lasts longer, and has signed nothing, does not hide the end of the one in use.
+    hosts.run(
+        "lb2",
+        "cd /etc/vip-elector/etcd; cat /good.pem /other.pem >ca.pem; echo '  listen: 127.0.0.1:8548' >>../vip.yml
+         systemctl restart vip-elector@vip",
+    )?;
+    let end = hosts.run(
+        "lb2",
+        "date +%s -d \"$(openssl x509 -in /good.pem -noout -enddate | cut -d= -f2)\"",
+    )?;
+    hosts.shows(
+        "lb2",
+        "curl -sS --noproxy '*' 127.0.0.1:8548/metrics | grep '\"ca\"'",
+        &format!("... {}", end.trim()),
+    )
+}
+
+fn damaged_member(hosts: &Hosts) -> Outcome {
+    // Without the second between them, the 30 short lives are soon over.
+    hosts.machine("lb2")?.write(
+        "/etc/systemd/system/vip-elector-etcd.service.d/own.conf",
+        "[Service]\nRestartSec=0\n",
+    )?;
+    hosts.run(
+        "lb2",
+        "systemctl daemon-reload; systemctl stop vip-elector-etcd; cd /var/lib/vip-elector-etcd/member; cp -a wal /wal
+         yes | dd of=$(echo wal/*.wal) bs=512 seek=6 count=1 conv=notrunc; systemctl start vip-elector-etcd",
+    )?;
+    hosts.shows(
+        "lb2",
+        &format!("{LOG} -n 40"),
+        "...fatal...wal...etcd keeps ending...",
+    )?;
+    let before = hosts.run("lb2", ETCD)?;
+    hosts.run(
+        "lb2",
+        "timeout 15 systemctl restart vip-elector@vip; sleep 1",
+    )?;
+    assert_eq!(hosts.run("lb2", ETCD)?, before, "the pause is over");
+
+    hosts.run(
+        "lb2",
+        &format!(
+            "cp -a /wal /var/lib/vip-elector-etcd/member; systemctl restart vip-elector-etcd; sleep 2; grep -x etcd /proc/$({ETCD})/comm"
+        ),
+    )?;
+    until_ready(hosts)
+}
