@@ -11,10 +11,7 @@ const USAGE: &str = "vip-elector [COMMAND [HOST] [GROUP...]] [OPTIONS]";
 /// What most hosts need: the flags of `-h`, which fits one screen. All others are in `--help`.
 const BRIEF: [&str; 3] = ["config", "health_unit", "manage_vip"];
 
-const BRIEF_SETUP: &str =
-    "  init, join, leave, import: set up machines without a store, or from a keepalived.conf";
-
-const BRIEF_END: &str = "More: vip-elector COMMAND --help, vip-elector --help, man vip-elector";
+const MORE: &str = "more: vip-elector COMMAND --help, vip-elector --help, man vip-elector";
 
 const FULL_END: &str = "\
 Examples:
@@ -66,8 +63,10 @@ pub(super) fn brief(command: Command) -> Command {
         })
         .disable_version_flag(true)
         .arg(version.action(ArgAction::Version).hide(true))
-        .help_template(template(BRIEF_SETUP))
-        .after_help(BRIEF_END)
+        .help_template(template(
+            "",
+            &format!("{} ({MORE})\n{{options}}", heading("Options:")),
+        ))
 }
 
 /// `COMMAND --help`: what one command does, and its flags.
@@ -198,31 +197,32 @@ const fn page(command: super::Command) -> (&'static str, &'static str, &'static 
     }
 }
 
-/// Returns the layout, with these lines for the commands that set machines up.
-fn template(setup: &str) -> String {
-    let heading = Styles::styled();
-    let heading = heading.get_header();
+/// Returns the layout, with `gap` around the commands.
+fn template(gap: &str, flags: &str) -> String {
+    let line = |command: Command| {
+        format!(
+            "  {:12}  {}\n",
+            command.get_name(),
+            command.get_about().unwrap_or_default()
+        )
+    };
+    let setup = String::from_iter(super::setup::commands().into_iter().map(line));
     format!(
-        "{{about-with-newline}}{{usage-heading}} {{usage}}\n\n{heading}Commands:{heading:#}\n{}{setup}\n\
-         {{all-args}}{{after-help}}\n",
+        "{{about-with-newline}}{{usage-heading}} {{usage}}\n{gap}{}\n{}{setup}{gap}{flags}\n",
+        heading("Commands:"),
         commands()
     )
 }
 
+fn heading(text: &str) -> String {
+    let style = *Styles::styled().get_header();
+    format!("{style}{text}{style:#}")
+}
+
 fn common(command: Command) -> Command {
-    let line = |it: Command| {
-        format!(
-            "  {:12}  {}\n",
-            it.get_name(),
-            it.get_about().unwrap_or_default()
-        )
-    };
-    let template = template(&String::from_iter(
-        super::setup::commands().into_iter().map(line),
-    ));
     command
         .override_usage(USAGE)
-        .help_template(template)
+        .help_template(template("\n", "{all-args}{after-help}"))
         .max_term_width(100)
         // clap's own would put each flag's words on a line of their own.
         .disable_help_flag(true)
