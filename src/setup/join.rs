@@ -228,7 +228,7 @@ fn start_daemons() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Prints the verdict. It waits for `ready` only if the operator has nothing left to do.
+/// Says what is left to do, or else the verdict. That of half a site would only alarm.
 async fn report(join: &JoinFile, etcd: &Etcd<'_>, of_keepalived: &[&Group]) -> anyhow::Result<()> {
     let absent =
         join.others()
@@ -245,25 +245,9 @@ async fn report(join: &JoinFile, etcd: &Etcd<'_>, of_keepalived: &[&Group]) -> a
     }
     if is_complete {
         say("all machines have joined; waiting for the verdict");
-    }
-    let line = retry(async || {
-        let asked = Command::new(std::env::current_exe()?)
-            .args(["status", "--check"])
-            .output()?;
-        let line = String::from_utf8_lossy(&asked.stdout).trim().to_owned();
-        // One machine never gets beyond `at risk`.
-        let best = i32::from(join.site.machines.len() == 1);
-        ensure!(!is_complete || asked.status.code() == Some(best), "{line}");
-        Ok(line)
-    });
-    // Without a quorum there is no verdict yet.
-    if absent.len() * 2 < join.site.machines.len() {
-        say(line.await.unwrap_or_else(|it| it.to_string()));
-    }
-    if is_complete {
+        say(verdict(join).await);
         compare_groups(join, etcd).await;
-    }
-    if !absent.is_empty() {
+    } else {
         say(format!(
             "This machine is set up, and waits for {} to join.",
             absent.join(" and ")
@@ -273,6 +257,21 @@ async fn report(join: &JoinFile, etcd: &Etcd<'_>, of_keepalived: &[&Group]) -> a
         say("Leave keepalived running here, and repeat this command when they have.");
     }
     Ok(())
+}
+
+/// Waits for the best verdict that the site can have, and returns the last one.
+pub(super) async fn verdict(join: &JoinFile) -> String {
+    let line = retry(async || {
+        let asked = Command::new(std::env::current_exe()?)
+            .args(["status", "--check"])
+            .output()?;
+        let line = String::from_utf8_lossy(&asked.stdout).trim().to_owned();
+        // One machine never gets beyond `at risk`.
+        let best = i32::from(join.site.machines.len() == 1);
+        ensure!(asked.status.code() == Some(best), "{line}");
+        Ok(line)
+    });
+    line.await.unwrap_or_else(|worse| worse.to_string())
 }
 
 /// Says which machine lacks a group that another one runs, because its file is older.
