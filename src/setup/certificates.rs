@@ -1,9 +1,8 @@
 //! Applier: makes a site's CA and the certificates of its machines, with OpenSSL.
 
 use std::net::IpAddr;
-use std::time::{SystemTime, UNIX_EPOCH};
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use openssl::asn1::Asn1Time;
 use openssl::bn::{BigNum, MsbOption};
 use openssl::ec::{EcGroup, EcKey};
@@ -14,7 +13,9 @@ use openssl::x509::extension::{
     AuthorityKeyIdentifier, BasicConstraints, ExtendedKeyUsage, KeyUsage, SubjectAlternativeName,
     SubjectKeyIdentifier,
 };
-use openssl::x509::{X509, X509Builder, X509Name};
+use openssl::x509::{X509, X509Builder, X509Name, X509NameRef};
+
+use crate::status::checks::backdated_start;
 
 /// etcd reads its CA only at the start, so it is made to outlast the site.
 const CA_DAYS: u32 = 50 * 365;
@@ -27,7 +28,19 @@ pub(super) struct KeyPair {
 
 impl KeyPair {
     pub(super) fn new_ca(name: &str) -> anyhow::Result<Self> {
-        let (mut builder, key) = begin(name, CA_DAYS)?;
+        Self::ca(name, new_key()?)
+    }
+
+    /// Returns this CA, valid from 1970 on. Its name and key stay, so each of the two accepts what the other has issued.
+    pub(super) fn backdated(self) -> anyhow::Result<Self> {
+        if self.certificate.not_before() == Asn1Time::from_unix(0)? {
+            return Ok(self);
+        }
+        Self::ca(&common_name(self.certificate.subject_name())?, self.key)
+    }
+
+    fn ca(name: &str, key: PKey<Private>) -> anyhow::Result<Self> {
+        let mut builder = begin(name, &key, CA_DAYS)?;
         builder.append_extension(BasicConstraints::new().critical().ca().pathlen(0).build()?)?;
         builder.append_extension(
             KeyUsage::new()
@@ -45,7 +58,8 @@ impl KeyPair {
 
     /// Makes the certificate that a machine shows as a server, as a peer and as a client.
     pub(super) fn issue(&self, name: &str, address: IpAddr, days: u32) -> anyhow::Result<Self> {
-        let (mut builder, key) = begin(name, days)?;
+        let key = new_key()?;
+        let mut builder = begin(name, &key, days)?;
         builder.set_issuer_name(self.certificate.subject_name())?;
         let context = builder.x509v3_context(Some(&self.certificate), None);
         let extensions = [
@@ -101,30 +115,37 @@ impl KeyPair {
     }
 }
 
-/// Begins a certificate for a new key, with itself as the issuer.
-fn begin(name: &str, days: u32) -> anyhow::Result<(X509Builder, PKey<Private>)> {
+fn common_name(name: &X509NameRef) -> anyhow::Result<String> {
+    let entry = name
+        .entries_by_nid(Nid::COMMONNAME)
+        .next()
+        .context("the certificate has no name")?;
+    Ok(String::from_utf8(entry.data().as_slice().to_vec())?)
+}
+
+fn new_key() -> anyhow::Result<PKey<Private>> {
     let curve = EcGroup::from_curve_name(Nid::X9_62_PRIME256V1)?;
-    let key = PKey::from_ec_key(EcKey::generate(&curve)?)?;
+    Ok(PKey::from_ec_key(EcKey::generate(&curve)?)?)
+}
+
+/// Begins a certificate with itself as the issuer. It is valid from 1970 on: a board without a battery starts with any earlier
+/// date, and may need the virtual IP to reach its time server.
+fn begin(name: &str, key: &PKey<Private>, days: u32) -> anyhow::Result<X509Builder> {
     let mut subject = X509Name::builder()?;
     subject.append_entry_by_nid(Nid::COMMONNAME, name)?;
     let subject = subject.build();
     let mut serial = BigNum::new()?;
     serial.rand(127, MsbOption::ONE, false)?;
-    // A machine's clock may be behind.
-    let yesterday = SystemTime::now()
-        .duration_since(UNIX_EPOCH)?
-        .as_secs()
-        .saturating_sub(86_400);
 
     let mut builder = X509::builder()?;
     builder.set_version(2)?;
     builder.set_serial_number(&*serial.to_asn1_integer()?)?;
     builder.set_subject_name(&subject)?;
     builder.set_issuer_name(&subject)?;
-    builder.set_pubkey(&key)?;
-    builder.set_not_before(&*Asn1Time::from_unix(yesterday.try_into()?)?)?;
+    builder.set_pubkey(key)?;
+    builder.set_not_before(&*Asn1Time::from_unix(backdated_start(days).into())?)?;
     builder.set_not_after(&*Asn1Time::days_from_now(days)?)?;
     let identifier = SubjectKeyIdentifier::new().build(&builder.x509v3_context(None, None))?;
     builder.append_extension(identifier)?;
-    Ok((builder, key))
+    Ok(builder)
 }

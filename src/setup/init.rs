@@ -84,8 +84,9 @@ fn new_site(etcd_port: u16) -> anyhow::Result<(Site, KeyPair)> {
 }
 
 fn read_site(folder: &Path) -> anyhow::Result<(Site, KeyPair)> {
-    let site: Site = system::read_json(&folder.join(SITE))?;
-    let ca = KeyPair::from_pem(&site.ca, &system::read(&folder.join(CA_KEY))?)?;
+    let mut site: Site = system::read_json(&folder.join(SITE))?;
+    let ca = KeyPair::from_pem(&site.ca, &system::read(&folder.join(CA_KEY))?)?.backdated()?;
+    site.ca = ca.to_pem()?.0;
     Ok((site, ca))
 }
 

@@ -63,12 +63,35 @@ impl Checks {
     }
 }
 
+/// A life of this many days or more gets [`LONGEST_WARNING`].
+const LONG_LIFE_DAYS: u16 = 360;
+
+/// Returns the second of 1970 at which a certificate of `init` begins. It would look old from its first day, so a short-lived
+/// one tells its days by that second.
+pub(crate) fn backdated_start(days: u32) -> u16 {
+    u16::try_from(days)
+        .ok()
+        .filter(|days| *days < LONG_LIFE_DAYS)
+        .unwrap_or(0)
+}
+
+/// Returns for how long a certificate was issued. See [`backdated_start`].
+fn life(from: SystemTime, until: SystemTime) -> Duration {
+    let start = from
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .unwrap_or_default();
+    if (1..LONG_LIFE_DAYS.into()).contains(&start.as_secs()) {
+        start * 24 * 60 * 60
+    } else {
+        until.duration_since(from).unwrap_or_default()
+    }
+}
+
 impl Certificate {
     /// Returns a reason if it is near its end.
     pub(crate) fn judge(&self, now: SystemTime) -> Option<Reason> {
         let Validity { from, until } = self.validity;
-        let warning =
-            (until.duration_since(from).unwrap_or_default() / LAST_PART).min(LONGEST_WARNING);
+        let warning = (life(from, until) / LAST_PART).min(LONGEST_WARNING);
         let (which, remedy) = match self.name.as_str() {
             server if server.contains(':') => (
                 format!("the certificate of {server}"),
