@@ -12,6 +12,7 @@ mod join;
 mod keepalived;
 mod leave;
 mod membership;
+mod retry;
 mod site;
 mod system;
 

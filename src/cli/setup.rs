@@ -52,6 +52,12 @@ pub(crate) struct Init {
     /// A machine that only counts for the quorum
     #[arg(long, value_name = "NAME=ADDRESS")]
     pub(crate) witness: Vec<String>,
+    /// With --update: a further host for a running site; it needs no etcd
+    #[arg(long, value_name = "NAME=ADDRESS", requires = "update")]
+    pub(crate) add_host: Vec<String>,
+    /// With --update: forget a host of --add-host that has left
+    #[arg(long, value_name = "NAME", requires = "update")]
+    pub(crate) remove_host: Vec<String>,
     /// The interface for the virtual IP [default: each host's in that network]
     #[arg(long, value_name = "NAME")]
     pub(crate) interface: Option<String>,

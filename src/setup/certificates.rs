@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
 use openssl::asn1::Asn1Time;
 use openssl::bn::{BigNum, MsbOption};
 use openssl::ec::{EcGroup, EcKey};
@@ -15,6 +15,7 @@ use openssl::x509::extension::{
 };
 use openssl::x509::{X509, X509Builder, X509Name, X509NameRef};
 
+use super::site::JoinFile;
 use crate::status::checks::backdated_start;
 
 /// etcd reads its CA only at the start, so it is made to outlast the site.
@@ -87,21 +88,13 @@ impl KeyPair {
     /// Reads a pair, which has to be valid now.
     pub(super) fn from_pem(certificate: &str, key: &str) -> anyhow::Result<Self> {
         let certificate = X509::from_pem(certificate.as_bytes())?;
-        let key = PKey::private_key_from_pem(key.as_bytes())?;
+        // Without a passphrase, OpenSSL would wait for one at the terminal.
+        let key = PKey::private_key_from_pem_passphrase(key.as_bytes(), b"")?;
         ensure!(
             certificate.public_key()?.public_eq(&key),
             "the key belongs to another certificate"
         );
-        let (from, until, now) = (
-            certificate.not_before(),
-            certificate.not_after(),
-            Asn1Time::days_from_now(0)?,
-        );
-        ensure!(
-            from <= now && until > now,
-            "it is valid from {from} to {until}, and this machine's clock says {}",
-            &*now
-        );
+        check_dates(&certificate)?;
         Ok(Self { certificate, key })
     }
 
@@ -113,6 +106,52 @@ impl KeyPair {
             String::from_utf8(key)?,
         ))
     }
+}
+
+/// Whom a certificate was issued to. A renewal changes nothing of it.
+#[derive(PartialEq, Eq)]
+pub(super) struct Holder {
+    pub(super) name: String,
+    site: String,
+    address: Option<Vec<u8>>,
+}
+
+impl Holder {
+    pub(super) fn of(certificate: &str) -> anyhow::Result<Self> {
+        let certificate = X509::from_pem(certificate.as_bytes())?;
+        let mut names = certificate.subject_alt_names().into_iter().flatten();
+        Ok(Self {
+            name: common_name(certificate.subject_name())?,
+            site: common_name(certificate.issuer_name())?,
+            address: names.find_map(|name| name.ipaddress().map(Vec::from)),
+        })
+    }
+}
+
+/// Checks that a machine's certificate, its key and the CA belong together, and are valid now.
+pub(super) fn check(join: &JoinFile) -> anyhow::Result<()> {
+    let checked = KeyPair::from_pem(&join.certificate, &join.key).and_then(|own| {
+        let ca = X509::from_pem(join.site.ca.as_bytes()).context("its CA")?;
+        ensure!(
+            own.certificate.verify(&*ca.public_key()?)?,
+            "it is from another CA"
+        );
+        check_dates(&ca).context("its CA")
+    });
+    checked.map_err(|why| anyhow!("the certificate of {} cannot be used: {why:#}; set the clock if it is wrong, or join with a new file from `init --update`", join.machine.name))
+}
+
+fn check_dates(certificate: &X509) -> anyhow::Result<()> {
+    let (from, until) = (certificate.not_before(), certificate.not_after());
+    let now = Asn1Time::days_from_now(0)?;
+    // A date that OpenSSL cannot read cannot be printed either.
+    ensure!(from.diff(until).is_ok(), "its dates are damaged");
+    ensure!(
+        from <= now && until > now,
+        "it is valid from {from} to {until}, and this machine's clock says {}",
+        &*now
+    );
+    Ok(())
 }
 
 fn common_name(name: &X509NameRef) -> anyhow::Result<String> {

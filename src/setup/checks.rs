@@ -5,6 +5,7 @@ use std::path::Path;
 
 use vip_netlink::{Netlink, Tables, is_covered};
 
+use super::certificates::Holder;
 use super::group::Group;
 use super::site::JoinFile;
 use super::{files, keepalived, system};
@@ -19,7 +20,9 @@ pub(super) async fn network(
     let (name, address) = (&join.machine.name, join.machine.address);
     let look = |tables: &Tables| {
         if tables.count(address) == 0 {
-            let instead = join.others().find(|it| tables.count(it.address) > 0);
+            let instead = join
+                .neighbours()
+                .find(|machine| tables.count(machine.address) > 0);
             let advice = instead.map_or_else(
                 || "run it there".to_owned(),
                 |it| format!("use {}.join here", it.name),
@@ -106,8 +109,7 @@ fn vips(join: &JoinFile, group: &Group) -> Result<Vec<Vip>, Vec<String>> {
 
 /// Checks the programs, and that nothing that belongs to something else would be replaced.
 pub(super) fn installation(join: &JoinFile, new: &[(usize, Group)]) -> Vec<String> {
-    let release = system::read(Path::new("/etc/os-release")).unwrap_or_default();
-    let mut problems = Vec::from_iter(unfit_etcd(system::run("etcd", &["--version"]), &release));
+    let mut problems = Vec::from_iter(join.is_member().then(etcd_program).flatten());
     if !nix::unistd::geteuid().is_root() {
         problems.push("join installs services, so run it with sudo".to_owned());
     }
@@ -119,10 +121,16 @@ pub(super) fn installation(join: &JoinFile, new: &[(usize, Group)]) -> Vec<Strin
         problems.push("the units of vip-elector are missing; install its package".to_owned());
     }
     let is_others = match system::read(Path::new(files::SETTINGS)) {
+        Ok(_) if !join.is_member() => true,
         Ok(text) => !files::identity(join)
             .lines()
             .all(|line| text.lines().any(|it| it == line)),
-        Err(_) => system::has_data(),
+        Err(_) => {
+            system::has_data()
+                || system::holder().is_ok_and(|installed| {
+                    Holder::of(&join.certificate).is_ok_and(|new| new != installed)
+                })
+        }
     };
     if is_others {
         problems.push(format!(
@@ -132,7 +140,7 @@ pub(super) fn installation(join: &JoinFile, new: &[(usize, Group)]) -> Vec<Strin
         ));
     }
     let mut ports = Vec::new();
-    if !system::is_active(files::ETCD) {
+    if join.is_member() && !system::is_active(files::ETCD) {
         for port in [join.site.etcd_port, join.site.peer_port()] {
             ports.push((
                 "TCP",
@@ -181,6 +189,12 @@ fn missing_units(group: &Group) -> impl Iterator<Item = String> {
             .is_ok_and(|it| it.trim() == "LoadState=not-found")
     };
     units.filter(is_missing).map(|it| format!("there is no unit {it} for the health check; install it, or run init again with the right name"))
+}
+
+/// Says why the installed etcd is of no use.
+pub(super) fn etcd_program() -> Option<String> {
+    let release = system::read(Path::new("/etc/os-release")).unwrap_or_default();
+    unfit_etcd(system::run("etcd", &["--version"]), &release)
 }
 
 /// Judges what `etcd --version` has printed, on the system of this os-release(5).

@@ -16,7 +16,7 @@ pub(super) const ETCD: &str = "vip-elector-etcd";
 pub(super) const FOLDER: &str = "/etc/vip-elector/etcd";
 pub(super) const SETTINGS: &str = "/etc/vip-elector/etcd/etcd.env";
 pub(super) const CA: &str = "/etc/vip-elector/etcd/ca.pem";
-const CERTIFICATE: &str = "/etc/vip-elector/etcd/cert.pem";
+pub(super) const CERTIFICATE: &str = "/etc/vip-elector/etcd/cert.pem";
 pub(super) const KEY: &str = "/etc/vip-elector/etcd/key.pem";
 pub(super) const DATA: &str = "/var/lib/vip-elector-etcd";
 pub(super) const USER: &str = "/etc/sysusers.d/vip-elector-etcd.conf";
@@ -161,7 +161,8 @@ pub(super) fn with_endpoints(join: &JoinFile, text: &str) -> Option<String> {
 
 /// The machine's own member comes first.
 fn endpoints(join: &JoinFile) -> Value {
-    let all = [&join.machine].into_iter().chain(join.others());
+    let own = join.is_member().then_some(&join.machine);
+    let all = own.into_iter().chain(join.others());
     all.map(|it| join.site.client_url(it)).collect()
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::net::IpAddr;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
@@ -24,24 +25,32 @@ pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
         None => new_site(flags.etcd_port)?,
     };
     let (mut problems, mut notes) = (add_machines(&mut site, flags), Vec::new());
+    // A machine that was mistyped is not missing.
+    let can_count = problems.is_empty();
     let groups = groups(flags, &mut notes, &mut problems)?;
-    problems.extend(add_groups(&mut site, &groups));
+    problems.extend(add_groups(&mut site, &groups).filter(|_| can_count));
+    if can_count {
+        problems.extend(site.shortage());
+    }
+    if !site.excess().is_empty() {
+        return refuse(&[problems, site.excess()].concat());
+    }
     problems.extend(site.problems());
 
     let mut written = vec![
         (flags.output.join("ca").join(CA_KEY), ca.to_pem()?.1),
         (
             flags.output.join("ca").join(SITE),
-            serde_json::to_string_pretty(&site)? + "\n",
+            serde_json::to_string_pretty(&site.to_write(site.further_hosts.is_empty()))? + "\n",
         ),
     ];
-    for machine in site.machines.iter().filter(|it| it.problems().is_empty()) {
+    for machine in site.all().filter(|machine| machine.problems().is_empty()) {
         let (certificate, key) = ca
             .issue(&machine.name, machine.address, flags.days)?
             .to_pem()?;
         let join = JoinFile {
             machine: machine.clone(),
-            site: site.clone(),
+            site: site.to_write(site.is_member(machine)),
             has_cluster: flags.update.is_some(),
             certificate,
             key,
@@ -59,12 +68,26 @@ pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
             path.display()
         ));
     }
+    if written
+        .iter()
+        .any(|(_, text)| text.len() > system::MAX_FILE)
+    {
+        problems.push(
+            "the files would be too large for join; name fewer addresses or hosts".to_owned(),
+        );
+    }
     refuse(&problems)?;
     create_all(&flags.output, &written)?;
     for note in notes {
         say(format!("note: {note}"));
     }
-    say(next_steps(&site, flags));
+    let changes_hosts = !flags.add_host.is_empty() || !flags.remove_host.is_empty();
+    let changes_more = !(groups.is_empty() && flags.host.is_empty() && flags.witness.is_empty());
+    say(if changes_hosts && !changes_more {
+        steps_for_further_hosts(&site, flags)
+    } else {
+        next_steps(&site, flags)
+    });
     Ok(())
 }
 
@@ -78,6 +101,7 @@ fn new_site(etcd_port: u16) -> anyhow::Result<(Site, KeyPair)> {
         token,
         etcd_port,
         machines: Vec::new(),
+        further_hosts: Vec::new(),
         ca: ca.to_pem()?.0,
     };
     Ok((site, ca))
@@ -93,17 +117,18 @@ fn read_site(folder: &Path) -> anyhow::Result<(Site, KeyPair)> {
 /// Adds the machines that were typed, or with `--update` changes their addresses. Returns the problems.
 fn add_machines(site: &mut Site, flags: &Init) -> Vec<String> {
     let mut problems = Vec::new();
+    for name in &flags.remove_host {
+        match site.further_hosts.iter().position(|host| host.name == *name) {
+            Some(position) => drop(site.further_hosts.remove(position)),
+            None => problems.push(format!("--remove-host {name}: no such host was added with --add-host; a machine of the first init runs etcd, and can only be replaced")),
+        }
+    }
     for (flag, all, is_witness) in [
         ("host", &flags.host, false),
         ("witness", &flags.witness, true),
     ] {
         for typed in all {
-            let Some((name, Ok(address))) =
-                typed.split_once('=').map(|(name, it)| (name, it.parse()))
-            else {
-                problems.push(format!(
-                    "--{flag} {typed}: write a name and an IP address, such as lb1=192.0.2.11"
-                ));
+            let Some((name, address)) = name_and_address(flag, typed, &mut problems) else {
                 continue;
             };
             if flags.update.is_none() {
@@ -114,17 +139,42 @@ fn add_machines(site: &mut Site, flags: &Init) -> Vec<String> {
                     groups: Vec::new(),
                 });
             } else if let Some(known) = site
-                .machines
-                .iter_mut()
+                .all_mut()
                 .find(|it| it.name == name && it.is_witness == is_witness)
             {
                 known.address = address;
             } else {
-                problems.push(format!("there is no {flag} {name}; a machine takes the name of the one that it replaces, whatever its host name"));
+                problems.push(format!("there is no {flag} {name}; a machine takes the name of the one that it replaces, whatever its host name, and a further host needs --add-host"));
             }
         }
     }
+    for typed in &flags.add_host {
+        if let Some((name, address)) = name_and_address("add-host", typed, &mut problems) {
+            let model = site.machines.iter().rfind(|machine| !machine.is_witness);
+            site.further_hosts.extend(model.map(|model| Machine {
+                name: name.to_owned(),
+                address,
+                ..model.clone()
+            }));
+        }
+    }
     problems
+}
+
+fn name_and_address<'a>(
+    flag: &str,
+    typed: &'a str,
+    problems: &mut Vec<String>,
+) -> Option<(&'a str, IpAddr)> {
+    let parsed = typed
+        .split_once('=')
+        .and_then(|(name, address)| Some((name, address.parse().ok()?)));
+    if parsed.is_none() {
+        problems.push(format!(
+            "--{flag} {typed}: write a name and an IP address, such as lb1=192.0.2.11"
+        ));
+    }
+    parsed
 }
 
 /// Returns the new groups: one list for all hosts, or one for each.
@@ -188,7 +238,7 @@ fn groups(
 fn add_groups(site: &mut Site, lists: &[Vec<Group>]) -> Option<String> {
     let (first, hosts) = (
         lists.first()?,
-        site.machines.iter().filter(|it| !it.is_witness).count(),
+        site.all().filter(|machine| !machine.is_witness).count(),
     );
     if ![1, hosts].contains(&lists.len()) {
         return Some("give --from once, or once for each --host, in their order".to_owned());
@@ -210,9 +260,14 @@ fn add_groups(site: &mut Site, lists: &[Vec<Group>]) -> Option<String> {
     if lists.iter().any(|it| addresses(it) != addresses(first)) {
         return Some("the files of --from differ in their instances or addresses; make those the same, or name only one file".to_owned());
     }
-    // The hosts come before the witnesses.
-    for (position, machine) in site.machines.iter_mut().enumerate() {
-        for mut group in lists.get(position).unwrap_or(first).iter().cloned() {
+    let mut of_hosts = lists.iter();
+    for machine in site.all_mut() {
+        let own = if machine.is_witness {
+            None
+        } else {
+            of_hosts.next()
+        };
+        for mut group in own.unwrap_or(first).iter().cloned() {
             if machine.is_witness {
                 group
                     .options
@@ -226,7 +281,7 @@ fn add_groups(site: &mut Site, lists: &[Vec<Group>]) -> Option<String> {
 }
 
 fn configuration_problems(join: &JoinFile) -> Vec<String> {
-    let mut taken = BTreeSet::from_iter(join.site.machines.iter().map(|it| it.address));
+    let mut taken = BTreeSet::from_iter(join.site.all().map(|machine| machine.address));
     let mut problems = Vec::new();
     for group in &join.machine.groups {
         match files::load(join, group) {
@@ -264,12 +319,46 @@ fn create_all(folder: &Path, files: &[(PathBuf, String)]) -> anyhow::Result<()> 
     Ok(())
 }
 
-fn next_steps(site: &Site, flags: &Init) -> String {
-    let groups = site.machines.first().map_or(0, |it| it.groups.len());
-    let udp = Vec::from_iter((0..groups).map(|it| heartbeat_port(it).to_string())).join(", ");
-    let commands = site
+fn udp_ports(site: &Site) -> String {
+    let groups = site
         .machines
+        .first()
+        .map_or(0, |machine| machine.groups.len());
+    Vec::from_iter((0..groups).map(|position| heartbeat_port(position).to_string())).join(", ")
+}
+
+fn steps_for_further_hosts(site: &Site, flags: &Init) -> String {
+    let folder = flags.output.components().as_path().display();
+    let mut text = format!(
+        "Wrote the files into {folder}/. Keep {folder}/ca/ in place of the old one. The other machines need not join again."
+    );
+    for name in &flags.remove_host {
+        text += &format!(
+            "\n\nIf {name} has not left yet:\n     {name}$ sudo vip-elector leave --force\nIf it is gone, on another host: sudo vip-elector retire {name}"
+        );
+    }
+    for (name, _) in flags
+        .add_host
         .iter()
+        .filter_map(|typed| typed.split_once('='))
+    {
+        text += &format!(
+            "\n\n{name} needs vip-elector, and no etcd. Open TCP {}, {} and UDP {} between it and the others.\n\
+             Copy its file there and join. Delete all .join files afterwards: they hold private keys.\n     \
+             {name}$ sudo vip-elector join {name}.join\n\
+             Then repeat there what you have edited in /etc/vip-elector on the other hosts.",
+            site.etcd_port,
+            site.peer_port(),
+            udp_ports(site)
+        );
+    }
+    text
+}
+
+fn next_steps(site: &Site, flags: &Init) -> String {
+    let udp = udp_ports(site);
+    let commands = site
+        .all()
         .map(|it| format!("     {}$ sudo vip-elector join {0}.join\n", it.name));
     let order = match flags.from.is_empty() {
         true => "   The order does not matter.",

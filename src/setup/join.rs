@@ -2,30 +2,23 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail, ensure};
-use tokio::time::{Instant, sleep};
 
-use super::certificates::KeyPair;
 use super::etcd::Etcd;
 use super::files::{self, ETCD, File};
 use super::group::Group;
 use super::membership::{self, Answer, Step};
+use super::retry::{retry, retry_briefly};
 use super::site::JoinFile;
 use super::system::{self, systemctl};
-use super::{checks, refuse, say};
+use super::{certificates, checks, refuse, say};
 use crate::cli::setup::Join;
-
-/// How long the command waits for any one thing.
-const WAIT_LIMIT: Duration = Duration::from_secs(30);
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(flags: &Join) -> anyhow::Result<()> {
     let mut join: JoinFile = system::read_json(&flags.file)?;
-    refuse(&[join.site.problems(), join.machine.problems()].concat())?;
-    KeyPair::from_pem(&join.certificate, &join.key)
-        .map_err(|why| anyhow!("the file's certificate cannot be used: {why}; set the clock, or make a new file with `init --update`"))?;
+    refuse(&join.problems())?;
+    certificates::check(&join)?;
 
     let installed = system::installed_groups();
     // That is the last step of a join.
@@ -46,7 +39,11 @@ pub(super) async fn run(flags: &Join) -> anyhow::Result<()> {
     let of_keepalived = checks::keepalived(&join, &mut problems).await?;
     refuse(&problems)?;
     let etcd = Etcd::new(&join)?;
-    if !system::has_data() {
+    if !join.is_member() {
+        retry_briefly(async || etcd.check_quorum().await).await.map_err(|why| {
+            anyhow!("nothing has changed: the site's etcd does not serve this host ({why}); open TCP port {} to it, and ask `sudo vip-elector status` on the others", join.site.etcd_port)
+        })?;
+    } else if !system::has_data() {
         check_cluster(&join, &etcd, flags.first_time)
             .await
             .context("nothing has changed")?;
@@ -54,7 +51,9 @@ pub(super) async fn run(flags: &Join) -> anyhow::Result<()> {
 
     let set_up = async {
         install(&join, &new)?;
-        start_etcd(&join, &etcd, flags.first_time).await?;
+        if join.is_member() {
+            start_etcd(&join, &etcd, flags.first_time).await?;
+        }
         start_daemons()
     };
     set_up
@@ -66,8 +65,9 @@ pub(super) async fn run(flags: &Join) -> anyhow::Result<()> {
 fn write_below(root: &Path, join: &JoinFile, groups: &[(usize, Group)]) -> anyhow::Result<()> {
     let first_start =
         (!join.has_cluster).then(|| (files::FIRST_START.to_owned(), membership::new_cluster(join)));
-    let all = [files::user(), files::settings(join)]
+    let all = [files::user()]
         .into_iter()
+        .chain(join.is_member().then(|| files::settings(join)))
         .chain(first_start)
         .chain(files::access(join));
     for (path, text) in all.chain(
@@ -128,7 +128,7 @@ async fn check_cluster(
 fn install(join: &JoinFile, new: &[(usize, Group)]) -> anyhow::Result<()> {
     put(&files::user())?;
     system::run("systemd-sysusers", &[files::USER])?;
-    if !Path::new(files::SETTINGS).exists() {
+    if join.is_member() && !Path::new(files::SETTINGS).exists() {
         put(&files::settings(join))?;
     }
     files::access(join).iter().try_for_each(put)?;
@@ -278,7 +278,9 @@ pub(super) async fn verdict(join: &JoinFile) -> String {
 async fn compare_groups(join: &JoinFile, etcd: &Etcd<'_>) {
     let installed = system::installed_groups();
     for (group, hosts) in etcd.running().await.unwrap_or_default() {
-        let lacking = join.others().filter(|it| !hosts.contains(&it.name));
+        let lacking = join
+            .neighbours()
+            .filter(|machine| !hosts.contains(&machine.name));
         let lacking = Vec::from_iter(lacking.map(|it| it.name.as_str())).join(" and ");
         if !installed.contains_key(&group) {
             say(format!(
@@ -299,7 +301,7 @@ async fn prepare_takeover(
     groups: &[&Group],
 ) -> anyhow::Result<()> {
     for group in groups {
-        for host in join.others().filter(|it| !it.is_witness) {
+        for host in join.neighbours().filter(|machine| !machine.is_witness) {
             let runs = retry(async || {
                 let hosts = etcd
                     .running()
@@ -337,17 +339,6 @@ async fn prepare_takeover(
          Then take the address out of keepalived.conf on all machines, or put that file aside.",
     );
     Ok(())
-}
-
-/// Returns the first success, or the last failure.
-async fn retry<T>(mut attempt: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
-    let deadline = Instant::now() + WAIT_LIMIT;
-    loop {
-        match attempt().await {
-            Err(_) if Instant::now() < deadline => sleep(RETRY_PAUSE).await,
-            result => return result,
-        }
-    }
 }
 
 #[cfg(test)]

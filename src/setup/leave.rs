@@ -1,23 +1,28 @@
-//! Applier: `leave` undoes `join` on this machine. To the others, it is then a machine that has died.
+//! Applier: `leave` undoes `join` on this machine. To the others, a member is then a machine that has died; a further host is forgotten.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 
+use super::certificates::Holder;
 use super::files::{self, ETCD};
+use super::retry::retry_briefly;
 use super::say;
 use super::system::{self, systemctl};
 use crate::vip::fence::leftovers;
 
 pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
     let groups = Vec::from_iter(system::installed_groups().into_keys());
+    let further_host = system::holder()
+        .ok()
+        .filter(|_| !Path::new(files::SETTINGS).exists() && !system::has_data());
     // The daemons go first, so that they can hand over.
     let units = Vec::from_iter(
         groups
             .iter()
             .map(|it| files::unit(it))
-            .chain([ETCD.to_owned()]),
+            .chain(further_host.is_none().then(|| ETCD.to_owned())),
     );
     let of_groups = groups
         .iter()
@@ -38,14 +43,25 @@ pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
         say("this machine has not joined");
         return Ok(());
     }
+    let price = match further_host {
+        Some(_) => "The other machines go on without this host.",
+        None => "Once half of the machines are gone, no host has the address.",
+    };
     ensure!(
         is_forced && nix::unistd::geteuid().is_root(),
-        "this would stop {}, and delete\n  {}\nOnce half of the machines are gone, no host has the address. To do it: sudo vip-elector leave --force",
+        "this would stop {}, and delete\n  {}\n{price} To do it: sudo vip-elector leave --force",
         units.join(" and "),
         paths.join("\n  ")
     );
     for unit in &units {
         systemctl(&["disable", "--now", unit])?;
+    }
+    if let Some(Holder { name, .. }) = &further_host
+        && let Err(why) = retire(name, &groups).await
+    {
+        say(format!(
+            "warning: {why:#}\nif the others miss this host, run there: sudo vip-elector retire {name}"
+        ));
     }
     // A daemon that stops leaves none, but one may have been killed. A kernel that cannot be asked has no fence.
     for leftover in leftovers::find().await.unwrap_or_default() {
@@ -86,4 +102,15 @@ pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
         say("put the package's example back as vip.yml");
     }
     systemctl(&["daemon-reload"])
+}
+
+/// Has the others forget this host, while it still has its key.
+async fn retire(name: &str, groups: &[String]) -> anyhow::Result<()> {
+    let program = std::env::current_exe()?;
+    for group in groups {
+        let arguments = ["retire", name, "--config", &files::configuration(group)];
+        let said = retry_briefly(async || system::run(&program.to_string_lossy(), &arguments));
+        say(said.await?.trim_end());
+    }
+    Ok(())
 }

@@ -9,8 +9,14 @@ use super::group::{Group, is_name};
 /// The format of `ca/site.json` and `NAME.join`.
 pub(super) const FORMAT: u32 = 1;
 
+/// The format of a file that 0.4 has to refuse: it would make a member of a further host, or drop it from `ca`.
+const FORMAT_WITH_FURTHER_HOSTS: u32 = 2;
+
 /// etcd's advice: each further member slows every write.
 const MOST_MACHINES: usize = 7;
+const MOST_FURTHER_HOSTS: usize = 25;
+/// As many as VRRP has. Each is a process.
+const MOST_GROUPS: usize = 255;
 
 /// The content of `ca/site.json`.
 #[derive(Clone, Serialize, Deserialize)]
@@ -20,7 +26,11 @@ pub(super) struct Site {
     pub(super) token: String,
     /// For clients. The next one is for peers.
     pub(super) etcd_port: u16,
+    /// Those that run a member of etcd.
     pub(super) machines: Vec<Machine>,
+    /// Those that were added later, and run none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) further_hosts: Vec<Machine>,
     pub(super) ca: String,
 }
 
@@ -63,17 +73,53 @@ impl Site {
         )
     }
 
-    pub(super) fn problems(&self) -> Vec<String> {
+    pub(super) fn all(&self) -> impl Iterator<Item = &Machine> {
+        self.machines.iter().chain(&self.further_hosts)
+    }
+
+    pub(super) fn all_mut(&mut self) -> impl Iterator<Item = &mut Machine> {
+        self.machines.iter_mut().chain(&mut self.further_hosts)
+    }
+
+    pub(super) fn is_member(&self, machine: &Machine) -> bool {
+        self.machines
+            .iter()
+            .any(|member| member.name == machine.name)
+    }
+
+    /// Returns the site for a file, which 0.4 may use if it only sets up members.
+    pub(super) fn to_write(&self, is_only_for_members: bool) -> Self {
+        let format = if is_only_for_members {
+            FORMAT
+        } else {
+            FORMAT_WITH_FURTHER_HOSTS
+        };
+        Self {
+            format,
+            ..self.clone()
+        }
+    }
+
+    /// Returns the limits that it is past. They come first, because the other checks compare each with each.
+    pub(super) fn excess(&self) -> Vec<String> {
         let mut problems = Vec::new();
-        if self.format != FORMAT || !is_name(&self.token) {
-            problems.push(
-                "this version cannot use the file; install the version that has written it"
-                    .to_owned(),
-            );
+        if self.machines.len() > MOST_MACHINES {
+            problems.push(format!("each machine runs a member of etcd, so name at most {MOST_MACHINES}; `init --update` adds more with --add-host"));
         }
-        if !(1024..u16::MAX).contains(&self.etcd_port) {
-            problems.push("--etcd-port must be from 1024 to 65534".to_owned());
+        if self.further_hosts.len() > MOST_FURTHER_HOSTS {
+            problems.push(format!(
+                "a site takes at most {MOST_FURTHER_HOSTS} further hosts; set up a second one"
+            ));
         }
+        if self.all().any(|machine| machine.groups.len() > MOST_GROUPS) {
+            problems.push(too_many_groups());
+        }
+        problems
+    }
+
+    /// Says which machines the site lacks.
+    pub(super) fn shortage(&self) -> Vec<String> {
+        let mut problems = Vec::new();
         if self.machines.iter().all(|it| it.is_witness) {
             problems.push(
                 "name each machine that may hold the address: --host NAME=ADDRESS".to_owned(),
@@ -85,14 +131,26 @@ impl Site {
                  failover; add any small third one with --witness NAME=ADDRESS".to_owned(),
             );
         }
-        if self.machines.len() > MOST_MACHINES {
-            problems.push(format!(
-                "each machine runs a member of etcd, so name at most {MOST_MACHINES}"
-            ));
+        if self.machines.len() == 1 && !self.further_hosts.is_empty() {
+            problems.push("no host could take over from the only machine with etcd; end the trial with `vip-elector leave`, and give a new init three machines".to_owned());
         }
-        for (position, machine) in self.machines.iter().enumerate() {
+        problems
+    }
+
+    pub(super) fn problems(&self) -> Vec<String> {
+        let mut problems = Vec::new();
+        if ![FORMAT, FORMAT_WITH_FURTHER_HOSTS].contains(&self.format) || !is_name(&self.token) {
+            problems.push(
+                "this version cannot use the file; install the version that has written it"
+                    .to_owned(),
+            );
+        }
+        if !(1024..u16::MAX).contains(&self.etcd_port) {
+            problems.push("--etcd-port must be from 1024 to 65534".to_owned());
+        }
+        for (position, machine) in self.all().enumerate() {
             problems.extend(machine.problems());
-            for earlier in &self.machines[..position] {
+            for earlier in self.all().take(position) {
                 let both = format!("{} and {}", earlier.name, machine.name);
                 if earlier.name.eq_ignore_ascii_case(&machine.name)
                     || earlier.address == machine.address
@@ -137,6 +195,43 @@ impl Machine {
 }
 
 impl JoinFile {
+    pub(super) fn problems(&self) -> Vec<String> {
+        let (own, mut problems) = (&self.machine, self.site.excess());
+        problems.extend((own.groups.len() > MOST_GROUPS).then(too_many_groups));
+        if !problems.is_empty() {
+            return problems;
+        }
+        if !self
+            .site
+            .all()
+            .any(|listed| listed.name == own.name && listed.address == own.address)
+        {
+            problems.push(
+                "the file's machine is not one of its site; make a new file with `init --update`"
+                    .to_owned(),
+            );
+        }
+        [
+            problems,
+            self.site.shortage(),
+            self.site.problems(),
+            own.problems(),
+        ]
+        .concat()
+    }
+
+    pub(super) fn is_member(&self) -> bool {
+        self.site.is_member(&self.machine)
+    }
+
+    /// Returns the other machines that run a daemon.
+    pub(super) fn neighbours(&self) -> impl Iterator<Item = &Machine> {
+        self.site
+            .all()
+            .filter(|machine| machine.name != self.machine.name)
+    }
+
+    /// Returns the other machines that run a member.
     pub(super) fn others(&self) -> impl Iterator<Item = &Machine> {
         self.site
             .machines
@@ -147,4 +242,8 @@ impl JoinFile {
     pub(super) fn peer_url(&self) -> String {
         self.site.peer_url(&self.machine)
     }
+}
+
+fn too_many_groups() -> String {
+    format!("a site takes at most {MOST_GROUPS} independent addresses; let some move together")
 }

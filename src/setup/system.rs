@@ -11,12 +11,13 @@ use anyhow::{Context, anyhow, ensure};
 use nix::sys::stat::{Mode, umask};
 use serde::de::DeserializeOwned;
 
+use super::certificates::Holder;
 use super::files;
 use crate::config::list_directory;
 
 /// Where systemd looks for a service's programs.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-const MAX_FILE: u64 = 4 << 20;
+pub(super) const MAX_FILE: usize = 4 << 20;
 
 /// Runs a program, and returns what it has printed.
 pub(super) fn run(program: &str, arguments: &[&str]) -> anyhow::Result<String> {
@@ -50,6 +51,11 @@ pub(super) fn has_data() -> bool {
     Path::new(files::DATA).join("member/wal").exists()
 }
 
+/// Returns who this machine has joined as.
+pub(super) fn holder() -> anyhow::Result<Holder> {
+    Holder::of(&read(files::CERTIFICATE.as_ref())?)
+}
+
 /// Returns the name and the configuration of each group that uses the private etcd.
 pub(super) fn installed_groups() -> BTreeMap<String, String> {
     let paths = list_directory(Path::new("/etc/vip-elector")).unwrap_or_default();
@@ -69,8 +75,14 @@ pub(super) fn installed_groups() -> BTreeMap<String, String> {
 pub(super) fn read(path: &Path) -> anyhow::Result<String> {
     let mut bytes = Vec::new();
     fs::File::open(path)
-        .and_then(|it| it.take(MAX_FILE).read_to_end(&mut bytes))
+        .and_then(|file| file.take(MAX_FILE as u64 + 1).read_to_end(&mut bytes))
         .with_context(|| format!("reading {}", path.display()))?;
+    ensure!(
+        bytes.len() <= MAX_FILE,
+        "{} is larger than {} MiB, which no file of a set-up is; name the right one",
+        path.display(),
+        MAX_FILE >> 20
+    );
     Ok(vip_base::encoding::decode(&bytes)
         .unwrap_or_else(|| String::from_utf8_lossy(&bytes))
         .into_owned())

@@ -14,7 +14,7 @@ fn released(machine: &str) -> JoinFile {
 fn a_released_file_installs_what_it_did() {
     for machine in ["lb1", "arb"] {
         let join = released(machine);
-        refuse(&[join.site.problems(), join.machine.problems()].concat()).unwrap();
+        refuse(&join.problems()).unwrap();
         let mut groups = Vec::from_iter(join.machine.groups.iter().cloned().enumerate());
         if let Some((_, db)) = groups.get_mut(1) {
             // The check of the machine has chosen it.

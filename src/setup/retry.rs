@@ -1,0 +1,35 @@
+//! Driver: tries something until it works, for a limited time.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+/// How long a command waits for any one thing.
+pub(super) const WAIT_LIMIT: Duration = Duration::from_secs(30);
+/// The same, where a failure is an ordinary answer.
+const BRIEF_LIMIT: Duration = Duration::from_secs(8);
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Returns the first success, or the last failure.
+pub(super) async fn retry<T>(attempt: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    within(WAIT_LIMIT, attempt).await
+}
+
+pub(super) async fn retry_briefly<T>(
+    attempt: impl AsyncFnMut() -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    within(BRIEF_LIMIT, attempt).await
+}
+
+async fn within<T>(
+    limit: Duration,
+    mut attempt: impl AsyncFnMut() -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    let deadline = Instant::now() + limit;
+    loop {
+        match attempt().await {
+            Err(_) if Instant::now() < deadline => sleep(PAUSE).await,
+            result => return result,
+        }
+    }
+}
