@@ -6,12 +6,15 @@ mod checks;
 mod etcd;
 mod etcd_stop;
 mod files;
+mod fitness;
 mod group;
 mod init;
 mod join;
 mod keepalived;
 mod leave;
+mod member;
 mod membership;
+mod repair;
 mod retry;
 mod site;
 mod system;
@@ -51,7 +54,10 @@ fn carry_out(command: Setup) -> anyhow::Result<()> {
     };
     match command {
         Setup::Init(flags) => init::run(&flags),
-        Setup::Join(flags) => runtime()?.block_on(join::run(&flags)),
+        Setup::Join(flags) => match &flags.file {
+            Some(file) => runtime()?.block_on(join::run(file, &flags)),
+            None => runtime()?.block_on(repair::run()),
+        },
         Setup::Leave { force } => runtime()?.block_on(leave::run(force)),
         Setup::BeforeEtcdStops => {
             runtime()?.block_on(etcd_stop::run());
@@ -69,6 +75,11 @@ fn carry_out(command: Setup) -> anyhow::Result<()> {
 /// Prints a line. A reader that has gone is no reason to stop half way.
 fn say(line: impl std::fmt::Display) {
     let _ = output::print(&format!("{line}\n"));
+}
+
+/// Adds the advice for a command that has stopped half way.
+fn try_again(error: anyhow::Error) -> anyhow::Error {
+    anyhow::anyhow!("{error:#}\nmend that, and run the same command again")
 }
 
 /// Fails with all problems at once, if there are any.

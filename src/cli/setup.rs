@@ -121,7 +121,11 @@ impl Init {
 #[derive(Debug, Args)]
 pub(crate) struct Join {
     /// What init has written for this machine
-    pub(crate) file: PathBuf,
+    #[arg(required_unless_present = "repair")]
+    pub(crate) file: Option<PathBuf>,
+    /// Mend this machine's etcd from the others, if its data is damaged, lost or full; needs no file
+    #[arg(long, exclusive = true)]
+    repair: bool,
     /// The interface for the virtual IP, if it is not the one in the file or in that network
     #[arg(long, value_name = "NAME")]
     pub(crate) interface: Option<String>,

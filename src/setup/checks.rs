@@ -8,7 +8,7 @@ use vip_netlink::{Netlink, Tables, is_covered};
 use super::certificates::Holder;
 use super::group::Group;
 use super::site::JoinFile;
-use super::{files, keepalived, system};
+use super::{files, fitness, keepalived, system};
 use crate::config::Vip;
 use crate::operate;
 
@@ -138,6 +138,9 @@ pub(super) fn installation(join: &JoinFile, new: &[(usize, Group)]) -> Vec<Strin
              file or `init --update`, or first run `vip-elector leave`",
             files::DATA
         ));
+    }
+    if join.is_member() && !system::has_data() {
+        problems.extend(fitness::disk());
     }
     let mut ports = Vec::new();
     if join.is_member() && !system::is_active(files::ETCD) {

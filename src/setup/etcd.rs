@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
-use anyhow::{anyhow, ensure};
+use anyhow::{anyhow, bail, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::future::join_all;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use vip_store::access::{Identity, Tls};
@@ -15,10 +16,20 @@ use vip_store::text::shorten;
 use vip_store::tls::{Certificates, Server};
 
 use super::membership::{Answer, Member};
-use super::site::JoinFile;
+use super::retry::WAIT_LIMIT;
+use super::site::{JoinFile, Machine};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 const MAX_BODY: usize = 4 << 20;
+
+/// What a member says about its program, and about the oldest one that its cluster accepts.
+#[derive(Deserialize)]
+pub(super) struct Versions {
+    #[serde(rename = "etcdserver")]
+    pub(super) server: String,
+    #[serde(rename = "etcdcluster")]
+    pub(super) cluster: String,
+}
 
 pub(super) struct Etcd<'a> {
     join: &'a JoinFile,
@@ -58,10 +69,7 @@ impl<'a> Etcd<'a> {
                 Ok(members) => Answer::Members(members),
                 Err(error) if is_closed(&error) => Answer::Closed,
                 Err(error) => {
-                    let why = error.root_cause().to_string().replace(
-                        "UnknownIssuer",
-                        "it has joined with the file of another init",
-                    );
+                    let why = cause(&error);
                     Answer::Unknown(format!("{} ({url}: {why})", machine.name))
                 }
             }
@@ -72,6 +80,36 @@ impl<'a> Etcd<'a> {
     /// A member answers this without a quorum, too.
     pub(super) async fn members(&self, peer_url: &str) -> anyhow::Result<Vec<Member>> {
         send(self.client.get(format!("{peer_url}/members"))).await
+    }
+
+    /// Returns the versions of the other members that answer.
+    pub(super) async fn versions(&self) -> Vec<Versions> {
+        let urls = self
+            .join
+            .others()
+            .map(|machine| self.join.site.peer_url(machine));
+        let answers = join_all(urls.map(|url| send(self.client.get(format!("{url}/version")))));
+        answers.await.into_iter().flatten().collect()
+    }
+
+    /// Reads a key from one member's own data, once that has all that the quorum has committed.
+    pub(super) async fn read(&self, machine: &Machine, key: &str) -> anyhow::Result<Value> {
+        send(self.request(
+            machine,
+            "kv/range",
+            &json!({"key": BASE64_STANDARD.encode(key)}),
+        ))
+        .await
+    }
+
+    /// Asks one member for something that rewrites its data.
+    pub(super) async fn maintain(
+        &self,
+        machine: &Machine,
+        call: &str,
+        body: Value,
+    ) -> anyhow::Result<Value> {
+        send(self.request(machine, call, &body).timeout(WAIT_LIMIT)).await
     }
 
     /// Reads a key, which fails without a quorum.
@@ -121,16 +159,41 @@ impl<'a> Etcd<'a> {
     }
 
     /// Tries one other machine after the next. etcd refuses a change of its members that it has made already.
-    async fn post(&self, call: &str, body: Value) -> anyhow::Result<Value> {
+    pub(super) async fn post(&self, call: &str, body: Value) -> anyhow::Result<Value> {
         let mut failures = Vec::new();
-        for machine in self.join.others() {
-            let url = format!("{}/v3/{call}", self.join.site.client_url(machine));
-            match send(self.client.post(url).body(body.to_string())).await {
+        let alone = self
+            .join
+            .others()
+            .next()
+            .is_none()
+            .then_some(&self.join.machine);
+        for machine in self.join.others().chain(alone) {
+            match send(self.request(machine, call, &body)).await {
                 Ok(answer) => return Ok(answer),
-                Err(error) => failures.push(format!("{}: {}", machine.name, error.root_cause())),
+                Err(error) => failures.push(format!("{}: {}", machine.name, cause(&error))),
             }
         }
         Err(anyhow!(failures.join("; ")))
+    }
+
+    fn request(&self, machine: &Machine, call: &str, body: &Value) -> reqwest::RequestBuilder {
+        let url = format!("{}/v3/{call}", self.join.site.client_url(machine));
+        self.client.post(url).body(body.to_string())
+    }
+}
+
+/// Says why a request has failed, with what the TLS library's words mean at a site of `init`.
+pub(super) fn cause(error: &anyhow::Error) -> String {
+    let why = error.root_cause().to_string();
+    if why.contains("UnknownIssuer") {
+        why.replace(
+            "UnknownIssuer",
+            "it has joined with the file of another init",
+        )
+    } else if why.to_lowercase().contains("certificate") {
+        format!("{why}; check the clock here and there with `date`")
+    } else {
+        why
     }
 }
 
@@ -140,6 +203,12 @@ async fn send<T: DeserializeOwned>(request: reqwest::RequestBuilder) -> anyhow::
         body.extend(chunk);
         ensure!(body.len() <= MAX_BODY, "the answer is too long");
     }
-    ensure!(answer.status().is_success(), "{}", shorten(&body));
+    if !answer.status().is_success() {
+        let error: Value = serde_json::from_slice(&body).unwrap_or_default();
+        bail!(
+            "{}",
+            shorten(error["message"].as_str().map_or(&body[..], str::as_bytes))
+        );
+    }
     Ok(serde_json::from_slice(&body)?)
 }

@@ -19,6 +19,8 @@ pub(super) const CA: &str = "/etc/vip-elector/etcd/ca.pem";
 pub(super) const CERTIFICATE: &str = "/etc/vip-elector/etcd/cert.pem";
 pub(super) const KEY: &str = "/etc/vip-elector/etcd/key.pem";
 pub(super) const DATA: &str = "/var/lib/vip-elector-etcd";
+/// With a number. It is below [`DATA`], which may be a disk of its own, and which `leave` and a purge delete.
+pub(super) const SET_ASIDE: &str = "/var/lib/vip-elector-etcd/set-aside-";
 pub(super) const USER: &str = "/etc/sysusers.d/vip-elector-etcd.conf";
 pub(super) const DROP_IN: &str = "/etc/systemd/system/vip-elector@.service.d/private-etcd.conf";
 /// The unit starts an etcd without data only with this file, and deletes it.
@@ -84,7 +86,7 @@ ETCD_LISTEN_PEER_URLS={peers}
 ETCD_LISTEN_CLIENT_URLS={clients}
 ETCD_ADVERTISE_CLIENT_URLS={clients}
 ETCD_DATA_DIR={DATA}
-# A member that has lost its data must not form a cluster. `vip-elector join` brings it back.
+# A member that has lost its data must not form a cluster. `vip-elector join --repair` brings it back.
 ETCD_INITIAL_CLUSTER_STATE=existing
 
 # Only the machines of this CA are served.

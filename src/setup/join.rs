@@ -3,20 +3,20 @@
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, anyhow, bail, ensure};
+use anyhow::{Context, anyhow, ensure};
 
 use super::etcd::Etcd;
 use super::files::{self, ETCD, File};
 use super::group::Group;
-use super::membership::{self, Answer, Step};
+use super::membership::{self, Answer};
 use super::retry::{retry, retry_briefly};
 use super::site::JoinFile;
 use super::system::{self, systemctl};
-use super::{certificates, checks, refuse, say};
+use super::{certificates, checks, member, refuse, say, try_again};
 use crate::cli::setup::Join;
 
-pub(super) async fn run(flags: &Join) -> anyhow::Result<()> {
-    let mut join: JoinFile = system::read_json(&flags.file)?;
+pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
+    let mut join: JoinFile = system::read_json(file)?;
     refuse(&join.problems())?;
     certificates::check(&join)?;
 
@@ -38,27 +38,27 @@ pub(super) async fn run(flags: &Join) -> anyhow::Result<()> {
     problems.extend(checks::installation(&join, &new));
     let of_keepalived = checks::keepalived(&join, &mut problems).await?;
     refuse(&problems)?;
+    let _lock = system::lock()?;
     let etcd = Etcd::new(&join)?;
     if !join.is_member() {
         retry_briefly(async || etcd.check_quorum().await).await.map_err(|why| {
             anyhow!("nothing has changed: the site's etcd does not serve this host ({why}); open TCP port {} to it, and ask `sudo vip-elector status` on the others", join.site.etcd_port)
         })?;
     } else if !system::has_data() {
-        check_cluster(&join, &etcd, flags.first_time)
+        member::check_cluster(&join, &etcd, flags.first_time)
             .await
             .context("nothing has changed")?;
     }
 
-    let set_up = async {
-        install(&join, &new)?;
-        if join.is_member() {
-            start_etcd(&join, &etcd, flags.first_time).await?;
-        }
-        start_daemons()
-    };
-    set_up
-        .await
-        .map_err(|error| anyhow!("{error:#}\nmend that, and run the same command again"))?;
+    install(&join, &new).map_err(try_again)?;
+    if join.is_member() && system::has_data() {
+        member::resume(&join, &etcd).await?;
+    } else if join.is_member() {
+        member::start_anew(&join, &etcd, flags.first_time)
+            .await
+            .map_err(try_again)?;
+    }
+    start_daemons().map_err(try_again)?;
     report(&join, &etcd, &of_keepalived).await
 }
 
@@ -79,48 +79,6 @@ fn write_below(root: &Path, join: &JoinFile, groups: &[(usize, Group)]) -> anyho
         let path = root.join(path.trim_start_matches('/'));
         system::write(&path, &text, mode, None)?;
         say(format!("wrote {}", path.display()));
-    }
-    Ok(())
-}
-
-/// Checks that a machine without data can become a member.
-async fn check_cluster(
-    join: &JoinFile,
-    etcd: &Etcd<'_>,
-    is_first_time: bool,
-) -> anyhow::Result<()> {
-    let mut last = Vec::new();
-    let step = retry(async || match membership::next(join, &etcd.survey().await, is_first_time) {
-        Step::Wait(whom) => {
-            if last.len() != whom.len() {
-                say(format!("waiting for {}", whom.join(", ")));
-            }
-            last = whom;
-            bail!(
-                "a cluster may exist on {}, so no new one is begun; start {ETCD} there, open the port, and use the files of one init \
-                 everywhere; if it has never joined, you can go on with --first-time",
-                last.join(" or ")
-            )
-        }
-        step @ (Step::Remove(_) | Step::Add | Step::Start(_)) => Ok(step),
-    })
-    .await?;
-    if let Step::Remove(old) = &step {
-        for url in old.peer_urls.iter().filter(|it| **it != join.peer_url()) {
-            ensure!(
-                etcd.members(url).await.is_err(),
-                "{} still runs at {url}; first run `vip-elector leave` there",
-                join.machine.name
-            );
-        }
-    }
-    if !matches!(step, Step::Start(_))
-        && let Err(why) = etcd.check_quorum().await
-    {
-        bail!(
-            "the other machines have no quorum that could admit this one ({why}); bring them back, or if most are lost for good, run \
-             `vip-elector leave` on the rest and begin again with init"
-        );
     }
     Ok(())
 }
@@ -163,60 +121,6 @@ fn put((path, text): &File) -> anyhow::Result<()> {
     }
     say(format!("wrote {path}"));
     Ok(())
-}
-
-async fn start_etcd(join: &JoinFile, etcd: &Etcd<'_>, is_first_time: bool) -> anyhow::Result<()> {
-    // It may still run, if its data was deleted under it.
-    if !system::has_data() {
-        systemctl(&["stop", ETCD])?;
-    }
-    systemctl(&["enable", ETCD])?;
-    // A first start fails if the list of members changes under it, as when all machines join at once.
-    retry(async || {
-        if !system::is_active(ETCD) {
-            if !system::has_data() {
-                let settings = become_member(join, etcd, is_first_time).await?;
-                system::write(files::FIRST_START.as_ref(), &settings, 0o644, None)?;
-            }
-            systemctl(&["restart", ETCD])?;
-        }
-        let answer = etcd.members(&join.peer_url()).await.map(drop);
-        answer.map_err(|why| {
-            anyhow!(
-                "etcd does not answer ({}); see `journalctl -u {ETCD}`",
-                why.root_cause()
-            )
-        })
-    })
-    .await?;
-    say(format!("{ETCD} runs"));
-    Ok(())
-}
-
-/// Takes one step. Returns the settings for the first start, or else an error, so that the members are asked again.
-async fn become_member(
-    join: &JoinFile,
-    etcd: &Etcd<'_>,
-    is_first_time: bool,
-) -> anyhow::Result<String> {
-    match membership::next(join, &etcd.survey().await, is_first_time) {
-        Step::Start(settings) => return Ok(settings),
-        Step::Wait(whom) => bail!("there is no answer from {}", whom.join(", ")),
-        Step::Remove(old) => {
-            etcd.remove(&old)
-                .await
-                .context("removing the lost member from etcd")?;
-            say(format!(
-                "removed the earlier {} from etcd, because its data is gone",
-                join.machine.name
-            ));
-        }
-        Step::Add => etcd
-            .add_this_machine()
-            .await
-            .context("adding a member to etcd, for which all others have to run")?,
-    }
-    bail!("etcd's list of members still changes")
 }
 
 fn start_daemons() -> anyhow::Result<()> {

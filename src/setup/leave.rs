@@ -53,6 +53,7 @@ pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
         units.join(" and "),
         paths.join("\n  ")
     );
+    let _lock = system::lock()?;
     for unit in &units {
         systemctl(&["disable", "--now", unit])?;
     }

@@ -13,7 +13,7 @@ use super::site::JoinFile;
 #[serde(default)]
 pub(super) struct Member {
     pub(super) id: u64,
-    name: String,
+    pub(super) name: String,
     #[serde(rename = "peerURLs")]
     pub(super) peer_urls: Vec<String>,
     #[serde(rename = "clientURLs")]

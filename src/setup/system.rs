@@ -7,7 +7,7 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, fchown};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, anyhow, ensure};
+use anyhow::{Context, anyhow, bail, ensure};
 use nix::sys::stat::{Mode, umask};
 use serde::de::DeserializeOwned;
 
@@ -17,6 +17,7 @@ use crate::config::list_directory;
 
 /// Where systemd looks for a service's programs.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+const LOCK: &str = "/run/vip-elector-setup.lock";
 pub(super) const MAX_FILE: usize = 4 << 20;
 
 /// Runs a program, and returns what it has printed.
@@ -49,6 +50,39 @@ pub(super) fn is_active(unit: &str) -> bool {
 /// etcd creates this folder in one step.
 pub(super) fn has_data() -> bool {
     Path::new(files::DATA).join("member/wal").exists()
+}
+
+/// Moves etcd's data out of its sight in one step, if there is any. Returns where it is.
+pub(super) fn set_data_aside() -> anyhow::Result<Option<String>> {
+    let data = Path::new(files::DATA).join("member");
+    if !data.exists() {
+        return Ok(None);
+    }
+    let mut paths = (1..u32::MAX).map(|number| format!("{}{number}", files::SET_ASIDE));
+    let path = paths
+        .find(|path| !Path::new(path).exists())
+        .context("no name is free for the old data")?;
+    fs::rename(data, &path)
+        .and_then(|()| fs::File::open(files::DATA)?.sync_all())
+        .with_context(|| format!("moving etcd's data to {path}"))?;
+    Ok(Some(path))
+}
+
+/// Keeps other commands from changing this machine, until the file is closed or the process ends.
+pub(super) fn lock() -> anyhow::Result<fs::File> {
+    let opened = fs::File::options()
+        .append(true)
+        .create(true)
+        .mode(0o600)
+        .open(LOCK);
+    let file = opened.with_context(|| format!("opening {LOCK}"))?;
+    match file.try_lock() {
+        Ok(()) => Ok(file),
+        Err(fs::TryLockError::WouldBlock) => bail!(
+            "nothing has changed: another join or leave runs on this machine; wait for its end"
+        ),
+        Err(fs::TryLockError::Error(error)) => Err(error).context(format!("locking {LOCK}")),
+    }
 }
 
 /// Returns who this machine has joined as.

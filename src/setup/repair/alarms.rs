@@ -1,0 +1,122 @@
+//! Applier: ends etcd's alarms. While one stands, no member takes a write.
+
+use anyhow::{Context, bail, ensure};
+use serde::Deserialize;
+use serde_json::json;
+
+use super::proof::Proof;
+use crate::setup::etcd::{Etcd, cause};
+use crate::setup::files::{ETCD, SETTINGS};
+use crate::setup::membership::{Answer, Member};
+use crate::setup::retry::retry;
+use crate::setup::site::JoinFile;
+use crate::setup::system::systemctl;
+use crate::setup::{say, try_again};
+
+#[derive(Deserialize)]
+pub(super) struct Alarm {
+    /// In decimal. etcd leaves it out if it cannot tell which member is wrong.
+    #[serde(rename = "memberID")]
+    member: Option<String>,
+    #[serde(rename = "alarm")]
+    kind: String,
+}
+
+/// This needs a quorum.
+pub(super) async fn list(etcd: &Etcd<'_>) -> anyhow::Result<Vec<Alarm>> {
+    let answer = etcd
+        .post("maintenance/alarm", json!({"action": "GET"}))
+        .await?;
+    Ok(Option::deserialize(&answer["alarms"])?.unwrap_or_default())
+}
+
+/// Returns whether etcd has found this member's data to differ from the others'. Fails if it blames anybody else.
+pub(super) fn is_corrupt_here(
+    join: &JoinFile,
+    members: &[Member],
+    alarms: &[Alarm],
+) -> anyhow::Result<bool> {
+    let blamed = alarms
+        .iter()
+        .filter(|alarm| alarm.kind == "CORRUPT")
+        .map(|alarm| {
+            members
+                .iter()
+                .find(|member| alarm.member == Some(member.id.to_string()))
+        });
+    match Vec::from_iter(blamed)[..] {
+        [] => Ok(false),
+        [Some(member)] if member.name == join.machine.name => Ok(true),
+        [Some(member)] => bail!(
+            "etcd has found damaged data on {}; run this command there",
+            member.name
+        ),
+        _ => bail!(
+            "the machines' data differs, and etcd cannot tell whose is right; run `sudo vip-elector leave --force` on each, and begin again with init"
+        ),
+    }
+}
+
+/// Lets the others write again, if they are all there to replace this member.
+pub(super) async fn end_corruption(etcd: &Etcd<'_>, alarms: &[Alarm]) -> anyhow::Result<()> {
+    ensure!(
+        etcd.survey()
+            .await
+            .iter()
+            .all(|answer| matches!(answer, Answer::Members(_))),
+        "etcd has found damaged data here, and needs all other machines to replace it; switch them on, and repeat this command"
+    );
+    // From here on it must serve nobody.
+    systemctl(&["stop", ETCD])?;
+    retry(async || disarm(etcd, alarms).await).await
+}
+
+/// If the database has reached its quota, drops the old revisions and gives their room back. No key is deleted.
+pub(super) async fn make_room(
+    join: &JoinFile,
+    etcd: &Etcd<'_>,
+    alarms: &[Alarm],
+) -> anyhow::Result<()> {
+    if alarms.is_empty() {
+        return Ok(());
+    }
+    say("etcd's database is full; dropping its old revisions");
+    // One at a time, because a member answers nothing meanwhile.
+    for machine in &join.site.machines {
+        let shrunk = async {
+            let now = etcd.read(machine, "any").await?;
+            let compaction = json!({"revision": now["header"]["revision"], "physical": true});
+            // This fails if it was done already. It still waits until this member has carried it out.
+            let _ = etcd.maintain(machine, "kv/compaction", compaction).await;
+            etcd.maintain(machine, "maintenance/defragment", json!({}))
+                .await
+        };
+        if let Err(error) = shrunk.await {
+            say(format!(
+                "warning: cannot shrink it on {}: {}",
+                machine.name,
+                cause(&error)
+            ));
+        }
+    }
+    disarm(etcd, alarms).await.map_err(try_again)?;
+    // A write raises the alarm again if there is still no room.
+    let _ = Proof::ask(join, etcd).await;
+    ensure!(
+        list(etcd).await?.is_empty(),
+        "etcd's database is still full, so another program may keep keys in it; on one machine after the other, double \
+         ETCD_QUOTA_BACKEND_BYTES in {SETTINGS} and run `sudo systemctl restart {ETCD}`, then repeat this command"
+    );
+    say("etcd takes writes again");
+    Ok(())
+}
+
+async fn disarm(etcd: &Etcd<'_>, alarms: &[Alarm]) -> anyhow::Result<()> {
+    for Alarm { member, kind } in alarms {
+        let request = json!({"action": "DEACTIVATE", "memberID": member.as_deref().unwrap_or("0"), "alarm": kind});
+        etcd.post("maintenance/alarm", request)
+            .await
+            .context("ending etcd's alarm")?;
+    }
+    Ok(())
+}

@@ -1,0 +1,130 @@
+//! Applier: writes a random value, and finds out which members have it.
+//!
+//! Only a machine of this site has a certificate of its CA. If most of them show the value, they are one cluster, and no other
+//! can have a quorum. A cluster's id would prove less: one that is formed again from the same files has the same.
+
+use anyhow::{Context, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use futures_util::future::join_all;
+use serde_json::json;
+
+use crate::setup::etcd::{Etcd, cause};
+use crate::setup::site::{JoinFile, Machine};
+
+pub(super) struct Proof<'a> {
+    join: &'a JoinFile,
+    /// For each machine, the revision at which it has the value. That differs on a member whose data has drifted.
+    revisions: Vec<Result<String, String>>,
+}
+
+impl<'a> Proof<'a> {
+    pub(super) async fn ask(join: &'a JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<Self> {
+        let mut random = [0; 16];
+        openssl::rand::rand_bytes(&mut random)?;
+        let name = format!("vip-elector-repair/proof/{}", join.machine.name);
+        let (key, value) = (
+            BASE64_STANDARD.encode(&name),
+            BASE64_STANDARD.encode(random),
+        );
+        etcd.post("kv/put", json!({"key": key, "value": value}))
+            .await?;
+        let read = async |machine| {
+            let answer = etcd
+                .read(machine, &name)
+                .await
+                .map_err(|error| cause(&error))?;
+            let entry = &answer["kvs"][0];
+            match entry["value"] == value {
+                true => Ok(entry["mod_revision"].to_string()),
+                false => Err("it belongs to another cluster".to_owned()),
+            }
+        };
+        let revisions = join_all(join.site.machines.iter().map(read)).await;
+        // A key that stays does no harm, and the next repair writes over it.
+        let _ = etcd.post("kv/deleterange", json!({"key": key})).await;
+        Ok(Self { join, revisions })
+    }
+
+    /// Checks that this machine agrees with a majority.
+    pub(super) fn with_this_machine(&self) -> anyhow::Result<()> {
+        let majority = self.majority(|_| true)?;
+        ensure!(
+            majority.iter().any(|machine| self.is_own(machine)),
+            "etcd does not work on this machine ({})",
+            self.failures()
+        );
+        Ok(())
+    }
+
+    /// Checks that a majority agrees without this machine. Returns the site with only those.
+    pub(super) fn without_this_machine(&self) -> anyhow::Result<JoinFile> {
+        let mut proven = self.join.clone();
+        proven.site.machines = self.majority(|machine| !self.is_own(machine))?;
+        Ok(proven)
+    }
+
+    fn is_own(&self, machine: &Machine) -> bool {
+        machine.address == self.join.machine.address
+    }
+
+    fn majority(&self, counts: impl Fn(&Machine) -> bool) -> anyhow::Result<Vec<Machine>> {
+        let machines = &self.join.site.machines;
+        let mut camps = self.revisions.iter().flatten().map(|revision| {
+            let answers = machines.iter().zip(&self.revisions);
+            let agreeing = answers
+                .filter(|(machine, shown)| counts(machine) && shown.as_ref() == Ok(revision));
+            Vec::from_iter(agreeing.map(|(machine, _)| machine.clone()))
+        });
+        camps
+            .find(|camp| camp.len() * 2 > machines.len())
+            .with_context(|| self.failures())
+    }
+
+    fn failures(&self) -> String {
+        let answers = self.join.site.machines.iter().zip(&self.revisions);
+        let failures = Vec::from_iter(answers.filter_map(|(machine, shown)| {
+            Some(format!("{}: {}", machine.name, shown.as_ref().err()?))
+        }));
+        match failures.is_empty() {
+            true => "too few machines have the same data".to_owned(),
+            false => failures.join("; "),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Takes each machine's revision, this one's first, or `-` for no answer. Returns whether it works, and whether it may go.
+    fn judge(shown: &str) -> (bool, bool) {
+        let machines = Vec::from_iter((1..=shown.len()).map(|number| json!({"name": format!("m{number}"), "address": format!("10.0.0.{number}"), "is_witness": false, "groups": []})));
+        let site =
+            json!({"format": 1, "token": "t", "etcd_port": 1, "machines": machines, "ca": ""});
+        let join = json!({"machine": machines[0], "site": site, "certificate": "", "key": ""});
+        let revision = |sign: char| {
+            (sign != '-')
+                .then(|| sign.to_string())
+                .ok_or_else(String::new)
+        };
+        let proof = Proof {
+            join: &serde_json::from_value(join).unwrap(),
+            revisions: shown.chars().map(revision).collect(),
+        };
+        (
+            proof.with_this_machine().is_ok(),
+            proof.without_this_machine().is_ok(),
+        )
+    }
+
+    #[test]
+    fn a_member_may_go_only_if_most_machines_agree_without_it() {
+        assert_eq!(["777", "7777-"].map(judge), [(true, true); 2]);
+        assert_eq!(["7", "77-", "767", "777-"].map(judge), [(true, false); 4]);
+        assert_eq!(["-77", "677", "--777"].map(judge), [(false, true); 3]);
+        assert_eq!(
+            ["-", "-7", "-7-", "-67", "--77"].map(judge),
+            [(false, false); 5]
+        );
+    }
+}

@@ -1,0 +1,51 @@
+//! Applier: a key in etcd that lets one machine at a time replace its member.
+//!
+//! A member whose data was deleted under it still votes. Two of them would each count on the other, and both stop.
+
+use anyhow::{Context, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use serde_json::json;
+
+use crate::setup::etcd::Etcd;
+use crate::setup::site::JoinFile;
+
+const KEY: &str = "vip-elector-repair/turn";
+/// Frees the key of a repair that was killed. It outlasts the first proof and the stop; after that, others see the member missing.
+const TTL_SECONDS: u32 = 120;
+
+pub(super) async fn take(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {
+    give_back(join, etcd).await;
+    let [key, name] = [KEY, &join.machine.name].map(|text| BASE64_STANDARD.encode(text));
+    let asked = async {
+        let lease = etcd
+            .post("lease/grant", json!({"TTL": TTL_SECONDS}))
+            .await?;
+        let transaction = json!({
+            "compare": [{"key": key, "target": "CREATE", "create_revision": 0}],
+            "success": [{"request_put": {"key": key, "value": name, "lease": lease["ID"]}}],
+        });
+        etcd.post("kv/txn", transaction).await?;
+        etcd.post("kv/range", json!({"key": key})).await
+    };
+    let answer = asked
+        .await
+        .context("telling the other machines of the repair")
+        .map_err(crate::setup::try_again)?;
+    let holder = answer["kvs"][0]["value"].as_str().unwrap_or_default();
+    ensure!(
+        holder == name,
+        "the data stays as it is, because a repair has begun on {:?}; finish that one, or wait {TTL_SECONDS} s, and repeat this command",
+        String::from_utf8_lossy(&BASE64_STANDARD.decode(holder)?)
+    );
+    Ok(())
+}
+
+/// Deletes the key if it is this machine's. If that fails, it expires.
+pub(super) async fn give_back(join: &JoinFile, etcd: &Etcd<'_>) {
+    let [key, name] = [KEY, &join.machine.name].map(|text| BASE64_STANDARD.encode(text));
+    let transaction = json!({
+        "compare": [{"key": key, "target": "VALUE", "value": name}],
+        "success": [{"request_delete_range": {"key": key}}],
+    });
+    let _ = etcd.post("kv/txn", transaction).await;
+}
