@@ -110,7 +110,7 @@ async fn take_step(
 }
 
 /// Loads a group without the environment, which is etcd's.
-fn load(name: &str) -> anyhow::Result<Config> {
+pub(super) fn load(name: &str) -> anyhow::Result<Config> {
     let typed =
         cli::parse(["vip-elector", "--config", &files::configuration(name)].map(Into::into))?;
     let sources = Sources {

@@ -2,15 +2,20 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
+use vip_store::admin::Admin;
 
 use super::certificates::Holder;
 use super::files::{self, ETCD};
 use super::retry::retry_briefly;
-use super::say;
 use super::system::{self, systemctl};
+use super::{etcd_stop, say};
+use crate::daemon::store;
 use crate::vip::fence::leftovers;
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
     let groups = Vec::from_iter(system::installed_groups().into_keys());
@@ -58,10 +63,10 @@ pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
         systemctl(&["disable", "--now", unit])?;
     }
     if let Some(Holder { name, .. }) = &further_host
-        && let Err(why) = retire(name, &groups).await
+        && let Err(why) = retire(&groups).await
     {
         say(format!(
-            "warning: {why:#}\nif the others miss this host, run there: sudo vip-elector retire {name}"
+            "warning: cannot tell the others that this host leaves: {why:#}\nif they miss this host, run there: sudo vip-elector retire {name}"
         ));
     }
     // A daemon that stops leaves none, but one may have been killed. A kernel that cannot be asked has no fence.
@@ -105,13 +110,21 @@ pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
     systemctl(&["daemon-reload"])
 }
 
-/// Has the others forget this host, while it still has its key.
-async fn retire(name: &str, groups: &[String]) -> anyhow::Result<()> {
-    let program = std::env::current_exe()?;
-    for group in groups {
-        let arguments = ["retire", name, "--config", &files::configuration(group)];
-        let said = retry_briefly(async || system::run(&program.to_string_lossy(), &arguments));
-        say(said.await?.trim_end());
+/// Has the others forget this host and its drain, while it still has its key. It does no harm to repeat that.
+async fn retire(groups: &[String]) -> anyhow::Result<()> {
+    for name in groups {
+        let config = etcd_stop::load(name)?;
+        let store = store::client(&config)?;
+        for group in &config.groups {
+            let (key, host) = (group.name(), &group.trigger_value);
+            let forget = async || {
+                store.resume_each(&[key], host, REQUEST_TIMEOUT).await?;
+                store.retire(&[key], host, REQUEST_TIMEOUT).await
+            };
+            retry_briefly(async || forget().await.map_err(|failure| anyhow!(failure.message)))
+                .await?;
+            say(format!("{key}: {host} is retired"));
+        }
     }
     Ok(())
 }

@@ -7,6 +7,7 @@
 //!   then has all that was ever committed. [`proof`] has why that is this same cluster.
 //! - **The quorum stays.** A member that works is left alone. Any other is stopped only while a majority works without it, and
 //!   by one machine at a time ([`turn`]). To remove a stopped member takes no vote away, and etcd adds one only while all others run.
+//!   Only a member that etcd itself calls corrupt is stopped at once: until then, no member serves anything.
 //! - **No cluster is formed.** `membership::next` begins none where there has been one and there are other machines.
 //! - **It can be interrupted.** It keeps no notes. After each step the member either has its id and its data, or does not work,
 //!   which the next repair finds.
