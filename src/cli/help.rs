@@ -65,7 +65,7 @@ pub(super) fn brief(command: Command) -> Command {
         .arg(version.action(ArgAction::Version).hide(true))
         .help_template(template(
             "",
-            &format!("{} ({MORE})\n{{options}}", heading("Options:")),
+            &format!("{} ({MORE}):\n{{options}}", heading("Options")),
         ))
 }
 

@@ -5,6 +5,15 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
+use openssl::asn1::Asn1Time;
+use openssl::hash::MessageDigest;
+use openssl::pkey::PKey;
+use openssl::stack::Stack;
+use openssl::x509::store::X509StoreBuilder;
+use openssl::x509::verify::X509VerifyParam;
+use openssl::x509::{X509, X509StoreContext};
+use serde_json::{Value, json};
+
 const THREE: &str =
     "init --ip 192.0.2.10/24 --host lb1=192.0.2.11 --host lb2=192.0.2.12 --witness arb=192.0.2.13";
 
@@ -58,6 +67,8 @@ fn all_problems_are_named_and_nothing_is_written() {
         " --update ca --ip 192.0.2.20/24 --host lb3=192.0.2.14",
         " --update ca --ip 192.0.2.10/24 --name again",
         " --update ca --health-unit nginx",
+        " --ip 192.0.2.10/24 --host a=192.0.2.11 --host b=192.0.2,12 --witness c=192.0.2.13",
+        " --update ca --add-host LB1=192.0.2.14 --add-host lb4=192.0.2.12 --add-host lb5=192.0.2.10 --remove-host arb",
     ];
     let said = lines.map(|it| {
         format!(
@@ -100,4 +111,106 @@ fn a_file_of_the_first_format_gives_a_configuration() {
         said.contains("copy it again") && !said.contains("PRIVATE"),
         "{said}"
     );
+}
+
+#[test]
+fn only_the_files_that_an_older_version_would_misread_get_a_new_format() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = |name| read_json(&folder.path().join(name));
+    run(folder.path(), THREE).unwrap();
+    run(
+        folder.path(),
+        "init --update ca --output more --add-host lb3=192.0.2.14",
+    )
+    .unwrap();
+    assert_eq!(file("more/lb3.join")["site"]["format"], 2);
+    assert_eq!(file("more/ca/site.json")["format"], 2);
+    for key in ["format", "machines"] {
+        assert_eq!(
+            file("more/lb1.join")["site"][key],
+            file("ca/site.json")[key]
+        );
+    }
+    run(
+        folder.path(),
+        "init --update more/ca --output api --name api --ip 192.0.2.20/24",
+    )
+    .unwrap();
+    assert_eq!(
+        file("api/lb3.join")["machine"]["groups"],
+        file("api/lb2.join")["machine"]["groups"]
+    );
+    run(
+        folder.path(),
+        "init --update more/ca --output less --remove-host lb3",
+    )
+    .unwrap();
+    assert_eq!(file("less/ca/site.json"), file("ca/site.json"));
+}
+
+#[test]
+fn new_certificates_are_valid_in_1970() {
+    let folder = tempfile::tempdir().unwrap();
+    run(folder.path(), THREE).unwrap();
+    let file = read_json(&folder.path().join("lb1.join"));
+    let certificate = |pem: &Value| X509::from_pem(pem.as_str().unwrap().as_bytes()).unwrap();
+    let (mut store, mut clock) = (
+        X509StoreBuilder::new().unwrap(),
+        X509VerifyParam::new().unwrap(),
+    );
+    clock.set_time(1);
+    store.set_param(&clock).unwrap();
+    store.add_cert(certificate(&file["site"]["ca"])).unwrap();
+    let is_valid = X509StoreContext::new().unwrap().init(
+        &store.build(),
+        &certificate(&file["certificate"]),
+        &Stack::new().unwrap(),
+        |context| context.verify_cert(),
+    );
+    assert!(is_valid.unwrap());
+}
+
+#[test]
+fn a_file_past_its_limits_is_refused_in_few_words() {
+    let folder = tempfile::tempdir().unwrap();
+    run(folder.path(), THREE).unwrap();
+    let good = read_json(&folder.path().join("lb1.join"));
+    let key = PKey::private_key_from_pem(&fs::read(folder.path().join("ca/ca-key.pem")).unwrap())
+        .unwrap();
+    let mut expired = X509::builder().unwrap();
+    expired.set_pubkey(&key).unwrap();
+    expired
+        .set_not_before(&Asn1Time::from_unix(0).unwrap())
+        .unwrap();
+    expired
+        .set_not_after(&Asn1Time::from_unix(1).unwrap())
+        .unwrap();
+    expired.sign(&key, MessageDigest::sha256()).unwrap();
+    let expired = String::from_utf8(expired.build().to_pem().unwrap()).unwrap();
+    for (place, value, words) in [
+        (
+            "/site/machines",
+            json!(vec![&good["machine"]; 3000]),
+            "at most 7",
+        ),
+        (
+            "/machine/groups",
+            json!(vec![&good["machine"]["groups"][0]; 3000]),
+            "at most 255",
+        ),
+        ("/key", json!(" ".repeat(4 << 20)), "larger than 4 MiB"),
+        ("/machine/name", json!("lb9"), "not one of its site"),
+        ("/site/ca", json!(expired), "clock"),
+        ("/site/ca", good["certificate"].clone(), "another CA"),
+    ] {
+        let mut bad = good.clone();
+        *bad.pointer_mut(place).unwrap() = value;
+        fs::write(folder.path().join("bad.join"), bad.to_string()).unwrap();
+        let said = run(folder.path(), "join bad.join --output root").unwrap_err();
+        assert!(said.contains(words) && said.lines().count() <= 2, "{said}");
+    }
+}
+
+fn read_json(path: &Path) -> Value {
+    serde_json::from_slice(&fs::read(path).unwrap()).unwrap()
 }

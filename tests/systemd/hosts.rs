@@ -17,10 +17,11 @@ use crate::site::{LIMIT, Outcome};
 
 /// The addresses of the page.
 const CLIENT: Ipv4Addr = Ipv4Addr::new(192, 168, 227, 1);
-const HOSTS: [Ipv4Addr; 3] = [
+const HOSTS: [Ipv4Addr; 4] = [
     Ipv4Addr::new(192, 168, 227, 11),
     Ipv4Addr::new(192, 168, 227, 12),
     Ipv4Addr::new(192, 168, 227, 13),
+    Ipv4Addr::new(192, 168, 227, 14),
 ];
 pub(crate) const VIP: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 168, 227, 200));
 

@@ -5,6 +5,7 @@
 
 mod companion;
 mod etcd_unit;
+mod further_host;
 mod health_unit;
 mod hosts;
 mod journal;
@@ -15,6 +16,7 @@ mod patroni;
 mod reboot;
 mod recipes;
 mod renewal;
+mod repair;
 mod service;
 mod setup;
 mod site;
@@ -33,6 +35,8 @@ const DAEMON: &str = env!("CARGO_BIN_EXE_vip-elector");
 fn main() -> ExitCode {
     let trials = setup::trials()
         .into_iter()
+        .chain(repair::trials())
+        .chain(further_host::trials())
         .chain(service::trials())
         .chain(reboot::trials())
         .chain(etcd_unit::trials())

@@ -25,7 +25,7 @@ printf 'defaults\\n timeout client 5s\\nfrontend web\\n bind :8080\\n' >/etc/hap
 systemctl enable --now haproxy";
 
 /// Prints all that `join` may change.
-const STATE: &str = "find /etc/vip-elector /etc/systemd /etc/sysusers.d /var/lib/vip* /etc/passwd /etc/group ! -type d -exec md5sum {} + 2>/dev/null | sort";
+pub(crate) const STATE: &str = "find /etc/vip-elector /etc/systemd /etc/sysusers.d /var/lib/vip* /etc/passwd /etc/group ! -type d -exec md5sum {} + 2>/dev/null | sort";
 
 const LOSE_DATA: &str = "systemctl stop vip-elector-etcd; rm -r /var/lib/vip-elector-etcd";
 
@@ -56,9 +56,9 @@ pub(crate) fn trials() -> Vec<Trial> {
     ]
 }
 
-pub(crate) fn trial(
+pub(crate) fn trial<const N: usize>(
     name: &str,
-    (page, names): (&'static str, [&'static str; 3]),
+    (page, names): (&'static str, [&'static str; N]),
     etcd: Part,
     needs: &str,
     test: fn(&mut Hosts) -> Outcome,
@@ -275,6 +275,7 @@ fn refusals(hosts: &mut Hosts) -> Outcome {
     let _taken = hosts.machines[0]
         .network()
         .enter(|| std::net::TcpListener::bind("0.0.0.0:8580"))??;
+    hosts.run("lb1", "mount -t tmpfs -o size=50m tmpfs /var/lib")?;
     hosts.run("lb1", "printf '#!/bin/sh\\necho etcd Version: 3.3.25' | install -D /dev/stdin /usr/local/sbin/etcd")?;
     fs::write(
         hosts.machines[0].path("/etc/vip-elector/vip.yml"),
@@ -284,7 +285,13 @@ fn refusals(hosts: &mut Hosts) -> Outcome {
         hosts,
         "lb1",
         "lb1.join --interface eth7",
-        &["no interface eth7", "port 8580", "3.3.25", "another store"],
+        &[
+            "no interface eth7",
+            "port 8580",
+            "3.3.25",
+            "another store",
+            "too full",
+        ],
     )?;
 
     // One machine alone, killed in place of each of its calls of systemctl that change something.

@@ -63,12 +63,17 @@ fn the_folder_ca_makes_new_files_for_the_same_site() {
         )
         .unwrap();
 
-        let (now, mut then) = (
+        let (now, then) = (
             json(&folder.join("arb.join")),
             release.json("setup/arb.join"),
         );
-        then["site"]["ca"] = site["ca"].take();
-        assert_same(&now, then, &["/certificate", "/key"]);
+        assert_same(&now, then, &["/site/ca", "/certificate", "/key"]);
+        // The CA is made again, and still accepts the old files.
+        let renewed = certificate(&now["site"]["ca"]);
+        let old = certificate(&release.json("setup/arb.join")["certificate"]);
+        assert!(renewed.not_before() == Asn1Time::from_unix(0).unwrap());
+        assert_eq!(renewed.issued(&old), X509VerifyResult::OK);
+        assert!(old.verify(&renewed.public_key().unwrap()).unwrap());
         let issued = certificate(&now["certificate"]);
         assert_eq!(ca.issued(&issued), X509VerifyResult::OK);
         assert!(issued.verify(&ca.public_key().unwrap()).unwrap());
@@ -121,7 +126,7 @@ fn valid_today(ca: &X509, key: &str) -> String {
     builder.set_issuer_name(ca.issuer_name()).unwrap();
     builder.set_pubkey(&ca.public_key().unwrap()).unwrap();
     builder
-        .set_not_before(&Asn1Time::from_unix(0).unwrap())
+        .set_not_before(&Asn1Time::from_unix(86_400).unwrap())
         .unwrap();
     builder
         .set_not_after(&Asn1Time::days_from_now(1).unwrap())

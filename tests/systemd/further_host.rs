@@ -1,0 +1,57 @@
+//! A fourth host without etcd joins a running site and leaves it, as docs/setup.md says.
+
+use libtest_mimic::Trial;
+use vip_lab::observer::measure;
+use vip_lab::parts::Part;
+
+use crate::hosts::{Hosts, VIP};
+use crate::setup::{HAPROXY, NAMES, STATE, init, is_refused, lead, trial, until_ready, watch};
+use crate::site::Outcome;
+
+pub(crate) fn trials() -> Vec<Trial> {
+    vec![trial(
+        "a_further_host_joins_leads_and_leaves_without_being_missed",
+        ("setup.md", ["lb1", "lb2", "arb", "lb3"]),
+        Part::Etcd34,
+        HAPROXY,
+        comes_and_goes,
+    )]
+}
+
+fn comes_and_goes(hosts: &mut Hosts) -> Outcome {
+    let addresses = watch(hosts)?;
+    init(hosts)?;
+    for name in NAMES {
+        let said = hosts.run(name, "vip-elector join $(hostname).join")?;
+        assert!(!said.contains("DOWN"), "{said}");
+    }
+    hosts.run("lb3", "install -D /bin/false /usr/local/sbin/etcd")?;
+    hosts.run("client", "ln -s . second")?;
+    let before = hosts.run("lb3", STATE)?;
+    hosts.follow("Add a host")?;
+    assert_eq!(measure::tenures(&addresses.events()?, VIP).len(), 1);
+    hosts.run("lb3", "test ! -e /var/lib/vip-elector-etcd")?;
+    // A certificate from 1970 with 20 days left is new, and no cause for a warning.
+    hosts.run(
+        "client",
+        "vip-elector init --update third/ca --days 20 --output short; scp short/lb3.join lb3:",
+    )?;
+    hosts.shows("lb3", "vip-elector join lb3.join", "...READY: ...")?;
+    is_refused(hosts, "lb3", "--repair", &["runs no private etcd"])?;
+    hosts.run("client", "vip-elector init --ip 192.168.227.201/24 --host lb3=192.168.227.14 --output other; scp other/lb3.join lb3:other.join")?;
+    is_refused(hosts, "lb3", "other.join", &["another init"])?;
+
+    // It leaves as the leader, and then while it is drained and unfit.
+    lead(hosts, "lb3")?;
+    for first in [
+        "true",
+        "vip-elector join lb3.join; vip-elector drain; systemctl stop haproxy; sleep 3",
+    ] {
+        let said = hosts.run("lb3", &format!("{first}; vip-elector leave --force"))?;
+        assert!(said.contains("lb3 is retired"), "{said}");
+        assert_eq!(hosts.run("lb3", STATE)?, before);
+        until_ready(hosts)?;
+        hosts.shows("lb1", "vip-elector status | grep -c '^ *lb3' || true", "0")?;
+    }
+    Ok(())
+}
