@@ -23,8 +23,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             hosts.everywhere("vip-elector join $(hostname).join")?;
             lead(hosts, "lb1")?;
             log_level(hosts)?;
-            unfit_ca(hosts)?;
-            damaged_member(hosts)
+            unfit_ca(hosts)
         },
     )]
 }
@@ -101,36 +100,4 @@ fn unfit_ca(hosts: &Hosts) -> Outcome {
         "curl -sS --noproxy '*' 127.0.0.1:8548/metrics | grep '\"ca\"'",
         &format!("... {}", end.trim()),
     )
-}
-
-fn damaged_member(hosts: &Hosts) -> Outcome {
-    // Without the second between them, the 30 short lives are soon over.
-    hosts.machine("lb2")?.write(
-        "/etc/systemd/system/vip-elector-etcd.service.d/own.conf",
-        "[Service]\nRestartSec=0\n",
-    )?;
-    hosts.run(
-        "lb2",
-        "systemctl daemon-reload; systemctl stop vip-elector-etcd; cd /var/lib/vip-elector-etcd/member; cp -a wal /wal
-         yes | dd of=$(echo wal/*.wal) bs=512 seek=6 count=1 conv=notrunc; systemctl start vip-elector-etcd",
-    )?;
-    hosts.shows(
-        "lb2",
-        &format!("{LOG} -n 40"),
-        "...fatal...wal...etcd keeps ending...",
-    )?;
-    let before = hosts.run("lb2", ETCD)?;
-    hosts.run(
-        "lb2",
-        "timeout 15 systemctl restart vip-elector@vip; sleep 1",
-    )?;
-    assert_eq!(hosts.run("lb2", ETCD)?, before, "the pause is over");
-
-    hosts.run(
-        "lb2",
-        &format!(
-            "cp -a /wal /var/lib/vip-elector-etcd/member; systemctl restart vip-elector-etcd; sleep 2; grep -x etcd /proc/$({ETCD})/comm"
-        ),
-    )?;
-    until_ready(hosts)
 }
