@@ -187,8 +187,13 @@ fn without_space_the_leader_stays(part: Part) {
     assert!(is_full);
     for command in ["switchover", "drain"] {
         let (code, said) = run(&sites[0], &[command]);
-        assert!(code != 0 && said.contains("etcdctl alarm disarm"), "{said}");
+        assert!(
+            code != 0 && said.contains("make room as vip-elector status says"),
+            "{said}"
+        );
     }
+    let (_, said) = run(&sites[0], &["status"]);
+    assert!(said.contains("etcdctl alarm disarm"), "{said}");
     let (code, said) = run(&sites[0], &["doctor"]);
     assert!(code != 0 && said.contains("NOSPACE"), "{said}");
     member.names("web1");

@@ -71,7 +71,7 @@ impl Error {
             _ if has("lease not found") => (Cause::LeaseGone, ""),
             _ if has("database space exceeded") => (
                 Cause::Full,
-                "compact and defragment etcd, then run etcdctl alarm disarm; until then, no other host can take over",
+                "make room as vip-elector status says; until then, no other host can take over",
             ),
             b"3" | b"12" => (Cause::Refused, ""),
             _ => (Cause::Unanswered, ""),

@@ -94,6 +94,19 @@ impl Client {
     /// # Errors
     /// See [`Failure`].
     pub async fn alarms(&self, timeout: Duration) -> Result<Vec<String>, Failure> {
+        self.alarms_with(
+            |member, kind| format!("memberID:{member} alarm:{kind}"),
+            timeout,
+        )
+        .await
+    }
+
+    /// Returns the alarms in the words that `say` makes of a member's id and a kind.
+    pub(super) async fn alarms_with(
+        &self,
+        say: impl Fn(u64, &str) -> String,
+        timeout: Duration,
+    ) -> Result<Vec<String>, Failure> {
         let listed = self.ask("list etcd's alarms", wire::ALARMS, &wire::Empty {}, timeout);
         let wire::Alarms { alarms } = listed.await?;
         let words = alarms.iter().map(|alarm| {
@@ -102,7 +115,7 @@ impl Client {
                 2 => "CORRUPT",
                 _ => "UNKNOWN",
             };
-            format!("memberID:{} alarm:{kind}", alarm.member)
+            say(alarm.member, kind)
         });
         Ok(words.collect())
     }

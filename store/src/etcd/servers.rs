@@ -39,11 +39,15 @@ pub(super) async fn health(
             is_slow(&transport, endpoint, commit_limit, half),
         )
     };
+    let say_alarm = |id: u64, kind: &str| match members.iter().find(|member| member.id == id) {
+        Some(member) => format!("alarm:{kind} on {}", name_of(member)),
+        None => format!("alarm:{kind}"),
+    };
     let (answers, (mut pages, read), addresses, alarms) = join4(
         join_all(endpoints.iter().map(ask)),
         read_pages(endpoints, half),
         join_all(members.iter().map(|member| addresses_of(member, half))),
-        client.alarms(half),
+        client.alarms_with(say_alarm, half),
     )
     .await;
     let mut up = Vec::from_iter(answers.iter().filter_map(|(id, _)| *id));
@@ -113,7 +117,14 @@ pub(super) async fn health(
 fn name_of(member: &wire::Member) -> String {
     match member.name.as_bytes() {
         // It was added, and has never run.
-        [] => format!("{:x}", member.id),
+        [] => {
+            let url = member.peer_urls.iter().find_map(|url| Url::parse(url).ok());
+            shorten(
+                url.as_ref()
+                    .map_or("a new member", Url::authority)
+                    .as_bytes(),
+            )
+        }
         name => shorten(name),
     }
 }
