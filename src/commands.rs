@@ -32,7 +32,7 @@ pub fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         return Ok(monitor::run(cli));
     }
     let host_name = prepare(cli)?;
-    match cli.command {
+    let done = match cli.command {
         None | Some(Command::Follow) => serve::run(cli, host_name),
         Some(Command::CheckConfig) => print(&check::description(cli, &host_name)?),
         Some(Command::AclPolicy) => print(&check::acl_policy(cli, &host_name)?),
@@ -53,6 +53,18 @@ pub fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
             | Command::Failover
             | Command::Rebalance,
         ) => operator::run(cli, &host_name),
+    };
+    match matches!(cli.command, Some(Command::Status | Command::Doctor)) {
+        true => done.map_err(with_local_cause),
+        false => done,
+    }
+}
+
+/// Puts the trouble of a machine of the private etcd before an error. With a wrong clock, not even the configuration can be read.
+fn with_local_cause(error: anyhow::Error) -> anyhow::Error {
+    match crate::private_etcd::local_trouble() {
+        Some(trouble) => error.context(format!("{trouble}\nbesides")),
+        None => error,
     }
 }
 

@@ -18,6 +18,7 @@ mod follow;
 mod gather;
 pub mod health;
 pub mod host;
+mod machine;
 mod open_store;
 mod owner;
 mod repeats;
@@ -49,8 +50,9 @@ use crate::daemon::store::{self, AccessError, AdminClient};
 use crate::daemon::{OpenFiles, checks, terms};
 use crate::follow::Source;
 use crate::operate::{self, CommandContext, Consent};
+use crate::private_etcd::Look;
 use crate::status::GroupReport;
-use crate::status::verdict::Verdict;
+use crate::status::verdict::{Verdict, code};
 
 /// The process id of the daemon that runs for a group, `None` if none runs, or the reason why that
 /// cannot be determined.
@@ -134,7 +136,17 @@ pub(crate) fn run_with(
             findings: findings.done(),
         });
     }
+    let mut troubles = operate::look_at_machine(config)
+        .map(Look::finish)
+        .unwrap_or_default();
     let facts = runtime.block_on(gather::look(config, &client, host_name));
+    let views = Vec::from_iter(facts.groups.iter().map(|(group, _)| group.view.as_ref()));
+    for view in views.iter().flatten() {
+        troubles.retain(|trouble| view.verdict.agrees_with(trouble, view.daemon.is_some()));
+    }
+    let is_vouched = views
+        .iter()
+        .all(|view| view.is_some_and(|view| !view.voters.is_empty()));
     // A daemon says itself how long its certificates last.
     let has_daemon = facts.groups.iter().any(|(it, _)| it.daemon.is_some());
     let certificates = (!has_daemon).then(|| {
@@ -147,7 +159,16 @@ pub(crate) fn run_with(
     let service = gather::service::look(config, &facts.host);
     // A store without a leader got little time above. It counts as silent only after as long as `status` waits.
     let is_unread = facts.groups.iter().any(|(group, _)| group.view.is_none());
-    let retried = is_unread.then(|| verdicts(config));
+    // Only `status` knows an address that was added by hand.
+    let mut copies = facts
+        .groups
+        .iter()
+        .flat_map(|(_, addresses)| addresses)
+        .flatten()
+        .flat_map(|address| &address.vip_copies);
+    let may_be_hand_made =
+        config.wording().is_private && copies.any(|copy| copy.ours == Some(false));
+    let retried = (is_unread || may_be_hand_made).then(|| verdicts(config));
     let health = gather::health::look(config, &facts.host, user).map_err(Error::Runtime)?;
     let groups = config.groups.iter();
     let ttls: BTreeSet<_> = groups.clone().map(|group| group.session.ttl).collect();
@@ -165,7 +186,7 @@ pub(crate) fn run_with(
     judge_loading(config, daemon, &mut shared);
     match &facts.store {
         Any::Consul(consul) => judge_consul(config, consul, &wanted, &mut shared),
-        Any::Etcd(etcd) => etcd::judge(etcd, wanted.longest_answer, &mut shared),
+        Any::Etcd(etcd) => etcd::judge(etcd, wanted.longest_answer, is_vouched, &mut shared),
     }
     if let Some((took, terms)) = facts.proof_took.zip(strictest) {
         speed::judge(config.store.name(), took, terms, &mut shared);
@@ -206,9 +227,22 @@ pub(crate) fn run_with(
         owner::judge(&group.key, whose, &mut own);
         if !matches!(whose, Ok(Ownership::Foreign { .. })) {
             let unjudged = Verdict::unknown("the group was not judged", "see vip-elector status");
-            let judged = group.view.as_ref().map(|view| &view.verdict);
+            let judged = group
+                .view
+                .as_ref()
+                .filter(|_| !may_be_hand_made)
+                .map(|view| &view.verdict);
             let judged = judged.or_else(|| retried.as_ref()?.get(&group.key));
-            verdict::judge(judged.unwrap_or(&unjudged), group.is_new(), &mut own);
+            let rest = machine::rest_of(judged.unwrap_or(&unjudged), &troubles);
+            // Their advice to switch the other machines on would make two holders.
+            if rest
+                .reasons
+                .iter()
+                .any(|reason| reason.code == code::BY_HAND)
+            {
+                findings.retain(|finding| finding.about != "etcd");
+            }
+            verdict::judge(&rest, group.is_new(), &mut own);
             election::judge(group, &mut own);
         }
         for address in addresses {
@@ -217,13 +251,18 @@ pub(crate) fn run_with(
                 Err(why) => own.unknown("address", why, AS_ROOT),
             }
         }
-        findings.extend(own.done());
+        let mut own = own.done();
+        // The verdict or a trouble has said why nothing can be read.
+        if config.wording().is_private && group.lock.is_err() {
+            own.retain(|finding| !matches!(finding.about, "lock" | "candidates"));
+        }
+        findings.extend(own);
     }
     Ok(Report {
         version: env!("CARGO_PKG_VERSION"),
         groups: facts.groups.len(),
         addresses: facts.groups.iter().map(|(_, all)| all.len()).sum(),
-        findings,
+        findings: machine::judge(&troubles, findings),
     })
 }
 

@@ -183,11 +183,20 @@ enum HandoverPermit {
 }
 
 impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
+    fn note_checks(&self) {
+        let passes = *self.health.borrow() == Health::Good;
+        self.snapshot_tx.send_if_modified(|snapshot| {
+            snapshot.passes_checks = passes;
+            false
+        });
+    }
+
     async fn run(&mut self) -> Outcome {
         self.snapshot_tx.send_if_modified(|snapshot| {
             snapshot.loop_interval = self.pacing.loop_interval;
             false
         });
+        self.note_checks();
         self.publish(EventSummary::default(), self.machine.status());
         loop {
             let stopped = if let Phase::Stopped(outcome) = &self.snapshot_tx.borrow().status.phase {
@@ -224,6 +233,9 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
                 false => deadline,
             };
             let event = self.next_event(wake_at.map(|(at, _)| at)).await;
+            if matches!(event, Some(Event::Health(_))) {
+                self.note_checks();
+            }
             // The machine learns of a promise in its name before it decides anything.
             if self.runner.peers.take_proxy_back() {
                 let at = self.runner.peers.vouched_at();

@@ -20,6 +20,7 @@ mod interfaces;
 pub mod logging;
 pub mod operate;
 pub mod peers;
+mod private_etcd;
 pub mod process;
 pub mod runtime;
 #[doc(hidden)]

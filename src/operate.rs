@@ -47,7 +47,7 @@ use self::local::in_force::{self, GroupsInForce};
 pub use self::local::names::known_names;
 pub(crate) use self::local::report as ask_daemon;
 pub use self::local::report_in;
-pub(crate) use self::local::service::{failed_starts, installed_files};
+pub(crate) use self::local::service::{failed_starts, installed_files, look_at_machine};
 pub use self::local::service::{how_to_check, why_none_runs};
 pub(crate) use self::local::settings::names_a_group;
 pub use self::local::settings::{Settings, SettingsError};
@@ -196,17 +196,19 @@ pub fn run(
     order: &OperatorCommand,
     place: &CommandContext<'_>,
 ) -> Result<bool, Error> {
-    run_with(store::client(config), config, mistakes, order, place)
+    run_with(store::client(config), config, None, mistakes, order, place)
 }
 
 /// Carries out a command. Returns whether all is well: for `status`, whether each group has a
-/// leader. `mistakes` are the problems of the files that the configuration leaves out.
+/// leader. `mistakes` are the problems of the files that the configuration leaves out. `managed` is the same
+/// configuration with its addresses and routes, if `status` needs those.
 ///
 /// # Errors
 /// When the command cannot be carried out, or was not carried out in time.
 pub(crate) fn run_with(
     store: Result<impl Admin, AccessError>,
     config: &Config,
+    managed: Option<&Config>,
     mistakes: Option<&Problems>,
     order: &OperatorCommand,
     place: &CommandContext<'_>,
@@ -233,6 +235,7 @@ pub(crate) fn run_with(
         groups: &groups,
         place,
         who: place.who,
+        config: managed.unwrap_or(config),
         lacks_health_check: place.has_daemon && config.lacks_health_check(),
     };
     let done = runtime.block_on(operator.carry_out(order));
@@ -295,6 +298,7 @@ pub(crate) fn verdicts(
             groups: &groups,
             place,
             who: place.who,
+            config,
             lacks_health_check: false,
         };
         runtime
@@ -343,6 +347,7 @@ impl OperatorCommand {
 
 struct Operator<'a, S> {
     inspector: Inspector<S>,
+    config: &'a Config,
     groups: &'a [Arc<Group>],
     place: &'a CommandContext<'a>,
     who: &'a str,

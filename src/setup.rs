@@ -63,6 +63,9 @@ fn carry_out(command: Setup) -> anyhow::Result<()> {
             runtime()?.block_on(etcd_stop::run());
             Ok(())
         }
+        Setup::Announce { addresses } => runtime()?
+            .block_on(crate::vip::by_hand::announce(&addresses))
+            .map_err(anyhow::Error::msg),
         Setup::Import { file, name } => {
             let text = keepalived::import(&file)?.text(name.as_deref())?;
             output::print(&text)

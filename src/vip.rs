@@ -6,6 +6,7 @@ pub mod answer_monitor;
 pub(crate) mod answer_question;
 mod answer_record;
 mod answers;
+pub(crate) mod by_hand;
 pub mod conflict_monitor;
 pub mod conflict_questions;
 pub mod fence;

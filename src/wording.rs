@@ -17,6 +17,8 @@ pub(crate) struct Wording {
     pub(crate) name: &'static str,
     /// Its name in the sentences of the page.
     pub(crate) title: &'static str,
+    /// Whether `join` has installed it. Its owner has no other client for it than our commands.
+    pub(crate) is_private: bool,
     /// What a daemon's rights belong to.
     pub(crate) account: &'static str,
     /// What to do if a command lacks the credentials that the daemon has.
@@ -24,7 +26,7 @@ pub(crate) struct Wording {
     /// The command that writes an empty key, and what follows the key there.
     pub(crate) put: (&'static str, &'static str),
     /// The command that deletes a key.
-    pub(crate) delete: &'static str,
+    delete: &'static str,
     /// How to get the right to write below the trigger key.
     pub(crate) grant_keys: &'static str,
     /// How to get the right to register the liveness check.
@@ -60,6 +62,7 @@ pub(crate) struct Wording {
 pub(crate) const CONSUL: Wording = Wording {
     name: "consul",
     title: "Consul",
+    is_private: false,
     account: "token",
     give_credentials: "give it the daemon's: --token-file, or CONSUL_HTTP_TOKEN",
     put: ("consul kv put", ""),
@@ -90,6 +93,7 @@ const GRANT_ROLE: &str = "grant what `vip-elector acl-policy` prints";
 pub(crate) const ETCD: Wording = Wording {
     name: "etcd",
     title: "etcd",
+    is_private: false,
     account: "user",
     give_credentials: "run doctor as root, or give it the daemon's user or certificate: --etcd-user and --etcd-password-file, or \
                        --etcd-cert-file and --etcd-key-file",
@@ -107,7 +111,7 @@ pub(crate) const ETCD: Wording = Wording {
     ),
     revive_server: "start etcd there: etcdctl endpoint health --cluster",
     server_port: "2380 by default",
-    make_room: "compact and defragment etcd, then run etcdctl alarm disarm",
+    make_room: "after NOSPACE, compact and defragment etcd, then run etcdctl alarm disarm",
     show_servers: "if that lasts, name all members in dcs-endpoints",
     election: Duration::from_secs(5),
     has_known_timers: false,
@@ -122,11 +126,10 @@ pub(crate) const ETCD: Wording = Wording {
 
 /// For the etcd of `init` and `join`, after somebody has changed its timers. etcdctl would ask another etcd there.
 pub(crate) const RETIMED_PRIVATE_ETCD: Wording = Wording {
-    revive_server: "run there: sudo systemctl restart vip-elector-etcd",
+    is_private: true,
+    revive_server: "run there: sudo vip-elector doctor",
     server_port: "8580 by default",
-    make_room: "raise ETCD_QUOTA_BACKEND_BYTES in /etc/vip-elector/etcd/etcd.env and restart vip-elector-etcd, on one machine at a \
-                time; then run in that folder, with one of dcs-endpoints: sudo curl --cacert ca.pem --cert cert.pem --key key.pem \
-                -d '{\"action\":2,\"alarm\":1,\"memberID\":\"ID\"}' ENDPOINT/v3/maintenance/alarm",
+    make_room: "run on that machine: sudo vip-elector join --repair",
     ..ETCD
 };
 
@@ -170,10 +173,23 @@ pub(crate) fn of_core(message: &impl Sentence) -> String {
 }
 
 impl Wording {
-    /// Returns the command that writes an empty key. `key` is a word of the shell.
-    pub(crate) fn put(&self, key: &str) -> String {
+    /// Returns `intro` and the command that writes an empty key, or nothing if the operator has none. `key` is a word of the shell.
+    pub(crate) fn put(&self, intro: &str, key: &str) -> String {
         let (command, value) = self.put;
-        format!("{command} {key}{value}")
+        self.with_own_client(format!("{intro}: {command} {key}{value}"))
+    }
+
+    /// Does the same for the command that deletes a key.
+    pub(crate) fn delete(&self, intro: &str, key: &str) -> String {
+        self.with_own_client(format!("{intro}: {} {key}", self.delete))
+    }
+
+    fn with_own_client(&self, advice: String) -> String {
+        if self.is_private {
+            String::new()
+        } else {
+            advice
+        }
     }
 
     fn say(&self, message: &impl Sentence) -> String {

@@ -30,6 +30,13 @@ pub(crate) enum Setup {
     /// For vip-elector-etcd.service: warn the leaders if its stop takes the quorum away
     #[command(hide = true)]
     BeforeEtcdStops,
+    /// Tell the neighbours of addresses that were added by hand, as `status` advises on the last machine
+    #[command(hide = true)]
+    Announce {
+        /// Addresses that this host has
+        #[arg(required = true)]
+        addresses: Vec<std::net::IpAddr>,
+    },
 }
 
 const EXAMPLES: &str = "\

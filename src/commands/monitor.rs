@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 
 use super::target::{self, Purpose, Target};
-use super::{prepare, typed};
+use super::{prepare, typed, with_local_cause};
 use crate::cli::style::Style;
 use crate::cli::{Cli, output};
 use crate::operate::{self, CommandContext, Consent, Settings};
@@ -24,7 +24,8 @@ type Verdicts = Vec<(String, Verdict)>;
 /// Prints the line. The process must end afterwards, because threads may still hang.
 pub(super) fn run(cli: &Cli) -> ExitCode {
     let (cli, (found_tx, found)) = (cli.clone(), mpsc::channel());
-    let asking = thread::Builder::new().spawn(move || found_tx.send(of_host(&cli)));
+    let asking = thread::Builder::new()
+        .spawn(move || found_tx.send(of_host(&cli).map_err(with_local_cause)));
     let found = asking.context(NO_THREAD).and_then(|_| {
         let late = |_| anyhow!("a file, the daemon or the store has not answered within {LIMIT:?}");
         found.recv_timeout(LIMIT).map_err(late)?
@@ -74,7 +75,9 @@ fn of_host(cli: &Cli) -> anyhow::Result<Verdicts> {
         for (settings, target) in each.iter().zip(targets) {
             let ask = move || {
                 let found = target.and_then(|target| of_daemon(settings, &target));
-                found.unwrap_or_else(|error| failed("one daemon".to_owned(), &error))
+                found.unwrap_or_else(|error| {
+                    failed("one daemon".to_owned(), &with_local_cause(error))
+                })
             };
             asked.push(
                 thread::Builder::new()

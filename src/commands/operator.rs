@@ -4,10 +4,11 @@ use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
 use super::target::{self, Purpose, Target};
-use super::{exit_code, print, typed};
+use super::{exit_code, print, typed, with_local_cause};
 use crate::cli::style::Style;
 use crate::cli::{Cli, Command};
 use crate::operate::{self, CommandContext, Consent, OperatorCommand, Settings, StatusOptions};
+use crate::private_etcd::local_trouble;
 
 /// Runs a command on the groups that were typed, or on those of this host's daemon.
 pub(super) fn run(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
@@ -30,6 +31,7 @@ pub(super) fn run_for_each(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCod
             print("\n")?;
         }
         let code = carry_out(settings, host_name).unwrap_or_else(|error| {
+            let error = with_local_cause(error);
             let _ = writeln!(io::stderr(), "vip-elector: {error:#}");
             exit_code(&error)
         });
@@ -83,13 +85,30 @@ fn carry_out(settings: &Settings, host_name: &str) -> anyhow::Result<ExitCode> {
                 store,
             }),
             _,
-        ) => operate::run_with(store, &config, mistakes.as_ref(), &order, &place)?,
+        ) => {
+            let prints_commands =
+                config.wording().is_private && matches!(order, OperatorCommand::Status(_));
+            let managed = prints_commands
+                .then(|| target::managed(settings, host_name))
+                .flatten();
+            operate::run_with(
+                store,
+                &config,
+                managed.as_ref(),
+                mistakes.as_ref(),
+                &order,
+                &place,
+            )?
+        }
         // A daemon of an earlier version does not say which files it has in force.
         (Err(problems), OperatorCommand::Status(wanted))
             if settings.has_daemon() && !is_history =>
         {
+            let cause = local_trouble()
+                .map(|trouble| trouble + "\n\n")
+                .unwrap_or_default();
             let why = format!(
-                "the configuration of the running daemon cannot be read again:\n{problems}"
+                "{cause}the configuration of the running daemon cannot be read again:\n{problems}"
             );
             operate::status_without_configuration(settings.reports(), &why, wanted, &place)?
         }

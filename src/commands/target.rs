@@ -68,3 +68,21 @@ pub(super) fn find(
         mistakes,
     }))
 }
+
+/// Returns the configuration with the addresses and routes that [`Purpose::Operate`] leaves out, as the files have them now.
+pub(super) fn managed(settings: &Settings, host_name: &str) -> Option<Config> {
+    let (read, networks) = (|path: &Path| fs::read(path), config::networks());
+    let environment = |name: &str| settings.environment(name);
+    let sources = typed::sources(host_name, &environment, &read, &networks);
+    let in_force = |mistakes| {
+        operate::configuration_in_force(
+            settings,
+            &typed::arguments(),
+            &settings.cli,
+            &sources,
+            Some(&mistakes),
+        )
+    };
+    let loaded = settings.reading(|| config::load(&settings.cli, &sources));
+    loaded.ok()?.map_or_else(in_force, Some)
+}

@@ -26,10 +26,18 @@ pub(super) struct Facts {
     /// The trigger keys that another program holds.
     pub(super) held_by_others: Vec<String>,
     pub(super) manages_vip: bool,
+    /// Whether `join` has installed it.
+    pub(super) is_private: bool,
 }
 
 /// Adds the findings that follow from the facts. A leader loses its address if an answer takes longer than `longest_answer`.
-pub(super) fn judge(facts: &Facts, longest_answer: Duration, findings: &mut Findings) {
+/// `is_vouched` says that other hosts vouch for the leader of each group.
+pub(super) fn judge(
+    facts: &Facts,
+    longest_answer: Duration,
+    is_vouched: bool,
+    findings: &mut Findings,
+) {
     let statuses = Vec::from_iter(
         facts
             .endpoints
@@ -38,9 +46,17 @@ pub(super) fn judge(facts: &Facts, longest_answer: Duration, findings: &mut Find
     );
     let reached = statuses.iter().any(|status| status.has_leader);
     for endpoint in &facts.endpoints {
-        judge_endpoint(endpoint, reached, longest_answer, findings);
+        match private_failure(endpoint).filter(|_| facts.is_private) {
+            Some((what, remedy)) if reached => findings.warning("etcd", what, remedy),
+            Some((what, remedy)) => findings.problem("etcd", what, remedy),
+            None => judge_endpoint(endpoint, reached, longest_answer, findings),
+        }
     }
-    judge_members(facts, &statuses, findings);
+    // A leader with voters outlasts the end of its session. On the private etcd, the verdict says when it lacks them.
+    if !is_vouched && !facts.is_private {
+        judge_versions(&statuses, findings);
+    }
+    judge_members(facts, findings);
     judge_rights(facts, findings);
     for key in &facts.held_by_others {
         let what = format!("{key} is held by another program, such as the Go vip-elector");
@@ -56,6 +72,18 @@ pub(super) fn judge(facts: &Facts, longest_answer: Duration, findings: &mut Find
                 "replace that program on all hosts, one after the other",
             ),
         }
+    }
+}
+
+/// Returns why a member of the private etcd is of no use, and what to do. Only its own machine knows the cause.
+fn private_failure(endpoint: &Asked) -> Option<(String, &'static str)> {
+    match &endpoint.status {
+        Err(failure) if Cause::OtherCluster.is_in(&failure.message) => None,
+        Err(failure) => Some((failure.message.clone(), "switch that machine on; if it is on, run there: sudo vip-elector doctor")),
+        Ok(status) => (!status.has_leader).then(|| (
+            format!("{} answers, and reaches too few of the other machines", endpoint.label),
+            "bring those back, and let TCP port 8580 through between all; do not stop or restart any vip-elector meanwhile",
+        )),
     }
 }
 
@@ -118,7 +146,7 @@ fn judge_endpoint(
     }
 }
 
-fn judge_members(facts: &Facts, statuses: &[&Status], findings: &mut Findings) {
+fn judge_versions(statuses: &[&Status], findings: &mut Findings) {
     let versions = BTreeSet::from_iter(statuses.iter().map(|it| &it.version));
     for version in versions.into_iter().filter(|it| revokes_after_stall(it)) {
         findings.warning(
@@ -127,6 +155,9 @@ fn judge_members(facts: &Facts, statuses: &[&Status], findings: &mut Findings) {
             "upgrade to 3.4.31, 3.5.13 or later",
         );
     }
+}
+
+fn judge_members(facts: &Facts, findings: &mut Findings) {
     match (facts.members, facts.endpoints.len()) {
         (None | Some(..3), _) => {}
         (Some(members), 1) => findings.warning(
@@ -231,8 +262,24 @@ mod tests {
             ..Facts::default()
         };
         let mut findings = Findings::of(None);
-        judge(&facts, Duration::from_secs(1), &mut findings);
+        judge(&facts, Duration::from_secs(1), false, &mut findings);
         findings.done().iter().map(|it| it.level).max()
+    }
+
+    #[test]
+    fn an_old_version_is_no_fault_while_hosts_vouch() {
+        let facts = Facts {
+            endpoints: vec![member("3.4.23")],
+            ..Facts::default()
+        };
+        let mut findings = Findings::of(None);
+        judge(&facts, Duration::from_secs(1), true, &mut findings);
+        assert!(
+            findings
+                .done()
+                .iter()
+                .all(|finding| finding.level == Level::Ok)
+        );
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::report::Findings;
-use crate::vip::fence::leftovers::Leftover;
+use crate::vip::fence::leftovers::{self, Leftover};
 
 /// ntpd looks for new addresses 2 s after the last change of any, so half of the lifetime has to be longer.
 const QUIET_ENOUGH: Duration = Duration::from_secs(6);
@@ -26,13 +26,9 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
         );
     }
     for Leftover { address, is_up } in &facts.leftovers {
-        let delete = |family| format!("delete element {family} vip-elector held {{ {address} }}");
-        let commands = match address.is_ipv4() {
-            true => format!("{}; {}", delete("ip"), delete("arp")),
-            false => delete("ip6"),
-        };
+        let command = leftovers::command(*address);
         let remedy = format!(
-            "start its daemon, or run: nft '{commands}'; also keep the tables vip-elector out of saved rulesets"
+            "start its daemon, or run: {command}; also keep the tables vip-elector out of saved rulesets"
         );
         let left = format!(
             "a daemon that was killed, or a saved ruleset, has left {address} in the fence"

@@ -187,10 +187,9 @@ impl<S: Admin> Operator<'_, S> {
         if let Some(note) = view.host_drains.get(host) {
             return Err(Error::Refused(format!(
                 "{host} is drained in all its groups, by {}; to end that, name the folder of these groups with \
-                 --config-dir, or: {} {}",
+                 --config-dir{}",
                 one_line(&note.by),
-                wording::store().delete,
-                entries::host_drain_key(host)
+                wording::store().delete(", or", &entries::host_drain_key(host))
             )));
         }
         if view.host(host).is_none_or(|host| !host.drained) {

@@ -19,11 +19,11 @@ use vip_core::election::lock::LockState;
 use vip_store::admin::Admin;
 
 use self::outcome::{Line, Outcome, show};
-use self::plan::{Refusal, Wait};
+use self::plan::{Refusal, VirtualIp, Wait};
 use super::group::inspect::PATIENCE;
 use super::text::one_line;
 use super::{Error, Operator, PACE, local};
-use crate::config::Group;
+use crate::config::{Group, Vip};
 use crate::peers::own::has_address;
 
 /// How often each question is asked, because it may be lost.
@@ -37,6 +37,15 @@ const AT_ONCE: usize = 256;
 
 /// How long to wait for the next leader.
 const LIMIT: Duration = Duration::from_secs(15);
+
+/// Returns whether all these addresses could be asked for, and no machine has one.
+pub(super) async fn is_unanswered(vips: &[Vip]) -> bool {
+    let vips = Vec::from_iter(vips.iter().map(|vip| VirtualIp {
+        address: vip.address,
+        interface: Some(vip.interface.clone()),
+    }));
+    addresses::refusals(&Vec::from_iter(&vips)).await.is_empty()
+}
 
 impl<S: Admin> Operator<'_, S> {
     /// Ends the wait of those groups that have one, or only explains that without `force`.

@@ -170,9 +170,12 @@ pub(super) fn drain(view: &GroupView, host: &str) -> Result<(), String> {
         Some(_) => Ok(()),
         None if view.host_drains.contains_key(host) => Ok(()),
         None => Err(format!(
-            "{}; to drain a host that is to come: {}",
+            "{}{}",
             unknown(view, host),
-            wording::store().put(&shell_word(&drain_key(&view.group, host)))
+            wording::store().put(
+                "; to drain a host that is to come",
+                &shell_word(&drain_key(&view.group, host))
+            )
         )),
     }
 }
@@ -187,8 +190,11 @@ pub(super) fn drain_everywhere(views: &[GroupView], host: &str) -> Result<(), St
     }
     resume_everywhere(views, host).map_err(|why| {
         format!(
-            "{why}; to drain a host that is down or is to come: {}",
-            wording::store().put(&host_drain_key(host))
+            "{why}{}",
+            wording::store().put(
+                "; to drain a host that is down or is to come",
+                &host_drain_key(host)
+            )
         )
     })
 }

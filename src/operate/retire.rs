@@ -34,11 +34,9 @@ impl<S: Admin> Operator<'_, S> {
         });
         // It may hold for groups that this command does not know.
         if views.iter().any(|view| view.host_drains.contains_key(host)) {
-            let (delete, key) = (wording::store().delete, host_drain_key(host));
-            self.say(&format!(
-                "{host} stays drained for all groups; if it has none left: {delete} {}",
-                shell_word(&key)
-            ));
+            let delete = wording::store()
+                .delete("; if it has none left", &shell_word(&host_drain_key(host)));
+            self.say(&format!("{host} stays drained for all groups{delete}"));
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! Driver: shows the state of groups, once or whenever it changes.
 
 pub(super) mod follower;
+mod machine;
 pub(super) mod page;
 
 use std::time::{Duration, SystemTime};
@@ -12,14 +13,16 @@ use super::group::alone;
 use super::group::find::{Found, find};
 use super::group::inspect::HostDrains;
 use super::group::view::{GroupView, Survey};
+use super::local::service::look_at_machine;
 use super::render::layout::Layout;
 use super::render::list::list;
 use super::render::summary::{FEW, summarize};
-use super::render::table::{refused_reloads, show, show_daemon};
+use super::render::table::{refused_reloads, show, show_alone};
 use super::text::one_line;
 use super::{CommandContext, Error, Operator, PACE, local, pick, write};
 use crate::cli::output;
 use crate::cli::style;
+use crate::private_etcd::Look;
 use crate::status::GroupReport;
 use crate::status::verdict::{State, Verdict};
 
@@ -96,6 +99,7 @@ impl<S: Admin> Operator<'_, S> {
         let interrupted = self.interrupted();
         tokio::pin!(interrupted);
         loop {
+            let machine = look_at_machine(self.config);
             let looked = tokio::select! {
                 looked = self.inspector.judge_all(self.groups) => looked,
                 () = &mut interrupted => return Ok(led),
@@ -119,6 +123,12 @@ impl<S: Admin> Operator<'_, S> {
                 }
             };
             groups.retain(|group| names.is_empty() || found.groups.contains(&group.group));
+            let is_private = machine.is_some();
+            self.add_machine(&mut groups, machine).await;
+            let mut commands = String::new();
+            for view in groups.iter_mut().filter(|_| is_private && !json) {
+                commands.extend(machine::way_to_serve(view, self.config).await);
+            }
             led = groups.iter().all(leads);
             let survey = Survey { groups };
             let shown_on = |layout: Layout| {
@@ -135,10 +145,13 @@ impl<S: Admin> Operator<'_, S> {
                 };
                 // `--watch` goes on after an error, so that it shows when the trouble is over.
                 let text = match &failure {
-                    Some(failure) if *watch || led => format!("{}\n{text}", failure.message),
+                    Some(failure) if (*watch || led) && !is_private => {
+                        format!("{}\n{text}", failure.message)
+                    }
                     Some(_) | None => text,
                 };
-                layout.fit(&layout.with_ages(&text))
+                // A command that is broken into lines cannot be pasted.
+                layout.fit(&layout.with_ages(&text)) + &commands
             };
             let text = match json {
                 true => written(&survey, *watch),
@@ -147,7 +160,8 @@ impl<S: Admin> Operator<'_, S> {
             if !watch {
                 write(&text)?;
                 return match failure {
-                    Some(failure) if !led => Err(failure.into()),
+                    // On the private etcd, the verdict has named the cause.
+                    Some(failure) if !led && !is_private => Err(failure.into()),
                     Some(_) | None => Ok(led),
                 };
             }
@@ -174,6 +188,7 @@ impl<S: Admin> Operator<'_, S> {
 
     /// Returns the verdicts of the groups with these names, or of all.
     pub(super) async fn verdicts(&self, names: &[String]) -> Result<Vec<(String, Verdict)>, Error> {
+        let machine = look_at_machine(self.config);
         let looked = in_time(self.inspector.judge_all(self.groups))
             .await
             .flatten();
@@ -181,10 +196,19 @@ impl<S: Admin> Operator<'_, S> {
         self.add_addresses(&mut groups);
         let found = find(&groups, names).map_err(Error::NoSuchGroup)?;
         groups.retain(|group| names.is_empty() || found.groups.contains(&group.group));
+        self.add_machine(&mut groups, machine).await;
         Ok(groups
             .into_iter()
             .map(|it| (it.group, it.verdict))
             .collect())
+    }
+
+    async fn add_machine(&self, groups: &mut [GroupView], look: Option<Look>) {
+        if let Some(troubles) = look.map(Look::finish) {
+            for view in groups {
+                machine::amend(view, self.config, &troubles).await;
+            }
+        }
     }
 
     fn names(&self) -> Vec<&str> {
@@ -252,7 +276,7 @@ pub(super) fn layout(place: &CommandContext<'_>, wide: bool) -> Layout {
 
 fn daemons_alone(survey: &Survey, layout: Layout) -> String {
     let groups = survey.groups.iter();
-    let shown = groups.filter_map(|it| Some(show_daemon(it.daemon.as_ref()?, &it.verdict, layout)));
+    let shown = groups.filter_map(|view| show_alone(view, layout));
     shown.collect::<Vec<_>>().join("\n") + &refused_reloads(&survey.groups, layout)
 }
 

@@ -102,6 +102,11 @@ impl Certificate {
                 "renew the file; if the unit loads it as a credential, run vip-elector-renew then",
             ),
         };
+        let remedy = if crate::wording::store().is_private {
+            crate::private_etcd::RENEW
+        } else {
+            remedy
+        };
         let ends = if until < now {
             "has expired"
         } else {

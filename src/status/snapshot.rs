@@ -101,6 +101,8 @@ pub struct Snapshot {
     pub loop_ran_at: Timestamp,
     /// The longest time that the loop waits.
     pub loop_interval: Duration,
+    /// What the health checks say. The status hides that while this host is drained, or cannot read whether it is.
+    pub(crate) passes_checks: bool,
     /// The highest term that this host has had. A later term is always higher.
     highest_term: u64,
     /// When it last became necessary that other hosts vouch for this leader.
@@ -164,6 +166,7 @@ impl Snapshot {
             counters: Counters::default(),
             loop_ran_at: now,
             loop_interval: MAX_LOOP_INTERVAL,
+            passes_checks: false,
             highest_term: 0,
             on_voters_since: at,
             unanswered_since: at,

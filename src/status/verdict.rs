@@ -6,6 +6,7 @@
 mod facts;
 mod host;
 pub(crate) mod leader;
+mod local;
 pub(crate) mod network;
 mod patroni;
 pub(crate) mod servers;

@@ -367,7 +367,7 @@ pub(super) fn take_turn(pace: &Mutex<RateLimit>) -> Duration {
     at.since(now)
 }
 
-fn node_kind(link: &Link, address: IpAddr) -> NodeKind {
+pub(super) fn node_kind(link: &Link, address: IpAddr) -> NodeKind {
     if address.is_ipv4() {
         // ARP does not carry this information.
         return NodeKind::Host;

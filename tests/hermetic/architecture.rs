@@ -266,6 +266,7 @@ fn every_library_has_one_home() {
             "src/vip/announcement_queue.rs",
             "src/vip/answers.rs",
             "src/vip/answer_monitor.rs",
+            "src/vip/by_hand.rs",
             "src/vip/kernel",
             "src/vip/fence",
             "src/vip/answer_question.rs",

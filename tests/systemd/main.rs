@@ -4,6 +4,7 @@
 //! The assertions rely on what systemd, the journal, Consul and the kernel report.
 
 mod companion;
+mod diagnosis;
 mod etcd_unit;
 mod further_host;
 mod health_unit;
@@ -41,6 +42,7 @@ fn main() -> ExitCode {
         .chain(reboot::trials())
         .chain(etcd_unit::trials())
         .chain(trouble::trials())
+        .chain(diagnosis::trials())
         .chain(walls::trials())
         .chain(no_root::trials())
         .chain(health_unit::trials())

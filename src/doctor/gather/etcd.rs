@@ -60,6 +60,7 @@ pub(super) async fn look(config: &Config, client: &Client) -> Facts {
     Facts {
         endpoints,
         user: user.map(str::to_owned),
+        is_private: config.wording().is_private,
         manages_vip: config.manage_vip,
         ..facts
     }

@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use crate::cli::{self, FOLLOWER_FILES};
-use crate::config::list_directory;
+use crate::config::{Config, list_directory};
 use crate::operate::text::sentence;
+use crate::private_etcd::Look;
 use crate::runtime::RuntimeDirectory;
 
 /// What to ask, as systemctl(1) names it.
@@ -46,6 +47,15 @@ pub(crate) fn installed_files() -> Vec<PathBuf> {
     });
     files.sort();
     files
+}
+
+/// Begins to look at this machine and at the unit of this configuration, if that is one for the private etcd.
+pub(crate) fn look_at_machine(config: &Config) -> Option<Look> {
+    let file = config.groups.first().map(|group| &group.file);
+    let file =
+        file.filter(|file| config.directory.is_none() && file.parent() == Some(Path::new(FILES)));
+    let unit = file.and_then(|file| Some(format!("vip-elector@{}", file.file_stem()?.to_str()?)));
+    config.wording().is_private.then(|| Look::begin(unit))
 }
 
 /// Returns why no daemon runs on this host, and what to do, as far as systemd knows it.

@@ -59,7 +59,24 @@ pub(crate) fn unseen(groups: &[GroupView], layout: Layout) -> String {
     reasons.into_iter().take(UNSEEN).map(line).collect()
 }
 
-/// Returns what this host's daemon says about a group, for the case that Consul shows nothing.
+/// Returns what this host knows about a group, for the case that the store shows nothing.
+pub(crate) fn show_alone(view: &GroupView, layout: Layout) -> Option<String> {
+    let state = match &view.daemon {
+        Some(daemon) if view.hosts.iter().any(|host| host.role == HostRole::Witness) => {
+            format!("{}, this host, is a witness", one_line(&daemon.value))
+        }
+        Some(daemon) => return Some(show_daemon(daemon, &view.verdict, layout)),
+        None if wording::store().is_private => "no daemon runs on this host".to_owned(),
+        None => return None,
+    };
+    let group = layout.style.paint(Colour::Bold, &view.group);
+    Some(format!(
+        "{group}  {state}\n\n{}",
+        verdict(&view.verdict, layout)
+    ))
+}
+
+/// Returns what this host's daemon says about a group.
 pub(crate) fn show_daemon(daemon: &GroupReport, judged: &Verdict, layout: Layout) -> String {
     let mut text = format!(
         "{}  {}, this host, is {}{}{}",

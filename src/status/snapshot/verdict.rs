@@ -134,7 +134,7 @@ impl Snapshot {
         let daemon = self.own_report(now, checks);
         let mut reasons = verdict::of_host(&daemon);
         let mut report = daemon.host_report?;
-        report.server_faults = None;
+        (report.server_faults, report.passes_checks) = (None, false);
         // The leader hears from all standbys whether its address answers, and alone says that it is down. A silent store is over
         // once this is written.
         reasons.retain(|it| (report.leads || it.state != Down) && it.code != code::STORE_SILENT);
@@ -218,6 +218,7 @@ impl Snapshot {
                     .map_or(checks.patroni.is_some(), |network| {
                         network.answered_by == Answerer::Host
                     }),
+            passes_checks: self.passes_checks && report.healthy != Some(true),
             network,
         });
         report

@@ -88,6 +88,9 @@ pub struct HostReport {
     /// Whether the address of another leader answers this host. That is not kept in the store.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) address_answers: bool,
+    /// Whether its checks pass although it does not count as healthy, because it is or may be drained. Nor is that kept.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) passes_checks: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) network: Option<NetworkReport>,
 }

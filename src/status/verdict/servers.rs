@@ -105,7 +105,13 @@ impl ServerFaults {
         } else if !leaderless.is_empty() {
             (
                 format!("reaches no raft leader on {leaderless}"),
-                format!("{connect}, and check their disks"),
+                match store.is_private {
+                    true => format!(
+                        "{}; if that names no cause, {connect}, and check their disks",
+                        store.revive_server
+                    ),
+                    false => format!("{connect}, and check their disks"),
+                },
             )
         } else if !slow.is_empty() {
             // Every commit waits for the raft leader.

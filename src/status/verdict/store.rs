@@ -22,9 +22,10 @@ pub(crate) fn keep_running() -> String {
 pub(super) fn judge_silent(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) {
     let store = wording::store().title;
     let is_held = sees_address(facts);
-    let remedy = format!(
-        "see that this host reaches {store}, and that most of its servers run; do not stop any vip-elector meanwhile"
-    );
+    let remedy = match facts.store.is_private {
+        true => switch_on(facts.store, "another machine"),
+        false => format!("see that this host reaches {store}, and that most of its servers run"),
+    } + "; do not stop any vip-elector meanwhile";
     let silence = facts.daemon.and_then(|daemon| daemon.unanswered.as_ref());
     if let Some(silence) = silence.filter(|_| !is_held) {
         let (cause, remedy) = cause_of_silence(facts).unwrap_or((why.to_owned(), remedy));
@@ -142,7 +143,7 @@ pub(super) fn judge(facts: &Facts<'_>, reports: &Reports<'_>, verdict: &mut Verd
             code::STORE_FULL,
             format!("{title} takes no writes ({alarm}): no other host can take over"),
             format!(
-                "do not stop or restart any vip-elector; after NOSPACE, {}",
+                "do not stop or restart any vip-elector; {}",
                 store.make_room
             ),
         );

@@ -12,6 +12,7 @@ const MAX_SENTENCE: usize = 600;
 
 /// The kinds of reasons. Programs read these words, so they stay.
 pub(crate) mod code {
+    pub(crate) const BY_HAND: &str = "by-hand";
     pub(crate) const CERTIFICATE: &str = "certificate";
     pub(crate) const CHECK_FAILS: &str = "check-fails";
     pub(crate) const CLOSED_PORT: &str = "closed-port";

@@ -39,6 +39,15 @@ pub(crate) fn remove(address: IpAddr) -> Result<(), Error> {
     Ruleset::open()?.release(address)
 }
 
+/// Returns the command by which an operator does the same.
+pub(crate) fn command(address: IpAddr) -> String {
+    let delete = |family| format!("delete element {family} vip-elector held {{ {address} }}");
+    match address.is_ipv4() {
+        true => format!("nft '{}; {}'", delete("ip"), delete("arp")),
+        false => format!("nft '{}'", delete("ip6")),
+    }
+}
+
 /// Returns whether no copy of an address is here that a daemon may have added. Old kernels mark none, so the lifetime counts, too.
 pub(crate) fn is_gone(tables: &Tables, address: IpAddr) -> bool {
     let mut copies = tables

@@ -1,0 +1,180 @@
+//! Applier: what `status` knows only on a machine of the private etcd: its troubles, and how the last one can serve.
+
+use std::fs;
+use std::net::IpAddr;
+
+use vip_store::text::{printable, shell_word};
+
+use crate::config::{Config, Group, HookKind};
+use crate::operate::failover::is_unanswered;
+use crate::operate::group::view::{GroupView, HostRole, Lock};
+use crate::private_etcd::Trouble;
+use crate::status::mistakes::{IF_CUT_OFF, list};
+use crate::status::verdict::code;
+use crate::status::{GroupReport, Role};
+use crate::vip::by_hand;
+
+const CONDITION: &str = "
+  If the other machines cannot be brought back, this one can serve by hand.
+  First see that every other host is really off: powered off, and unable to
+  start by itself. A broken cable or switch port looks the same from here, and
+  a leader that is only cut off keeps the address for up to 10 minutes. Then:
+";
+const WAY_BACK: &str = "
+  The way back: run this BEFORE another host is switched on, or two hosts may
+  have the address. The election resumes once most machines are on.
+";
+
+/// Adds to a view what has been found on this machine.
+pub(super) async fn amend(view: &mut GroupView, config: &Config, troubles: &[Trouble]) {
+    let is_store_silent = view.lock == Lock::Unknown;
+    let mut troubles = troubles.to_vec();
+    troubles.retain(|trouble| view.verdict.agrees_with(trouble, view.daemon.is_some()));
+    let hand_made = hand_made(view).await;
+    if !hand_made.is_empty() {
+        let is_healthy = view.daemon.as_ref().is_none_or(passes_checks);
+        view.verdict
+            .add_hand_made(&list(&hand_made), view.leader.as_deref(), is_healthy);
+    } else if may_be_last(view, config)
+        && let Some(first) = view.verdict.reasons.first_mut()
+    {
+        first.remedy +=
+            "; if the others stay off, sudo vip-elector status says how this host can serve";
+    }
+    view.verdict.explain_by(&troubles, is_store_silent);
+    if !is_store_silent {
+        return;
+    }
+    for reason in view
+        .verdict
+        .reasons
+        .iter_mut()
+        .filter(|reason| reason.code == code::CUT_OFF)
+    {
+        reason.remedy = format!("unless all other machines there are off, {IF_CUT_OFF}");
+    }
+    for host in view
+        .hosts
+        .iter_mut()
+        .filter(|_| config.address_options.is_witness)
+    {
+        host.role = HostRole::Witness;
+    }
+}
+
+/// Returns how this host can serve a group alone, or the way back if it does; `None` if it must not. `config` has the addresses
+/// and routes.
+pub(super) async fn way_to_serve(view: &mut GroupView, config: &Config) -> Option<String> {
+    let group = config
+        .groups
+        .iter()
+        .find(|group| group.name() == view.group && !group.vips.is_empty())?;
+    let serves = !hand_made(view).await.is_empty();
+    // A daemon that knows no other machine on the network cannot say that the address is silent.
+    if !(serves || may_be_last(view, config) && is_unanswered(&group.vips).await) {
+        return None;
+    }
+    // The condition says it.
+    view.verdict
+        .reasons
+        .retain(|reason| reason.code != code::CUT_OFF);
+    let mut commands = by_hand::commands(group, config.address_options.is_source)
+        .await
+        .ok()?;
+    let hooks = &config.hooks;
+    let of_leader = hooks.on_leader.iter().chain(&hooks.on_address);
+    commands
+        .add
+        .extend(of_leader.map(|command| hook(group, HookKind::Leader, command)));
+    commands.remove.extend(
+        hooks
+            .on_standby
+            .iter()
+            .map(|command| hook(group, HookKind::Standby, command)),
+    );
+    let block =
+        |lines: &[String]| String::from_iter(lines.iter().map(|line| format!("    sudo {line}\n")));
+    let back = format!("{WAY_BACK}{}", block(&commands.remove));
+    Some(match serves {
+        true => back,
+        false => format!("{CONDITION}{}{back}", block(&commands.add)),
+    })
+}
+
+/// Returns whether this host is healthy, and knows of no other one that serves.
+fn may_be_last(view: &GroupView, config: &Config) -> bool {
+    let is_idle_and_fit = view.daemon.as_ref().is_some_and(|daemon| {
+        daemon.role != Role::Leader
+            && passes_checks(daemon)
+            && !daemon
+                .host_report
+                .as_ref()
+                .is_some_and(|report| report.address_answers)
+    });
+    is_idle_and_fit && view.lock == Lock::Unknown && !config.address_options.is_witness
+}
+
+/// A drain does not count, because it can be neither read nor ended without the store.
+fn passes_checks(daemon: &GroupReport) -> bool {
+    daemon.healthy == Some(true)
+        || daemon
+            .host_report
+            .as_ref()
+            .is_some_and(|report| report.passes_checks)
+}
+
+async fn hand_made(view: &GroupView) -> Vec<IpAddr> {
+    // Old kernels do not mark a daemon's addresses.
+    if view
+        .daemon
+        .as_ref()
+        .is_some_and(|daemon| matches!(daemon.role, Role::Leader | Role::Resigning))
+    {
+        return Vec::new();
+    }
+    let present = by_hand::present(&view.addresses).await.ok();
+    present
+        .filter(|present| !present.is_empty() && !runs_predecessor())
+        .unwrap_or_default()
+}
+
+/// Returns whether a program runs that rightly has the address until we replace it.
+fn runs_predecessor() -> bool {
+    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let mut names =
+        processes.filter_map(|process| fs::read_to_string(process.path().join("comm")).ok());
+    names.any(|name| matches!(name.trim_end(), "keepalived" | "vip-manager"))
+}
+
+/// Returns the line that runs a hook with the variables that the daemon would give it. Without an election, there is no term.
+fn hook(group: &Group, role: HookKind, command: &str) -> String {
+    let addresses = Vec::from_iter(group.vips.iter().map(|vip| vip.address.to_string()));
+    let variables = [
+        ("GROUP", group.name()),
+        ("ROLE", role.name()),
+        ("REASON", "by hand"),
+        ("TERM", ""),
+        ("ADDRESS", addresses.first().map_or("", String::as_str)),
+        ("ADDRESSES", &addresses.join(" ")),
+        (
+            "LEADER",
+            if role == HookKind::Leader {
+                &group.trigger_value
+            } else {
+                ""
+            },
+        ),
+    ];
+    let variables =
+        variables.map(|(name, value)| format!("VIP_ELECTOR_{name}={}", shell_word(value)));
+    let lines = Vec::from_iter(
+        command
+            .lines()
+            .map(|line| printable(&line.replace('\t', " "))),
+    );
+    format!(
+        "env {} sh -c {}",
+        variables.join(" "),
+        shell_word(&lines.join("\n"))
+    )
+}

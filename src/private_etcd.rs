@@ -1,0 +1,60 @@
+//! Applier: finds out what is wrong with this machine's part of the etcd that `join` has installed. It changes nothing.
+//!
+//! A member that does not run cannot be asked, so the facts come from systemd, the journal and the disk.
+
+mod diagnosis;
+mod gather;
+mod last_words;
+#[cfg(test)]
+mod tests;
+
+use std::sync::mpsc::{self, Receiver};
+use std::thread;
+use std::time::{Duration, Instant};
+
+pub(crate) use self::diagnosis::{Effect, RENEW, Trouble};
+
+/// The name of etcd's unit, and of its user.
+const ETCD: &str = "vip-elector-etcd";
+pub(crate) const CA: &str = "/etc/vip-elector/etcd/ca.pem";
+const CERTIFICATE: &str = "/etc/vip-elector/etcd/cert.pem";
+const SETTINGS: &str = "/etc/vip-elector/etcd/etcd.env";
+const DATA: &str = "/var/lib/vip-elector-etcd";
+
+/// As long as `status --check` waits for the store.
+const LIMIT: Duration = Duration::from_millis(3500);
+
+/// A look at this machine. It has its own thread, because the disk may hang, and the store is asked meanwhile.
+pub(crate) struct Look {
+    found: Receiver<Vec<Trouble>>,
+    began: Instant,
+}
+
+impl Look {
+    /// Begins to look, also at the unit of a daemon if one is named.
+    pub(crate) fn begin(daemon: Option<String>) -> Self {
+        let (sender, found) = mpsc::channel();
+        let look = move || sender.send(diagnosis::troubles(&gather::facts(daemon.as_deref())));
+        // Without this look, the verdict still says that the member is down.
+        let _ = thread::Builder::new().spawn(look);
+        Self {
+            found,
+            began: Instant::now(),
+        }
+    }
+
+    /// Returns the troubles in the order in which they have to be mended.
+    pub(crate) fn finish(self) -> Vec<Trouble> {
+        let left = LIMIT.saturating_sub(self.began.elapsed());
+        self.found.recv_timeout(left).unwrap_or_default()
+    }
+}
+
+/// Returns why this machine's member does not run or cannot be used, and what to do.
+pub(crate) fn local_trouble() -> Option<String> {
+    let troubles = Look::begin(None).finish();
+    let trouble = troubles
+        .iter()
+        .find(|trouble| trouble.effect != Effect::Later)?;
+    Some(format!("{}; {}", trouble.what, trouble.remedy))
+}

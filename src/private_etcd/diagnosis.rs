@@ -1,0 +1,263 @@
+//! Pure: names each trouble of a machine for an owner who knows no etcd, with the command that mends it.
+
+use std::time::{Duration, SystemTime};
+
+use vip_base::calendar::{rfc3339, whole_seconds};
+use vip_store::validity::Validity;
+
+use super::last_words::LastWords;
+use super::{DATA, ETCD};
+
+const MEGABYTE: u128 = 1_000_000;
+
+/// etcd reserves its log in files of 64 MB, and ends when it needs one that it could not get.
+const NEARLY_FULL: u128 = 100 * MEGABYTE;
+
+/// A process that crashes at every start counts as running for part of the time, also during the unit's pause of 30 s.
+const SURVIVED: Duration = Duration::from_secs(45);
+
+const REPAIR: &str = "while the other machines are on, run: sudo vip-elector join --repair";
+const RESTART: &str = "sudo systemctl restart vip-elector-etcd";
+const SET_CLOCK: &str =
+    "sudo timedatectl set-ntp true, or without a time server: sudo date --set 'YYYY-MM-DD hh:mm'";
+pub(crate) const RENEW: &str = "run `vip-elector init --update ca --output renewed` where you keep the folder ca, and then on each \
+                                machine, with its new file: sudo vip-elector join FILE";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Trouble {
+    pub(crate) effect: Effect,
+    pub(crate) what: String,
+    pub(crate) remedy: String,
+}
+
+/// What follows from a trouble, and so which symptoms it explains.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Effect {
+    /// No new connection to any member succeeds.
+    LockedOut,
+    MemberDown,
+    DaemonDown,
+    /// Nothing fails yet.
+    Later,
+}
+
+pub(super) struct Facts {
+    pub(super) now: SystemTime,
+    pub(super) certificates: Vec<Validity>,
+    /// `None` on a host that runs none.
+    pub(super) member: Option<Member>,
+    pub(super) daemon: Option<Unit>,
+}
+
+pub(super) struct Member {
+    pub(super) unit: Unit,
+    pub(super) has_program: bool,
+    pub(super) data: Data,
+    pub(super) free_bytes: Option<u128>,
+    pub(super) is_read_only: bool,
+    pub(super) last_words: Option<LastWords>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Data {
+    Present,
+    Missing,
+    OfAnotherUser,
+}
+
+pub(super) struct Unit {
+    name: String,
+    pub(super) run: Run,
+    pub(super) pid: u32,
+    is_masked: bool,
+    is_disabled: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Run {
+    Running,
+    Stopped,
+    Crashing,
+}
+
+impl Effect {
+    fn because(self, what: impl Into<String>, remedy: impl Into<String>) -> Trouble {
+        Trouble {
+            effect: self,
+            what: what.into(),
+            remedy: remedy.into(),
+        }
+    }
+}
+
+impl Unit {
+    pub(super) const PROPERTIES: &str = "--property=LoadState,ActiveState,SubState,UnitFileState,NRestarts,MainPID,ExecMainStartTimestampMonotonic";
+
+    /// Reads what `systemctl show` has printed at the monotonic time `now`.
+    pub(super) fn read(name: &str, shown: &str, now: Duration) -> Option<Self> {
+        let property = |name: &str| {
+            shown
+                .lines()
+                .find_map(|line| line.strip_prefix(name)?.strip_prefix('='))
+        };
+        let started =
+            Duration::from_micros(property("ExecMainStartTimestampMonotonic")?.parse().ok()?);
+        let has_just_crashed =
+            property("NRestarts")? != "0" && now.saturating_sub(started) < SURVIVED;
+        let load_state = property("LoadState").filter(|state| *state != "not-found")?;
+        Some(Self {
+            name: name.to_owned(),
+            run: match property("ActiveState")? {
+                // Our units are restarted for ever, so one that has failed waits for somebody to start it.
+                "inactive" | "failed" => Run::Stopped,
+                _ if has_just_crashed || property("SubState")?.starts_with("auto-restart") => {
+                    Run::Crashing
+                }
+                _ => Run::Running,
+            },
+            pid: property("MainPID")?.parse().ok()?,
+            is_masked: load_state == "masked",
+            is_disabled: property("UnitFileState") == Some("disabled"),
+        })
+    }
+
+    fn trouble(&self, if_stopped: Effect) -> Option<Trouble> {
+        let name = &self.name;
+        let enable = format!("sudo systemctl enable --now {name}");
+        let (state, command) = match (self.is_masked, self.is_disabled, self.run) {
+            (true, _, _) => (
+                "masked",
+                format!("sudo systemctl unmask {name} && {enable}"),
+            ),
+            (false, true, _) => ("disabled", enable),
+            (false, false, Run::Stopped) => ("stopped", format!("sudo systemctl start {name}")),
+            (false, false, Run::Running | Run::Crashing) => return None,
+        };
+        let (effect, result) = match self.run {
+            Run::Stopped => (if_stopped, ""),
+            Run::Running | Run::Crashing => (Effect::Later, ", and may not start after a reboot"),
+        };
+        Some(effect.because(
+            format!("the service {name} is {state} on this machine{result}"),
+            format!("run: {command}"),
+        ))
+    }
+}
+
+/// Returns the troubles in the order in which they have to be mended.
+pub(super) fn troubles(facts: &Facts) -> Vec<Trouble> {
+    let clock = facts
+        .certificates
+        .iter()
+        .find_map(|validity| of_clock(facts.now, *validity));
+    let member = facts.member.iter().flat_map(of_member);
+    let daemon = facts
+        .daemon
+        .as_ref()
+        .and_then(|unit| unit.trouble(Effect::DaemonDown));
+    clock.into_iter().chain(member).chain(daemon).collect()
+}
+
+fn of_clock(now: SystemTime, Validity { from, until }: Validity) -> Option<Trouble> {
+    // Reports would turn a time in RFC 3339 into an age.
+    let date = |time| {
+        whole_seconds(&rfc3339(time))
+            .replace('T', " ")
+            .replace('Z', " UTC")
+    };
+    if now < from {
+        return Some(Effect::LockedOut.because(
+            format!("this machine's clock is behind: it says {}, and the certificates are valid only from {}", date(now), date(from)),
+            format!("set the clock: {SET_CLOCK}"),
+        ));
+    }
+    (until < now).then(|| {
+        Effect::LockedOut.because(
+            format!(
+                "this machine's clock says {}, and by that the certificates have expired on {}",
+                date(now),
+                date(until)
+            ),
+            format!("if the clock is wrong: {SET_CLOCK}; if it is right, {RENEW}"),
+        )
+    })
+}
+
+fn of_member(member: &Member) -> Vec<Trouble> {
+    let run = member.unit.run;
+    let effect = if run == Run::Running {
+        Effect::Later
+    } else {
+        Effect::MemberDown
+    };
+    let then = if run == Run::Crashing {
+        format!(", then run: {RESTART}")
+    } else {
+        String::new()
+    };
+    let is_short = member.free_bytes.is_some_and(|free| free < NEARLY_FULL);
+    let disk = (is_short || member.last_words == Some(LastWords::DiskFull)).then(|| {
+        let free = member.free_bytes.unwrap_or_default() / MEGABYTE;
+        let how = if free > 0 && run != Run::Crashing { "nearly full" } else { "full" };
+        let effect = if run == Run::Crashing { effect } else { Effect::Later };
+        effect.because(
+            format!("this machine's disk is {how}: {free} MB are left for {DATA}, and etcd stops without room"),
+            format!("free 300 MB or more on that disk, outside that folder (`sudo du -ah --threshold=50M /var` shows what is large){then}"),
+        )
+    });
+    let program = (!member.has_program).then(|| {
+        effect.because(
+            "the program etcd is missing on this machine",
+            format!("install it (on Debian: sudo apt install --reinstall etcd-server){then}"),
+        )
+    });
+    let data = match member.data {
+        Data::Present => None,
+        Data::Missing => Some(effect.because("etcd's data on this machine is gone", REPAIR)),
+        Data::OfAnotherUser => Some(effect.because(
+            "etcd's data on this machine belongs to another user",
+            format!("run: sudo chown -R {ETCD}: {DATA} && {RESTART}"),
+        )),
+    };
+    // Whatever mends the data also starts the unit, unless that is masked.
+    let unit = member
+        .unit
+        .trouble(Effect::MemberDown)
+        .filter(|_| data.is_none() || member.unit.is_masked);
+    let is_explained = disk.is_some() || program.is_some() || data.is_some();
+    let crash = (run == Run::Crashing && !is_explained).then(|| of_crash(member));
+    [disk, program, unit, data, crash]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+fn of_crash(member: &Member) -> Trouble {
+    let down = Effect::MemberDown;
+    let see_log = format!(
+        "correct the cause, which `sudo journalctl -eu {ETCD}` shows; if it lies in the data, then {REPAIR}"
+    );
+    match &member.last_words {
+        Some(LastWords::Damaged | LastWords::Other(_)) | None if member.is_read_only => down.because(
+            format!("this machine's disk is read-only at {DATA}, so etcd cannot run"),
+            "see `sudo dmesg` for errors of the disk; repair or replace it, and reboot",
+        ),
+        Some(LastWords::Damaged) => down.because("etcd's data on this machine is damaged", REPAIR),
+        // etcd takes some damage for a torn write, and cuts its log off there.
+        Some(LastWords::RolledBack) => down.because("etcd's data on this machine is damaged, or was rolled back by a snapshot or a backup", REPAIR),
+        Some(LastWords::Removed) => down.because(
+            "this machine was removed from etcd, or has its data from before a repair",
+            format!("unless another machine has replaced it, and {REPAIR}"),
+        ),
+        Some(LastWords::TooOld { own, needed }) => down.because(
+            format!("this machine has version {own} of etcd, and the others accept nothing older than {needed}"),
+            format!("install etcd {needed} here, as on the other machines, then run: {RESTART}"),
+        ),
+        Some(LastWords::PortTaken(said)) => down.because(
+            format!("another program has a port of etcd on this machine ({said})"),
+            format!("stop that program, which `sudo ss -ltnp` shows, then run: {RESTART}"),
+        ),
+        Some(LastWords::Other(said)) => down.because(format!("etcd has crashed on this machine, and its last words were: {said}"), see_log),
+        Some(LastWords::DiskFull) | None => down.because("etcd has crashed on this machine", see_log),
+    }
+}

@@ -1,0 +1,127 @@
+//! Applier: collects the facts. What this user may not see counts as being in order.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::thread::sleep;
+use std::time::{Duration, SystemTime};
+
+use nix::sys::statvfs::{FsFlags, statvfs};
+use nix::time::ClockId;
+use vip_store::access::Tls;
+use vip_store::validity::Validity;
+
+use super::diagnosis::{Data, Facts, Member, Run, Unit};
+use super::{CA, CERTIFICATE, DATA, ETCD, SETTINGS, last_words};
+
+/// Where systemd looks for a service's programs.
+const PATH: [&str; 6] = [
+    "/usr/local/sbin",
+    "/usr/local/bin",
+    "/usr/sbin",
+    "/usr/bin",
+    "/sbin",
+    "/bin",
+];
+
+pub(super) fn facts(daemon: Option<&str>) -> Facts {
+    Facts {
+        now: SystemTime::now(),
+        certificates: [CERTIFICATE, CA].into_iter().filter_map(validity).collect(),
+        member: Path::new(SETTINGS).exists().then(member).flatten(),
+        daemon: daemon.and_then(unit),
+    }
+}
+
+fn validity(path: &str) -> Option<Validity> {
+    Validity::of_ca(&Tls {
+        verify: true,
+        roots: vec![fs::read(path).ok()?],
+        identity: None,
+        server_name: None,
+    })
+}
+
+fn member() -> Option<Member> {
+    let mut unit = unit(ETCD)?;
+    if unit.run == Run::Crashing && keeps_running(unit.pid) {
+        unit.run = Run::Running;
+    }
+    let disk = Path::new(DATA)
+        .ancestors()
+        .find_map(|folder| statvfs(folder).ok());
+    // Go prints hundreds of lines after some crashes, and an old crash may have had another cause.
+    let journal = [
+        "journalctl",
+        "--boot",
+        "--quiet",
+        "--all",
+        "--output=cat",
+        "--reverse",
+        "--lines=3000",
+        "--since=-2min",
+        "--unit",
+        ETCD,
+    ];
+    Some(Member {
+        last_words: (unit.run == Run::Crashing)
+            .then(|| last_words::find(&ask(&journal)))
+            .flatten(),
+        unit,
+        has_program: PATH
+            .iter()
+            .any(|folder| Path::new(folder).join("etcd").exists()),
+        data: data(),
+        free_bytes: disk.map(
+            |disk| match disk.files() > 0 && disk.files_available() == 0 {
+                true => 0,
+                false => u128::from(disk.blocks_available()) * u128::from(disk.fragment_size()),
+            },
+        ),
+        // A monitoring agent's sandbox looks the same, so this only explains a crash.
+        is_read_only: disk.is_some_and(|disk| disk.flags().contains(FsFlags::ST_RDONLY)),
+    })
+}
+
+/// Returns whether a process is etcd for two seconds. One that has just been mended must not be blamed for the crashes before.
+fn keeps_running(pid: u32) -> bool {
+    (0..20).all(|_| {
+        sleep(Duration::from_millis(100));
+        fs::read(format!("/proc/{pid}/comm")).is_ok_and(|name| name == b"etcd\n")
+    })
+}
+
+fn data() -> Data {
+    let log = Path::new(DATA).join("member/wal");
+    let owner = |path: &Path| fs::metadata(path).ok().map(|found| found.uid());
+    let is_segment = |file: fs::DirEntry| file.path().extension().is_some_and(|end| end == "wal");
+    match fs::read_dir(&log).map(|files| files.flatten().any(is_segment)) {
+        Ok(false) => Data::Missing,
+        Err(error) if error.kind() == ErrorKind::NotFound => Data::Missing,
+        Ok(true) if owner(&log) != owner(Path::new(DATA)) => Data::OfAnotherUser,
+        Ok(true) | Err(_) => Data::Present,
+    }
+}
+
+fn unit(name: &str) -> Option<Unit> {
+    let shown = ask(&["systemctl", "show", Unit::PROPERTIES, name]);
+    Unit::read(
+        name,
+        &shown,
+        Duration::from(ClockId::CLOCK_MONOTONIC.now().ok()?),
+    )
+}
+
+/// Returns what a program prints within two seconds.
+fn ask(line: &[&str]) -> String {
+    let output = Command::new("timeout")
+        .arg("2")
+        .args(line)
+        .stdin(Stdio::null())
+        .output();
+    output
+        .map(|output| String::from_utf8_lossy(&output.stdout).into_owned())
+        .unwrap_or_default()
+}

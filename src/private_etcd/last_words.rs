@@ -1,0 +1,132 @@
+//! Pure: reads from etcd's log why it has ended.
+
+use serde_json::Value;
+use vip_store::text::{cut, printable};
+
+/// The longest quotation, in characters.
+const MAX_QUOTE: usize = 250;
+
+/// etcd only warns of this, and then ends.
+const REMOVED: &str = "permanently removed from the cluster";
+
+/// What etcd's log, its snapshots and its database say of bad content.
+const DAMAGE: [&str; 11] = [
+    "walpb:",
+    "wal:",
+    "snap:",
+    "proto:",
+    "read WAL",
+    "unexpected EOF",
+    "failed to open database",
+    "failed to recover v3 backend",
+    "freepages:",
+    "freelist",
+    "corrupt",
+];
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum LastWords {
+    Damaged,
+    RolledBack,
+    Removed,
+    DiskFull,
+    TooOld { own: String, needed: String },
+    PortTaken(String),
+    Other(String),
+}
+
+/// Returns the latest ending in a log that has its newest line first.
+pub(super) fn find(log: &str) -> Option<LastWords> {
+    let lines = Vec::from_iter(log.lines());
+    let is_success = |line: &str| {
+        line.ends_with(": Deactivated successfully.") || line.ends_with(": Succeeded.")
+    };
+    // At the level error, a removed member ends without a word. Once, that may also have been a signal.
+    let mut endings = lines
+        .split(|line| line.contains(": Scheduled restart job"))
+        .skip(1)
+        .map(|life| {
+            life.iter()
+                .find(|line| is_success(line) || line.contains(": Failed with result"))
+                .is_some_and(|line| is_success(line))
+        });
+    if endings.next() == Some(true) {
+        return (endings.next() == Some(true)).then_some(LastWords::Removed);
+    }
+    // An earlier process may have ended for another reason.
+    let ending = lines
+        .iter()
+        .position(|line| line.contains(": Failed with result"))
+        .unwrap_or_default();
+    let start = lines[ending..]
+        .iter()
+        .position(|line| line.starts_with("Starting "));
+    let lines = &lines[..start.map_or(lines.len(), |start| ending + start)];
+    lines.iter().enumerate().find_map(|(place, line)| {
+        if line.contains(REMOVED) {
+            return Some(LastWords::Removed);
+        }
+        if ["panic: ", "fatal error: "]
+            .iter()
+            .any(|start| line.starts_with(start))
+        {
+            // The logger's own line before a panic has the error, too.
+            let logged = lines.get(place + 1).and_then(|before| of_entry(before));
+            return logged.or_else(|| Some(of_panic(line, &lines[..place])));
+        }
+        // The shell, and etcd 3.4 before it has read its settings, write plain lines.
+        let is_plain = line.starts_with("/bin/sh: ")
+            || line.contains("error verifying flags")
+            || line.contains(" C | ");
+        of_entry(line).or_else(|| is_plain.then(|| classify(line)))
+    })
+}
+
+/// The database has no checksums, and trips over bad pages in many ways. So the stack of the first goroutine decides.
+fn of_panic(line: &str, later: &[&str]) -> LastWords {
+    let mut stacks = later.rsplit(|line| line.starts_with("goroutine "));
+    let stack = stacks.nth(1).unwrap_or_default();
+    match stack.iter().any(|frame| frame.contains("/bbolt.")) && !line.contains("out of memory") {
+        true => LastWords::Damaged,
+        false => classify(line),
+    }
+}
+
+fn of_entry(line: &str) -> Option<LastWords> {
+    let entry: Value = serde_json::from_str(line).ok()?;
+    let field = |name: &str| entry.get(name)?.as_str();
+    let message = field("msg")?;
+    if !matches!(field("level")?, "fatal" | "panic") && message != "failed to verify flags" {
+        return None;
+    }
+    let versions = field("current-server-version").zip(field("determined-cluster-version"));
+    Some(match (versions, field("error")) {
+        (Some((own, needed)), _) => LastWords::TooOld {
+            own: quote(own),
+            needed: quote(needed),
+        },
+        // etcd calls every failed start that.
+        (None, Some(error)) if message == "discovery failed" => classify(error),
+        (None, Some(error)) => classify(&format!("{message}: {error}")),
+        (None, None) => classify(message),
+    })
+}
+
+fn classify(said: &str) -> LastWords {
+    let has = |words: &[&str]| words.iter().any(|word| said.contains(word));
+    if has(&["no space left on device", "disk quota exceeded"]) {
+        LastWords::DiskFull
+    } else if has(&["tocommit("]) {
+        LastWords::RolledBack
+    } else if has(&["address already in use"]) {
+        LastWords::PortTaken(quote(said))
+    } else if has(&DAMAGE) && !has(&["permission denied", "input/output error"]) {
+        LastWords::Damaged
+    } else {
+        LastWords::Other(quote(said))
+    }
+}
+
+fn quote(said: &str) -> String {
+    cut(&printable(said), MAX_QUOTE)
+}

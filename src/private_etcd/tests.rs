@@ -1,0 +1,143 @@
+use std::time::{Duration, UNIX_EPOCH};
+
+use vip_store::validity::Validity;
+
+use super::diagnosis::{Data, Effect, Facts, Member, Run, Unit, troubles};
+use super::last_words::{LastWords, find};
+use crate::status::verdict::{State, Verdict, code};
+
+const RUNNING: &str = "LoadState=loaded\nActiveState=active\nSubState=running\nUnitFileState=enabled\nNRestarts=0\nMainPID=7\nExecMainStartTimestampMonotonic=0";
+
+fn unit(changed: &str, age: u64) -> Unit {
+    Unit::read(
+        "etcd",
+        &format!("{changed}\n{RUNNING}"),
+        Duration::from_secs(age),
+    )
+    .unwrap()
+}
+
+/// Returns a sound machine whose certificates are valid from day 10 to day 20.
+fn machine(today: u64, change: impl FnOnce(&mut Member)) -> Facts {
+    let day = |day: u64| UNIX_EPOCH + Duration::from_secs(day * 86_400);
+    let mut member = Member {
+        unit: unit("", 0),
+        has_program: true,
+        data: Data::Present,
+        free_bytes: Some(1 << 30),
+        is_read_only: false,
+        last_words: None,
+    };
+    change(&mut member);
+    Facts {
+        now: day(today),
+        certificates: vec![Validity {
+            from: day(10),
+            until: day(20),
+        }],
+        member: Some(member),
+        daemon: None,
+    }
+}
+
+#[test]
+fn a_crash_counts_until_the_next_process_has_lasted() {
+    assert_eq!(unit("", 1).run, Run::Running);
+    assert_eq!(unit("NRestarts=3", 1).run, Run::Crashing);
+    assert_eq!(unit("NRestarts=3", 60).run, Run::Running);
+    assert_eq!(unit("SubState=auto-restart", 60).run, Run::Crashing);
+    assert_eq!(
+        unit("NRestarts=3\nActiveState=inactive", 1).run,
+        Run::Stopped
+    );
+}
+
+#[test]
+fn the_clock_is_judged_also_without_a_member() {
+    let on = |day| {
+        troubles(&Facts {
+            member: None,
+            ..machine(day, |_| ())
+        })
+    };
+    assert_eq!(on(15), []);
+    assert!(
+        on(0)[0]
+            .what
+            .contains("behind: it says 1970-01-01 00:00:00 UTC")
+    );
+    assert!(on(21)[0].remedy.contains("init --update"));
+}
+
+#[test]
+fn no_repair_is_advised_on_a_full_disk() {
+    let found = troubles(&machine(15, |member| {
+        member.unit = unit("NRestarts=1", 1);
+        (member.free_bytes, member.last_words) = (Some(0), Some(LastWords::Damaged));
+    }));
+    assert!(matches!(&found[..], [only] if only.what.contains("disk is full")));
+}
+
+#[test]
+fn the_latest_ending_counts_with_the_error_before_its_panic() {
+    let log = r#"panic: failed to open database
+{"level":"panic","msg":"failed to open database","error":"permission denied\u001b"}
+{"level":"fatal","msg":"discovery failed","error":"walpb: crc mismatch"}"#;
+    assert!(
+        matches!(find(log), Some(LastWords::Other(said)) if said.contains("denied") && !said.contains('\x1b'))
+    );
+    let killed = "etcd.service: Failed with result 'signal'.\nStarting etcd.service";
+    assert_eq!(find(&format!("{killed}\n{log}")), None);
+    assert_eq!(find(r#"{"level":"warn","msg":"wal: slow"}"#), None);
+}
+
+#[test]
+fn a_member_that_keeps_ending_without_an_error_was_removed() {
+    let ending = "etcd.service: Scheduled restart job\netcd.service: Deactivated successfully.\n";
+    assert_eq!(find(&format!("{ending}panic: earlier")), None);
+    assert_eq!(find(&ending.repeat(2)), Some(LastWords::Removed));
+}
+
+#[test]
+fn only_the_goroutine_that_has_crashed_blames_the_database() {
+    let crash = |first, second| {
+        find(&format!(
+            "{second}\ngoroutine 2\n{first}\ngoroutine 1\nfatal error: fault"
+        ))
+    };
+    let database = "go.etcd.io/bbolt.(*DB).freepages";
+    assert_eq!(crash(database, "main.main"), Some(LastWords::Damaged));
+    assert_eq!(
+        crash("main.main", database),
+        Some(LastWords::Other("fatal error: fault".into()))
+    );
+}
+
+#[test]
+fn a_trouble_neither_hides_an_outage_nor_says_that_the_address_is_served() {
+    let stopped = troubles(&machine(15, |member| {
+        member.unit = unit("ActiveState=inactive", 1)
+    }));
+    assert_eq!(stopped[0].effect, Effect::MemberDown);
+    let mut unknown = Verdict::unknown("silence", "wait");
+    unknown.explain_by(&stopped, true);
+    assert_eq!(
+        (unknown.state, unknown.summary()),
+        (State::Unknown, stopped[0].what.clone())
+    );
+
+    let reasons = vec![State::Down.because(code::NO_LEADER, "all are unfit", "mend one")];
+    let mut down = Verdict {
+        reasons,
+        ..Verdict::default()
+    }
+    .conclude(None);
+    down.explain_by(&stopped, false);
+    assert_eq!(
+        (down.state, &*down.summary()),
+        (State::Down, "all are unfit")
+    );
+
+    let ready = Verdict::default().conclude(Some(Duration::ZERO));
+    assert!(!ready.agrees_with(&stopped[0], true));
+}

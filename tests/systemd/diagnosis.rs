@@ -1,0 +1,207 @@
+//! Does what `status` and `doctor` say on the machines of a private etcd, as an owner who knows no etcd.
+
+use std::error::Error;
+use std::time::{Duration, Instant};
+
+use libtest_mimic::Trial;
+use vip_lab::observer::measure;
+use vip_lab::parts::Part;
+
+use crate::hosts::{Hosts, VIP};
+use crate::setup::{HAPROXY, NAMES, lead, trial, until_ready, watch};
+use crate::site::Outcome;
+
+const STATUS: &str = "vip-elector status || true";
+const CHECK: &str = "timeout 5 vip-elector status --check || true";
+
+const DROP_PINGS: &str =
+    "nft 'add table inet own; add chain inet own in { type filter hook input priority 0; }
+add rule inet own in meta l4proto icmp drop; add rule inet own in icmpv6 type echo-request drop'";
+
+/// The hosts have no address in the networks of the further addresses.
+const MORE: &str = r#"cat >>/etc/vip-elector/vip.yml <<'END'
+  addresses: [10.9.0.200/24, 'fd00::200/64']
+  routes: [10.8.0.0/16 via 10.9.0.1, 'default via fd00::1']
+  on-leader: echo "it's $VIP_ELECTOR_ROLE of $VIP_ELECTOR_ADDRESS"
+  on-standby: echo "it's $VIP_ELECTOR_ROLE"
+END
+systemctl restart vip-elector@vip"#;
+
+const CONNECT: &str = "for address in 192.168.227.200 10.9.0.200; do timeout 2 bash -c \": </dev/tcp/$address/8080\"; done";
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let page = ("setup.md", NAMES);
+    vec![
+        trial(
+            "diagnosis_lets_the_last_machine_serve_and_return",
+            page,
+            Part::Etcd,
+            "/usr/sbin/nft",
+            last_machine,
+        ),
+        trial(
+            "diagnosis_names_each_fault_of_a_member_first",
+            page,
+            Part::Etcd34,
+            HAPROXY,
+            faults,
+        ),
+    ]
+}
+
+/// Returns the commands in a part of the output of `status`.
+fn commands(text: &str) -> String {
+    Vec::from_iter(text.lines().filter(|line| line.starts_with("    sudo "))).join("\n")
+}
+
+fn offers_nothing(hosts: &Hosts, host: &str) -> Outcome {
+    assert_eq!(commands(&hosts.run(host, STATUS)?), "");
+    Ok(())
+}
+
+fn last_machine(hosts: &mut Hosts) -> Outcome {
+    hosts.follow("Three machines")?;
+    hosts.everywhere(MORE)?;
+    lead(hosts, "lb1")?;
+    hosts.everywhere(DROP_PINGS)?;
+    hosts.run(
+        "client",
+        "ip address add 10.9.0.1/24 dev eth0; ip address add fd00::1/64 dev eth0 nodad",
+    )?;
+    hosts.run("client", &format!("{CONNECT}; echo >/dev/udp/fd00::200/9"))?;
+    hosts.shows(
+        "lb2",
+        "! vip-elector announce 192.168.227.200",
+        "...nothing was announced...",
+    )?;
+
+    // Without a quorum, the leader goes on.
+    let signal = |name| format!("systemctl kill --signal={name} vip-elector-etcd");
+    hosts.run("lb1", &signal("STOP"))?;
+    hosts.run("arb", &signal("STOP"))?;
+    offers_nothing(hosts, "lb2")?;
+    hosts.machines[0].power_off();
+    hosts.shows("arb", STATUS, "...this host, is a witness...")?;
+    offers_nothing(hosts, "arb")?;
+    hosts.machines[2].power_off();
+    hosts.shows("lb2", STATUS, "...powered off...sudo ip address add...")?;
+    hosts.run("lb2", "systemctl stop haproxy; sleep 4")?;
+    offers_nothing(hosts, "lb2")?;
+
+    hosts.machines[1].power_off();
+    hosts.machines[1].power_on()?;
+    hosts.run("lb2", DROP_PINGS)?;
+    hosts.shows("lb2", STATUS, "...sudo ip address add...")?;
+    let (addresses, since) = (watch(hosts)?, Instant::now());
+    let network = "ip -brief address; ip route; ip -6 route";
+    let (before, said) = (hosts.run("lb2", network)?, hosts.run("lb2", STATUS)?);
+    let (serve, back) = said.split_once("The way back").ok_or("no way back")?;
+    assert_eq!(
+        hosts.run("lb2", &commands(serve))?,
+        "it's leader of 192.168.227.200\n"
+    );
+    // Only an announcement can have changed what the client remembers.
+    let mac = hosts.run("lb2", "ip -brief link show eth0")?;
+    let mac = mac.split_whitespace().nth(2).ok_or("no MAC address")?;
+    for address in ["192.168.227.200", "10.9.0.200", "fd00::200"] {
+        let known = hosts.run("client", &format!("ip neighbour show {address}"))?;
+        assert!(known.contains(mac), "{known}");
+    }
+    hosts.run("client", CONNECT)?;
+    hosts.shows(
+        "lb2",
+        "ip route get 10.8.0.1; ip route get fd01::1",
+        "...via 10.9.0.1...via fd00::1...",
+    )?;
+    hosts.shows("lb2", CHECK, "AT RISK: ...added by hand...BEFORE...")?;
+    assert_eq!(commands(&hosts.run("lb2", STATUS)?), commands(back));
+    let said = hosts.run("lb2", "! vip-elector doctor")?;
+    assert!(
+        said.contains("BEFORE") && !said.contains("switch that machine on"),
+        "{said}"
+    );
+
+    assert_eq!(hosts.run("lb2", &commands(back))?, "it's standby\n");
+    assert_eq!(hosts.run("lb2", network)?, before);
+    hosts.machines[0].power_on()?;
+    hosts.machines[2].power_on()?;
+    until_ready(hosts)?;
+    let tenures = measure::tenures(&addresses.events()?, VIP);
+    assert!(tenures.len() >= 2);
+    assert_eq!(
+        measure::overlap(&tenures, &[], since..Instant::now()),
+        Duration::ZERO
+    );
+    Ok(())
+}
+
+/// Checks that both commands begin with this cause, and returns the command that `doctor` advises.
+fn advice(hosts: &Hosts, cause: &str) -> Result<String, Box<dyn Error>> {
+    hosts.shows("lb2", CHECK, &format!("...AT RISK: vip/vip: {cause}..."))?;
+    let said = hosts.run("lb2", "vip-elector doctor 2>/dev/null || true")?;
+    let lines = Vec::from_iter(said.lines());
+    assert!(
+        lines[0].contains(cause) && !said.contains("etcdctl"),
+        "{said}"
+    );
+    Ok(lines[1]
+        .rsplit("run: ")
+        .next()
+        .unwrap_or_default()
+        .to_owned())
+}
+
+fn faults(hosts: &mut Hosts) -> Outcome {
+    hosts.follow("Three machines")?;
+    lead(hosts, "lb1")?;
+    hosts.run("lb2", "! vip-elector doctor | grep upgrade")?;
+    let with_data = |script: &str| {
+        hosts.run("lb2", &format!("systemctl stop vip-elector-etcd; cd /var/lib/vip-elector-etcd; {script}; systemctl start vip-elector-etcd || true"))
+    };
+    with_data("cp -a member /var/old")?;
+    for (verb, unit, state) in [
+        ("stop", "vip-elector-etcd", "stopped"),
+        ("mask --now", "vip-elector-etcd", "masked"),
+        ("disable", "vip-elector-etcd", "disabled"),
+        ("disable --now", "vip-elector@vip", "disabled"),
+    ] {
+        hosts.run("lb2", &format!("systemctl {verb} {unit}"))?;
+        hosts.run(
+            "lb2",
+            &advice(hosts, &format!("the service {unit} is {state}"))?,
+        )?;
+        hosts.shows("lb2", CHECK, "READY...")?;
+    }
+
+    // Only a raft leader that has seen the newer data notices a rollback, so the member must catch up under the present one.
+    with_data("true")?;
+    hosts.shows("lb2", CHECK, "READY...")?;
+    let garble = "yes | dd iflag=fullblock conv=notrunc";
+    let restore = "rm -rf member; cp -a /var/good member";
+    for (fault, cause) in [
+        (
+            "mv member /var/good; mv /var/old member".to_owned(),
+            "is damaged, or was rolled back",
+        ),
+        (
+            format!("{restore}; {garble} of=$(ls member/wal/*.wal) bs=512 seek=6 count=1"),
+            "is damaged",
+        ),
+        ("rm -r member".to_owned(), "is gone"),
+    ] {
+        with_data(&fault)?;
+        let command = advice(hosts, &format!("etcd's data on this machine {cause}"))?;
+        assert_eq!(command, "sudo vip-elector join --repair");
+    }
+    hosts.shows(
+        "lb1",
+        CHECK,
+        "...down on lb2...run there: sudo vip-elector doctor...",
+    )?;
+    with_data(&format!("{restore}; chown -R root member"))?;
+    hosts.run(
+        "lb2",
+        &advice(hosts, "etcd's data on this machine belongs to another user")?,
+    )?;
+    until_ready(hosts)
+}
