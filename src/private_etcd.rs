@@ -14,12 +14,12 @@ use std::time::{Duration, Instant};
 
 pub(crate) use self::diagnosis::{Effect, RENEW, Trouble};
 
-/// The name of etcd's unit, and of its user.
-const ETCD: &str = "vip-elector-etcd";
+/// The name of etcd's unit, of its user, and of the group that may read the key.
+pub(crate) const ETCD: &str = "vip-elector-etcd";
 pub(crate) const CA: &str = "/etc/vip-elector/etcd/ca.pem";
-const CERTIFICATE: &str = "/etc/vip-elector/etcd/cert.pem";
-const SETTINGS: &str = "/etc/vip-elector/etcd/etcd.env";
-const DATA: &str = "/var/lib/vip-elector-etcd";
+pub(crate) const CERTIFICATE: &str = "/etc/vip-elector/etcd/cert.pem";
+pub(crate) const SETTINGS: &str = "/etc/vip-elector/etcd/etcd.env";
+pub(crate) const DATA: &str = "/var/lib/vip-elector-etcd";
 
 /// As long as `status --check` waits for the store.
 const LIMIT: Duration = Duration::from_millis(3500);

@@ -13,8 +13,8 @@ const MEGABYTE: u128 = 1_000_000;
 /// etcd reserves its log in files of 64 MB, and ends when it needs one that it could not get.
 const NEARLY_FULL: u128 = 100 * MEGABYTE;
 
-/// A process that crashes at every start counts as running for part of the time, also during the unit's pause of 30 s.
-const SURVIVED: Duration = Duration::from_secs(45);
+/// A process that crashes at every start counts as running for part of the time.
+const SURVIVED: Duration = Duration::from_secs(15);
 
 const REPAIR: &str = "while the other machines are on, run: sudo vip-elector join --repair";
 const RESTART: &str = "sudo systemctl restart vip-elector-etcd";

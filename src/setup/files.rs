@@ -10,15 +10,10 @@ use super::group::{self, Group, heartbeat_port};
 use super::site::JoinFile;
 use crate::cli;
 use crate::config::{self, Config, Sources};
+pub(super) use crate::private_etcd::{CA, CERTIFICATE, DATA, ETCD, SETTINGS};
 
-/// The name of etcd's unit, of its user, and of the group that may read the key.
-pub(super) const ETCD: &str = "vip-elector-etcd";
 pub(super) const FOLDER: &str = "/etc/vip-elector/etcd";
-pub(super) const SETTINGS: &str = "/etc/vip-elector/etcd/etcd.env";
-pub(super) const CA: &str = "/etc/vip-elector/etcd/ca.pem";
-pub(super) const CERTIFICATE: &str = "/etc/vip-elector/etcd/cert.pem";
 pub(super) const KEY: &str = "/etc/vip-elector/etcd/key.pem";
-pub(super) const DATA: &str = "/var/lib/vip-elector-etcd";
 /// With a number. It is below [`DATA`], which may be a disk of its own, and which `leave` and a purge delete.
 pub(super) const SET_ASIDE: &str = "/var/lib/vip-elector-etcd/set-aside-";
 pub(super) const USER: &str = "/etc/sysusers.d/vip-elector-etcd.conf";

@@ -9,6 +9,7 @@ use super::retry::retry;
 use super::site::JoinFile;
 use super::system::{self, systemctl};
 use super::{fitness, say};
+use crate::private_etcd::local_trouble;
 
 /// Checks that a machine without data can become a member.
 pub(super) async fn check_cluster(
@@ -66,11 +67,11 @@ pub(super) async fn resume(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<(
         Ok(())
     });
     if let Err(why) = works.await {
-        let cause = fitness::version(etcd, false).await.or_else(fitness::disk);
-        bail!(
+        let cause = fitness::version(etcd, false).await.or_else(local_trouble);
+        bail!(cause.unwrap_or_else(|| format!(
             "{}\nif its data is damaged or was rolled back, run: sudo vip-elector join --repair",
-            cause.unwrap_or_else(|| silence(&why))
-        );
+            silence(&why)
+        )));
     }
     say(format!("{ETCD} runs"));
     Ok(())
@@ -100,14 +101,14 @@ pub(super) async fn start_anew(
             systemctl(&["restart", ETCD])?;
         }
         let answer = etcd.members(&join.peer_url()).await.map(drop);
-        answer.map_err(|why| anyhow!(silence(&why)))
+        answer.map_err(|why| anyhow!(local_trouble().unwrap_or_else(|| silence(&why))))
     })
     .await?;
     say(format!("{ETCD} runs"));
     Ok(())
 }
 
-/// Says why this machine's member does not answer.
+/// Says that this machine's member does not answer.
 fn silence(error: &anyhow::Error) -> String {
     format!(
         "etcd does not answer on this machine ({}); see `journalctl -u {ETCD}`",
