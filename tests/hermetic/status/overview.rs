@@ -161,7 +161,7 @@ fn a_group_is_told_with_all_its_hosts() {
     assert_eq!(parts, ["leads", "ready", "out", "drained"]);
     assert_eq!(
         words(&group["verdict"]["notes"]),
-        ["web3 cannot lead: the disk is full", "web4 is drained"]
+        ["web4 is drained", "web3 cannot lead: the disk is full"]
     );
 }
 
