@@ -13,6 +13,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 pub(crate) use self::diagnosis::{Effect, RENEW, Trouble};
+pub(crate) use self::gather::has_log;
 
 /// The name of etcd's unit, of its user, and of the group that may read the key.
 pub(crate) const ETCD: &str = "vip-elector-etcd";

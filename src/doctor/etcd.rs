@@ -82,7 +82,7 @@ fn private_failure(endpoint: &Asked) -> Option<(String, &'static str)> {
         Err(failure) => Some((failure.message.clone(), "switch that machine on; if it is on, run there: sudo vip-elector doctor")),
         Ok(status) => (!status.has_leader).then(|| (
             format!("{} answers, and reaches too few of the other machines", endpoint.label),
-            "bring those back, and let TCP port 8580 through between all; do not stop or restart any vip-elector meanwhile",
+            "bring those back, and let TCP through between all (port 8580 by default); do not stop or restart any vip-elector meanwhile",
         )),
     }
 }

@@ -63,6 +63,7 @@ pub(super) enum Data {
     Present,
     Missing,
     OfAnotherUser,
+    WithoutSettings,
 }
 
 pub(super) struct Unit {
@@ -202,7 +203,7 @@ fn of_member(member: &Member) -> Vec<Trouble> {
         let effect = if run == Run::Crashing { effect } else { Effect::Later };
         effect.because(
             format!("this machine's disk is {how}: {free} MB are left for {DATA}, and etcd stops without room"),
-            format!("free 300 MB or more on that disk, outside that folder (`sudo du -ah --threshold=50M /var` shows what is large){then}"),
+            format!("free 300 MB or more on that disk; in that folder, delete nothing but set-aside-* (`sudo du -ah --threshold=50M /var` shows what is large){then}"),
         )
     });
     let program = (!member.has_program).then(|| {
@@ -214,6 +215,9 @@ fn of_member(member: &Member) -> Vec<Trouble> {
     let data = match member.data {
         Data::Present => None,
         Data::Missing => Some(effect.because("etcd's data on this machine is gone", REPAIR)),
+        Data::WithoutSettings => {
+            Some(effect.because("etcd's settings on this machine are gone", RENEW))
+        }
         Data::OfAnotherUser => Some(effect.because(
             "etcd's data on this machine belongs to another user",
             format!("run: sudo chown -R {ETCD}: {DATA} && {RESTART}"),

@@ -1,7 +1,7 @@
 //! Applier: collects the facts. What this user may not see counts as being in order.
 
 use std::fs;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -15,6 +15,8 @@ use vip_store::validity::Validity;
 
 use super::diagnosis::{Data, Facts, Member, Run, Unit};
 use super::{CA, CERTIFICATE, DATA, ETCD, SETTINGS, last_words};
+
+const LOG: &str = "member/wal";
 
 /// Where systemd looks for a service's programs.
 const PATH: [&str; 6] = [
@@ -30,7 +32,9 @@ pub(super) fn facts(daemon: Option<&str>) -> Facts {
     Facts {
         now: SystemTime::now(),
         certificates: [CERTIFICATE, CA].into_iter().filter_map(validity).collect(),
-        member: Path::new(SETTINGS).exists().then(member).flatten(),
+        member: (Path::new(SETTINGS).exists() || has_log().unwrap_or_default())
+            .then(member)
+            .flatten(),
         daemon: daemon.and_then(unit),
     }
 }
@@ -93,11 +97,19 @@ fn keeps_running(pid: u32) -> bool {
     })
 }
 
-fn data() -> Data {
-    let log = Path::new(DATA).join("member/wal");
-    let owner = |path: &Path| fs::metadata(path).ok().map(|found| found.uid());
+/// Returns whether the member has its log. etcd creates the folder with its first file in one step.
+pub(crate) fn has_log() -> io::Result<bool> {
     let is_segment = |file: fs::DirEntry| file.path().extension().is_some_and(|end| end == "wal");
-    match fs::read_dir(&log).map(|files| files.flatten().any(is_segment)) {
+    Ok(fs::read_dir(Path::new(DATA).join(LOG))?
+        .flatten()
+        .any(is_segment))
+}
+
+fn data() -> Data {
+    let log = Path::new(DATA).join(LOG);
+    let owner = |path: &Path| fs::metadata(path).ok().map(|found| found.uid());
+    match has_log() {
+        Ok(true) if !Path::new(SETTINGS).exists() => Data::WithoutSettings,
         Ok(false) => Data::Missing,
         Err(error) if error.kind() == ErrorKind::NotFound => Data::Missing,
         Ok(true) if owner(&log) != owner(Path::new(DATA)) => Data::OfAnotherUser,

@@ -125,12 +125,10 @@ pub(super) fn installation(join: &JoinFile, new: &[(usize, Group)]) -> Vec<Strin
         Ok(text) => !files::identity(join)
             .lines()
             .all(|line| text.lines().any(|it| it == line)),
-        Err(_) => {
-            system::has_data()
-                || system::holder().is_ok_and(|installed| {
-                    Holder::of(&join.certificate).is_ok_and(|new| new != installed)
-                })
-        }
+        Err(_) => match system::holder() {
+            Ok(installed) => Holder::of(&join.certificate).is_ok_and(|new| new != installed),
+            Err(_) => system::has_data(),
+        },
     };
     if is_others {
         problems.push(format!(

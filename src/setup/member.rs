@@ -17,6 +17,11 @@ pub(super) async fn check_cluster(
     etcd: &Etcd<'_>,
     is_first_time: bool,
 ) -> anyhow::Result<()> {
+    // It still votes, and only a repair proves that the others can do without that.
+    ensure!(
+        !(join.has_cluster && system::is_active(ETCD)),
+        "etcd still runs here, and its data is gone; first run: sudo vip-elector join --repair"
+    );
     let mut last = Vec::new();
     let step = retry(async || match membership::next(join, &etcd.survey().await, is_first_time) {
         Step::Wait(whom) => {
@@ -55,9 +60,27 @@ pub(super) async fn check_cluster(
     Ok(())
 }
 
+/// Enables the unit. Its start fails if a damaged member ends soon enough, which the caller finds out by asking it.
+pub(super) fn try_to_start() -> anyhow::Result<()> {
+    systemctl(&["enable", ETCD])?;
+    let _ = systemctl(&["start", ETCD]);
+    Ok(())
+}
+
+/// Stops the member, and sets its data aside. Without that, the unit does not start it again.
+pub(super) fn stop_for_good() -> anyhow::Result<()> {
+    systemctl(&["stop", ETCD])?;
+    if let Some(path) = system::set_data_aside()? {
+        say(format!(
+            "set the old data aside in {path}; you may delete it once all is well"
+        ));
+    }
+    Ok(())
+}
+
 /// Starts a member that has data.
 pub(super) async fn resume(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {
-    systemctl(&["enable", "--now", ETCD])?;
+    try_to_start()?;
     let works = retry(async || {
         etcd.members(&join.peer_url()).await?;
         // One whose data was rolled back answers its peers for a moment after each start.
@@ -83,13 +106,7 @@ pub(super) async fn start_anew(
     etcd: &Etcd<'_>,
     is_first_time: bool,
 ) -> anyhow::Result<()> {
-    // It may still run, if its data was deleted under it.
-    systemctl(&["stop", ETCD])?;
-    if let Some(path) = system::set_data_aside()? {
-        say(format!(
-            "set the old data aside in {path}; you may delete it once all is well"
-        ));
-    }
+    stop_for_good()?;
     systemctl(&["enable", ETCD])?;
     // A first start fails if the list of members changes under it, as when all machines join at once.
     retry(async || {

@@ -7,7 +7,7 @@
 //!   then has all that was ever committed. [`proof`] has why that is this same cluster.
 //! - **The quorum stays.** A member that works is left alone. Any other is stopped only while a majority works without it, and
 //!   by one machine at a time ([`turn`]). To remove a stopped member takes no vote away, and etcd adds one only while all others run.
-//!   Only a member that etcd itself calls corrupt is stopped at once: until then, no member serves anything.
+//!   Only a member that etcd itself calls corrupt is stopped and loses its data at once: until then, no member serves anything.
 //! - **No cluster is formed.** `membership::next` begins none where there has been one and there are other machines.
 //! - **It can be interrupted.** It keeps no notes. After each step the member either has its id and its data, or does not work,
 //!   which the next repair finds.
@@ -39,7 +39,7 @@ pub(super) async fn run() -> anyhow::Result<()> {
     refuse(checks::etcd_program().as_slice())?;
     // It may only be stopped, also by a repair that was interrupted.
     if system::has_data() {
-        systemctl(&["enable", "--now", ETCD])?;
+        member::try_to_start()?;
     }
     say("checking etcd on all machines");
     let alarms = retry_briefly(async || alarms::list(&etcd).await)
@@ -84,7 +84,7 @@ async fn replace(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {
         Ok(proven) => proven,
         Err(why) => {
             if system::has_data() {
-                systemctl(&["start", ETCD])?;
+                member::try_to_start()?;
             }
             return Err(no_quorum(why));
         }
@@ -125,8 +125,8 @@ async fn remove(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {
 
 fn no_quorum(why: anyhow::Error) -> anyhow::Error {
     anyhow!(
-        "the data stays as it is, because etcd does not work without this machine ({why:#}); switch the others on, ask \
-         `sudo vip-elector status` there, and repeat this command. If half of all machines or more have lost their data, run \
+        "the data stays as it is, because etcd does not work without this machine ({why:#}); do what \
+         `sudo vip-elector status` says, first here and then on the others, and repeat this command. If half of all machines or more have lost their data, run \
          `sudo vip-elector leave --force` on each, and begin again with init"
     )
 }

@@ -47,9 +47,8 @@ pub(super) fn is_active(unit: &str) -> bool {
     systemctl(&["is-active", unit]).is_ok()
 }
 
-/// etcd creates this folder in one step.
 pub(super) fn has_data() -> bool {
-    Path::new(files::DATA).join("member/wal").exists()
+    crate::private_etcd::has_log().unwrap_or_default()
 }
 
 /// Moves etcd's data out of its sight in one step, if there is any. Returns where it is.

@@ -113,6 +113,11 @@ fn last_machine(hosts: &mut Hosts) -> Outcome {
         "ip route get 10.8.0.1; ip route get fd01::1",
         "...via 10.9.0.1...via fd00::1...",
     )?;
+    // As one that only runs virtual servers.
+    hosts.run(
+        "lb2",
+        "cp /bin/sleep /opt/keepalived; systemd-run /opt/keepalived 60",
+    )?;
     hosts.shows("lb2", CHECK, "AT RISK: ...added by hand...BEFORE...")?;
     assert_eq!(commands(&hosts.run("lb2", STATUS)?), commands(back));
     let said = hosts.run("lb2", "! vip-elector doctor")?;
@@ -202,6 +207,23 @@ fn faults(hosts: &mut Hosts) -> Outcome {
     hosts.run(
         "lb2",
         &advice(hosts, "etcd's data on this machine belongs to another user")?,
+    )?;
+    hosts.shows("lb2", CHECK, "READY...")?;
+
+    hosts.run(
+        "lb2",
+        "systemctl stop vip-elector-etcd; rm /etc/vip-elector/etcd/etcd.env",
+    )?;
+    assert!(advice(hosts, "etcd's settings on this machine are gone")?.ends_with("join FILE"));
+    hosts.shows("lb2", "vip-elector join lb2.join", "...READY...")?;
+
+    with_data(restore)?;
+    hosts.run(
+        "lb2",
+        &advice(
+            hosts,
+            "etcd's data on this machine is damaged, or was rolled back",
+        )?,
     )?;
     until_ready(hosts)
 }

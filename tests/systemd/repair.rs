@@ -121,8 +121,9 @@ fn at_once(hosts: &mut Hosts) -> Outcome {
     // Both still vote, and neither could start again.
     let both = ["lb2", "arb"];
     for name in both {
-        hosts.run(name, "rm -r /var/lib/vip-elector-etcd/member/wal")?;
+        hosts.run(name, "rm /var/lib/vip-elector-etcd/member/wal/*.wal")?;
     }
+    is_refused(hosts, "lb2", "lb2.join", &[REPAIR])?;
     let said = repair_on(hosts, &both)?.concat();
     assert_eq!(said.matches("the data stays as it is").count(), 1, "{said}");
     for name in both {

@@ -133,8 +133,11 @@ async fn hand_made(view: &GroupView) -> Vec<IpAddr> {
         return Vec::new();
     }
     let present = by_hand::present(&view.addresses).await.ok();
+    // Without the store, the way back must show even beside a keepalived that only runs virtual servers.
     present
-        .filter(|present| !present.is_empty() && !runs_predecessor())
+        .filter(|present| {
+            !present.is_empty() && (view.lock == Lock::Unknown || !runs_predecessor())
+        })
         .unwrap_or_default()
 }
 

@@ -10,8 +10,7 @@ use crate::setup::files::{ETCD, SETTINGS};
 use crate::setup::membership::{Answer, Member};
 use crate::setup::retry::retry;
 use crate::setup::site::JoinFile;
-use crate::setup::system::systemctl;
-use crate::setup::{say, try_again};
+use crate::setup::{member, say, try_again};
 
 #[derive(Deserialize)]
 pub(super) struct Alarm {
@@ -66,8 +65,8 @@ pub(super) async fn end_corruption(etcd: &Etcd<'_>, alarms: &[Alarm]) -> anyhow:
             .all(|answer| matches!(answer, Answer::Members(_))),
         "etcd has found damaged data here, and needs all other machines to replace it; switch them on, and repeat this command"
     );
-    // From here on it must serve nobody.
-    systemctl(&["stop", ETCD])?;
+    // From here on it must serve nobody, even if this repair is interrupted.
+    member::stop_for_good()?;
     retry(async || disarm(etcd, alarms).await).await
 }
 
