@@ -8,7 +8,7 @@ systemctl daemon-reload || true
 
 case "$1 $2" in
   configure\ ?* | [2-9]*)
-    vip-elector-renew --upgrade || exit 0
+    vip-elector-renew --upgrade || true
     # The private etcd is not restarted: all machines may be upgraded at once, and one may be off.
     etcd=$(systemctl show --value --property=MainPID vip-elector-etcd.service) || exit 0
     if grep -qsxz ETCD_LOG_LEVEL=warn "/proc/$etcd/environ"; then

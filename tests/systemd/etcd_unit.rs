@@ -37,9 +37,9 @@ fn log_level(hosts: &Hosts) -> Outcome {
     hosts.run(
         "lb2",
         "sed -i s/LEVEL=.*/LEVEL=warn/ /etc/vip-elector/etcd/etcd.env; systemctl daemon-reload
-         systemctl stop vip-elector@vip vip-elector-etcd; systemctl start vip-elector@vip
-         systemctl is-active vip-elector-etcd",
+         systemctl stop vip-elector@vip vip-elector-etcd; systemctl start vip-elector@vip",
     )?;
+    hosts.shows("lb2", "systemctl is-active vip-elector-etcd", "active")?;
     until_ready(hosts)?;
 
     let before = (hosts.run("lb2", ETCD)?, hosts.run("lb2", DAEMON)?);
