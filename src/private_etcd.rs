@@ -12,7 +12,9 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::{Duration, Instant};
 
-pub(crate) use self::diagnosis::{Effect, RENEW, Trouble};
+use nix::sys::statvfs::statvfs;
+
+pub(crate) use self::diagnosis::{Effect, MAKE_ROOM, RENEW, Trouble};
 pub(crate) use self::gather::has_log;
 
 /// The name of etcd's unit, of its user, and of the group that may read the key.
@@ -58,4 +60,9 @@ pub(crate) fn local_trouble() -> Option<String> {
         .iter()
         .find(|trouble| trouble.effect != Effect::Later)?;
     Some(format!("{}; {}", trouble.what, trouble.remedy))
+}
+
+/// Returns whether the member's disk is nearly full. The daemon can see that from its sandbox, too. May block.
+pub(crate) fn lacks_room() -> bool {
+    statvfs(DATA).is_ok_and(|disk| gather::free_bytes(disk) < diagnosis::NEARLY_FULL)
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use tokio::sync::watch;
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 use vip_base::clock;
 use vip_base::clock::tick;
@@ -18,6 +19,7 @@ use super::store::AdminClient;
 use crate::config::Group;
 use crate::follow::{Cluster, Source};
 use crate::peers::own::{has_address, lacks_address};
+use crate::private_etcd::{MAKE_ROOM, lacks_room};
 use crate::status::board::Board;
 use crate::status::verdict::servers::{ServerFaults, is_refused};
 use crate::status::verdict::{Reason, State, code};
@@ -48,6 +50,7 @@ pub(super) async fn of_store(
         let (began, at, signs, store) =
             (Instant::now(), clock::now(), signs_of_loss(&board), store());
         let (mut health, mut found) = tokio::join!(servers(store.as_ref()), reach.check(TIMEOUT));
+        found.reasons.extend(full_disk().await);
         let pace = match &health {
             Err(failure) if failure.kind == FailureKind::Unavailable => OWN_PACE,
             Ok(health) if !ServerFaults::of(health, None).is_empty() => FAULT_PACE,
@@ -79,6 +82,13 @@ pub(super) async fn of_store(
             reach = newest.borrow_and_update().clone();
         }
     }
+}
+
+/// Returns a reason if this machine's member of the private etcd is about to run out of room.
+async fn full_disk() -> Option<Reason> {
+    let is_full = wording::store().is_private && spawn_blocking(lacks_room).await.ok()?;
+    let what = "its disk is full or nearly so, and etcd stops without room";
+    is_full.then(|| State::AtRisk.because(code::DISK_FULL, what, MAKE_ROOM))
 }
 
 /// What earlier looks at the store's servers have shown.

@@ -11,7 +11,7 @@ use super::{DATA, ETCD};
 const MEGABYTE: u128 = 1_000_000;
 
 /// etcd reserves its log in files of 64 MB, and ends when it needs one that it could not get.
-const NEARLY_FULL: u128 = 100 * MEGABYTE;
+pub(super) const NEARLY_FULL: u128 = 100 * MEGABYTE;
 
 /// A process that crashes at every start counts as running for part of the time.
 const SURVIVED: Duration = Duration::from_secs(15);
@@ -20,6 +20,8 @@ const REPAIR: &str = "while the other machines are on, run: sudo vip-elector joi
 const RESTART: &str = "sudo systemctl restart vip-elector-etcd";
 const SET_CLOCK: &str =
     "sudo timedatectl set-ntp true, or without a time server: sudo date --set 'YYYY-MM-DD hh:mm'";
+pub(crate) const MAKE_ROOM: &str = "free 300 MB or more on that disk (`sudo du -ah --threshold=50M /var` shows what is large); of etcd's \
+                                    files, delete only set-aside-*";
 pub(crate) const RENEW: &str = "run `vip-elector init --update ca --output renewed` where you keep the folder ca, and then on each \
                                 machine, with its new file: sudo vip-elector join FILE";
 
@@ -203,7 +205,7 @@ fn of_member(member: &Member) -> Vec<Trouble> {
         let effect = if run == Run::Crashing { effect } else { Effect::Later };
         effect.because(
             format!("this machine's disk is {how}: {free} MB are left for {DATA}, and etcd stops without room"),
-            format!("free 300 MB or more on that disk; in that folder, delete nothing but set-aside-* (`sudo du -ah --threshold=50M /var` shows what is large){then}"),
+            format!("{MAKE_ROOM}{then}"),
         )
     });
     let program = (!member.has_program).then(|| {

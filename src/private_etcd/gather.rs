@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, SystemTime};
 
-use nix::sys::statvfs::{FsFlags, statvfs};
+use nix::sys::statvfs::{FsFlags, Statvfs, statvfs};
 use nix::time::ClockId;
 use vip_store::access::Tls;
 use vip_store::validity::Validity;
@@ -78,15 +78,17 @@ fn member() -> Option<Member> {
             .iter()
             .any(|folder| Path::new(folder).join("etcd").exists()),
         data: data(),
-        free_bytes: disk.map(
-            |disk| match disk.files() > 0 && disk.files_available() == 0 {
-                true => 0,
-                false => u128::from(disk.blocks_available()) * u128::from(disk.fragment_size()),
-            },
-        ),
+        free_bytes: disk.map(free_bytes),
         // A monitoring agent's sandbox looks the same, so this only explains a crash.
         is_read_only: disk.is_some_and(|disk| disk.flags().contains(FsFlags::ST_RDONLY)),
     })
+}
+
+pub(super) fn free_bytes(disk: Statvfs) -> u128 {
+    match disk.files() > 0 && disk.files_available() == 0 {
+        true => 0,
+        false => u128::from(disk.blocks_available()) * u128::from(disk.fragment_size()),
+    }
 }
 
 /// Returns whether a process is etcd for two seconds. One that has just been mended must not be blamed for the crashes before.

@@ -225,5 +225,13 @@ fn faults(hosts: &mut Hosts) -> Outcome {
             "etcd's data on this machine is damaged, or was rolled back",
         )?,
     )?;
-    until_ready(hosts)
+    until_ready(hosts)?;
+
+    with_data("mount -t tmpfs -o size=150m,mode=700 tmpfs $PWD; cp -a member $PWD")?;
+    hosts.shows(
+        "lb1",
+        CHECK,
+        "AT RISK: vip/vip: lb2: its disk is full or nearly so...",
+    )?;
+    advice(hosts, "this machine's disk is nearly full").map(drop)
 }

@@ -39,6 +39,8 @@ impl Verdict {
             remedy,
         } in troubles
         {
+            // The daemon has found the same, and says less about it.
+            self.reasons.retain(|reason| reason.remedy != *remedy);
             let (code, symptoms): (_, &[&str]) = match effect {
                 Effect::LockedOut => (
                     code::CERTIFICATE,

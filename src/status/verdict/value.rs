@@ -17,6 +17,7 @@ pub(crate) mod code {
     pub(crate) const CHECK_FAILS: &str = "check-fails";
     pub(crate) const CLOSED_PORT: &str = "closed-port";
     pub(crate) const CUT_OFF: &str = "cut-off";
+    pub(crate) const DISK_FULL: &str = "disk-full";
     pub(crate) const FIREWALL: &str = "firewall";
     pub(crate) const HOOK: &str = "hook";
     pub(crate) const KEY_OVERWRITTEN: &str = "key-overwritten";
