@@ -225,6 +225,7 @@ pub(crate) fn run_with(
     for ((group, addresses), whose) in facts.groups.iter().zip(&facts.owners) {
         let mut own = Findings::of(Some(&group.key));
         owner::judge(&group.key, whose, &mut own);
+        let mut serves_by_hand = false;
         if !matches!(whose, Ok(Ownership::Foreign { .. })) {
             let unjudged = Verdict::unknown("the group was not judged", "see vip-elector status");
             let judged = group
@@ -234,18 +235,19 @@ pub(crate) fn run_with(
                 .map(|view| &view.verdict);
             let judged = judged.or_else(|| retried.as_ref()?.get(&group.key));
             let rest = machine::rest_of(judged.unwrap_or(&unjudged), &troubles);
-            // Their advice to switch the other machines on would make two holders.
-            if rest
+            serves_by_hand = rest
                 .reasons
                 .iter()
-                .any(|reason| reason.code == code::BY_HAND)
-            {
+                .any(|reason| reason.code == code::BY_HAND);
+            // Their advice to switch the other machines on would make two holders.
+            if serves_by_hand {
                 findings.retain(|finding| finding.about != "etcd");
             }
             verdict::judge(&rest, group.is_new(), &mut own);
             election::judge(group, &mut own);
         }
-        for address in addresses {
+        // Such an address is no mistake, and must not be removed without the way back.
+        for address in addresses.iter().filter(|_| !serves_by_hand) {
             match address {
                 Ok(address) => address::judge(address, &mut own),
                 Err(why) => own.unknown("address", why, AS_ROOT),

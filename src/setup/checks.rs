@@ -24,7 +24,7 @@ pub(super) async fn network(
                 .neighbours()
                 .find(|machine| tables.count(machine.address) > 0);
             let advice = instead.map_or_else(
-                || "run it there".to_owned(),
+                || "run it there, or correct the address with `init --update ca --host NAME=ADDRESS`".to_owned(),
                 |it| format!("use {}.join here", it.name),
             );
             return vec![format!(

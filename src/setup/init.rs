@@ -150,6 +150,10 @@ fn add_machines(site: &mut Site, flags: &Init) -> Vec<String> {
     }
     for typed in &flags.add_host {
         if let Some((name, address)) = name_and_address("add-host", typed, &mut problems) {
+            if site.all().any(|machine| machine.name == name) {
+                problems.push(format!("--add-host {typed}: {name} belongs to the site already; choose another name, or correct its address with --host"));
+                continue;
+            }
             let model = site.machines.iter().rfind(|machine| !machine.is_witness);
             site.further_hosts.extend(model.map(|model| Machine {
                 name: name.to_owned(),

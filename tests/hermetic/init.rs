@@ -68,7 +68,7 @@ fn all_problems_are_named_and_nothing_is_written() {
         " --update ca --ip 192.0.2.10/24 --name again",
         " --update ca --health-unit nginx",
         " --ip 192.0.2.10/24 --host a=192.0.2.11 --host b=192.0.2,12 --witness c=192.0.2.13",
-        " --update ca --add-host LB1=192.0.2.14 --add-host lb4=192.0.2.12 --add-host lb5=192.0.2.10 --remove-host arb",
+        " --update ca --add-host LB1=192.0.2.14 --add-host lb2=192.0.2.15 --add-host lb4=192.0.2.12 --add-host lb5=192.0.2.10 --remove-host arb",
     ];
     let said = lines.map(|it| {
         format!(

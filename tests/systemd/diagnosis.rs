@@ -116,11 +116,13 @@ fn last_machine(hosts: &mut Hosts) -> Outcome {
     // As one that only runs virtual servers.
     hosts.run(
         "lb2",
-        "cp /bin/sleep /opt/keepalived; systemd-run /opt/keepalived 60",
+        "cp /bin/sleep /opt/keepalived; systemd-run --unit=lvs /opt/keepalived 60",
     )?;
     hosts.shows("lb2", CHECK, "AT RISK: ...added by hand...BEFORE...")?;
     assert_eq!(commands(&hosts.run("lb2", STATUS)?), commands(back));
-    let said = hosts.run("lb2", "! vip-elector doctor")?;
+    hosts.run("lb2", "systemctl stop lvs")?;
+    let said = hosts.run("lb2", "vip-elector doctor || true")?;
+    assert!(!said.contains("stop what adds it"), "{said}");
     assert!(
         said.contains("BEFORE") && !said.contains("switch that machine on"),
         "{said}"
@@ -128,8 +130,14 @@ fn last_machine(hosts: &mut Hosts) -> Outcome {
 
     assert_eq!(hosts.run("lb2", &commands(back))?, "it's standby\n");
     assert_eq!(hosts.run("lb2", network)?, before);
-    hosts.machines[0].power_on()?;
+
+    // The same again, with the witness first.
+    hosts.run("lb2", &commands(serve))?;
     hosts.machines[2].power_on()?;
+    hosts.shows("lb2", STATUS, "...arb witness...The way back...")?;
+    hosts.run("lb2", &commands(back))?;
+    hosts.shows("lb2", STATUS, "...lb2 leads...")?;
+    hosts.machines[0].power_on()?;
     until_ready(hosts)?;
     let tenures = measure::tenures(&addresses.events()?, VIP);
     assert!(tenures.len() >= 2);

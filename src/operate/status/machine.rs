@@ -22,7 +22,8 @@ const CONDITION: &str = "
 ";
 const WAY_BACK: &str = "
   The way back: run this BEFORE another host is switched on, or two hosts may
-  have the address. The election resumes once most machines are on.
+  have the address. Clients then wait until most machines are on, so switch a
+  witness on first: it never has the address.
 ";
 
 /// Adds to a view what has been found on this machine.

@@ -235,21 +235,19 @@ impl Snapshot {
         let silence = trouble
             .filter(|it| it.kind == FailureKind::Unavailable && !is_refusal(it))
             .map(|it| &it.message);
+        let left = UNLISTED_WAIT.saturating_sub(now.since(self.confirmed_at));
+        let minutes = left.as_secs().div_ceil(60);
         let silence = match self
             .voters()
             .filter(|_| self.stands_on_voters() && checks.patroni.is_none())
         {
+            Some([]) => Some(format!(
+                "it leads alone, and gives the address up within {minutes} minutes; if it is lost first, the others wait for 10 minutes"
+            )),
             Some(voters) => Some(format!(
-                "{} does not confirm the lock, and this host leads {}, with less than {} minutes left{}",
+                "{} does not confirm the lock, and this host leads on the word of {}, with less than {minutes} minutes left{}",
                 store.name,
-                match voters {
-                    [] => "alone (if it is lost now, the others wait for 10 minutes)".to_owned(),
-                    voters => format!("on the word of {}", voters.join(", ")),
-                },
-                UNLISTED_WAIT
-                    .saturating_sub(now.since(self.confirmed_at))
-                    .as_secs()
-                    .div_ceil(60),
+                voters.join(", "),
                 silence.map(|it| format!(": {it}")).unwrap_or_default()
             )),
             None => silence.cloned(),

@@ -63,7 +63,7 @@ pub(super) fn judge_silent(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) 
             .position(|reason| reason.code == code::STORE_SILENT)
     {
         let mut reason = verdict.reasons.remove(place);
-        (reason.what, reason.remedy) = (format!("{cause}: {}", reason.what), remedy);
+        (reason.what, reason.remedy) = (format!("{cause}; {}", reason.what), remedy);
         // Machines that are off send no heartbeats either.
         verdict
             .reasons
