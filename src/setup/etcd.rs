@@ -52,6 +52,8 @@ impl<'a> Etcd<'a> {
         let certificates =
             Certificates::new(Server::HealthUrl, &tls, None).map_err(|it| anyhow!(it))?;
         let client = pool::builder(Some(&certificates))
+            // The port for peers closes an idle connection after 5 s, which may be just as it is used again.
+            .pool_max_idle_per_host(0)
             .timeout(REQUEST_TIMEOUT)
             .build()?;
         Ok(Self { join, client })

@@ -113,13 +113,14 @@ async fn take_step(
 pub(super) fn load(name: &str) -> anyhow::Result<Config> {
     let typed =
         cli::parse(["vip-elector", "--config", &files::configuration(name)].map(Into::into))?;
+    let host_name = nix::unistd::gethostname()?;
     let sources = Sources {
         environment: &|_| None,
         read: &|path| std::fs::read(path),
         list: &config::list_directory,
         interface_exists: &|_| true,
         networks: &config::networks(),
-        host_name: &nix::unistd::gethostname()?.to_string_lossy().into_owned(),
+        host_name: &host_name.to_string_lossy(),
     };
     Ok(config::load(&typed, &sources)?)
 }
