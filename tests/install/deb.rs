@@ -86,9 +86,12 @@ pub(crate) fn nothing_is_below_usr_local(root: &Root) -> Result<(), String> {
     let started = root.run(&format!("grep -rh '^ExecStart=.' {places}"))?;
     assert_eq!(started.lines().count(), 7, "{started}");
     root.run("test -f /usr/lib/systemd/system/vip-elector-is-active.socket")?;
+    root.run(&format!(
+        "grep -r '^ExecStop=-+/usr/bin/vip-elector ' {places}"
+    ))?;
     for line in started
         .lines()
-        .filter(|it| !it.contains("$(systemctl is-active ") && !it.contains("exec etcd;"))
+        .filter(|it| !it.contains("$(systemctl is-active ") && !it.contains("ETCD_DATA_DIR"))
     {
         assert!(
             line.starts_with("ExecStart=/usr/bin/vip-elector "),
