@@ -34,12 +34,14 @@ use vip_lab::runner;
 const DAEMON: &str = env!("CARGO_BIN_EXE_vip-elector");
 
 fn main() -> ExitCode {
-    let trials = setup::trials()
+    // In these, a lease of 0.85 s must not run out once in minutes.
+    let without_a_gap = [repair::trials(), further_host::trials(), reboot::trials()];
+    let trials = without_a_gap
         .into_iter()
-        .chain(repair::trials())
-        .chain(further_host::trials())
+        .flatten()
+        .map(|trial| trial.with_kind(runner::ALONE))
+        .chain(setup::trials())
         .chain(service::trials())
-        .chain(reboot::trials())
         .chain(etcd_unit::trials())
         .chain(trouble::trials())
         .chain(diagnosis::trials())

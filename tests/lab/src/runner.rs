@@ -15,8 +15,8 @@ use crate::parts::Part;
 use crate::{chain, sandbox};
 
 /// How many sandboxes run at once if neither `--test-threads` nor the environment variable sets a
-/// number. A test uses about a sixth of a core, and depends on real time, so two cores must not be full.
-const AT_ONCE: usize = 7;
+/// number. A test uses about a quarter of a core, and depends on real time, so two cores must not be full.
+const AT_ONCE: usize = 4;
 
 /// The kind of a test that needs most of two cores, so that no other one may run beside it.
 pub const ALONE: &str = "alone";
