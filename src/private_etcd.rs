@@ -24,6 +24,9 @@ pub(crate) const CERTIFICATE: &str = "/etc/vip-elector/etcd/cert.pem";
 pub(crate) const SETTINGS: &str = "/etc/vip-elector/etcd/etcd.env";
 pub(crate) const DATA: &str = "/var/lib/vip-elector-etcd";
 
+/// Where systemd looks for a service's programs.
+pub(crate) const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
 /// As long as `status --check` waits for the store.
 const LIMIT: Duration = Duration::from_millis(3500);
 

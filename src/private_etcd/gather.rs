@@ -14,19 +14,9 @@ use vip_store::access::Tls;
 use vip_store::validity::Validity;
 
 use super::diagnosis::{Data, Facts, Member, Run, Unit};
-use super::{CA, CERTIFICATE, DATA, ETCD, SETTINGS, last_words};
+use super::{CA, CERTIFICATE, DATA, ETCD, PATH, SETTINGS, last_words};
 
 const LOG: &str = "member/wal";
-
-/// Where systemd looks for a service's programs.
-const PATH: [&str; 6] = [
-    "/usr/local/sbin",
-    "/usr/local/bin",
-    "/usr/sbin",
-    "/usr/bin",
-    "/sbin",
-    "/bin",
-];
 
 pub(super) fn facts(daemon: Option<&str>) -> Facts {
     Facts {
@@ -75,7 +65,7 @@ fn member() -> Option<Member> {
             .flatten(),
         unit,
         has_program: PATH
-            .iter()
+            .split(':')
             .any(|folder| Path::new(folder).join("etcd").exists()),
         data: data(),
         free_bytes: disk.map(free_bytes),

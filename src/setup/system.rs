@@ -14,9 +14,8 @@ use serde::de::DeserializeOwned;
 use super::certificates::Holder;
 use super::files;
 use crate::config::list_directory;
+use crate::private_etcd::{PATH, has_log};
 
-/// Where systemd looks for a service's programs.
-const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 const LOCK: &str = "/run/vip-elector-setup.lock";
 pub(super) const MAX_FILE: usize = 4 << 20;
 
@@ -48,7 +47,7 @@ pub(super) fn is_active(unit: &str) -> bool {
 }
 
 pub(super) fn has_data() -> bool {
-    crate::private_etcd::has_log().unwrap_or_default()
+    has_log().unwrap_or_default()
 }
 
 /// Moves etcd's data out of its sight in one step, if there is any. Returns where it is.
