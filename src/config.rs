@@ -122,6 +122,8 @@ pub struct Config {
     pub warnings: Vec<Warning>,
     /// The least lifetime of an address behind the fence, in whole seconds, if one was chosen.
     pub(crate) address_lifetime: Option<Duration>,
+    /// For how long this standby must have outranked a leader before it asks for a handover, if it ever does.
+    pub(crate) reclaim_after: Option<Duration>,
     /// How the files of [`Config::access`] are read again.
     pub(crate) renewal: Renewal,
     pub(crate) health_tls: HealthTls,
@@ -441,6 +443,7 @@ fn load_up_to(
             keeps_privileges,
             peers,
             spread: process.spread.is_some_and(|spread| spread.value),
+            reclaim_after: process.reclaim_after,
             listen: process.listen.and_then(|listen| listen.value),
             metrics: metrics.value,
             log,

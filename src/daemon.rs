@@ -16,6 +16,7 @@ mod network_checks;
 mod ownership;
 mod peer_network;
 mod plan;
+mod reclaim;
 mod reload;
 mod reload_guard;
 mod reservations;
@@ -313,6 +314,11 @@ async fn supervise(
         board.clone(),
         store.clone(),
         settings.spread.subscribe(),
+    ));
+    beside.spawn(reclaim::run(
+        board.clone(),
+        store.clone(),
+        settings.reclaim_after.subscribe(),
     ));
     beside.spawn(words::run(board.words(), store.clone()));
     let mut newest = settings.groups.subscribe();

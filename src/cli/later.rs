@@ -9,4 +9,8 @@ pub(crate) struct LaterFlags {
     /// outlasts a dead daemon for as long [default: as short as possible]
     #[arg(long, value_name = "DURATION", help_heading = "Address")]
     pub(crate) address_lifetime: Option<String>,
+
+    /// As a standby, take over from a leader of lower priority after this time [default: never]
+    #[arg(long, value_name = "DURATION", help_heading = "Election")]
+    pub(crate) reclaim_after: Option<String>,
 }

@@ -47,6 +47,7 @@ impl Config {
             keeps_privileges,
             peers,
             spread: _,
+            reclaim_after: _,
             listen: _,
             metrics: _,
             log: _,

@@ -119,6 +119,7 @@ option_table! {
     PREEMPT_DELAY = "preempt-delay" in preempt_delay, RestartsGroup(ELECTION), ELECTOR;
     PRIORITY = "priority" in priority, RestartsGroup(OTHERS), ELECTOR;
     PROBE_BEFORE_TAKEOVER = "probe-before-takeover" in probe_before_takeover, NeedsRestart(ADDRESS), BOTH;
+    RECLAIM_AFTER = "reclaim-after" in follow.later.reclaim_after, Applies, ELECTOR;
     RESET_CLIENTS = "reset-clients" in reset_clients, NeedsRestart(ADDRESS), BOTH, bool { "on" => true, "off" => false };
     ROUTES = "routes", RestartsGroup(ADDRESS), BOTH;
     SERVICE_PORT = "service-port" in service_port, Applies, ELECTOR;

@@ -2,6 +2,7 @@
 //! checks, where it answers status requests, and its log.
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
 
 use tracing::Level;
 use vip_store::access::StoreKind;
@@ -9,11 +10,13 @@ use vip_store::access::StoreKind;
 use super::describe::Lines;
 use super::layers::ConfigLayers;
 use super::options::{
-    CHECK_MODE, KERNEL_LEASE, LISTEN, LOG_FORMAT, LOG_LEVEL, MANAGE_VIP, METRICS, SPREAD,
+    CHECK_MODE, KERNEL_LEASE, LISTEN, LOG_FORMAT, LOG_LEVEL, MANAGE_VIP, METRICS, RECLAIM_AFTER,
+    SPREAD,
 };
 use super::origin::Sourced;
 use super::report::{Fault, Findings, WarningKind};
-use super::resolver::{Resolver, boolean, localhost_port, socket_address};
+use super::resolver::{Resolver, Time, boolean, localhost_port, socket_address, time_within};
+use super::session::MAX_PREEMPT_DELAY;
 use super::{CheckMode, KernelLease, Log, LogFormat, MetricsDetail};
 
 /// The options as they were read. A field is `None` only if a problem was reported.
@@ -23,6 +26,8 @@ pub(super) struct Process {
     pub(super) check_mode: Option<Sourced<CheckMode>>,
     pub(super) kernel_lease: Option<Sourced<KernelLease>>,
     pub(super) spread: Option<Sourced<bool>>,
+    /// Also `None` if it is not set.
+    pub(super) reclaim_after: Option<Duration>,
     /// The inner `None` means that the daemon does not listen.
     pub(super) listen: Option<Sourced<Option<SocketAddr>>>,
     pub(super) metrics: Option<Sourced<MetricsDetail>>,
@@ -48,6 +53,10 @@ impl Process {
         };
         let kernel_lease = resolver.choice(&KERNEL_LEASE, KernelLease::Auto);
         let spread = resolver.option(&SPREAD, false, boolean);
+        let reclaim_after = resolver.text(&RECLAIM_AFTER).and_then(|written| {
+            let time = time_within(Duration::ZERO..=MAX_PREEMPT_DELAY)(&written.value);
+            resolver.findings.accept(RECLAIM_AFTER.name, &written, time)
+        });
         let listen = resolver.option(&LISTEN, None, listen_address);
         if let Some(listen) = &listen
             && let Some(address) = listen.value.filter(|address| !address.ip().is_loopback())
@@ -77,6 +86,7 @@ impl Process {
         }
         // It says nothing about a single group, which most hosts have.
         lines.add(SPREAD.name, spread.as_ref(), bool::to_string);
+        lines.add(RECLAIM_AFTER.name, reclaim_after.as_ref(), Time::show);
         lines.add(LISTEN.name, listen.as_ref(), |listen| match listen {
             Some(address) => address.to_string(),
             None => "off".to_owned(),
@@ -94,6 +104,7 @@ impl Process {
             check_mode,
             kernel_lease,
             spread,
+            reclaim_after: reclaim_after.map(|time| time.value.duration),
             listen,
             metrics,
             log,

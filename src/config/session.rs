@@ -51,7 +51,7 @@ pub(crate) const LEAST_WITHOUT_VOTERS: Duration = Duration::from_secs(1);
 const DEFAULT_LIVENESS_TTL: Duration = Duration::from_secs(3);
 const PRIORITIES: std::ops::RangeInclusive<i32> = -1000..=1000;
 const DEFAULT_PREEMPT_DELAY: Duration = Duration::from_secs(60);
-const MAX_PREEMPT_DELAY: Duration = Duration::from_secs(24 * 60 * 60);
+pub(super) const MAX_PREEMPT_DELAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 impl Session {
     /// Returns the lock-delay as one would write it: the chosen one, or the default.

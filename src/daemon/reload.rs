@@ -45,6 +45,7 @@ pub(super) struct Settings {
     pub(super) health_tls: watch::Sender<HealthTls>,
     pub(super) hooks: watch::Sender<Hooks>,
     pub(super) spread: watch::Sender<bool>,
+    pub(super) reclaim_after: watch::Sender<Option<std::time::Duration>>,
     pub(super) listen: watch::Sender<Option<SocketAddr>>,
     pub(super) metrics: watch::Sender<MetricsDetail>,
     pub(super) texts: watch::Sender<Arc<Texts>>,
@@ -58,6 +59,7 @@ impl Settings {
             health_tls: watch::Sender::new(config.health_tls.clone()),
             hooks: watch::Sender::new(config.hooks.clone()),
             spread: watch::Sender::new(config.spread),
+            reclaim_after: watch::Sender::new(config.reclaim_after),
             listen: watch::Sender::new(config.listen),
             metrics: watch::Sender::new(config.metrics),
             // Taken out, so that the copies of the first configuration do not keep them beyond a reload.
@@ -71,6 +73,7 @@ impl Settings {
         self.health.send_replace(health::Sources::of(config));
         self.hooks.send_replace(config.hooks.clone());
         self.spread.send_replace(config.spread);
+        self.reclaim_after.send_replace(config.reclaim_after);
         // An unchanged address keeps its connections.
         self.listen
             .send_if_modified(|last| std::mem::replace(last, config.listen) != config.listen);

@@ -19,7 +19,7 @@ use crate::status::board::Board;
 use crate::status::snapshot::Snapshot;
 
 /// The time from one handover to the next, and how often to look meanwhile which hosts are ready.
-const PACE: Duration = Duration::from_secs(10);
+pub(super) const PACE: Duration = Duration::from_secs(10);
 const LOOK_PACE: Duration = Duration::from_secs(2);
 
 /// How long a host must have been ready before it gets a group. A rolling restart moves none.
@@ -32,7 +32,7 @@ const REST: Duration = Duration::from_secs(10 * 60);
 /// Which part of the groups that should move goes at each look: one of so many.
 const SHARE: usize = 16;
 
-const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Keeps the groups spread for as long as it is polled, whenever `wanted` says so.
 pub(super) async fn run(board: Board, store: impl Connection, mut wanted: watch::Receiver<bool>) {
@@ -148,4 +148,4 @@ fn has_just_come(group: &Snapshot) -> bool {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -10,10 +10,10 @@ use super::*;
 use crate::status::snapshot::About;
 use crate::status::takeover::Obstacles;
 
-const OWN: &str = "web1";
+pub(in crate::daemon) const OWN: &str = "web1";
 
 /// Returns the state of a group that `leader` leads, as `OWN` sees it.
-fn group(number: usize, leader: &str, ready: &[&str]) -> Snapshot {
+pub(in crate::daemon) fn group(number: usize, leader: &str, ready: &[&str]) -> Snapshot {
     let terms = LeaseTerms::companion(Duration::from_secs(1), Duration::from_secs(10));
     let about = About {
         group: format!("vips/{number}"),
