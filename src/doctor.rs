@@ -103,6 +103,7 @@ pub(crate) fn run_with(
     host_name: &str,
     user: Option<(u32, u32)>,
 ) -> Result<Report, Error> {
+    let stops = gather::health::stops_of_keepalived(config, user).map_err(Error::Runtime)?;
     see_that_names_can_be_looked_up(config)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -125,9 +126,11 @@ pub(crate) fn run_with(
         }
         open_store::judge(config.store, &open_at, &mut findings);
         service::judge(&gather::service::look(config, &facts.host), &mut findings);
-        let health = gather::health::look(config, &facts.host, user).map_err(Error::Runtime)?;
+        let health = gather::health::look(config, &facts.host, user, stops.is_empty())
+            .map_err(Error::Runtime)?;
         if config.probe.is_some() {
             health::judge(&health, &mut findings);
+            health::judge_stops(stops, &mut findings);
         }
         return Ok(Report {
             version: env!("CARGO_PKG_VERSION"),
@@ -169,7 +172,8 @@ pub(crate) fn run_with(
     let may_be_hand_made =
         config.wording().is_private && copies.any(|copy| copy.ours == Some(false));
     let retried = (is_unread || may_be_hand_made).then(|| verdicts(config));
-    let health = gather::health::look(config, &facts.host, user).map_err(Error::Runtime)?;
+    let health = gather::health::look(config, &facts.host, user, stops.is_empty())
+        .map_err(Error::Runtime)?;
     let groups = config.groups.iter();
     let ttls: BTreeSet<_> = groups.clone().map(|group| group.session.ttl).collect();
     let strictest = groups
@@ -193,6 +197,7 @@ pub(crate) fn run_with(
     }
     judge_endpoints(config, &mut shared);
     health::judge(&health, &mut shared);
+    health::judge_stops(stops, &mut shared);
     if config.lacks_health_check() {
         health::judge_lack(&mut shared);
     }

@@ -20,6 +20,7 @@ mod poll;
 mod polled;
 mod probe;
 mod rise;
+pub(crate) mod script;
 mod store_checks;
 pub(crate) mod trial;
 mod unit;

@@ -6,7 +6,7 @@ use vip_store::cause::Cause;
 use super::AS_ROOT;
 use super::report::Findings;
 use crate::config::{Probe, ProbeTarget};
-use crate::health::{NotRunning, ProbeResult, UNIT_ADVICE};
+use crate::health::{NotRunning, ProbeResult, UNIT_ADVICE, script};
 use crate::process::command::SCRIPTS_DROP_IN;
 use crate::wording;
 
@@ -102,6 +102,13 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
                 .remedy_in(why)
                 .map_or_else(|| remedy(what, why), str::to_owned),
         ),
+    }
+}
+
+/// Names the lines that keep the health command from failing.
+pub(super) fn judge_stops(stops: Vec<String>, findings: &mut Findings) {
+    for stop in stops {
+        findings.problem("health", stop, script::ADVICE);
     }
 }
 

@@ -7,15 +7,37 @@ use nix::unistd::Uid;
 use tokio::runtime::Builder;
 
 use super::host::user_of;
-use crate::config::Config;
+use crate::config::{Config, ProbeTarget};
 use crate::doctor::health::Facts;
 use crate::doctor::host;
-use crate::health::try_parts;
+use crate::health::{script, try_parts};
 use crate::operate::ask_daemon;
-use crate::process::privileges;
+use crate::process::privileges::{self, FileRights};
 use crate::runtime::RuntimeDirectory;
 
-/// Runs the probe and asks the daemon.
+/// Reads the scripts of the health command, as the user of the daemon that has named it. Call this before any thread starts.
+pub(in crate::doctor) fn stops_of_keepalived(
+    config: &Config,
+    user: Option<(u32, u32)>,
+) -> io::Result<Vec<String>> {
+    let mut parts = config.probe.iter().flat_map(|probe| probe.what.parts());
+    let Some(ProbeTarget::Command(command)) = parts.find(|part| part.has_command()) else {
+        return Ok(Vec::new());
+    };
+    let read = || script::stops_of_keepalived(command);
+    match user.filter(|_| Uid::effective().is_root()) {
+        Some((user, group)) => FileRights {
+            user,
+            group,
+            ..FileRights::default()
+        }
+        .during(read)
+        .map_err(io::Error::other),
+        None => Ok(read()),
+    }
+}
+
+/// Runs the probe, unless that could stop keepalived, and asks the daemon.
 ///
 /// Afterwards this thread has no capabilities, unless it needed them to run the probe command as
 /// the daemon's user, and it may see the daemon's mounts instead of the host's.
@@ -23,6 +45,7 @@ pub(in crate::doctor) fn look(
     config: &Config,
     host: &host::Facts,
     user: Option<(u32, u32)>,
+    is_harmless: bool,
 ) -> io::Result<Facts> {
     let mut running = host.daemons.iter();
     let daemon = running.find_map(|(_, daemon)| *daemon.as_ref().ok()?);
@@ -53,7 +76,7 @@ pub(in crate::doctor) fn look(
         privileges::drop_thread_capabilities();
     }
     let facts = runtime.block_on(async {
-        let probe = match &config.probe {
+        let probe = match config.probe.as_ref().filter(|_| is_harmless) {
             Some(probe) => Some(try_parts(probe, config.health_tls.clone(), daemons).await),
             None => None,
         };
