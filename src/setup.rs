@@ -9,6 +9,7 @@ mod files;
 mod fitness;
 mod group;
 mod init;
+mod init_groups;
 mod join;
 mod keepalived;
 mod leave;
@@ -67,10 +68,16 @@ fn carry_out(command: Setup) -> anyhow::Result<()> {
             .block_on(crate::vip::by_hand::announce(&addresses))
             .map_err(anyhow::Error::msg),
         Setup::Import { file, name } => {
-            let text = keepalived::import(&file)?.text(name.as_deref())?;
-            output::print(&text)
-                .map(drop)
-                .context("printing the result")
+            let import = keepalived::import(&file)?;
+            output::print(&import.text(name.as_deref())?).context("printing the result")?;
+            // The output often goes straight into a file.
+            if import.notes.iter().any(|note| note.difference.is_some()) {
+                let _ = writeln!(
+                    io::stderr(),
+                    "vip-elector: not all works as under keepalived; read the first lines of the output"
+                );
+            }
+            Ok(())
         }
     }
 }

@@ -88,7 +88,9 @@ pub(crate) fn advice(word: &str) -> Option<Advice> {
         "authentication" | "auth_type" | "auth_pass" => {
             needless!("datagrams are signed with secrets from the store")
         }
-        "use_vmac" => needless!("the address has the interface's own MAC"),
+        "use_vmac" => needless!(
+            "the address has the interface's own MAC, so change rules and scripts that name `vrrp.N`"
+        ),
         "virtual_server" | "real_server" => {
             needless!("vip-elector does not balance load; keep keepalived for that, or use HAProxy")
         }

@@ -10,7 +10,10 @@ use super::group::Group;
 use super::site::JoinFile;
 use super::{files, fitness, keepalived, system};
 use crate::config::Vip;
+use crate::health::script;
 use crate::operate;
+
+const KEEPALIVED_CONF: &str = "/etc/keepalived/keepalived.conf";
 
 /// Checks that this is the named machine, and chooses the interface of each of the `new` groups.
 pub(super) async fn network(
@@ -174,10 +177,23 @@ pub(super) fn installation(join: &JoinFile, new: &[(usize, Group)]) -> Vec<Strin
     problems
 }
 
+/// Says which lines keep a group's check from failing.
+pub(super) fn scripts(group: &Group) -> impl Iterator<Item = String> {
+    let command = group
+        .option("health-command")
+        .and_then(|value| value.as_str());
+    let stops = command.into_iter().flat_map(script::stops_of_keepalived);
+    stops.map(|stop| format!("health-command: {stop}; {}", script::ADVICE))
+}
+
+/// Names the scripts that the keepalived of this host runs when it stops.
+pub(super) fn stop_scripts() -> Vec<String> {
+    keepalived::stop_scripts(Path::new(KEEPALIVED_CONF))
+}
+
 /// A host whose `health-unit` is misspelt would never lead.
 fn missing_units(group: &Group) -> impl Iterator<Item = String> {
-    let options = group.options.iter().filter(|(it, _)| it == "health-unit");
-    let values = options.flat_map(|(_, it)| {
+    let values = group.option("health-unit").into_iter().flat_map(|it| {
         it.as_array()
             .map_or(std::slice::from_ref(it), Vec::as_slice)
     });
@@ -258,7 +274,7 @@ fn addresses_of_keepalived() -> Vec<IpAddr> {
     {
         return Vec::new();
     }
-    let path = Path::new("/etc/keepalived/keepalived.conf");
+    let path = Path::new(KEEPALIVED_CONF);
     let text = match keepalived::import(path) {
         Ok(import) => import.groups.iter().map(|it| it.file(&[], &[])).collect(),
         // Every address in the file counts then, unless keepalived only balances load.

@@ -19,9 +19,17 @@ pub(super) struct Group {
     pub(super) options: Keys,
     /// Whether its commands need the drop-in `scripts.conf`.
     pub(super) runs_as_root: bool,
+    /// What works differently than under keepalived, for `join` to repeat.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) warnings: Vec<String>,
 }
 
 impl Group {
+    pub(super) fn option(&self, name: &str) -> Option<&Value> {
+        let found = self.options.iter().find(|(key, _)| key == name);
+        found.map(|(_, value)| value)
+    }
+
     pub(super) fn trigger_key(&self) -> String {
         format!("vip/{}", self.name)
     }

@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 
 use super::certificates::KeyPair;
-use super::group::{Group, heartbeat_port};
+use super::group::heartbeat_port;
 use super::site::{FORMAT, JoinFile, Machine, Site};
-use super::{files, keepalived, refuse, say, system};
+use super::{files, init_groups, refuse, say, system};
 use crate::cli::setup::Init;
 
 const CA_KEY: &str = "ca-key.pem";
@@ -24,11 +24,11 @@ pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
         }
         None => new_site(flags.etcd_port)?,
     };
-    let (mut problems, mut notes) = (add_machines(&mut site, flags), Vec::new());
+    let mut problems = add_machines(&mut site, flags);
     // A machine that was mistyped is not missing.
     let can_count = problems.is_empty();
-    let groups = groups(flags, &mut notes, &mut problems)?;
-    problems.extend(add_groups(&mut site, &groups).filter(|_| can_count));
+    let (warnings, more) = init_groups::add(&mut site, flags, can_count);
+    problems.extend(more);
     if can_count {
         problems.extend(site.shortage());
     }
@@ -78,11 +78,14 @@ pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
     }
     refuse(&problems)?;
     create_all(&flags.output, &written)?;
-    for note in notes {
-        say(format!("note: {note}"));
+    if !warnings.is_empty() {
+        say(warnings.join("\n") + "\n");
     }
     let changes_hosts = !flags.add_host.is_empty() || !flags.remove_host.is_empty();
-    let changes_more = !(groups.is_empty() && flags.host.is_empty() && flags.witness.is_empty());
+    let changes_more = !(flags.ip.is_empty()
+        && flags.from.is_empty()
+        && flags.host.is_empty()
+        && flags.witness.is_empty());
     say(if changes_hosts && !changes_more {
         steps_for_further_hosts(&site, flags)
     } else {
@@ -179,109 +182,6 @@ fn name_and_address<'a>(
         ));
     }
     parsed
-}
-
-/// Returns the new groups: one list for all hosts, or one for each.
-fn groups(
-    flags: &Init,
-    notes: &mut Vec<String>,
-    problems: &mut Vec<String>,
-) -> anyhow::Result<Vec<Vec<Group>>> {
-    let mut lists = Vec::new();
-    for file in &flags.from {
-        let import = keepalived::import(file)?;
-        notes.extend(import.notes);
-        lists.push(import.groups);
-    }
-    if lists.len() == 1 {
-        notes.push("all hosts get the priority of this one file; to keep their own, give --from once for each --host".to_owned());
-    }
-    if let Some((ip, more)) = flags.ip.split_first() {
-        if let Some(bare) = flags.ip.iter().find(|it| !it.contains('/')) {
-            problems.push(format!(
-                "--ip {bare}: add the prefix length of its network, as in 192.0.2.10/24"
-            ));
-        }
-        let options =
-            Vec::from_iter((!more.is_empty()).then(|| ("addresses".to_owned(), more.into())));
-        lists.push(vec![Group {
-            name: "vip".to_owned(),
-            ip: ip.clone(),
-            options,
-            ..Group::default()
-        }]);
-    }
-    let describes_a_group =
-        flags.name.is_some() || flags.interface.is_some() || flags.health().next().is_some();
-    if lists.is_empty() && flags.update.is_none() {
-        problems.push("name the virtual IP with --ip, or keepalived's file with --from".to_owned());
-    } else if lists.is_empty() && describes_a_group {
-        problems.push("--name, --interface and --health-* belong to a new --ip; to change an installed one, edit its file in /etc/vip-elector".to_owned());
-    }
-    for group in lists.iter_mut().flatten() {
-        group.name = flags.name.as_ref().unwrap_or(&group.name).clone();
-        group.interface = flags.interface.clone().or_else(|| group.interface.take());
-        for (option, value) in flags.health() {
-            group.options.retain(|(it, _)| it != option);
-            group.options.push((option.to_owned(), value.into()));
-        }
-        if !group
-            .options
-            .iter()
-            .any(|(it, _)| it.starts_with("health-"))
-        {
-            notes.push(format!(
-                "{} has no health check, so it stays on a host whose service has stopped",
-                group.ip
-            ));
-        }
-    }
-    Ok(lists)
-}
-
-fn add_groups(site: &mut Site, lists: &[Vec<Group>]) -> Option<String> {
-    let (first, hosts) = (
-        lists.first()?,
-        site.all().filter(|machine| !machine.is_witness).count(),
-    );
-    if ![1, hosts].contains(&lists.len()) {
-        return Some("give --from once, or once for each --host, in their order".to_owned());
-    }
-    // Under two names, one address would have two leaders.
-    let addresses = |list: &[Group]| {
-        let more = |group: &Group| {
-            group
-                .options
-                .iter()
-                .find(|(it, _)| it == "addresses")
-                .cloned()
-        };
-        Vec::from_iter(
-            list.iter()
-                .map(|it| (it.name.clone(), it.ip.clone(), more(it))),
-        )
-    };
-    if lists.iter().any(|it| addresses(it) != addresses(first)) {
-        return Some("the files of --from differ in their instances or addresses; make those the same, or name only one file".to_owned());
-    }
-    let mut of_hosts = lists.iter();
-    for machine in site.all_mut() {
-        let own = if machine.is_witness {
-            None
-        } else {
-            of_hosts.next()
-        };
-        for mut group in own.unwrap_or(first).iter().cloned() {
-            if machine.is_witness {
-                group
-                    .options
-                    .retain(|(it, _)| ["addresses", "lock-delay"].contains(&it.as_str()));
-                group.runs_as_root = false;
-            }
-            machine.groups.push(group);
-        }
-    }
-    None
 }
 
 fn configuration_problems(join: &JoinFile) -> Vec<String> {

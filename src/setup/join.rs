@@ -31,8 +31,10 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
         group.interface = flags.interface.clone().or_else(|| group.interface.take());
     }
     let mut problems = checks::network(&join, &mut new).await?;
+    problems.extend(new.iter().flat_map(|(_, group)| checks::scripts(group)));
     if let Some(root) = &flags.output {
         refuse(&problems)?;
+        warn_of(&new);
         return write_below(root, &join, &new);
     }
     problems.extend(checks::installation(&join, &new));
@@ -50,6 +52,7 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
             .context("nothing has changed")?;
     }
 
+    warn_of(&new);
     install(&join, &new).map_err(try_again)?;
     if join.is_member() && system::has_data() {
         member::resume(&join, &etcd).await?;
@@ -60,6 +63,21 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
     }
     start_daemons().map_err(try_again)?;
     report(&join, &etcd, &of_keepalived).await
+}
+
+fn warn_of(groups: &[(usize, Group)]) {
+    for (_, group) in groups {
+        for warning in &group.warnings {
+            say(format!("warning: {}", vip_store::text::printable(warning)));
+        }
+        if group.runs_as_root {
+            say(format!(
+                "warning: [root] for its commands, {} runs as root and without its sandbox; once it has none, delete {}",
+                files::unit(&group.name),
+                files::scripts_drop_in(&group.name)
+            ));
+        }
+    }
 }
 
 fn write_below(root: &Path, join: &JoinFile, groups: &[(usize, Group)]) -> anyhow::Result<()> {
@@ -237,6 +255,9 @@ async fn prepare_takeover(
         asked.map_err(|error| {
             anyhow!("{error:#}\nleave keepalived running, mend that, and run join again")
         })?;
+    }
+    for script in checks::stop_scripts() {
+        say(format!("warning: {script}"));
     }
     say(
         "keepalived still has the address. If it is off on all other machines, stop it here: sudo systemctl disable --now keepalived\n\

@@ -2,9 +2,12 @@
 //!
 //! What a directive means is taken from keepalived 2's `lib/parser.c` and `keepalived/vrrp/`.
 
+mod checks;
 mod command;
 mod directive;
+mod notes;
 mod parser;
+mod process;
 mod scripts;
 mod translation;
 
@@ -14,10 +17,15 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail, ensure};
 
-use self::parser::{Files, MOST_BYTES};
+use self::directive::Directive;
+use self::notes::Note;
+pub(super) use self::notes::{Difference, apart};
+use self::parser::{Files, Host, MOST_BYTES};
+use self::scripts::Inspect;
 use super::group::{Group, heartbeat_port};
 use crate::cli::{self, Cli};
 use crate::config::{self, Origin, Sources};
+use crate::health::script;
 
 /// How many names the patterns of all includes may be compared with.
 const MOST_NAMES: usize = 20_000;
@@ -25,31 +33,72 @@ const MOST_NAMES: usize = 20_000;
 /// What a `keepalived.conf` has become.
 pub(super) struct Import {
     pub groups: Vec<Group>,
-    /// What was left out or works differently, one line each: `FILE:LINE: directive: what to do`.
-    pub notes: Vec<String>,
+    pub notes: Vec<Note>,
 }
 
-/// Reads a file as keepalived would on this host. The error has a line for each problem.
+/// Reads a file as keepalived would on this host, and the scripts of its checks. The error has a line for each problem.
 pub(super) fn import(path: &Path) -> anyhow::Result<Import> {
+    translate(path, &read(path, Host::local(&host_name()))?, &inspect)
+}
+
+/// Does the same for one of `all` hosts. Its scripts are left to `join`.
+pub(super) fn import_for(path: &Path, name: &str, all: &[&str]) -> anyhow::Result<Import> {
+    translate(
+        path,
+        &read(path, Host::of_site(name, all, &host_name()))?,
+        &|_, _| {},
+    )
+}
+
+/// Returns a warning for each script that keepalived runs when it stops, also in a file that cannot be imported.
+pub(super) fn stop_scripts(path: &Path) -> Vec<String> {
+    let root = read(path, Host::local(&host_name())).unwrap_or_default();
+    translation::groups(&root, &|_| Vec::new(), &|_, _| {});
+    let (mut notes, _) = root.report();
+    notes.retain(|note| note.difference == Some(Difference::Stop));
+    notes.iter().map(Note::to_string).collect()
+}
+
+fn host_name() -> String {
+    let name = nix::unistd::gethostname().unwrap_or_default();
+    name.to_string_lossy().into_owned()
+}
+
+fn read(path: &Path, host: Host) -> anyhow::Result<Directive> {
     let mut disk = Disk { names: 0 };
     let bytes = disk
         .read(path)
         .with_context(|| format!("cannot read {path:?}"))?;
-    let host = nix::unistd::gethostname().unwrap_or_default();
-    let host = host.to_string_lossy();
-    translate(
-        path,
-        &bytes,
-        host.split('.').next().unwrap_or_default(),
-        Some(&mut disk),
-    )
+    parser::parse(path, &bytes, host, Some(&mut disk)).map_err(|why| refusal(path, &why))
+}
+
+fn refusal(path: &Path, problems: &str) -> anyhow::Error {
+    anyhow!("cannot import {path:?}:\n{problems}")
+}
+
+fn inspect(line: &Directive, words: &[String]) {
+    for stop in script::stops_of_keepalived(&command::shell_line(words)) {
+        line.refuse(&format!("{stop}; {}", script::ADVICE));
+    }
+    let programs = words
+        .iter()
+        .enumerate()
+        .filter(|(at, word)| word.starts_with('/') && (*at == 0 || word.ends_with(".sh")));
+    for (_, path) in programs {
+        if let Err(error) = script::read(path.as_ref()) {
+            line.warn(Difference::Script, &format!("cannot read {path} to see that it does not just stop keepalived: {error}; run `sudo vip-elector doctor` on each host"));
+        }
+    }
 }
 
 /// Returns the file of each group, the first with the notes, for the fuzzer. No file is read, so `include` is refused.
 #[doc(hidden)]
 pub fn import_bytes(bytes: &[u8]) -> Result<Vec<String>, String> {
-    let mut all =
-        translate(Path::new("keepalived.conf"), bytes, "lb1", None).map_err(|it| it.to_string())?;
+    let path = Path::new("keepalived.conf");
+    let root =
+        parser::parse(path, bytes, Host::local("lb1"), None).map_err(|why| refusal(path, &why));
+    let all = root.and_then(|root| translate(path, &root, &|_, _| {}));
+    let mut all = all.map_err(|error| error.to_string())?;
     let mut files = Vec::new();
     for group in &all.groups {
         files.push(all.text(Some(&group.name)).map_err(|it| it.to_string())?);
@@ -59,15 +108,22 @@ pub fn import_bytes(bytes: &[u8]) -> Result<Vec<String>, String> {
 }
 
 impl Import {
-    /// Returns the notes as comments, and the file of each group, or of the one that is named.
+    /// Returns the file of each group, or of the one that is named. What changes behaviour stands above, the other notes below.
     pub(super) fn text(&self, only: Option<&str>) -> anyhow::Result<String> {
         let names = Vec::from_iter(self.groups.iter().map(|it| it.name.as_str()));
         let all = names.join(", ");
         if let Some(name) = only.filter(|it| !names.contains(it)) {
             bail!("there is no group {name:?}; the file has: {all}");
         }
-        let mut text = String::from_iter(self.notes.iter().map(|note| format!("# {note}\n")));
-        text += "#\n# For etcd, write `dcs-type: etcd` and `dcs-endpoints`. With no store yet, use `vip-elector init --from FILE`.\n";
+        let (changes, rest) = apart(&self.notes);
+        let mut text = String::new();
+        if !changes.is_empty() {
+            text += "# READ THIS FIRST. Not as under keepalived:\n";
+            text.extend(changes.iter().map(|note| format!("# {note}\n")));
+            text += "\n";
+        }
+        text += "# For etcd, write `dcs-type: etcd` and `dcs-endpoints`. With no store yet, use `vip-elector init --from FILE`.\n\
+                 # All hosts of an address need the same `trigger-key`, and no other address in the store may have it.\n";
         if names.len() > 1 {
             text += &format!(
                 "# Each group needs a file of its own, which `--name GROUP` prints: {all}\n"
@@ -85,28 +141,26 @@ impl Import {
                 text += &group.file(&[("dcs-type", "consul".into())], port.as_slice());
             }
         }
+        if !rest.is_empty() {
+            text += "\n# For the record:\n";
+            text.extend(rest.iter().map(|note| match note.difference {
+                Some(_) => format!("# {}: see the first lines\n", note.place),
+                None => format!("# {note}\n"),
+            }));
+        }
         Ok(text)
     }
 }
 
-fn translate(
-    path: &Path,
-    bytes: &[u8],
-    host: &str,
-    files: Option<&mut dyn Files>,
-) -> anyhow::Result<Import> {
+fn translate(path: &Path, root: &Directive, inspect: Inspect<'_>) -> anyhow::Result<Import> {
     let cli = cli::parse(["vip-elector", "--config=/vip.yml"].map(Into::into))?;
-    let refusal = |problems| anyhow!("cannot import {path:?}:\n{problems}");
-    let root = parser::parse(path, bytes, host, files).map_err(refusal)?;
-    let groups = translation::groups(&root, &|group| objections(&cli, group));
-    let notes = root.report().map_err(refusal)?;
-    ensure!(
-        !groups.is_empty(),
-        refusal(notes.iter().take(10).fold(
-            "it has no `vrrp_instance`, so there is no address to move".to_owned(),
-            |text, note| text + "\n" + note
-        ))
-    );
+    let groups = translation::groups(root, &|group| objections(&cli, group), inspect);
+    let (notes, mut problems) = root.report();
+    if problems.is_empty() && groups.is_empty() {
+        problems.push("the file has no `vrrp_instance`, so there is no address to move".to_owned());
+        problems.extend(notes.iter().take(10).map(Note::to_string));
+    }
+    ensure!(problems.is_empty(), refusal(path, &problems.join("\n")));
     Ok(Import { groups, notes })
 }
 

@@ -10,14 +10,14 @@ const CHECKS: &str = include_str!("../../fuzz/corpus/keepalived/checks");
 const TEMPLATE: &str = include_str!("../../fuzz/corpus/keepalived/template");
 
 /// Returns the output, or else the error. Neither has the password of these tests.
-fn run_in(folder: &Path, arguments: &[&str]) -> Result<String, String> {
+pub(crate) fn run_in(folder: &Path, arguments: &[&str]) -> Result<String, String> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_vip-elector"));
     let (is_ok, out, error) = output(command.env_clear().current_dir(folder).args(arguments));
     assert!(!format!("{out}{error}").contains("hunter2"), "{out}{error}");
     if is_ok { Ok(out) } else { Err(error) }
 }
 
-fn output(command: &mut Command) -> (bool, String, String) {
+pub(crate) fn output(command: &mut Command) -> (bool, String, String) {
     let output = command.output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
     (
@@ -27,13 +27,13 @@ fn output(command: &mut Command) -> (bool, String, String) {
     )
 }
 
-fn folder_with(file: impl AsRef<[u8]>) -> tempfile::TempDir {
+pub(crate) fn folder_with(file: impl AsRef<[u8]>) -> tempfile::TempDir {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("k"), file).unwrap();
     folder
 }
 
-fn import(file: impl AsRef<[u8]>) -> Result<String, String> {
+pub(crate) fn import(file: impl AsRef<[u8]>) -> Result<String, String> {
     run_in(folder_with(file).path(), &["import", "k"])
 }
 
@@ -41,17 +41,17 @@ fn check(file: impl AsRef<[u8]>) -> Result<String, String> {
     run_in(folder_with(file).path(), &["check-config", "--config=k"])
 }
 
-fn accepted(file: &str) -> String {
+pub(crate) fn accepted(file: &str) -> String {
     let text = import(file).unwrap();
     check(&text).unwrap();
     text
 }
 
-fn instance(lines: &str) -> String {
+pub(crate) fn instance(lines: &str) -> String {
     format!("vrrp_instance a {{\nvirtual_ipaddress {{ 192.0.2.10 dev lo }}\n{lines}\n}}\n")
 }
 
-fn settings(text: &str) -> String {
+pub(crate) fn settings(text: &str) -> String {
     Vec::from_iter(
         text.lines()
             .filter(|it| !it.is_empty() && !it.starts_with('#')),
@@ -60,7 +60,7 @@ fn settings(text: &str) -> String {
 }
 
 #[track_caller]
-fn has(text: &str, parts: &[&str]) {
+pub(crate) fn has(text: &str, parts: &[&str]) {
     for part in parts {
         assert!(text.contains(part), "no {part:?} in:\n{text}");
     }
@@ -78,8 +78,7 @@ vip-elector:
   addresses: [{interface: lo, ip: 192.0.2.11/32}, {interface: lo, ip: 2001:db8::10/64}]
   routes: ["198.51.100.0/24 via 192.0.2.1"]
   priority: 120
-  preempt: true
-  preempt-delay: 20s
+  reclaim-after: 20s
   announce-count: 7
   announce-refresh: 30s
   on-leader: "/usr/local/bin/up; /usr/local/bin/tell all INSTANCE web MASTER 120"
@@ -97,7 +96,7 @@ vip-elector:
         &text,
         &[
             "scripts.conf",
-            "k:42: notify_master: runs as root",
+            "[root] k:42: notify_master",
             "`brd 192.0.2.255` is left out",
         ],
     );
@@ -133,12 +132,14 @@ fn a_host_preempts_where_keepalived_would() {
     for (lines, preempts) in [
         ("", true),
         ("nopreempt", false),
+        ("preempt_delay 9", false),
+        ("preempt_delay 9\nstrict_mode", true),
         ("nopreempt\npreempt", true),
         ("nopreempt\nstate MASTER\npriority 1", true),
         ("nopreempt\npriority 255", true),
     ] {
         assert_eq!(
-            accepted(&instance(lines)).contains("preempt: true"),
+            accepted(&instance(lines)).contains("reclaim-after: \"0s\""),
             preempts,
             "{lines}"
         );
@@ -153,19 +154,13 @@ fn only_scripts_that_certainly_ask_the_same_become_options() {
         &[
             "health-unit: haproxy",
             "health-port: 127.0.0.1:80",
-            "\"killall -0 nginx && ! test -e /run/down\"",
+            "\"ok=true; killall -0 nginx || ok=false; ! test -e /run/down || ok=false; $ok\"",
             "timeout: 2s",
             "fall: 1",
             "rise: 1",
         ],
     );
-    has(
-        &text,
-        &[
-            "k:10: track_script: its weight is left out",
-            "keepalived_script",
-        ],
-    );
+    has(&text, &["keepalived_script"]);
     assert!(!settings(&text).contains("health-mode"));
 }
 
@@ -178,7 +173,7 @@ fn checks_that_all_have_a_weight_only_prefer() {
 #[test]
 fn the_shell_passes_on_the_arguments_that_keepalived_would() {
     let text = accepted(&instance(
-        r##"notify_master "printf [%s] 'a b' $HOME | `id` * it\'s \"#!" # no"##,
+        r##"notify_master "printf [%s] 'a b' $HOME | `id` * 1\.2 #!" # no"##,
     ));
     let command = text
         .lines()
@@ -186,7 +181,7 @@ fn the_shell_passes_on_the_arguments_that_keepalived_would() {
         .unwrap();
     let command: String = serde_json::from_str(command).unwrap();
     let (_, said, _) = output(Command::new("/bin/sh").args(["-c", &command]));
-    assert_eq!(said, "[a b][$HOME][|][`id`][*][it's][\"#!]");
+    assert_eq!(said, "[a b][$HOME][|][`id`][*][1.2][#!]");
     has(&text, &["uses no shell"]);
 }
 
@@ -296,6 +291,10 @@ fn what_is_broken_or_endless_is_refused() {
         ("vrrp_instance a { }", "needs an address"),
         (&instance("").repeat(2), "twice"),
         (&instance("").replace(".10", ".10/33"), "k:1: vrrp_instance"),
+        (
+            &instance(r#"notify "sh -c \"a b\"""#),
+            "k:3: notify: it has an open quote, or a backslash",
+        ),
         ("include k", "contains itself"),
         ("$A=x $A\n$A", "contains itself"),
         (&"a {\n".repeat(100), "too deeply"),
@@ -314,5 +313,83 @@ fn what_is_broken_or_endless_is_refused() {
             &run_in(folder.path(), &["import", "k"]).unwrap_err(),
             &[why],
         );
+    }
+}
+
+#[test]
+fn what_changes_behaviour_comes_first_and_once_and_the_manual_lists_it() {
+    let weighted = instance("track_interface { eth9 weight 2 }\nadvert_int 1");
+    let mut tags = Vec::new();
+    for file in [PAIR, &weighted] {
+        let text = accepted(file);
+        let (first, _) = text.split_once("\n\n").unwrap();
+        tags.extend(
+            first
+                .lines()
+                .skip(1)
+                .map(|line| line.split(' ').nth(1).unwrap().to_owned()),
+        );
+    }
+    assert_eq!(
+        tags.concat(),
+        "[lost][lost][stop][script][timing][root][hooks][weight]"
+    );
+    for tag in tags {
+        has(
+            include_str!("../../docs/keepalived.md"),
+            &[&format!("| `{tag}` |")],
+        );
+    }
+    assert!(accepted(&instance("state BACKUP\nadvert_int 1")).starts_with("# For etcd"));
+}
+
+const SITE: &str = "--host a=192.0.2.11 --host b=192.0.2.12 --witness w=192.0.2.13";
+
+#[test]
+fn init_reads_a_file_as_each_host_would() {
+    let addresses = |lines| instance(&format!("virtual_ipaddress {{\n{lines}\n}}"));
+    let folder = folder_with(instance("@a priority 7\n@^a priority 9\n@c nopreempt"));
+    let init = |flags| crate::init::run(folder.path(), &format!("init {SITE} {flags}"));
+    let groups = |path: &str| {
+        let file: serde_json::Value =
+            serde_json::from_slice(&fs::read(folder.path().join(path)).unwrap()).unwrap();
+        file["machine"]["groups"].to_string()
+    };
+    has(&init("--from k").unwrap(), &["no --host is called c"]);
+    has(&groups("a.join"), &["\"priority\",7"]);
+    has(&groups("b.join"), &["\"priority\",9"]);
+
+    fs::write(
+        folder.path().join("a"),
+        addresses("192.0.2.1 dev eth1\n192.0.2.2 dev eth1"),
+    )
+    .unwrap();
+    fs::write(
+        folder.path().join("b"),
+        addresses("192.0.2.2 dev ens4\n192.0.2.1 dev ens4"),
+    )
+    .unwrap();
+    init("--from a --from b --output own").unwrap();
+    has(&groups("own/b.join"), &["ens4"]);
+    has(
+        &init("--from a --from k --output other").unwrap_err(),
+        &["differ"],
+    );
+}
+
+#[test]
+fn init_and_join_repeat_what_changes_and_nothing_else() {
+    let folder = folder_with(instance(
+        "advert_int 1\ntrack_file { f }\ntrack_interface { eth9 }\nnotify_master /bin/true",
+    ));
+    let run = |line| crate::init::run(folder.path(), line).unwrap();
+    let said = [
+        run("init --from k --host a=127.0.0.1"),
+        run("join a.join --output root"),
+    ];
+    has(&said[0], &["no health check"]);
+    for said in said {
+        has(&said, &["[lost] k:4: track_file", "without its sandbox"]);
+        assert!(!said.contains("advert_int"), "{said}");
     }
 }

@@ -18,6 +18,7 @@ mod hooks;
 mod hostile;
 mod http;
 mod import;
+mod import_checks;
 mod init;
 mod lines;
 mod monitor;

@@ -4,6 +4,7 @@ use std::net::Ipv4Addr;
 
 use super::super::group::is_name;
 use super::directive::{Directive, is_placeholder, is_unreadable};
+use super::notes::Difference;
 use super::parser::{placeholder, word};
 
 /// Takes a script, and returns the program and the arguments that keepalived passes to execve(2).
@@ -12,7 +13,7 @@ pub(super) fn arguments(line: &Directive) -> Option<Vec<String>> {
     let (mut rest, mut words) = (text, Vec::new());
     while !rest.is_empty() {
         let Some(word) = word(&mut rest, false) else {
-            line.refuse("it has an open quote or a rare escape; put the command in a file");
+            line.refuse("it has an open quote, or a backslash that versions of keepalived read differently; use single quotes inside the double ones, or put the command in a file");
             return None;
         };
         words.push(word);
@@ -48,7 +49,7 @@ pub(super) fn arguments(line: &Directive) -> Option<Vec<String>> {
                 || it.starts_with("2>")
         };
         if words.iter().any(is_syntax) {
-            line.note("keepalived 2 uses no shell, so `|`, `&&`, `>` and `$` stay plain arguments; remove their quotes if they are meant for one");
+            line.warn(Difference::Script, "keepalived 2 uses no shell, so `|`, `&&`, `>` and `$` stay plain arguments; remove their quotes if they are meant for one");
         }
         return Some(words);
     }
@@ -64,7 +65,7 @@ pub(super) fn built_in(line: &Directive, words: &[String]) -> Option<(&'static s
         .trim_start_matches("/bin/")
         .trim_start_matches("/sbin/");
     if *program == "systemctl" {
-        words.retain(|it| !["-q", "--quiet"].contains(it));
+        words.retain(|word| !["-q", "--quiet", "--no-pager", "--system"].contains(word));
     }
     let port = |(host, port): (&str, &str)| {
         let is_known =
@@ -72,14 +73,20 @@ pub(super) fn built_in(line: &Directive, words: &[String]) -> Option<(&'static s
         (is_known && port.parse::<u16>().is_ok()).then(|| ("health-port", format!("{host}:{port}")))
     };
     match words[..] {
-        ["systemctl", "is-active", unit]
-            if is_name(&unit.replace('@', ""))
-                && !unit.trim_end_matches(".service").contains('.') =>
-        {
-            return Some(("health-unit", unit.to_owned()));
+        ["systemctl", "is-active" | "status", unit] => {
+            return Some(("health-unit", service(unit)?));
         }
-        ["nc", "-z" | "-zv" | "-vz", host, number] => return port((host, number)),
-        ["bash", "-c", text] => return port(text.strip_prefix("</dev/tcp/")?.split_once('/')?),
+        ["nc" | "ncat", "-z" | "-zv" | "-vz", host, number] => return port((host, number)),
+        ["bash", "-c", text] if text.starts_with('<') => {
+            return port(text.strip_prefix("</dev/tcp/")?.split_once('/')?);
+        }
+        ["sh" | "bash", "-c", text] => {
+            let plain = text.replace(" > /", " >/");
+            let plain = plain
+                .split(' ')
+                .filter(|word| !["", ">/dev/null", "2>/dev/null", "2>&1"].contains(word));
+            return built_in(line, &Vec::from_iter(plain.map(str::to_owned)));
+        }
         ["killall" | "pkill", "-0", name] | ["pidof" | "pgrep", name] | ["pgrep", "-x", name] => {
             line.note(&format!(
                 "if that is a systemd service, `health-unit: {name}` does without a script and root"
@@ -90,6 +97,32 @@ pub(super) fn built_in(line: &Directive, words: &[String]) -> Option<(&'static s
         _ => {}
     }
     None
+}
+
+/// Returns the name for `health-unit`, if systemctl takes this one for a service, and not for another unit or a process id.
+fn service(unit: &str) -> Option<String> {
+    let others = [
+        "automount",
+        "device",
+        "mount",
+        "path",
+        "scope",
+        "slice",
+        "socket",
+        "swap",
+        "target",
+        "timer",
+    ];
+    match unit.rsplit_once('.') {
+        _ if !is_name(&unit.replace('@', "")) || unit.parse::<u32>().is_ok() => None,
+        None | Some((_, "service")) => Some(unit.to_owned()),
+        Some((_, kind)) => (!others.contains(&kind)).then(|| format!("{unit}.service")),
+    }
+}
+
+/// Returns a line for the shell that runs exactly these words.
+pub(super) fn shell_line(words: &[String]) -> String {
+    Vec::from_iter(words.iter().map(|word| quoted(word))).join(" ")
 }
 
 pub(super) fn quoted(word: &str) -> String {
@@ -105,7 +138,7 @@ pub(super) fn quoted(word: &str) -> String {
 }
 
 /// Knows the usual ways to give a password to a client.
-fn has_password(command: &str) -> bool {
+pub(super) fn has_password(command: &str) -> bool {
     let words = Vec::from_iter(command.split([' ', '\t', '"', '\'']));
     let flags = [
         ("mysql", "-p"),

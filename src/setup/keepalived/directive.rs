@@ -5,7 +5,14 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::rc::Rc;
 
+use super::notes::{Difference, Note};
 use crate::cli::keepalived::advice;
+
+/// How those directives begin that only concern VRRP or keepalived itself, or do nothing unless another one uses them.
+const HARMLESS: &str = "accept advert_int auth debug enable_script_security garp_ global_tracking gna_ init_fail lvs_id \
+    max_auto_priority mcast_ notification_email router_id script_user smtp_connect_timeout smtp_server \
+    sync_group_tracking_weight unicast_ version vrrp_garp_ vrrp_gna_ vrrp_mcast_ vrrp_script vrrp_skip_check_adv_addr \
+    vrrp_track_ vrrp_version";
 
 /// The words of a line, and the block behind them. The file itself is one without words.
 #[derive(Default)]
@@ -16,7 +23,7 @@ pub(super) struct Directive {
     line: usize,
     /// How many of its words are accounted for.
     taken: Cell<usize>,
-    notes: RefCell<BTreeSet<String>>,
+    notes: RefCell<BTreeSet<(Option<Difference>, String)>>,
     problems: RefCell<BTreeSet<String>>,
 }
 
@@ -107,10 +114,23 @@ impl Directive {
     }
 
     pub(super) fn note(&self, text: &str) {
-        self.notes.borrow_mut().insert(text.to_owned());
+        self.notes.borrow_mut().insert((None, text.to_owned()));
     }
 
-    /// Says why it is not carried over.
+    /// Says what works differently than under keepalived.
+    pub(super) fn warn(&self, difference: Difference, text: &str) {
+        self.notes
+            .borrow_mut()
+            .insert((Some(difference), text.to_owned()));
+    }
+
+    /// Says why it is not carried over, although it would be missed.
+    pub(super) fn lose(&self, why: &str) {
+        self.take(usize::MAX)
+            .warn(Difference::Lost, &format!("left out: {why}"));
+    }
+
+    /// Says why it is not needed.
     pub(super) fn leave(&self, why: &str) {
         self.take(usize::MAX).note(&format!("left out: {why}"));
     }
@@ -125,42 +145,57 @@ impl Directive {
         self.refuse(&format!("`{name:.80}` is a placeholder; fill it in"));
     }
 
-    /// Returns the notes on its block in the file's order, or else the problems.
-    pub(super) fn report(&self) -> Result<Vec<String>, String> {
+    /// Returns the notes on its block and the problems, in the file's order.
+    pub(super) fn report(&self) -> (Vec<Note>, Vec<String>) {
         let (mut notes, mut problems) = (Vec::new(), Vec::new());
         self.collect(&mut notes, &mut problems);
-        if problems.is_empty() {
-            Ok(notes)
-        } else {
-            Err(problems.join("\n"))
+        (notes, problems)
+    }
+
+    fn collect(&self, notes: &mut Vec<Note>, problems: &mut Vec<String>) {
+        let is_list = ["virtual_", "track_", "group"]
+            .iter()
+            .any(|start| self.word(0).starts_with(start));
+        for line in &self.block {
+            line.account_for_the_rest();
+            let name = if is_list { self.name() } else { line.name() };
+            let place = printable(&format!("{}:{}: {name:.40}", line.file, line.line));
+            notes.extend(
+                line.notes
+                    .take()
+                    .into_iter()
+                    .map(|(difference, text)| Note {
+                        difference,
+                        place: place.clone(),
+                        text: printable(&text),
+                    }),
+            );
+            problems.extend(
+                line.problems
+                    .take()
+                    .iter()
+                    .map(|why| format!("{place}: {}", printable(why))),
+            );
+            if line.taken.get() > 0 {
+                line.collect(notes, problems);
+            }
         }
     }
 
-    fn collect(&self, notes: &mut Vec<String>, problems: &mut Vec<String>) {
-        let is_list = ["virtual_", "track_", "group"]
-            .iter()
-            .any(|it| self.word(0).starts_with(it));
-        for it in &self.block {
-            let taken = it.taken.get();
-            if taken == 0 && is_placeholder(it.word(0)) {
-                it.refuse_placeholder(it.word(0).split('=').next().unwrap_or_default());
-            } else if taken == 0 {
-                let block = if it.block.is_empty() {
-                    ""
-                } else {
-                    ", with its block"
-                };
-                it.note(&format!("left out{block}: {}", it.advice()));
-            } else if taken < it.words.len() {
-                it.note(&format!("left out from word {} on: a directive needs a line of its own, and a command needs quotes", taken + 1));
+    /// Says what becomes of the words that nobody has taken. An unknown directive counts as a loss.
+    fn account_for_the_rest(&self) {
+        let (name, advice) = (self.name(), self.advice());
+        match self.taken.get() {
+            0 if is_placeholder(self.word(0)) => self.refuse_placeholder(self.word(0).split('=').next().unwrap_or_default()),
+            0 if HARMLESS.split(' ').any(|start| name.starts_with(start)) => {
+                self.note(&format!("left out: {}", advice.unwrap_or("it is not needed")));
             }
-            let name = if is_list { self.name() } else { it.name() };
-            let line = |text| printable(&format!("{}:{}: {name:.40}: {text}", it.file, it.line));
-            notes.extend(it.notes.take().into_iter().map(line));
-            problems.extend(it.problems.take().into_iter().map(line));
-            if taken > 0 {
-                it.collect(notes, problems);
+            0 => {
+                let advice = advice.unwrap_or("vip-elector has nothing like it here; check that you can do without it");
+                self.warn(Difference::Lost, &format!("every `{name:.40}` is left out: {advice}"));
             }
+            taken if taken < self.words.len() => self.warn(Difference::Lost, &format!("left out from word {} on: a directive needs a line of its own, and a command needs quotes", taken + 1)),
+            _ => {}
         }
     }
 
@@ -175,15 +210,17 @@ impl Directive {
             .unwrap_or("this line")
     }
 
-    fn advice(&self) -> &str {
-        match (self.name(), advice(self.name())) {
-            ("vrrp_script", _) if self.words.len() == 1 => {
+    fn advice(&self) -> Option<&str> {
+        Some(match self.name() {
+            "vrrp_script" if self.words.len() == 1 => {
                 "it has no name; give it the one in `track_script`"
             }
-            ("vrrp_script", _) => "no `track_script` puts it to use",
-            (_, Some(advice)) => advice.once_left_out,
-            (_, None) => "vip-elector has nothing like it here; check that you can do without it",
-        }
+            "vrrp_script" | "vrrp_track_process" => "no instance puts it to use",
+            "track_file" | "track_bfd" => {
+                "the address stays on a host on which this check fails; write a `health-command`"
+            }
+            name => advice(name)?.once_left_out,
+        })
     }
 }
 

@@ -8,6 +8,7 @@ use std::{io, mem};
 use vip_base::encoding::decode;
 
 use super::directive::{Directive, printable};
+use super::notes::Difference;
 
 /// The size of all files together, with what their variables stand for.
 pub(super) const MOST_BYTES: usize = 1024 * 1024;
@@ -25,21 +26,43 @@ pub(super) trait Files {
     fn find(&mut self, folder: &Path, pattern: &str) -> io::Result<Vec<PathBuf>>;
 }
 
-/// Parses a file for the host of this name. It stops at a mistake, because what follows one has no certain meaning.
+/// The host that a file is read for. Names end before their first dot.
+#[derive(Default)]
+pub(super) struct Host {
+    name: String,
+    /// The names that `init` was given. They need not be the host names, which keepalived goes by.
+    site: Vec<String>,
+    is_elsewhere: bool,
+}
+
+impl Host {
+    pub(super) fn local(name: &str) -> Self {
+        Self::of_site(name, &[], name)
+    }
+
+    pub(super) fn of_site(name: &str, site: &[&str], local: &str) -> Self {
+        let short = |name: &str| name.split('.').next().unwrap_or_default().to_owned();
+        Self {
+            name: short(name),
+            site: site.iter().copied().map(short).collect(),
+            is_elsewhere: short(name) != short(local),
+        }
+    }
+}
+
+/// Parses a file. It stops at a mistake, because what follows one has no certain meaning.
 pub(super) fn parse(
     path: &Path,
     bytes: &[u8],
-    host: &str,
+    host: Host,
     files: Option<&mut dyn Files>,
 ) -> Result<Directive, String> {
     let mut parser = Parser {
-        host: host.to_owned(),
+        variables: [("_INSTANCE".to_owned(), host.name.clone())].into(),
+        host,
         files,
         ..Parser::default()
     };
-    parser
-        .variables
-        .insert("_INSTANCE".to_owned(), host.to_owned());
     let mut result = parser.file(path, bytes, 0);
     if result.is_ok()
         && let Some((_, at)) = parser.outer.pop()
@@ -57,7 +80,7 @@ type Place = (Rc<str>, usize);
 
 #[derive(Default)]
 struct Parser<'a> {
-    host: String,
+    host: Host,
     files: Option<&'a mut dyn Files>,
     variables: BTreeMap<String, String>,
     at: Place,
@@ -105,17 +128,20 @@ impl Parser<'_> {
             .strip_prefix('@')
             .filter(|it| !it.contains(['@', '$']))
         {
-            let counts = name
-                .strip_prefix('^')
-                .map_or(name == self.host, |it| it != self.host);
+            let named = name.trim_start_matches('^');
+            let counts = (named == self.host.name) != name.starts_with('^');
+            if !self.host.site.is_empty() && !self.host.site.iter().any(|host| host == named) {
+                let text = format!(
+                    "no --host is called {named}; if that is one of them, give it this name"
+                );
+                self.remark(first)?.warn(Difference::Lost, &text);
+            }
             let what = if counts { "read" } else { "left out" };
-            self.remark(
-                first,
-                &format!(
-                    "{what}, because this host is {}; import the file on each host",
-                    self.host
-                ),
-            )?;
+            let text = format!(
+                "{what}, because this host is {}; import the file on each host",
+                self.host.name
+            );
+            self.remark(first)?.note(&text);
             return self.line(if counts { rest } else { "" }, folder, depth + 1);
         }
         if let Some((name, value)) = line.strip_prefix('$').and_then(|it| it.split_once('='))
@@ -152,7 +178,9 @@ impl Parser<'_> {
                 None => Some(part.split_at(part.find([' ', '\t', ',', ')']).unwrap_or(part.len()))),
             };
             let value = variable.and_then(|(name, rest)| match name {
-                "_PWD" if folder.is_absolute() => Some(format!("{}{rest}", folder.display())),
+                "_PWD" if folder.is_absolute() && !self.host.is_elsewhere => {
+                    Some(format!("{}{rest}", folder.display()))
+                }
                 _ => Some(format!("{}{rest}", self.variables.get(name)?)),
             });
             self.spend(value.as_ref().map_or(0, String::len), 0)?;
@@ -170,8 +198,10 @@ impl Parser<'_> {
         let paths = self.files()?.find(folder, pattern);
         let paths =
             paths.map_err(|error| format!("include: cannot look for {pattern}: {error}"))?;
-        if paths.is_empty() {
-            self.remark("include", &format!("no file matches {pattern}; if keepalived's host has some, import the file there"))?;
+        if self.host.is_elsewhere && (paths.is_empty() || pattern.starts_with('/')) {
+            self.remark("include")?.warn(Difference::Lost, &format!("{pattern} was looked for on this machine; copy each host's files beside its keepalived.conf, and name them by a relative path"));
+        } else if paths.is_empty() {
+            self.remark("include")?.warn(Difference::Lost, &format!("no file matches {pattern}; if keepalived's host has some, import the file there"));
         }
         let at = self.at.clone();
         for path in paths {
@@ -217,11 +247,10 @@ impl Parser<'_> {
         Ok(())
     }
 
-    fn remark(&mut self, name: &str, text: &str) -> Result<(), String> {
-        let remark = self.directive(vec![name.to_owned()])?;
-        remark.take(1).note(text);
+    fn remark(&mut self, name: &str) -> Result<&Directive, String> {
+        let (remark, position) = (self.directive(vec![name.to_owned()])?, self.remarks.len());
         self.remarks.push(remark);
-        Ok(())
+        Ok(self.remarks[position].take(1))
     }
 
     fn directive(&mut self, words: Vec<String>) -> Result<Directive, String> {
@@ -286,7 +315,8 @@ fn words(rest: &mut &str) -> Result<Vec<String>, String> {
 }
 
 /// Takes a word, without its quotes. keepalived does this twice: to a line, where backslashes stay, and to the command in it.
-/// Returns `None` for an open quote, or an escape that stands for a number or a rare control character.
+/// Returns `None` for an open quote, and for an escape that is more than its letter: up to 2.3.0, keepalived also resolves
+/// those in the line, and so reads the command differently.
 pub(super) fn word(rest: &mut &str, is_line: bool) -> Option<String> {
     let (mut word, mut quote) = (String::new(), None);
     loop {
@@ -306,10 +336,8 @@ pub(super) fn word(rest: &mut &str, is_line: bool) -> Option<String> {
             }
             (Some('\\'), _) if is_line => word.extend(['\\'].into_iter().chain(letters.next())),
             (Some('\\'), _) => word.push(match letters.next()? {
-                'n' => '\n',
-                'r' => '\r',
-                't' => '\t',
-                '0'..='7' | 'a' | 'b' | 'c' | 'E' | 'f' | 'v' | 'x' => return None,
+                '"' | '\'' | '\\' | ' ' | '\t' | '0'..='7' => return None,
+                'a' | 'b' | 'c' | 'E' | 'f' | 'n' | 'r' | 't' | 'v' | 'x' => return None,
                 other => other,
             }),
             (Some('\''), None) if is_line && !letters.as_str().contains('\'') => word.push('\''),

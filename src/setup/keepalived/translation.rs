@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 
 use super::super::group::{Group, is_name};
 use super::directive::{Directive, duration};
-use super::scripts::Scripts;
+use super::notes::Difference;
+use super::scripts::{Inspect, OWNER, Scripts, priority};
 
 /// As many as a network has router ids.
 const MOST_INSTANCES: usize = 255;
@@ -18,7 +19,11 @@ const MOST_ITEMS: usize = 2000;
 type Objections<'a> = &'a dyn Fn(&Group) -> Vec<String>;
 
 /// Returns the groups of a file. They only count if its report has no problem.
-pub(super) fn groups(root: &Directive, objections: Objections<'_>) -> Vec<Group> {
+pub(super) fn groups(
+    root: &Directive,
+    objections: Objections<'_>,
+    inspect: Inspect<'_>,
+) -> Vec<Group> {
     let mut free = Vec::from_iter(root.all("vrrp_instance").map(|it| it.take(2)));
     let mut items = free
         .iter()
@@ -53,11 +58,13 @@ pub(super) fn groups(root: &Directive, objections: Objections<'_>) -> Vec<Group>
     // Positions decide names and ports, and another host's file may have another order.
     sets.sort_by_key(|parts| parts.last().map(|it| it.word(1)));
     let mut translation = Translation {
-        scripts: root
-            .all("vrrp_script")
+        defined: root
+            .block
+            .iter()
             .rev()
-            .map(|it| (it.word(1), it))
+            .map(|block| ((block.word(0), block.word(1)), block))
             .collect(),
+        inspect,
         globals: root.inside("global_defs").collect(),
         objections,
         is_alone: sets.len() == 1,
@@ -70,7 +77,8 @@ pub(super) fn groups(root: &Directive, objections: Objections<'_>) -> Vec<Group>
 }
 
 struct Translation<'a> {
-    scripts: BTreeMap<&'a str, &'a Directive>,
+    defined: BTreeMap<(&'a str, &'a str), &'a Directive>,
+    inspect: Inspect<'a>,
     globals: Vec<&'a Directive>,
     objections: Objections<'a>,
     is_alone: bool,
@@ -112,9 +120,12 @@ impl<'a> Translation<'a> {
         if !routes.is_empty() {
             group.options.push(("routes".to_owned(), routes.into()));
         }
-        let (priority, options) = self.election(first);
-        for other in instances.iter().filter(|it| self.election(it).1 != options) {
-            other.note("its priority, preemption or announcements differ from those of the group's first instance, which count");
+        let options = self.election(first);
+        for other in instances
+            .iter()
+            .filter(|other| self.election(other) != options)
+        {
+            other.warn(Difference::Lost, "its priority, preemption or announcements differ from those of the group's first instance, which count");
         }
         group.options.extend(
             options
@@ -122,27 +133,22 @@ impl<'a> Translation<'a> {
                 .map(|(key, value)| (key.to_owned(), value)),
         );
         let mut scripts = Scripts {
-            defined: &self.scripts,
+            defined: &self.defined,
             parts,
             script_user: self.global("script_user"),
-            priority,
+            inspect: self.inspect,
             group: &mut group,
         };
         scripts.add_hooks();
-        let prefers = scripts.add_checks(&interfaces);
+        scripts.add_checks(&interfaces);
         // Without an address, a problem was reported.
         group.interface.as_ref()?;
         (self.objections)(&group)
             .iter()
             .for_each(|it| head.refuse(it));
-        if prefers {
-            group
-                .options
-                .push(("health-mode".to_owned(), "prefer".into()));
-        }
         for id in instances.iter().flat_map(|it| it.all("virtual_router_id")) {
             let key = group.trigger_key();
-            id.take(2).note(&format!("became `trigger-key: {key}`; all its hosts need that key, and no other group in the store may have it"));
+            id.take(2).note(&format!("became `trigger-key: {key}`"));
         }
         Some(group)
     }
@@ -189,7 +195,7 @@ impl<'a> Translation<'a> {
                 interfaces.push(interface);
             }
             if let Some(named) = named.filter(|it| !interfaces.contains(&it.word(1))) {
-                named.leave("no address is on it; `peer-listen` puts the heartbeats there, and `health-interface` tracks it");
+                named.lose("no address is on it; `peer-listen` puts the heartbeats there, and `health-interface` tracks it");
             }
         }
         if !further.is_empty() {
@@ -224,10 +230,13 @@ impl<'a> Translation<'a> {
             words.next();
         }
         if !others.is_empty() {
-            line.note(&format!(
-                "`{}` is left out: a line has one address, with `dev` and `label`",
-                others.join(" ")
-            ));
+            line.warn(
+                Difference::Lost,
+                &format!(
+                    "`{}` is left out: a line has one address, with `dev` and `label`",
+                    others.join(" ")
+                ),
+            );
         }
         if interface.is_none() {
             line.refuse("the address has no interface; add `dev NAME`");
@@ -242,21 +251,16 @@ impl<'a> Translation<'a> {
         Some((ip, interface, label))
     }
 
-    /// Returns an instance's priority, and the options that say who leads and how that is announced.
-    fn election(&self, instance: &Directive) -> (i64, Vec<(&'static str, Value)>) {
-        let state = instance.last("state");
-        let is_owner = state.is_some_and(|it| it.word(1) == "MASTER");
-        let priority = instance
-            .last("priority")
-            .and_then(|it| it.number(1, 1..=255))
-            .unwrap_or(if is_owner { 255 } else { 100 });
+    /// Returns the options that say who leads and how that is announced.
+    fn election(&self, instance: &Directive) -> Vec<(&'static str, Value)> {
+        let (state, priority) = (instance.last("state"), priority(instance));
         let mut options = vec![("priority", priority.into())];
         state.inspect(|it| {
             it.leave("the first healthy host leads, and `priority` says who is next")
         });
         let is_master = state
             .and_then(|it| it.value(1))
-            .map_or(priority == 255, |it| it == "MASTER");
+            .map_or(priority == OWNER, |it| it == "MASTER");
         let switches = instance
             .block
             .iter()
@@ -264,20 +268,22 @@ impl<'a> Translation<'a> {
         let stays = Vec::from_iter(switches.map(|it| it.take(1)))
             .pop()
             .filter(|it| it.word(0) == "nopreempt");
-        let preempts = stays.is_none() || is_master || priority == 255;
+        let preempts = stays.is_none() || is_master || priority == OWNER;
         let mut delay = instance.last("preempt_delay");
-        if let Some(delay) = delay.take_if(|_| is_master || !preempts) {
-            delay.leave("keepalived ignores it with `state MASTER` or `nopreempt`");
+        let is_strict = match instance.last("strict_mode") {
+            Some(line) => !["off", "false", "no"].contains(&line.word(1)),
+            None => self.global("vrrp_strict").is_some(),
+        };
+        if let Some(delay) = delay.take_if(|_| is_master || is_strict || !preempts) {
+            delay.leave("keepalived ignores it with `state MASTER`, `vrrp_strict` or `nopreempt`");
         }
+        // As under keepalived, the host that returns decides. With `preempt`, the leader would.
         if preempts {
-            stays.inspect(|it| it.leave("keepalived ignores it with `state MASTER` or priority 255; remove `preempt` on all hosts to let the address stay"));
-            options.push(("preempt", true.into()));
+            stays.inspect(|line| line.leave("keepalived ignores it with `state MASTER` or priority 255; remove `reclaim-after` to let the address stay"));
             options.push((
-                "preempt-delay",
+                "reclaim-after",
                 duration(delay.and_then(Directive::time).unwrap_or(0)).into(),
             ));
-        } else {
-            stays.inspect(|it| it.note("here the leader decides whether it hands over, so leave `preempt` out on all hosts"));
         }
         let garp = |name| {
             instance
@@ -288,7 +294,7 @@ impl<'a> Translation<'a> {
         options.extend(count.map(|it| ("announce-count", it.max(1).into())));
         let refresh = garp("garp_master_refresh").and_then(Directive::time);
         options.extend(refresh.map(|it| ("announce-refresh", duration(it).into())));
-        (priority, options)
+        options
     }
 
     fn global(&self, name: &str) -> Option<&'a Directive> {
@@ -304,7 +310,7 @@ impl<'a> Translation<'a> {
             options: vec![(key.to_owned(), value.into())],
             ..Group::default()
         });
-        objections.iter().for_each(|it| line.leave(it));
+        objections.iter().for_each(|why| line.lose(why));
         objections.is_empty()
     }
 }

@@ -35,11 +35,12 @@ fn init_writes_the_same_files() {
                 &["/site/token", "/site/ca", "/certificate", "/key"],
             ),
         ] {
-            assert_same(
-                &json(&folder.join(name)),
-                release.json(&format!("setup/{name}")),
-                random,
+            // 0.4 let the leader decide about preemption, where keepalived lets the standby.
+            let then = release.json(&format!("setup/{name}")).to_string().replace(
+                r#"["preempt",true],["preempt-delay","#,
+                r#"["reclaim-after","#,
             );
+            assert_same(&json(&folder.join(name)), then.parse().unwrap(), random);
         }
     }
 }

@@ -1,0 +1,151 @@
+//! Driver: gives the machines of `init` their groups, from its flags or from keepalived's files.
+
+use std::collections::BTreeSet;
+
+use super::group::Group;
+use super::keepalived::{self, Difference, Import};
+use super::site::Site;
+use crate::cli::setup::Init;
+
+const SERVICE_CHECKS: [&str; 4] = ["health-unit", "health-port", "health-url", "health-command"];
+
+/// Adds the new groups to each machine. Returns the warnings, and the problems.
+pub(super) fn add(
+    site: &mut Site,
+    flags: &Init,
+    are_all_named: bool,
+) -> (Vec<String>, Vec<String>) {
+    let (mut warnings, mut problems) = (Vec::new(), Vec::new());
+    let hosts = site.all().filter(|machine| !machine.is_witness);
+    let hosts = Vec::from_iter(hosts.map(|host| host.name.as_str()));
+    if are_all_named && ![0, 1, hosts.len()].contains(&flags.from.len()) {
+        problems.push("give --from once, or once for each --host, in their order".to_owned());
+    }
+    let mut lists = imported(flags, &hosts, &mut warnings, &mut problems);
+    lists.extend(typed(flags, &mut problems).map(|group| vec![group]));
+    for group in lists.iter_mut().flatten() {
+        group.name = flags.name.as_ref().unwrap_or(&group.name).clone();
+        group.interface = flags.interface.clone().or_else(|| group.interface.take());
+        for (option, value) in flags.health() {
+            group.options.retain(|(key, _)| key != option);
+            group.options.push((option.to_owned(), value.into()));
+        }
+        let unchecked = format!(
+            "note: {} has no health check of its service, so it stays on a host whose service has stopped",
+            group.ip
+        );
+        if SERVICE_CHECKS.iter().all(|key| group.option(key).is_none())
+            && !warnings.contains(&unchecked)
+        {
+            warnings.push(unchecked);
+        }
+    }
+    if let Some(first) = lists.first() {
+        // Under two names, one address would have two leaders.
+        if lists.iter().any(|list| addresses(list) != addresses(first)) {
+            problems.push("the hosts' files differ in the names of their instances or in their addresses; make those the same".to_owned());
+        }
+        let mut of_hosts = lists.iter();
+        for machine in site.all_mut() {
+            match machine.is_witness {
+                true => machine.groups.extend(first.iter().map(for_witness)),
+                false => machine
+                    .groups
+                    .extend_from_slice(of_hosts.next().unwrap_or(first)),
+            }
+        }
+    }
+    (warnings, problems)
+}
+
+/// Returns the groups of each host.
+fn imported(
+    flags: &Init,
+    hosts: &[&str],
+    warnings: &mut Vec<String>,
+    problems: &mut Vec<String>,
+) -> Vec<Vec<Group>> {
+    let mut imports = Vec::new();
+    for (host, file) in hosts.iter().zip(flags.from.iter().cycle()) {
+        match keepalived::import_for(file, host, hosts) {
+            Ok(import) => imports.push(import),
+            Err(error) => {
+                let error = format!("{error:#}");
+                problems.extend(
+                    error
+                        .lines()
+                        .skip(error.contains('\n').into())
+                        .map(str::to_owned),
+                );
+            }
+        }
+    }
+    let (changes, _) = keepalived::apart(imports.iter().flat_map(|import| &import.notes));
+    warnings.extend(changes.iter().map(|change| format!("warning: {change}")));
+    if flags.from.len() == 1
+        && matches!(&imports[..], [one, other, ..] if one.groups == other.groups)
+    {
+        warnings.push("warning: all hosts get the priority, interface and commands of this one file; to keep their own, give --from once for each --host".to_owned());
+    }
+    imports.into_iter().map(with_warnings).collect()
+}
+
+/// `join` repeats the warnings. It finds out by itself whether the daemon runs as root, and what keepalived runs at its stop.
+fn with_warnings(Import { mut groups, notes }: Import) -> Vec<Group> {
+    let (mut changes, _) = keepalived::apart(&notes);
+    changes
+        .retain(|change| !matches!(change.difference, Some(Difference::Root | Difference::Stop)));
+    if let Some(first) = groups.first_mut() {
+        first.warnings = changes.iter().map(ToString::to_string).collect();
+    }
+    groups
+}
+
+fn typed(flags: &Init, problems: &mut Vec<String>) -> Option<Group> {
+    let has_none = flags.ip.is_empty() && flags.from.is_empty();
+    let describes_a_group =
+        flags.name.is_some() || flags.interface.is_some() || flags.health().next().is_some();
+    if has_none && flags.update.is_none() {
+        problems.push("name the virtual IP with --ip, or keepalived's file with --from".to_owned());
+    } else if has_none && describes_a_group {
+        problems.push("--name, --interface and --health-* belong to a new --ip; to change an installed one, edit its file in /etc/vip-elector".to_owned());
+    }
+    if let Some(bare) = flags.ip.iter().find(|ip| !ip.contains('/')) {
+        problems.push(format!(
+            "--ip {bare}: add the prefix length of its network, as in 192.0.2.10/24"
+        ));
+    }
+    let (ip, more) = flags.ip.split_first()?;
+    Some(Group {
+        name: "vip".to_owned(),
+        ip: ip.clone(),
+        options: Vec::from_iter((!more.is_empty()).then(|| ("addresses".to_owned(), more.into()))),
+        ..Group::default()
+    })
+}
+
+/// Returns each imported address with the name of its group. Their order, interfaces and labels may differ between hosts.
+fn addresses(groups: &[Group]) -> BTreeSet<(&str, &str)> {
+    let all = groups.iter().flat_map(|group| {
+        let more = group.option("addresses").and_then(|list| list.as_array());
+        let more = more
+            .into_iter()
+            .flatten()
+            .filter_map(|address| address["ip"].as_str());
+        more.chain([group.ip.as_str()])
+            .map(|ip| (group.name.as_str(), ip))
+    });
+    all.collect()
+}
+
+fn for_witness(group: &Group) -> Group {
+    let mut group = Group {
+        runs_as_root: false,
+        warnings: Vec::new(),
+        ..group.clone()
+    };
+    group
+        .options
+        .retain(|(key, _)| ["addresses", "lock-delay"].contains(&key.as_str()));
+    group
+}

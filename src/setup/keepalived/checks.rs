@@ -1,0 +1,305 @@
+//! Pure: turns what the instances of a group track into health checks.
+
+use std::collections::BTreeSet;
+
+use super::command::{arguments, built_in};
+use super::directive::{Directive, duration};
+use super::notes::Difference;
+use super::process;
+use super::scripts::{OWNER, Scripts, priority};
+
+const COMMAND: &str = "health-command";
+
+struct Check<'a> {
+    line: &'a Directive,
+    key: &'static str,
+    value: String,
+    is_weighted: bool,
+    /// keepalived has none for an interface.
+    timing: Option<Timing>,
+}
+
+/// The times are in milliseconds.
+#[derive(Clone, Copy, PartialEq)]
+struct Timing {
+    interval: i64,
+    timeout: i64,
+    fall: i64,
+    rise: i64,
+}
+
+const DEFAULT_TIMING: Timing = Timing {
+    interval: 1000,
+    timeout: 1000,
+    fall: 1,
+    rise: 1,
+};
+
+/// keepalived needs no time to see a process, so a busy machine must not fail that check.
+const PROCESS_TIMEOUT: i64 = 10_000;
+
+#[derive(Clone, Copy, Default)]
+struct Weight {
+    is_set: bool,
+    is_reversed: bool,
+}
+
+impl<'a> Scripts<'a> {
+    /// Adds the checks of a group whose addresses are on these interfaces.
+    pub(super) fn add_checks(&mut self, interfaces: &[&str]) {
+        let mut checks = Vec::new();
+        for part in self.parts {
+            checks.extend(
+                part.inside("track_interface")
+                    .filter_map(|line| self.interface(part, line, interfaces)),
+            );
+            checks.extend(
+                part.inside("track_script")
+                    .filter_map(|line| self.script(part, line)),
+            );
+            checks.extend(
+                part.inside("track_process")
+                    .filter_map(|line| self.process(part, line)),
+            );
+        }
+        let timing = shared_timing(&checks);
+        // Of a check that is tracked twice, the line without a weight counts.
+        checks.sort_by_key(|check| check.is_weighted);
+        let mut seen = BTreeSet::new();
+        checks.retain(|check| seen.insert((check.key, check.value.clone())));
+
+        let of = |key| checks.iter().filter(move |check| check.key == key);
+        for key in ["health-unit", "health-port", "health-interface", COMMAND] {
+            match &Vec::from_iter(of(key).map(|check| check.value.as_str()))[..] {
+                [] => {}
+                [value] => self.set(key, *value),
+                // Each runs even after another has failed, because many a script also restarts its service.
+                all if key == COMMAND => self.set(
+                    key,
+                    format!("ok=true; {} || ok=false; $ok", all.join(" || ok=false; ")),
+                ),
+                all => self.set(key, all),
+            }
+        }
+        if !checks.is_empty() {
+            let in_a_row = of(COMMAND)
+                .filter_map(|check| Some(check.timing?.timeout))
+                .sum();
+            self.set("health-interval", duration(timing.interval));
+            self.set("health-timeout", duration(timing.timeout.max(in_a_row)));
+            self.set("health-fall", timing.fall);
+            self.set("health-rise", timing.rise);
+        }
+        for Check { line, .. } in checks.iter().filter(|check| check.is_weighted) {
+            if checks.len() > 1 {
+                line.refuse("it has a weight, and is not the only check. Here all checks pass or fail as one, so a minor one could hide a dead service or stop all hosts. In a copy of the file, write `weight 0` on this line if the service needs this check, or else delete the line");
+            } else {
+                line.warn(Difference::Weight, "its weight became `health-mode: prefer`: a host that fails hands over to one that passes, whatever priorities, `nopreempt` and `preempt_delay` say");
+                self.set("health-mode", "prefer");
+            }
+        }
+    }
+
+    fn interface(&self, part: &Directive, line: &'a Directive, own: &[&str]) -> Option<Check<'a>> {
+        let name = line.value(0)?;
+        let mut weight = Weight::default().unless_in(line, 1);
+        if own.contains(&name) {
+            line.leave("a host never leads while the interface of an address is down");
+            return None;
+        }
+        weight.is_set &= !self.syncs_without_weights(part);
+        let is_weighted = self.is_weighted(part, line, weight)?;
+        if weight.is_reversed {
+            line.refuse("an interface cannot be tracked with `reverse`; track a script that fails while it is up");
+        }
+        Some(Check {
+            line,
+            key: "health-interface",
+            value: name.to_owned(),
+            is_weighted,
+            timing: None,
+        })
+    }
+
+    fn script(&mut self, part: &Directive, line: &'a Directive) -> Option<Check<'a>> {
+        let (block, script, weight) = self.definition(line, "vrrp_script", "script")?;
+        let is_weighted = self.is_weighted(part, line, weight)?;
+        block.take(2);
+        let time = |name| block.last(name)?.time().filter(|time| *time > 0);
+        let count = |name| block.last(name)?.number(1, 1..=100);
+        let interval = time("interval").unwrap_or(DEFAULT_TIMING.interval);
+        let timing = Some(Timing {
+            interval,
+            timeout: time("timeout").unwrap_or(interval),
+            fall: count("fall").unwrap_or(1),
+            rise: count("rise").unwrap_or(1),
+        });
+        let words = arguments(script)?;
+        let (key, value) = match built_in(script, &words).filter(|_| !weight.is_reversed) {
+            Some((key, value)) => {
+                script.note(&format!(
+                    "became `{key}`, which asks the same without a script"
+                ));
+                block
+                    .all("user")
+                    .for_each(|user| user.leave("no script is run"));
+                (key, value)
+            }
+            None => {
+                (self.inspect)(script, &words);
+                (
+                    COMMAND,
+                    self.command(script, &words, block.last("user").map(|user| (user, 1))),
+                )
+            }
+        };
+        Some(
+            Check {
+                line,
+                key,
+                value,
+                is_weighted,
+                timing,
+            }
+            .reversed_if(weight.is_reversed),
+        )
+    }
+
+    fn process(&mut self, part: &Directive, line: &'a Directive) -> Option<Check<'a>> {
+        let (block, process, weight) = self.definition(line, "vrrp_track_process", "process")?;
+        let value = process::command(block.take(2), process)?;
+        let tries = |name| {
+            let delay = block.last(name).or_else(|| block.last("delay"));
+            1 + (delay.and_then(Directive::time).unwrap_or(0) + 999) / 1000
+        };
+        let timing = Some(Timing {
+            timeout: PROCESS_TIMEOUT,
+            fall: tries("terminate_delay"),
+            rise: tries("fork_delay"),
+            ..DEFAULT_TIMING
+        });
+        process.note("became a `health-command`; if that is a systemd service, `health-unit` does without root");
+        self.need_root(process);
+        // keepalived drops no process for its weight.
+        let is_weighted = weight.is_set && (is_instance(part) || !self.has_owner());
+        Some(
+            Check {
+                line,
+                key: COMMAND,
+                value,
+                is_weighted,
+                timing,
+            }
+            .reversed_if(weight.is_reversed),
+        )
+    }
+
+    /// Returns the block that a line tracks, what that block runs or looks for, and the weight.
+    fn definition(
+        &self,
+        line: &'a Directive,
+        kind: &'static str,
+        what: &'static str,
+    ) -> Option<(&'a Directive, &'a Directive, Weight)> {
+        let name = line.value(0)?;
+        let block = self.defined.get(&(kind, name)).copied();
+        if let Some(block) = block.filter(|block| block.block.len() > 100) {
+            block.refuse("it has too many lines; look for a missing `}`");
+            return None;
+        }
+        let Some((block, inner)) = block.and_then(|block| Some((block, block.last(what)?))) else {
+            line.lose(&format!("no `{kind} {name}` has a {what}, so this checks nothing; correct the name to have the check"));
+            return None;
+        };
+        let default = block
+            .last("weight")
+            .map(|own| Weight::default().unless_in(own, 0));
+        Some((block, inner, default.unwrap_or_default().unless_in(line, 1)))
+    }
+
+    /// Returns whether keepalived applies the weight, or `None` if it drops the whole check for it.
+    fn is_weighted(&self, part: &Directive, line: &Directive, weight: Weight) -> Option<bool> {
+        if !is_instance(part) {
+            return Some(weight.is_set && !self.has_owner());
+        }
+        if weight.is_set && (priority(part) == OWNER || self.syncs_without_weights(part)) {
+            line.lose("keepalived, too, ignores a check with a weight at priority 255 and in a sync group; remove the weight to have the check");
+            return None;
+        }
+        Some(weight.is_set)
+    }
+
+    fn has_owner(&self) -> bool {
+        self.parts
+            .iter()
+            .any(|part| is_instance(part) && priority(part) == OWNER)
+    }
+
+    fn syncs_without_weights(&self, part: &Directive) -> bool {
+        let sync = self
+            .parts
+            .last()
+            .filter(|last| is_instance(part) && !is_instance(last));
+        sync.is_some_and(|sync| {
+            !sync.block.iter().any(|line| {
+                ["sync_group_tracking_weight", "global_tracking"].contains(&line.word(0))
+            })
+        })
+    }
+}
+
+fn is_instance(part: &Directive) -> bool {
+    part.word(0) == "vrrp_instance"
+}
+
+/// Returns the shortest interval with the most patient of the other values, and says so where a check had others.
+fn shared_timing(checks: &[Check<'_>]) -> Timing {
+    let shared = checks
+        .iter()
+        .filter_map(|check| check.timing)
+        .reduce(|one, other| Timing {
+            interval: one.interval.min(other.interval),
+            timeout: one.timeout.max(other.timeout),
+            fall: one.fall.max(other.fall),
+            rise: one.rise.max(other.rise),
+        });
+    let shared @ Timing {
+        interval,
+        fall,
+        rise,
+        ..
+    } = shared.unwrap_or(DEFAULT_TIMING);
+    for check in checks
+        .iter()
+        .filter(|check| check.timing.unwrap_or(DEFAULT_TIMING) != shared)
+    {
+        check.line.warn(Difference::Timing, &format!("all checks now run every {}, with one timeout, fall {fall} and rise {rise}; see that this suits each", duration(interval)));
+    }
+    shared
+}
+
+impl Check<'_> {
+    fn reversed_if(mut self, is_reversed: bool) -> Self {
+        if is_reversed && let Some(timing) = &mut self.timing {
+            self.value.insert_str(0, "! ");
+            std::mem::swap(&mut timing.fall, &mut timing.rise);
+        }
+        self
+    }
+}
+
+impl Weight {
+    /// Takes `weight N [reverse]`, if the line has that at this position.
+    fn unless_in(self, line: &Directive, at: usize) -> Self {
+        if line.word(at) != "weight" {
+            return self;
+        }
+        Self {
+            is_set: line.number(at + 1, -254..=254) != Some(0),
+            is_reversed: match line.word(at + 2) {
+                "reverse" | "noreverse" => line.value(at + 2) == Some("reverse"),
+                _ => self.is_reversed,
+            },
+        }
+    }
+}

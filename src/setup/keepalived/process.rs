@@ -1,0 +1,50 @@
+//! Pure: turns a `vrrp_track_process` into a command that counts the same processes.
+
+use super::command::{has_password, quoted};
+use super::directive::Directive;
+
+/// `line` is the block's `process`.
+pub(super) fn command(block: &Directive, line: &Directive) -> Option<String> {
+    if has_password(&line.words.join(" ")) {
+        line.refuse("it seems to contain a password, which `status` and the log would show; use `param_match` and leave it out");
+        return None;
+    }
+    let words: Option<Vec<_>> = (1..line.words.len().max(2))
+        .map(|at| line.value(at))
+        .collect();
+    let pattern = escaped(&words?.join(" "));
+    let has_parameters = line.words.len() > 2;
+    let is_full = block
+        .last("full_command")
+        .map(|line| line.take(1))
+        .is_some();
+    let whole_line = |end| format!("pgrep -f {}", quoted(&format!("^{pattern}{end}")));
+    let list = match block.last("param_match").map(|line| line.take(2).word(1)) {
+        Some("initial") if has_parameters => whole_line(""),
+        Some("initial" | "partial") => whole_line("( |$)"),
+        Some(_) => whole_line("$"),
+        None if has_parameters => whole_line("$"),
+        None if is_full => whole_line("( |$)"),
+        // `pgrep -x` would count a zombie.
+        None => format!(
+            "grep -Els {} /proc/[0-9]*/stat",
+            quoted(&format!("^[0-9]+ [(]{pattern}[)] [^Z]"))
+        ),
+    };
+    let count = |name| block.last(name)?.number(1, 0..=65535);
+    let (least, most) = (count("quorum"), count("quorum_max"));
+    let too_many = most
+        .map(|most| format!(" || NR > {most}"))
+        .unwrap_or_default();
+    let least = least.unwrap_or_else(|| i64::from(most != Some(0)));
+    Some(format!(
+        "{list} | awk 'END {{ print NR, \"running\"; exit (NR < {least}{too_many}) }}'"
+    ))
+}
+
+fn escaped(text: &str) -> String {
+    let escape = |letter| r"\.[(){*+?|^$".contains(letter).then_some('\\');
+    text.chars()
+        .flat_map(|letter| escape(letter).into_iter().chain([letter]))
+        .collect()
+}
