@@ -32,6 +32,7 @@ mod hetzner;
 mod hidden_defects;
 mod history;
 mod hooks;
+mod imported;
 mod managed;
 mod many;
 mod members;
@@ -103,6 +104,7 @@ fn main() -> ExitCode {
         .chain(operate::trials())
         .chain(failover::trials())
         .chain(migration::trials())
+        .chain(imported::trials())
         .chain(mistakes::trials())
         .chain(old_holder::trials())
         .chain(stopping::trials())

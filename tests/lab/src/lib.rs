@@ -18,6 +18,7 @@ pub mod cluster;
 pub mod drill;
 pub mod exodus;
 pub mod machine;
+pub mod pair;
 pub mod process;
 pub mod scene;
 pub mod verdict;

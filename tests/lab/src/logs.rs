@@ -39,9 +39,9 @@ pub(crate) fn keep(cluster: &Cluster, name: &str) -> io::Result<PathBuf> {
     directory.canonicalize()
 }
 
-/// Makes a new directory for logs in `target/verdicts`, whose name begins with `prefix`.
-pub(crate) fn for_verdicts(prefix: &str) -> io::Result<PathBuf> {
-    let parent = target().join("verdicts");
+/// Makes a new directory for logs in `target/COMMAND`, whose name begins with `prefix`.
+pub(crate) fn fresh(command: &str, prefix: &str) -> io::Result<PathBuf> {
+    let parent = target().join(command);
     std::fs::create_dir_all(&parent)?;
     let directory = tempfile::Builder::new().prefix(prefix).tempdir_in(parent)?;
     directory.keep().canonicalize()

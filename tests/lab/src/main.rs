@@ -7,6 +7,7 @@ mod demo;
 mod fleet;
 mod growth;
 mod guest;
+mod imports;
 mod logs;
 mod mixed;
 mod pictures;
@@ -78,6 +79,9 @@ enum Command {
     /// Put a site into sound and unsound states, read the verdict, and take a machine away; fail if a
     /// verdict is wrong, or clients wait for longer than it said (about 15 minutes)
     Verdicts(verdicts::Arguments),
+    /// Run generated pairs of keepalived.conf under keepalived and, imported, under vip-elector; fail
+    /// if they differ in a way that the import has not named (about 6 minutes)
+    Imports(imports::Arguments),
     /// Run elections as fast as possible, and fail if anything grows with their number: memory,
     /// open files, threads, sessions, services, keys, or the log of an election
     #[command(after_help = soak::HELP)]
@@ -123,6 +127,7 @@ fn run(command: Command) -> anyhow::Result<bool> {
         Command::Mixed(arguments) => mixed(&arguments),
         Command::Silence(arguments) => silence(&arguments),
         Command::Verdicts(arguments) => verdicts(&arguments),
+        Command::Imports(arguments) => imports(&arguments),
         Command::Soak(arguments) => soak(&arguments),
         Command::Fleet(arguments) => fleet(&arguments),
         Command::Pictures(arguments) => pictures(&arguments).map(|()| true),
@@ -165,6 +170,11 @@ fn silence(arguments: &silence::Arguments) -> anyhow::Result<bool> {
 
 fn verdicts(arguments: &verdicts::Arguments) -> anyhow::Result<bool> {
     verdicts::run(arguments, &daemon(arguments.daemon.clone())?)
+}
+
+fn imports(arguments: &imports::Arguments) -> anyhow::Result<bool> {
+    let (_, daemon) = prepare(arguments.daemon.clone(), Store::Consul)?;
+    imports::run(arguments, &daemon)
 }
 
 fn soak(arguments: &soak::Arguments) -> anyhow::Result<bool> {

@@ -22,7 +22,7 @@ pub(super) fn run(minutes: u32, daemon: &Path) -> anyhow::Result<bool> {
         daemon: daemon.to_owned(),
         etcd: parts::etcd()?,
     };
-    let (screen, logs) = (Screen::new(), logs::for_verdicts("rest-")?);
+    let (screen, logs) = (Screen::new(), logs::fresh("verdicts", "rest-")?);
     screen.note(&format!("the logs: {}", logs.display()));
     sandbox::enter()?;
     runner::take_priority_of_units();

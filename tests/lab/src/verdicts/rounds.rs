@@ -141,7 +141,7 @@ fn play_here(seed: u64, number: u32, daemon: &Path, etcd: &Path) -> anyhow::Resu
         daemon: daemon.to_owned(),
         etcd: etcd.to_owned(),
     };
-    let logs = logs::for_verdicts(&format!("seed-{seed}-round-{number}-"))?;
+    let logs = logs::fresh("verdicts", &format!("seed-{seed}-round-{number}-"))?;
     sandbox::enter()?;
     runner::take_priority_of_units();
     let stalls = Stalls::watch()?;

@@ -1,0 +1,33 @@
+//! Tests that imported pairs behave as they do under keepalived. `cargo lab imports` plays many more.
+
+use std::path::Path;
+
+use libtest_mimic::{Failed, Trial};
+use vip_lab::pair::{self, Outcome};
+
+use crate::DAEMON;
+
+/// `nopreempt` on one host; a sync group with a long `preempt_delay`; a weight with every notify script.
+const SEEDS: [u32; 3] = [3, 14, 45];
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let name = "imported_pairs_differ_from_keepalived_only_as_the_import_says";
+    vec![
+        Trial::test(name, || {
+            let pairs = SEEDS.map(|seed| std::thread::spawn(move || compare(seed)));
+            let mut ends = pairs.map(std::thread::JoinHandle::join).into_iter();
+            ends.try_for_each(|end| end.map_err(|_| "a pair's thread panicked")?)
+        })
+        .with_ignored_flag(vip_lab::parts::keepalived().is_err()),
+    ]
+}
+
+fn compare(seed: u32) -> Result<(), Failed> {
+    let logs = Path::new("/run/imported").join(seed.to_string());
+    let why = match pair::play(seed, DAEMON.as_ref(), &logs) {
+        Ok(Outcome::Same | Outcome::Named(_)) => return Ok(()),
+        Ok(Outcome::Refused(why) | Outcome::Unnamed(why)) => why,
+        Err(error) => format!("{error:#}"),
+    };
+    Err(format!("{why}\nagain, with logs: cargo lab imports --seed {seed} --pairs 1").into())
+}
