@@ -6,3 +6,4 @@ pub mod orphans;
 pub(crate) mod output;
 pub mod privileges;
 pub(crate) mod reader;
+mod shell;

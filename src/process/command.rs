@@ -14,7 +14,7 @@ use tokio::sync::{AcquireError, Semaphore, SemaphorePermit};
 use tokio::task::spawn_blocking;
 
 use crate::process::orphans::OwnCommand;
-use crate::process::privileges;
+use crate::process::{privileges, shell};
 
 pub(crate) const SCRIPTS_DROP_IN: &str = "if it works by hand, the unit's sandbox is in its way: install the drop-in \
      /usr/share/doc/vip-elector/examples/vip-elector.service.d/scripts.conf, as its first lines say";
@@ -57,12 +57,9 @@ impl Running {
         command: &str,
         user: Option<(u32, u32)>,
     ) -> Result<(Self, pipe::Receiver), String> {
-        let mut shell = shell(command);
-        if let Some((user, group)) = user {
-            shell.uid(user).gid(group);
-        }
+        let mut shell = new_shell(user);
         let output = printing_into_a_pipe(&mut shell).map_err(no_pipe)?;
-        Ok((spawn_here(shell)?, output))
+        Ok((spawn_here(shell, command)?, output))
     }
 
     /// Starts the command from a thread that may block, with additional environment variables.
@@ -70,7 +67,7 @@ impl Running {
         command: &str,
         environment: &[(&'static str, String)],
     ) -> Result<(Self, pipe::Receiver), String> {
-        let mut shell = shell(command);
+        let mut shell = new_shell(None);
         for (name, value) in environment {
             shell.env(name, value);
         }
@@ -78,7 +75,7 @@ impl Running {
         // open files.
         let permit = START_PERMIT.acquire().await;
         let output = printing_into_a_pipe(&mut shell).map_err(no_pipe)?;
-        Ok((spawn(shell, permit).await?, output))
+        Ok((spawn(shell, command.to_owned(), permit).await?, output))
     }
 
     /// Waits until the shell itself has ended. Cancel safe.
@@ -120,16 +117,15 @@ pub(crate) fn sandbox_advice() -> Option<&'static str> {
     (is_in_unit && !privileges::are_kept()).then_some(SCRIPTS_DROP_IN)
 }
 
-fn shell(command: &str) -> Command {
-    let mut shell = Command::new("/bin/sh");
+fn new_shell(user: Option<(u32, u32)>) -> Command {
+    let mut shell = Command::new(shell::PATH);
+    if let Some((user, group)) = user {
+        shell.uid(user).gid(group);
+    }
     for variable in REMOVED_VARIABLES {
         shell.env_remove(variable);
     }
-    shell
-        .arg("-c")
-        .arg(command)
-        .stdin(Stdio::null())
-        .process_group(0);
+    shell.stdin(Stdio::null()).process_group(0);
     shell
 }
 
@@ -147,17 +143,19 @@ fn printing_into_a_pipe(shell: &mut Command) -> io::Result<pipe::Receiver> {
 /// caller stops waiting, the shell is killed as soon as it has started.
 async fn spawn(
     shell: Command,
+    command: String,
     permit: Result<SemaphorePermit<'static>, AcquireError>,
 ) -> Result<Running, String> {
     let spawned = spawn_blocking(move || {
         let _permit = permit;
-        spawn_here(shell)
+        spawn_here(shell, &command)
     })
     .await;
     spawned.map_err(|error| format!("cannot be started: {error}"))?
 }
 
-fn spawn_here(mut shell: Command) -> Result<Running, String> {
+fn spawn_here(mut shell: Command, command: &str) -> Result<Running, String> {
+    shell::pass(shell.as_std_mut(), command);
     let spawned = OwnCommand::start(|| {
         let child = shell.spawn()?;
         let id = child.id().and_then(|id| i32::try_from(id).ok());

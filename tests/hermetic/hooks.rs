@@ -299,3 +299,10 @@ async fn a_reload_names_other_hooks() {
     group.stands(HookKind::Standby, 2);
     group.shows("told", "leader 1\nother\n").await;
 }
+
+#[tokio::test]
+async fn a_hook_does_not_find_itself_in_the_command_line_of_its_shell() {
+    let group = Group::start("grep -c webd /proc/$$/cmdline >$d/found; true", GENEROUS);
+    group.stands(HookKind::Leader, 1);
+    group.shows("found", "0\n").await;
+}

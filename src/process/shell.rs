@@ -1,0 +1,111 @@
+//! Applier: gives a command to a shell in such a way that the command cannot find itself in the list of processes.
+//!
+//! `pgrep -f webd` would find `sh -c 'pgrep -f webd'`, and never fail.
+
+use std::path::Path;
+use std::process::Command;
+
+pub(super) const PATH: &str = "/bin/sh";
+
+/// Holds the command until the shell has read it. The name is in the list of processes, so it has no word that a check looks for.
+const VARIABLE: &str = "_0";
+
+/// Gives a shell its arguments. This may block on the disk.
+pub(super) fn pass(shell: &mut Command, command: &str) {
+    shell.arg("-c");
+    if is_one_program(command) && replaces_itself(Path::new(shell.get_program())) {
+        // No shell is left to be found. `eval` would keep one, and the program would no longer lead its process group.
+        shell.arg(command);
+    } else {
+        shell.arg(format!("eval \"unset {VARIABLE}; ${VARIABLE}\""));
+        shell.env(VARIABLE, command);
+    }
+}
+
+/// Returns whether a shell is known to become its only command. Debian's dash stays beside it.
+fn replaces_itself(shell: &Path) -> bool {
+    let target = shell.canonicalize();
+    target.is_ok_and(|target| target.ends_with("bash") || target.ends_with("busybox"))
+}
+
+fn is_one_program(command: &str) -> bool {
+    let runs_more = |word| [".", "command", "eval", "source", "time"].contains(&word);
+    !command.contains([';', '&', '|', '<', '>', '(', '`', '!', '#', '\n'])
+        && !command.split_whitespace().any(runs_more)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Calls `test` with each installed shell, under the name `sh`.
+    fn with_each_shell(test: impl Fn(&Path)) {
+        for program in [PATH, "/bin/dash", "/bin/bash", "/bin/busybox"] {
+            let directory = tempfile::tempdir().unwrap();
+            let link = directory.path().join("sh");
+            std::os::unix::fs::symlink(program, &link).unwrap();
+            if link.exists() {
+                test(&link);
+            }
+        }
+    }
+
+    fn run(path: &Path, command: &str) -> std::process::Output {
+        let mut shell = Command::new(path);
+        pass(&mut shell, command);
+        shell.output().unwrap()
+    }
+
+    #[test]
+    fn no_shell_shows_its_command() {
+        // The program prints the command line of its parent, which is the shell or this test.
+        const SHOW: &str = "/bin/sh -c 'cat /proc/$PPID/cmdline' webd";
+        with_each_shell(|path| {
+            for form in [
+                "@",
+                "@ ",
+                "@\n",
+                "A=b @",
+                "@ 2>&1",
+                "@ && true",
+                "@ | cat",
+                "! @",
+                "command @",
+                "echo $(@)",
+                "@ # why",
+            ] {
+                let shown = run(path, &form.replace('@', SHOW)).stdout;
+                let shown = String::from_utf8_lossy(&shown);
+                assert!(
+                    shown.len() > 1 && !shown.contains("webd"),
+                    "{:?}, {form}: {shown}",
+                    path.read_link()
+                );
+            }
+        });
+    }
+
+    #[test]
+    fn a_command_behaves_as_after_the_option_c() {
+        with_each_shell(|path| {
+            for command in [
+                "exit 3",
+                "no-such-program",
+                "if;",
+                "# nothing",
+                "echo $0 $# $? 'a  \"b' \\$c; cat",
+                "env | sort",
+                "cat <<END\n*\nEND",
+                "set -e; false; echo on",
+                "trap 'echo end' EXIT; false",
+                "true; kill $$",
+                "/bin/sh -c 'kill $$'",
+            ] {
+                let plain = Command::new(path).args(["-c", command]).output().unwrap();
+                let ours = run(path, command);
+                let is_same = (ours.status, ours.stdout) == (plain.status, plain.stdout);
+                assert!(is_same, "{:?}: {command}", path.read_link());
+            }
+        });
+    }
+}
