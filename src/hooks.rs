@@ -126,8 +126,15 @@ async fn run_with(
     added: &Notify,
 ) {
     let mut failures = 0_u64;
+    let mut had_state = false;
     loop {
-        let newest = state.borrow_and_update().clone();
+        let mut newest = state.borrow_and_update().clone();
+        had_state |= newest.is_some();
+        if had_state && newest.is_none() {
+            // Another program has the address, and may undo what the last hook did. Only a leadership still has to be ended.
+            reported.take_if(|last| last.role != HookKind::Leader);
+            newest = reported.as_ref().map(state::after_leading);
+        }
         let Some(next) = newest.and_then(|newest| state::next(reported.as_ref(), newest)) else {
             let leading = reported.as_ref().filter(|it| it.role == HookKind::Leader);
             tokio::select! {

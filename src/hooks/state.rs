@@ -7,6 +7,8 @@ use crate::config::HookKind;
 use crate::status::snapshot::Snapshot;
 use crate::wording;
 
+const LEADS_NO_LONGER: &str = "this host leads no longer";
+
 /// This host's state in a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HookState {
@@ -53,27 +55,51 @@ pub fn next(reported: Option<&HookState>, newest: HookState) -> Option<HookState
     }
 }
 
+/// Returns the state that ends a reported leadership.
+pub(super) fn after_leading(led: &HookState) -> HookState {
+    HookState {
+        role: HookKind::Standby,
+        reason: LEADS_NO_LONGER.to_owned(),
+        term: led.term,
+        leader: None,
+    }
+}
+
 /// Derives the state of one group from its snapshots.
 #[derive(Debug, Default)]
 pub struct Follower {
     state: Option<HookState>,
+    /// The last term, which outlasts a time without a state.
+    term: Option<u64>,
+    /// Whether another program has had the address on this host, and it is still open who gets it next.
+    may_inherit: bool,
 }
 
 impl Follower {
-    /// Returns this host's state; `None` until it is known.
+    /// Returns this host's state; `None` while it is not known.
+    ///
+    /// It has none while another program, such as keepalived, has the address on this host: the service is in use then, and
+    /// `on-standby` or `on-fault` may stop it.
     pub fn follow(&mut self, group: &Snapshot) -> Option<HookState> {
+        let held = (!group.about.vips.is_empty()).then_some(group.held);
+        if held.is_some() && group.has_foreign_address && !self.is(HookKind::Leader) {
+            (self.state, self.may_inherit) = (None, true);
+            return None;
+        }
         if let Some(why) = group.failed() {
-            let last = self.state.as_ref().and_then(|state| state.term);
             self.state = Some(HookState {
                 role: HookKind::Fault,
                 reason: why.to_owned(),
-                term: last,
+                term: self.term,
                 leader: None,
             });
             return self.state.clone();
         }
-        let held = (!group.about.vips.is_empty()).then_some(group.held);
         self.take(&group.about.value, &group.status, group.term, held)
+    }
+
+    fn is(&self, role: HookKind) -> bool {
+        self.state.as_ref().is_some_and(|state| state.role == role)
     }
 
     /// Returns the state of a host with the trigger value `own`. `held` says whether its address is
@@ -85,12 +111,17 @@ impl Follower {
         term: Option<u64>,
         held: Option<bool>,
     ) -> Option<HookState> {
+        if self.may_inherit {
+            // The end of a fault does not make a standby of a host that is about to lead.
+            self.state = None;
+        }
         if let Some((role, reason, leader)) = self.role(own, status, term, held) {
-            let last = self.state.as_ref().and_then(|state| state.term);
+            self.may_inherit &= role == HookKind::Fault;
+            self.term = term.or(self.term);
             self.state = Some(HookState {
                 role,
                 reason,
-                term: term.or(last),
+                term: self.term,
                 leader,
             });
         }
@@ -118,7 +149,7 @@ impl Follower {
         }
         if led.is_some() {
             let reason = status.ending.as_ref().map(wording::of_core);
-            let reason = reason.unwrap_or_else(|| "this host leads no longer".to_owned());
+            let reason = reason.unwrap_or_else(|| LEADS_NO_LONGER.to_owned());
             return Some((HookKind::Standby, reason, leader));
         }
         if let Some(reason) = fault(status) {
@@ -128,6 +159,10 @@ impl Follower {
             (Some(leader), _) => Some((HookKind::Standby, format!("{leader} leads"), Some(leader))),
             (None, Some(HookKind::Fault)) => {
                 Some((HookKind::Standby, "the fault is over".to_owned(), None))
+            }
+            (None, _) if self.may_inherit => {
+                let other = status.occupant.or(status.old_holder)?;
+                Some((HookKind::Standby, other.to_string(), None))
             }
             // Nobody leads at the moment, or nothing is known yet.
             (None, _) => None,

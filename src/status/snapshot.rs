@@ -22,7 +22,7 @@ use vip_core::election::machine::Event;
 use vip_core::election::pacing::Pacing;
 use vip_core::election::session::SessionId;
 use vip_core::election::status::{LockDelay, Phase, Status, VoterSupport};
-use vip_core::election::target::VipReport;
+use vip_core::election::target::{Blocker, VipReport};
 use vip_core::election::time::Timestamp;
 use vip_core::follow::Seen;
 use vip_store::reason::NotLeadingReason;
@@ -91,6 +91,8 @@ pub struct Snapshot {
     /// Whether the kernel has confirmed that at least one of the addresses is up and was added by
     /// us.
     pub held: bool,
+    /// Whether another program has the address on this host. The status forgets that from each order until its report.
+    pub(crate) has_foreign_address: bool,
     /// Whether another host has got the lock since this host last led.
     pub replaced: bool,
     /// The latest changes of the role, newest last.
@@ -161,6 +163,7 @@ impl Snapshot {
             sight: ObservedHosts::default(),
             moves: MoveObserver::default(),
             held: false,
+            has_foreign_address: false,
             replaced: false,
             transitions: VecDeque::new(),
             counters: Counters::default(),
@@ -227,8 +230,10 @@ impl Snapshot {
         self.loop_ran_at = now;
         match event {
             Some(Event::Completed { result, .. }) => return self.hear_answer(result),
-            Some(Event::Vip(VipReport { held, .. })) => {
-                let is_news = std::mem::replace(&mut self.held, *held) != *held;
+            Some(Event::Vip(VipReport { held, blocker, .. })) => {
+                let seen = (*held, *blocker == Some(Blocker::Foreign));
+                let is_news = (self.held, self.has_foreign_address) != seen;
+                (self.held, self.has_foreign_address) = seen;
                 return EventSummary {
                     is_news,
                     ..EventSummary::default()

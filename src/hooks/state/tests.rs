@@ -183,7 +183,10 @@ fn each_status_and_what_it_is_told_as() {
             term: None,
             ..state
         });
-        let mut follower = Follower { state };
+        let mut follower = Follower {
+            state,
+            ..Follower::default()
+        };
         assert_eq!(
             reported(follower.take(OWN, &status, None, Some(false))),
             expected,
