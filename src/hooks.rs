@@ -250,7 +250,7 @@ pub(crate) async fn run_one(
             Err(format!("did not end within {}, and was killed", Go(limit)))
         }
     };
-    output.finish(result)
+    output.finish(&running, result).await
 }
 
 fn environment(about: &About, state: &HookState) -> [(&'static str, String); 7] {

@@ -21,6 +21,9 @@ const OF_A_GROUP: usize = 1;
 /// move at once.
 const OF_A_HOOK: usize = 2;
 
+/// With `--keep-privileges`, a hook has a guard: its input and its process.
+const OF_A_GUARD: usize = 2;
+
 /// The open files that a configuration needs, and their limit.
 #[derive(Clone, Copy, Debug)]
 pub struct OpenFiles {
@@ -61,7 +64,11 @@ impl OpenFiles {
     /// Returns what a process with the limit of this one needs for a configuration.
     pub fn of(config: &Config) -> Self {
         let limit = getrlimit(Resource::RLIMIT_NOFILE).map_or(RLIM_INFINITY, |(_, hard)| hard);
-        Self::new(config.groups.len(), config.hooks.are_there(), limit)
+        let mut files = Self::new(config.groups.len(), config.hooks.are_there(), limit);
+        if config.hooks.are_there() && config.keeps_privileges {
+            files.needed += files.groups * OF_A_GUARD;
+        }
+        files
     }
 
     fn new(groups: usize, has_hooks: bool, limit: u64) -> Self {

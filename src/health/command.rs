@@ -88,5 +88,5 @@ async fn answer(
     };
     running.kill();
     let status = ended.unwrap_or_else(|_| Err(too_late(timeout)));
-    Ok(output.finish(status)?)
+    Ok(output.finish(running, status).await?)
 }

@@ -5,6 +5,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{ExitStatus, Stdio};
+use std::time::Duration;
 
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
@@ -12,6 +13,7 @@ use tokio::net::unix::pipe;
 use tokio::process::{Child, Command};
 use tokio::sync::{AcquireError, Semaphore, SemaphorePermit};
 use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
 use crate::process::orphans::OwnCommand;
 use crate::process::{privileges, shell};
@@ -39,15 +41,29 @@ const REMOVED_VARIABLES: [&str; 11] = [
 /// number of threads is limited.
 static START_PERMIT: Semaphore = Semaphore::const_new(1);
 
+/// How long the result of a command waits for the start of its pipe's reader, which takes a millisecond unless the disk hangs.
+const READER_STARTS_WITHIN: Duration = Duration::from_secs(1);
+
 /// A running shell and all processes that it started, except those that left its process group.
 /// They are killed when this is dropped.
 ///
 /// The shell runs as the user of this process, without any capability even for root (unless `--keep-privileges`), and with an
 /// empty standard input. It inherits the environment except for the variables in [`REMOVED_VARIABLES`].
-/// Background processes that still run after the shell has ended are left alone.
+/// Background processes that still run after the shell has ended are left alone; see [`Self::release`].
 pub(crate) struct Running {
     child: Child,
+    /// See [`start_guard`].
+    guard: Option<Child>,
+    starter: Starter,
     _ours: OwnCommand,
+}
+
+/// Which thread starts the processes of a command.
+#[derive(Clone, Copy)]
+enum Starter {
+    /// The current one, perhaps as another user and group.
+    Here(Option<(u32, u32)>),
+    Blocking,
 }
 
 impl Running {
@@ -59,7 +75,7 @@ impl Running {
     ) -> Result<(Self, pipe::Receiver), String> {
         let mut shell = new_shell(user);
         let output = printing_into_a_pipe(&mut shell).map_err(no_pipe)?;
-        Ok((spawn_here(shell, command)?, output))
+        Ok((spawn_here(shell, command, Starter::Here(user))?, output))
     }
 
     /// Starts the command from a thread that may block, with additional environment variables.
@@ -81,7 +97,36 @@ impl Running {
     /// Waits until the shell itself has ended. Cancel safe.
     pub(crate) async fn end(&mut self) -> Result<ExitStatus, String> {
         let ended = self.child.wait().await;
+        if let Some(mut guard) = self.guard.take() {
+            // Before its input is closed.
+            let _ = guard.start_kill();
+        }
         ended.map_err(|error| format!("cannot be waited for: {error}"))
+    }
+
+    /// Gives the pipe of an ended command to a process that discards what background processes still print. Without a reader,
+    /// their next line would kill them. That process outlives the daemon, and ends with the last of them.
+    pub(super) async fn release(&self, pipe: pipe::Receiver) -> io::Result<()> {
+        let start = |user| {
+            let mut reader = new_shell(user);
+            reader
+                .args(["-c", "exec cat"])
+                .stdin(pipe.into_blocking_fd()?);
+            reader.stdout(Stdio::null()).stderr(Stdio::null());
+            reader.spawn().map(drop)
+        };
+        if let Starter::Here(user) = self.starter {
+            return start(user);
+        }
+        let permit = START_PERMIT.acquire();
+        // A task, so that the pipe gets its reader even if the caller stops waiting.
+        let starting = tokio::spawn(async {
+            let _permit = permit.await;
+            spawn_blocking(|| start(None)).await?
+        });
+        timeout(READER_STARTS_WITHIN, starting)
+            .await
+            .unwrap_or(Ok(Ok(())))?
     }
 
     /// Kills the shell and all processes that it started.
@@ -148,13 +193,13 @@ async fn spawn(
 ) -> Result<Running, String> {
     let spawned = spawn_blocking(move || {
         let _permit = permit;
-        spawn_here(shell, &command)
+        spawn_here(shell, &command, Starter::Blocking)
     })
     .await;
     spawned.map_err(|error| format!("cannot be started: {error}"))?
 }
 
-fn spawn_here(mut shell: Command, command: &str) -> Result<Running, String> {
+fn spawn_here(mut shell: Command, command: &str, starter: Starter) -> Result<Running, String> {
     shell::pass(shell.as_std_mut(), command);
     let spawned = OwnCommand::start(|| {
         let child = shell.spawn()?;
@@ -162,5 +207,24 @@ fn spawn_here(mut shell: Command, command: &str) -> Result<Running, String> {
         Ok((child, Pid::from_raw(id.unwrap_or_default())))
     });
     let (child, ours) = spawned.map_err(|error| format!("cannot be started: {error}"))?;
-    Ok(Running { child, _ours: ours })
+    let guard = privileges::are_kept()
+        .then(|| start_guard(&child))
+        .flatten();
+    Ok(Running {
+        child,
+        guard,
+        starter,
+        _ours: ours,
+    })
+}
+
+/// Starts a process that kills a running command if the daemon dies, which closes its input. With `scripts.conf`, systemd does
+/// not do that, and an old hook would run beside those of the next daemon, without a timeout. The command runs even if this fails.
+fn start_guard(command: &Child) -> Option<Child> {
+    let mut guard = new_shell(None);
+    guard.process_group(i32::try_from(command.id()?).ok()?);
+    guard
+        .args(["-c", "read _; kill -9 0"])
+        .stdin(Stdio::piped());
+    guard.spawn().ok()
 }

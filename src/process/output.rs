@@ -5,8 +5,9 @@ use std::future;
 use std::process::ExitStatus;
 
 use tokio::net::unix::pipe::Receiver;
+use tracing::warn;
 
-use super::command::check_exit_status;
+use super::command::{Running, check_exit_status};
 
 /// How many characters of the last line a message quotes.
 const QUOTED: usize = 160;
@@ -80,16 +81,22 @@ impl<F: FnMut(&str)> Output<F> {
     }
 
     /// Reads the rest of the output, and adds the last line to the reason of a failure. What other processes print later is
-    /// ignored.
-    pub(crate) fn finish(mut self, ended: Result<ExitStatus, String>) -> Result<(), Failed> {
-        for _ in 0..LAST_CHUNKS {
-            match self.read(true) {
-                Read::Some => {}
-                Read::NothingYet | Read::End => break,
-            }
-        }
+    /// discarded.
+    pub(crate) async fn finish(
+        mut self,
+        command: &Running,
+        ended: Result<ExitStatus, String>,
+    ) -> Result<(), Failed> {
+        let mut reads = (0..LAST_CHUNKS).map(|_| self.read(true));
+        let has_writers = reads.find(|read| *read != Read::Some) != Some(Read::End);
         if !self.line.is_empty() {
             self.end_line();
+        }
+        if has_writers && let Err(error) = command.release(self.pipe).await {
+            warn!(
+                %error,
+                "cannot start a reader for what a command has left in the background, which may die when it prints; redirect its output"
+            );
         }
         let last = String::from_utf8_lossy(&self.last);
         let last = last.trim().chars().take(QUOTED);
@@ -137,6 +144,7 @@ impl<F: FnMut(&str)> Output<F> {
 }
 
 /// The result of one read.
+#[derive(PartialEq, Eq)]
 enum Read {
     Some,
     NothingYet,

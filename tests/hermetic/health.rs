@@ -394,3 +394,17 @@ async fn every_part_of_a_probe_must_pass() {
     host.is_bad("health-interface missing0 does not exist")
         .await;
 }
+
+#[tokio::test]
+async fn what_a_command_starts_in_the_background_may_print() {
+    let (consul, directory) = (Server::consul(), tempfile::tempdir().unwrap());
+    // The first run starts the service, which prints after the second run has begun.
+    let service = "for _ in $(seq 300); do [ -e again ] || sleep .1; done; seq 100000 && touch up";
+    let check = format!(
+        "cd {}; if mkdir once; then ({service}) & else touch again; fi; test -e up",
+        directory.path().display()
+    );
+    Host::start(Some(command(&check)), None, &consul)
+        .is_good()
+        .await;
+}
