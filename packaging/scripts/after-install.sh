@@ -3,6 +3,13 @@
 # with the new program, if that can start. dpkg says `configure OLD-VERSION`, and rpm says how many versions there are.
 set -e
 
+# With the scripts.conf of 0.4, this very upgrade would kill what hooks have started.
+for drop_in in /etc/systemd/system/vip-elector*.service.d/scripts.conf; do
+  if [ -f "$drop_in" ] && [ ! -L "$drop_in" ] && ! grep -q KillMode "$drop_in"; then
+    sed -i '/^Environment=VIP_ELECTOR_KEEP_PRIVILEGES=true$/a KillMode=process' "$drop_in" || true
+  fi
+done
+
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload || true
 
