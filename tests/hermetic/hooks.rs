@@ -247,14 +247,16 @@ async fn a_hook_that_hangs_is_killed_with_all_that_it_started() {
 #[tokio::test]
 async fn what_a_hook_leaves_in_the_background_delays_nobody() {
     let group = Group::start(
-        &format!("mkfifo $d/end; (read x <$d/end; echo background >>$d/told) & {WRITE}"),
+        &format!(
+            "mkfifo $d/end; (read x <$d/end; seq 100000 && echo background >>$d/told) & {WRITE}"
+        ),
         GENEROUS,
     );
     group.stands(HookKind::Leader, 1);
     group.shows("told", "leader 1\n").await;
     let (end, told) = (group.path("end"), group.path("told"));
     let directory = group.end().await;
-    // The background process lives on, although nothing reads what it prints any more.
+    // The background process lives on, and may print more than a pipe holds.
     tokio::task::spawn_blocking(move || std::fs::write(end, "\n").unwrap())
         .await
         .unwrap();
@@ -305,4 +307,24 @@ async fn a_hook_does_not_find_itself_in_the_command_line_of_its_shell() {
     let group = Group::start("grep -c webd /proc/$$/cmdline >$d/found; true", GENEROUS);
     group.stands(HookKind::Leader, 1);
     group.shows("found", "0\n").await;
+}
+
+#[tokio::test]
+async fn after_a_time_without_a_role_the_hook_of_the_old_one_runs_again() {
+    let group = Group::start(WRITE, GENEROUS);
+    group.stands(HookKind::Leader, 1);
+    group.shows("told", "leader 1\n").await;
+    group.standing.as_ref().unwrap().send_replace(None);
+    group.shows("told", "leader 1\nstandby 1\n").await;
+    while counted(&group.runs, HookKind::Standby) == (0, 0) {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    let same = HookState {
+        leader: None,
+        ..standing(HookKind::Standby, 1)
+    };
+    group.standing.as_ref().unwrap().send_replace(Some(same));
+    group
+        .shows("told", "leader 1\nstandby 1\nstandby 1\n")
+        .await;
 }

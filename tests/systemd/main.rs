@@ -18,6 +18,7 @@ mod reboot;
 mod recipes;
 mod renewal;
 mod repair;
+mod scripts;
 mod service;
 mod setup;
 mod site;
@@ -55,6 +56,7 @@ fn main() -> ExitCode {
         .chain(kubeadm::trials())
         .chain(renewal::trials())
         .chain(keepalived::trials())
+        .chain(scripts::trials())
         .chain(patroni::trials())
         .collect();
     runner::main(

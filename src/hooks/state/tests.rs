@@ -4,11 +4,13 @@ use std::time::Duration;
 use vip_core::election::call::FailureKind;
 use vip_core::election::lease::{Lease, LeaseTerms};
 use vip_core::election::session::SessionId;
-use vip_core::election::status::{Ending, Holder, StoreProblem};
+use vip_core::election::status::{Ending, Holder, Occupant, StoreProblem};
 use vip_core::election::target::Blocker;
 use vip_core::election::time::Timestamp;
+use vip_core::vip::announce::Announcing;
 
 use super::*;
+use crate::config::Vip;
 
 const OWN: &str = "web1";
 
@@ -234,8 +236,7 @@ fn what_is_told_after_what() {
     }
 }
 
-#[test]
-fn a_group_in_which_nothing_runs_is_a_fault() {
+fn snapshot() -> Snapshot {
     let about = crate::status::snapshot::About {
         group: "key".to_owned(),
         value: OWN.to_owned(),
@@ -246,8 +247,56 @@ fn a_group_in_which_nothing_runs_is_a_fault() {
         hooks: std::sync::Arc::default(),
         obstacles: crate::status::takeover::Obstacles::default(),
     };
-    let at = std::time::SystemTime::UNIX_EPOCH;
-    let mut group = Snapshot::new(about, at, Timestamp::ZERO);
+    Snapshot::new(about, std::time::UNIX_EPOCH, Timestamp::ZERO)
+}
+
+#[test]
+fn beside_another_program_a_host_has_no_role_until_it_is_clear_who_follows() {
+    let address = [192, 0, 2, 7].into();
+    let overtaken = Status {
+        occupant: Some(Occupant {
+            address,
+            mac: [2; 6],
+        }),
+        ..standby(None)
+    };
+    let faulty = || trouble(StoreOperation::Reading);
+    for (end, role) in [
+        (leading(), HookKind::Leader),
+        (standby(Some("web2")), HookKind::Standby),
+        (overtaken, HookKind::Standby),
+        (faulty(), HookKind::Fault),
+    ] {
+        let (mut group, mut follower) = (snapshot(), Follower::default());
+        group.about.vips.push(Vip {
+            address,
+            prefix: 24,
+            interface: "eth0".to_owned(),
+            label: None,
+            announcing: Announcing::of(address),
+        });
+        for (is_foreign, status, expected) in [
+            (false, faulty(), Some(HookKind::Fault)),
+            (true, faulty(), None),
+            (true, standby(Some("web2")), None),
+            (true, status(Phase::Stopped(Outcome::Stopped)), None),
+            (false, standby(None), None),
+            (false, faulty(), Some(HookKind::Fault)),
+            (false, standby(None), None),
+            (false, end, Some(role)),
+        ] {
+            group.held = matches!(status.phase, Phase::Leading(_));
+            group.term = group.held.then_some(7);
+            (group.has_foreign_address, group.status) = (is_foreign, status);
+            let role = follower.follow(&group).map(|state| state.role);
+            assert_eq!(role, expected, "{is_foreign} {:?}", group.status);
+        }
+    }
+}
+
+#[test]
+fn a_group_in_which_nothing_runs_is_a_fault() {
+    let (mut group, at) = (snapshot(), std::time::UNIX_EPOCH);
     let mut follower = Follower::default();
     assert_eq!(follower.follow(&group), None);
     group.fail("the kernel is gone".to_owned(), at);
