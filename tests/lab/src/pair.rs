@@ -88,7 +88,13 @@ pub fn play(seed: u32, daemon: &Path, logs: &Path) -> Result<Outcome> {
     let files: Vec<_> = imports.iter().map(|printed| split(printed)).collect();
     let told = |group| imports.iter().all(|printed| names_weight(printed, group));
     let mut story = Story {
-        judge: Judge::new(&plan, plan.groups.iter().map(told).collect()),
+        judge: Judge::new(
+            &plan,
+            plan.groups.iter().map(told).collect(),
+            imports
+                .iter()
+                .all(|printed| printed.contains("\n# [hooks] ")),
+        ),
         theirs: Site::new(format!("k{seed}"), Program::Keepalived, directory, logs)?,
         ours: Site::new(
             format!("v{seed}"),

@@ -1,6 +1,6 @@
 //! Pure: how the two programs differ after a step, and whether the import has named that.
 //!
-//! Only `[weight]` can excuse a settled state. No story stops a daemon or has a slow hook, and the
+//! Only `[weight]` and `[hooks]` can excuse a settled state. No story stops a daemon or has a slow hook, and the
 //! files have no directive that may be lost.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,6 +40,8 @@ pub(super) struct Judge<'a> {
     plan: &'a Plan,
     /// For each group, whether both hosts were told `[weight]`.
     weighted: Vec<bool>,
+    /// Whether both were told `[hooks]`.
+    names_hooks: bool,
     alive: [bool; 2],
     failing: [BTreeSet<usize>; 2],
     /// How each earlier step has ended.
@@ -66,10 +68,11 @@ impl Differences {
 }
 
 impl<'a> Judge<'a> {
-    pub(super) fn new(plan: &'a Plan, weighted: Vec<bool>) -> Self {
+    pub(super) fn new(plan: &'a Plan, weighted: Vec<bool>, names_hooks: bool) -> Self {
         Self {
             plan,
             weighted,
+            names_hooks,
             alive: [false; 2],
             failing: Default::default(),
             past: Vec::new(),
@@ -144,6 +147,7 @@ impl<'a> Judge<'a> {
     ) {
         let leads = holders(&view.ours, &group.instances[0]).contains(&host);
         let state = if leads { "MASTER" } else { "BACKUP" };
+        let has_fault = !leads && !self.failing[host].is_empty();
         let is_apart = weighted && view.is_apart(group);
         let was_apart = weighted && self.past.iter().any(|view| view.is_apart(group));
         for block in group.sync.iter().chain(&group.instances) {
@@ -176,6 +180,15 @@ impl<'a> Judge<'a> {
                             Some(format!("{words} {priority}")),
                             "[weight] notify's priority",
                         ),
+                        // keepalived went from MASTER to FAULT, for which this block has no script.
+                        (Some(due), _)
+                            if self.names_hooks
+                                && has_fault
+                                && theirs.as_deref() == Some("MASTER")
+                                && !block.hooks.contains(&"FAULT") =>
+                        {
+                            (Some(due), "[hooks] BACKUP before FAULT")
+                        }
                         _ => (theirs.clone(), ""),
                     };
                 if ours != expected {
@@ -228,7 +241,7 @@ mod tests {
         let allowed =
             |judge: &Judge| [0, 1].map(|host| judge.compare(&ours_on(host)).unnamed.is_empty());
         for told in [false, true] {
-            let mut judge = Judge::new(&plan, vec![told]);
+            let mut judge = Judge::new(&plan, vec![told], false);
             judge.alive = [true; 2];
             judge.past.push(ours_on(0));
             assert_eq!(allowed(&judge), [true, false]);
