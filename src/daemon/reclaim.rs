@@ -1,6 +1,6 @@
 //! Applier: with `--reclaim-after`, a standby asks a leader of lower priority to hand over.
 //!
-//! It asks for a switchover, as an operator would. So leaders of all versions follow, and safety does not depend on it.
+//! It asks for a switchover, as an operator would. So leaders of all versions follow, by an ordinary handover.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -88,6 +88,9 @@ fn outranks_leader(group: &Snapshot) -> bool {
     own > leader
         && group.about.priority > configured
         && group.status.mismatch.is_none()
+        // A request that outlasts its leader would prepare a first leader.
+        && !group.may_be_old()
+        && group.status.address_answers != Some(false)
         && !matches!(group.status.ending, Some(Ending::Unanswered(_)))
 }
 
@@ -124,6 +127,8 @@ mod tests {
     fn a_host_that_nobody_has_reached_leaves_the_address_where_it_is() {
         let mut group = led_by_other(0, -1);
         group.status.ending = Some(Ending::Unanswered("web2".to_owned()));
+        assert!(!outranks_leader(&group));
+        (group.status.ending, group.status.address_answers) = (None, Some(false));
         assert!(!outranks_leader(&group));
     }
 

@@ -6,9 +6,10 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::Path;
 
-/// How much of a file is read, and how many files.
+/// How much of a file is read, how many files, and how many of their variables.
 const MOST_BYTES: u64 = 256 * 1024;
 const MOST_FILES: usize = 16;
+const MOST_NAMES: usize = 32;
 
 pub(crate) const ADVICE: &str = "make that `exit 1` on each host";
 
@@ -32,9 +33,13 @@ pub(crate) fn stops_of_keepalived(command: &str) -> Vec<String> {
     for next in 0..MOST_FILES {
         let Some(path) = paths.get(next) else { break };
         let text = read(path.as_ref()).unwrap_or_default();
+        // Any other file may only be what the command looks at.
+        if !text.starts_with("#!") && !path.ends_with(".sh") && !is_run_by(command, path) {
+            continue;
+        }
         let lines = stopping_lines(&text).into_iter();
         found.extend(lines.map(|line| said(&format!("line {line} of {path}"))));
-        for named in statements(&text).flat_map(|(_, statement)| paths_in(statement)) {
+        for named in statements(&text).flat_map(|statement| paths_in(statement.text)) {
             if named.ends_with(".sh") && paths.len() < MOST_FILES && !paths.contains(&named) {
                 paths.push(named);
             }
@@ -56,6 +61,13 @@ pub(crate) fn read(path: &Path) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
+fn is_run_by(command: &str, path: &str) -> bool {
+    let before = command.split(path).next().unwrap_or_default();
+    let word = words(before.rsplit([';', '&']).next().unwrap_or_default()).last();
+    word.map(base_name)
+        .is_none_or(|word| word == "--" || word.ends_with("sh") || word.starts_with("python"))
+}
+
 fn paths_in(text: &str) -> impl Iterator<Item = String> {
     let with_spaces = text.split(['\'', '"']).filter(|part| part.contains(' '));
     let paths = words(text).chain(with_spaces);
@@ -69,52 +81,100 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
         .filter(|word| !word.is_empty())
 }
 
-/// Returns each statement with its line, but for comments and those that only print.
-fn statements(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let all = text.lines().zip(1..).flat_map(|(line, number)| {
-        let comment = line
-            .match_indices('#')
-            .find(|(at, _)| *at == 0 || line[..*at].ends_with(char::is_whitespace));
-        let code = &line[..comment.map_or(line.len(), |(at, _)| at)];
-        let parts = code.split(';').flat_map(|part| part.split("&&"));
-        parts
-            .flat_map(|part| part.split("||"))
-            .map(move |part| (number, part))
+struct Statement<'a> {
+    line: usize,
+    text: &'a str,
+    /// Whether `||` follows, so that the next one is skipped if this one succeeds.
+    has_fallback: bool,
+}
+
+/// Returns the statements, without comments and those that only print or wait.
+fn statements(text: &str) -> impl Iterator<Item = Statement<'_>> {
+    let all = text.lines().zip(1..).flat_map(|(mut rest, line)| {
+        std::iter::from_fn(move || {
+            let (text, end) = rest.split_at(statement_length(rest));
+            rest = end.trim_start_matches([';', '&', '|']);
+            let is_over = text.is_empty() && rest == end;
+            (!is_over).then(|| Statement {
+                line,
+                text,
+                has_fallback: end.starts_with("||"),
+            })
+        })
     });
-    all.filter(|(_, statement)| {
-        let mut words = words(statement).skip_while(|word| ["then", "else", "do"].contains(word));
-        let prints = |program| {
-            ["echo", "print", "log"]
-                .iter()
-                .any(|name| base_name(program).starts_with(name))
-        };
-        // `echo PASSWORD | sudo -S COMMAND` does more than print.
-        !words.next().map_or(statement.trim().is_empty(), prints) || words.any(|word| word == "-S")
+    all.filter(|statement| {
+        statement.text.contains('}') && !statement.text.contains('{')
+            || deeds(statement.text).next().is_some()
     })
 }
 
+fn statement_length(line: &str) -> usize {
+    let mut quote = None;
+    for (at, letter) in line.char_indices() {
+        match (letter, quote) {
+            ('"' | '\'', None) => quote = Some(letter),
+            ('#', None) if !line[..at].ends_with(|before: char| !before.is_whitespace()) => {
+                return at;
+            }
+            (_, None)
+                if [";", "&&", "||"]
+                    .iter()
+                    .any(|end| line[at..].starts_with(end)) =>
+            {
+                return at;
+            }
+            _ => quote = quote.filter(|quote| *quote != letter),
+        }
+    }
+    line.len()
+}
+
+/// Returns the words of a pipeline, but for the commands that print, wait or leave lines out.
+fn deeds(statement: &str) -> impl Iterator<Item = &str> {
+    let acting = statement.split('|').filter(|command| {
+        let program = words(command).find(|word| !["then", "else", "do"].contains(word));
+        let is_idle = ["echo", "print", "log", "mail", "sleep"]
+            .iter()
+            .any(|name| program.is_some_and(|program| base_name(program).starts_with(name)));
+        !is_idle && !command.contains("grep -v")
+    });
+    acting.flat_map(words).map(base_name)
+}
+
 fn stopping_lines(text: &str) -> Vec<usize> {
-    let text = text.replace("SYSTEMCTL", "systemctl");
-    let (mut statements, mut lines) = (statements(&text).peekable(), Vec::new());
-    while let Some((line, statement)) = statements.next() {
-        let has = |names: &[&str]| words(statement).any(|word| names.contains(&base_name(word)));
-        let is_managed = has(&SERVICE_MANAGERS) || statement.contains("init.d/");
-        let stops = is_managed && has(&["stop", "--now"])
-            || has(&["kill", "killall", "pkill"]) && !has(&["-0"]);
-        // In `stop || exit 1`, the script goes on.
-        let may_go_on = |next: &str| {
-            text.lines()
-                .nth(line - 1)
-                .is_some_and(|whole| whole.contains(&format!("{statement}||{next}")))
+    let mut names = vec![
+        "keepalived",
+        "keepalived.service",
+        "keepalived.pid",
+        "keepalived.sh",
+    ];
+    let (mut statements, mut lines) = (statements(text).peekable(), Vec::new());
+    while let Some(Statement {
+        line,
+        text,
+        has_fallback,
+    }) = statements.next()
+    {
+        let has = |all: &[&str]| {
+            deeds(text).any(|word| all.iter().any(|one| one.eq_ignore_ascii_case(word)))
         };
+        if !has(&names) {
+            continue;
+        }
+        // A variable may stand for keepalived's name or process id.
+        let variable = text.trim().split_once('=').map(|(name, _)| name);
+        names.extend(variable.filter(|_| names.len() < MOST_NAMES));
+        let is_managed =
+            has(&SERVICE_MANAGERS) || has(&["keepalived.sh"]) || text.contains("init.d/");
+        let kills = has(&["kill", "killall", "pkill"])
+            && !has(&["-0"])
+            && !["USR", "HUP", "signum"]
+                .iter()
+                .any(|signal| text.contains(signal));
+        let stops = kills || is_managed && has(&["stop", "--now"]);
+        let then_fails = !has_fallback && statements.peek().is_some_and(|next| fails(next.text));
         // A restart would bring keepalived back, whatever follows it.
-        if has(&["keepalived", "keepalived.service", "keepalived.pid"])
-            && (is_managed && has(&["restart"])
-                || stops
-                    && statements
-                        .peek()
-                        .is_none_or(|(_, next)| !fails(next) || may_go_on(next)))
-        {
+        if stops && !then_fails || is_managed && has(&["restart"]) {
             lines.push(line);
         }
     }
@@ -123,7 +183,8 @@ fn stopping_lines(text: &str) -> Vec<usize> {
 }
 
 fn fails(statement: &str) -> bool {
-    matches!(Vec::from_iter(words(statement))[..], ["exit" | "sys.exit", status] if status.parse().is_ok_and(|status: u8| status != 0))
+    let is_failure = |status: &str| status.parse().is_ok_and(|status: i32| status != 0);
+    matches!(Vec::from_iter(words(statement))[..], ["exit" | "sys.exit", status] if is_failure(status))
 }
 
 fn base_name(word: &str) -> &str {
@@ -148,6 +209,10 @@ mod tests {
             "os.system('systemctl stop keepalived')",
             "systemctl restart keepalived; exit 1",
             "systemctl stop keepalived || exit 1",
+            "pid=$(pidof keepalived); pidof nginx || kill $pid",
+            "K=keepalived; $SYSTEMCTL stop ${K}",
+            "/opt/keepalived.sh stop",
+            "sh -c 'pidof nginx || pkill keepalived'",
         ] {
             assert_eq!(stopping_lines(&format!("#!/bin/sh\n{line}")), [2], "{line}");
         }
@@ -162,6 +227,11 @@ mod tests {
             "#killall keepalived",
             "logger -t keepalived 'nginx is gone, kill keepalived'",
             "killall -0 keepalived",
+            "kill -USR1 $(cat /run/keepalived.pid)",
+            "systemctl restart nginx 2>&1 | logger -t keepalived",
+            "pgrep -a nginx | grep -v keepalived | xargs kill",
+            "echo 'nginx is down; kill keepalived'",
+            "pkill keepalived; sleep 1; exit -1",
             "systemctl restart nginx >>/etc/keepalived/log",
         ] {
             assert_eq!(stopping_lines(text), [0; 0], "{text}");

@@ -77,7 +77,19 @@ fn refusal(path: &Path, problems: &str) -> anyhow::Error {
 }
 
 fn inspect(line: &Directive, words: &[String]) {
-    for stop in script::stops_of_keepalived(&command::shell_line(words)) {
+    let stops = script::stops_of_keepalived(&command::shell_line(words));
+    if line.word(0).starts_with("notify") {
+        for stop in stops {
+            line.warn(
+                Difference::Script,
+                &format!(
+                    "{stop}; to keep this host from leading again, let the script make a check fail"
+                ),
+            );
+        }
+        return;
+    }
+    for stop in stops {
         line.refuse(&format!("{stop}; {}", script::ADVICE));
     }
     let programs = words

@@ -457,7 +457,7 @@ impl Snapshot {
     }
 
     /// Returns whether Consul does not answer this host, so that what it knows of others may be old.
-    pub(super) fn may_be_old(&self) -> bool {
+    pub(crate) fn may_be_old(&self) -> bool {
         let trouble = self.status.trouble.as_ref();
         self.lease().is_none() && trouble.is_some_and(|it| it.kind == FailureKind::Unavailable)
     }

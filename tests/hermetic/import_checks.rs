@@ -135,3 +135,16 @@ fn a_tracked_process_is_counted_while_it_lives() {
     assert!(!passes(&name), "a zombie counts");
     server.wait().unwrap();
 }
+
+#[test]
+fn a_check_that_would_find_the_daemon_and_a_hook_that_stops_keepalived_are_named() {
+    let other = "\nvrrp_instance b {\nvirtual_ipaddress { 192.0.2.9 dev lo }\nnotify_fault \"pkill keepalived\"\n}";
+    let file = checked_by("pgrep -f nginx").replace("instance a", "instance VI_nginx") + other;
+    has(
+        &import(file).unwrap(),
+        &[
+            "it finds VI_nginx.yml",
+            "[script] k:8: notify_fault: the command stops keepalived",
+        ],
+    );
+}

@@ -147,6 +147,7 @@ impl<'a> Scripts<'a> {
             }
             None => {
                 (self.inspect)(script, &words);
+                self.warn_of_own_name(script, &words);
                 (
                     COMMAND,
                     self.command(script, &words, block.last("user").map(|user| (user, 1))),
@@ -192,6 +193,21 @@ impl<'a> Scripts<'a> {
             }
             .reversed_if(weight.is_reversed),
         )
+    }
+
+    /// The daemon's command line names its file, and that is named after the instance.
+    fn warn_of_own_name(&self, script: &Directive, words: &[String]) {
+        let (name, command) = (&self.group.name, words.join(" "));
+        let goes_by_name = ["killall ", "pidof ", "pgrep -x "]
+            .iter()
+            .any(|program| command.contains(program));
+        if !goes_by_name
+            && name
+                .split(['-', '_'])
+                .any(|part| part.len() > "vip".len() && command.contains(part))
+        {
+            script.warn(Difference::Script, &format!("if it uses `ps` or `pgrep -f`, it finds {name}.yml in the daemon's command line, and never fails; use `pgrep -x`"));
+        }
     }
 
     /// Returns the block that a line tracks, what that block runs or looks for, and the weight.

@@ -12,7 +12,7 @@ pub(super) const OWNER: i64 = 255;
 
 const AT_STOP: &str = "nothing runs for STOP here, and keepalived's own stop could end the service. On the master, take `notify_stop` and `notify` out of its file and reload it before you stop it";
 
-/// Looks at the files that a check runs, and says on its line what is wrong with them.
+/// Looks at the files that a check or hook runs, and says on its line what is wrong with them.
 pub(super) type Inspect<'a> = &'a dyn Fn(&Directive, &[String]);
 
 /// Each hook, with keepalived's directive and state.
@@ -48,6 +48,7 @@ impl Scripts<'_> {
                     let Some(mut words) = arguments(line) else {
                         continue;
                     };
+                    (self.inspect)(line, &words);
                     if name == "notify" {
                         let (kind, priority) = if part.word(0) == "vrrp_instance" {
                             ("INSTANCE", priority(part))
