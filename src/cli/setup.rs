@@ -8,7 +8,7 @@ use clap::{Args, CommandFactory, Parser, Subcommand};
 #[derive(Debug, Parser)]
 #[command(name = "vip-elector", max_term_width = 100)]
 pub(crate) enum Setup {
-    /// Plan an address for machines without Consul or etcd: writes a file for each
+    /// Plan an address, or import keepalived's, for machines without Consul or etcd
     #[command(after_help = EXAMPLES)]
     Init(Box<Init>),
     /// Set this machine up from its file: a private etcd, the configuration and the services

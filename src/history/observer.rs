@@ -28,6 +28,8 @@ pub(crate) struct MoveObserver {
     is_beginning: bool,
     /// When the store has taken the lock from this host, until a failing check is found.
     lost_at: Option<SystemTime>,
+    /// The candidates with a higher priority than this host.
+    pub(crate) preferred: Vec<String>,
     /// What a follower has seen, newest last.
     pub(crate) followed: Vec<Move>,
 }
@@ -114,7 +116,7 @@ impl MoveObserver {
             after
                 .ending
                 .iter()
-                .filter_map(|it| ended(host, it))
+                .filter_map(|ending| ended(host, ending, &self.preferred))
                 .for_each(note);
         }
         if self.lost_at.is_some_and(|lost| at < lost + SOON)
@@ -144,7 +146,7 @@ impl MoveObserver {
 }
 
 /// Returns what only the host knows that has stopped leading.
-fn ended(host: &str, ending: &Ending) -> Option<Event> {
+fn ended(host: &str, ending: &Ending, preferred: &[String]) -> Option<Event> {
     let store = wording::store().name;
     Some(Event::Ended(match ending {
         Ending::Drained => return Some(Event::Drained),
@@ -156,6 +158,9 @@ fn ended(host: &str, ending: &Ending) -> Option<Event> {
             wording::of_core(why)
         ),
         Ending::Unhealthy(why) => format!("{host} was not healthy: {why}"),
+        Ending::Switchover(to) if preferred.contains(to) => {
+            format!("a switchover was asked for, by hand or by reclaim-after on {to}")
+        }
         Ending::Switchover(_) => "a switchover was asked for".to_owned(),
         Ending::Preempted(by) => format!("{by} has a higher priority"),
         Ending::Unanswered(_) => format!("the address answered no standby while {host} had it"),

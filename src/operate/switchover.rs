@@ -69,6 +69,10 @@ impl<S: Admin> Operator<'_, S> {
         })?;
         let (name, new) = (group.name(), super::text::one_line(&passed.to));
         self.say(&format!("{name}: {new} leads now, {}", passed.words()));
+        let priority = |name: &str| view.hosts.iter().find(|host| host.host == name)?.priority;
+        if priority(&passed.to).is_some_and(|new| priority(&leader) > Some(new)) {
+            self.say(&format!("{name}: {leader} has a higher priority, so preempt or reclaim-after would move it back; `drain` there prevents that"));
+        }
         match to {
             Some(to) if passed.to != to => Err(Error::Refused(format!(
                 "{new} leads {name}, and not {to}: the handover was refused, see the log of {leader}"

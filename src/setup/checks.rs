@@ -13,7 +13,7 @@ use crate::config::Vip;
 use crate::health::script;
 use crate::operate;
 
-const KEEPALIVED_CONF: &str = "/etc/keepalived/keepalived.conf";
+pub(super) const KEEPALIVED_CONF: &str = "/etc/keepalived/keepalived.conf";
 
 /// Checks that this is the named machine, and chooses the interface of each of the `new` groups.
 pub(super) async fn network(

@@ -267,8 +267,8 @@ fn next_steps(site: &Site, flags: &Init) -> String {
     let order = match flags.from.is_empty() {
         true => "   The order does not matter.",
         false => {
-            "   First stop keepalived where the address is not. Join the host with the address last:\n   \
-             join says when to stop keepalived there."
+            "   First, where the address is not: sudo systemctl disable --now keepalived\n   \
+             Join the host with the address last; join says when to stop keepalived there."
         }
     };
     let alone = match site.machines.len() {

@@ -166,6 +166,11 @@ async fn report(join: &JoinFile, etcd: &Etcd<'_>, of_keepalived: &[&Group]) -> a
         return prepare_takeover(join, etcd, of_keepalived).await;
     }
     if is_complete {
+        if Path::new(checks::KEEPALIVED_CONF).exists() {
+            say(
+                "If keepalived still has the address on another host, force nothing, and repeat `join` there.",
+            );
+        }
         say("all machines have joined; waiting for the verdict");
         say(verdict(join).await);
         compare_groups(join, etcd).await;
@@ -256,8 +261,11 @@ async fn prepare_takeover(
             anyhow!("{error:#}\nleave keepalived running, mend that, and run join again")
         })?;
     }
-    for script in checks::stop_scripts() {
-        say(format!("warning: {script}"));
+    let scripts = checks::stop_scripts().join("\n  ");
+    if !scripts.is_empty() {
+        say(format!(
+            "FIRST take these lines out, or keepalived's stop runs them and may end your service:\n  {scripts}\nThen: sudo systemctl reload keepalived\n"
+        ));
     }
     say(
         "keepalived still has the address. If it is off on all other machines, stop it here: sudo systemctl disable --now keepalived\n\

@@ -50,13 +50,13 @@ pub(super) fn import_for(path: &Path, name: &str, all: &[&str]) -> anyhow::Resul
     )
 }
 
-/// Returns a warning for each script that keepalived runs when it stops, also in a file that cannot be imported.
+/// Returns the place of each script that keepalived runs when it stops, also in a file that cannot be imported.
 pub(super) fn stop_scripts(path: &Path) -> Vec<String> {
     let root = read(path, Host::local(&host_name())).unwrap_or_default();
     translation::groups(&root, &|_| Vec::new(), &|_, _| {});
     let (mut notes, _) = root.report();
     notes.retain(|note| note.difference == Some(Difference::Stop));
-    notes.iter().map(Note::to_string).collect()
+    notes.into_iter().map(|note| note.place).collect()
 }
 
 fn host_name() -> String {

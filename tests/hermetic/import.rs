@@ -154,7 +154,7 @@ fn only_scripts_that_certainly_ask_the_same_become_options() {
         &[
             "health-unit: haproxy",
             "health-port: 127.0.0.1:80",
-            "\"ok=true; killall -0 nginx || ok=false; ! test -e /run/down || ok=false; $ok\"",
+            "\"bad=; killall -0 nginx || bad=name; ! test -e /run/down || bad=file; ",
             "timeout: 2s",
             "fall: 1",
             "rise: 1",

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::command::{arguments, built_in};
+use super::command::{arguments, built_in, quoted};
 use super::directive::{Directive, duration};
 use super::notes::Difference;
 use super::process;
@@ -73,20 +73,16 @@ impl<'a> Scripts<'a> {
             match &Vec::from_iter(of(key).map(|check| check.value.as_str()))[..] {
                 [] => {}
                 [value] => self.set(key, *value),
-                // Each runs even after another has failed, because many a script also restarts its service.
-                all if key == COMMAND => self.set(
-                    key,
-                    format!("ok=true; {} || ok=false; $ok", all.join(" || ok=false; ")),
-                ),
+                _ if key == COMMAND => self.set(key, in_a_row(of(key))),
                 all => self.set(key, all),
             }
         }
         if !checks.is_empty() {
-            let in_a_row = of(COMMAND)
+            let together = of(COMMAND)
                 .filter_map(|check| Some(check.timing?.timeout))
                 .sum();
             self.set("health-interval", duration(timing.interval));
-            self.set("health-timeout", duration(timing.timeout.max(in_a_row)));
+            self.set("health-timeout", duration(timing.timeout.max(together)));
             self.set("health-fall", timing.fall);
             self.set("health-rise", timing.rise);
         }
@@ -262,6 +258,16 @@ impl<'a> Scripts<'a> {
             })
         })
     }
+}
+
+/// Each runs even after another has failed, because many a script also restarts its service. The last line names one that has.
+fn in_a_row<'a>(checks: impl Iterator<Item = &'a Check<'a>>) -> String {
+    let each =
+        checks.map(|check| format!("{} || bad={}; ", check.value, quoted(check.line.word(0))));
+    format!(
+        "bad=; {}echo $bad fails; test -z \"$bad\"",
+        String::from_iter(each)
+    )
 }
 
 fn is_instance(part: &Directive) -> bool {
