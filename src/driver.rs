@@ -413,6 +413,8 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             return Event::DeadlineReached;
         }
         self.machine.set_isolated(self.runner.peers.is_isolated());
+        self.machine
+            .set_address_missed(self.runner.peers.misses_address());
         Event::Reachability { leader, found }
     }
 

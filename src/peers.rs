@@ -107,6 +107,12 @@ pub trait Peers: Send {
         false
     }
 
+    /// Returns whether that address has just missed a question, while another machine answers. This comes with that news, too.
+    #[doc(hidden)]
+    fn misses_address(&self) -> bool {
+        false
+    }
+
     /// Sets how many standbys ask that in turn, and how many of them come before this host.
     fn set_rank(&mut self, _rank: u32, _standbys: u32) {}
 
@@ -176,6 +182,10 @@ impl<P: Peers> Peers for Option<P> {
 
     fn is_isolated(&self) -> bool {
         self.as_ref().is_some_and(Peers::is_isolated)
+    }
+
+    fn misses_address(&self) -> bool {
+        self.as_ref().is_some_and(Peers::misses_address)
     }
 
     fn set_rank(&mut self, rank: u32, standbys: u32) {

@@ -431,6 +431,10 @@ impl Peers for GroupPeers {
         self.answers.as_ref().is_some_and(WatchedGroup::is_isolated)
     }
 
+    fn misses_address(&self) -> bool {
+        self.answers.as_ref().is_some_and(WatchedGroup::is_missed)
+    }
+
     fn set_rank(&mut self, rank: u32, standbys: u32) {
         if let Some(answers) = &self.answers {
             answers.set_rank(rank, standbys);

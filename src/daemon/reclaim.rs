@@ -64,6 +64,8 @@ impl Claims {
             let at = match known.get(&group.about.group) {
                 None => now + after,
                 Some(at) if now < *at => *at,
+                // Without an answer from the address, this host may be about to find its own port dead.
+                Some(at) if group.status.address_answers.is_none() && now < *at + PACE => *at,
                 Some(_) => {
                     due.push(group);
                     now + PACE
@@ -103,6 +105,7 @@ mod tests {
     fn led_by_other(own: i32, leader: i32) -> Snapshot {
         let mut group = group(0, "web2", &[]);
         group.ready = [(OWN.to_owned(), own), ("web2".to_owned(), leader)].into();
+        group.status.address_answers = Some(true);
         group
     }
 
@@ -141,5 +144,15 @@ mod tests {
             !claims.due(now, Duration::from_secs(5), &groups).is_empty()
         });
         assert_eq!(Vec::from_iter(asked), [9, 19]);
+    }
+
+    #[test]
+    fn a_host_that_has_had_no_answer_yet_waits_longer() {
+        let (start, mut claims, mut groups) =
+            (Instant::now(), Claims::default(), [led_by_other(0, -1)]);
+        groups[0].status.address_answers = None;
+        let asked = [Duration::ZERO, PACE / 2, PACE]
+            .map(|time| claims.due(start + time, Duration::ZERO, &groups).len());
+        assert_eq!(asked, [0, 0, 1]);
     }
 }

@@ -72,6 +72,8 @@ struct GroupState {
     reported: Mutex<NetworkReport>,
     /// Whether nobody answers this host on the network of the first address, although somebody should.
     is_isolated: AtomicBool,
+    /// Whether the first address, which counts as answering, has missed its last question while another machine answers.
+    is_missed: AtomicBool,
     /// Whether that leader still leads, as far as this host knows.
     is_followed: AtomicBool,
     findings: watch::Sender<Option<Finding>>,
@@ -160,6 +162,7 @@ impl AnswerMonitor {
             asked: Mutex::default(),
             reported: Mutex::default(),
             is_isolated: AtomicBool::new(false),
+            is_missed: AtomicBool::new(false),
             is_followed: AtomicBool::new(false),
             findings: sender,
         });
@@ -206,10 +209,16 @@ impl WatchedGroup {
         self.state.is_isolated.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn is_missed(&self) -> bool {
+        self.state.is_missed.load(Ordering::Relaxed)
+    }
+
     /// Returns what has last been found, if that is about this leader.
     pub(crate) fn found_for(&self, leader: &SessionId) -> Option<Reachability> {
         let last = self.findings.borrow();
-        last.as_ref().filter(|it| it.leader == *leader)?.found
+        last.as_ref()
+            .filter(|finding| finding.leader == *leader)?
+            .found
     }
 
     /// Waits until something else is found than before. Cancel safe.
@@ -248,6 +257,7 @@ impl GroupState {
         number: usize,
         record: AnswerRecord,
         is_isolated: Option<bool>,
+        is_missed: bool,
     ) -> bool {
         let mut asked = lock(&self.asked);
         // Another host may lead meanwhile, or none.
@@ -263,6 +273,9 @@ impl GroupState {
         let is_news = is_isolated
             .filter(|_| number == 0)
             .is_some_and(|now| self.is_isolated.swap(now, Ordering::Relaxed) || now);
+        let is_news = number == 0
+            && (self.is_missed.swap(is_missed, Ordering::Relaxed) || is_missed)
+            || is_news;
         self.findings.send_if_modified(|last| {
             std::mem::replace(last, finding.clone()) != finding || is_news
         });
@@ -393,7 +406,11 @@ impl Shared {
                 answer = Err(Outcome::Unknown);
             }
             record.add(asked_at, answer.map(|by| (by, asked_at + round + LASTS)));
-            if !group.record(leader, number, record, is_isolated) {
+            let is_missed = number == 0
+                && answer == Err(Outcome::Missed)
+                && record.count.verdict() == Some(Reachability::Answers)
+                && matches!(self.neighbours(&group).await, Some(Neighbours::Others(_)));
+            if !group.record(leader, number, record, is_isolated, is_missed) {
                 break;
             }
             if vip.address.is_ipv4() && found_on.is_none() {

@@ -119,6 +119,10 @@ impl SharedInboxes {
         }
         match heard.said.message {
             Message::Heartbeat { .. } => 0,
+            // Then it is about a session of this process, whose address a standby misses.
+            Message::Question if self.listening_to(&heard.said.leader).next().is_none() => {
+                self.open().filter(|inside| inside.is_prompt).map(put).sum()
+            }
             Message::Question => {
                 let turn = heard.said.sequence;
                 let is_asked = |inside: &Arc<InboxState>| {

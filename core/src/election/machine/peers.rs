@@ -84,6 +84,8 @@ pub(super) struct Peers {
     cut_off: bool,
     /// Whether the caller has found that, too. No heartbeat ends this, because it may come over another network.
     pub(super) is_isolated: bool,
+    /// Whether a standby has just missed the address of this leader.
+    is_doubted: bool,
     /// When to ask on that network, unless the leader has shown by then that this host is connected
     /// to it.
     neighbours_at: Timestamp,
@@ -112,6 +114,7 @@ impl Peers {
             deposing: None,
             cut_off: false,
             is_isolated: false,
+            is_doubted: false,
             neighbours_at: now,
             neighbours_asked_at: now,
             reaches_others: false,
@@ -384,6 +387,7 @@ impl MachineContext {
             }
             return;
         }
+        self.peers.is_doubted |= said.message == Message::Question && own == Some(&said.leader);
         let hearing = self.peers.hearing.as_mut();
         let Some(hearing) = hearing.filter(|hearing| hearing.leader.session == said.leader) else {
             if matches!(said.message, Message::Heartbeat { .. }) && said.from == said.leader {

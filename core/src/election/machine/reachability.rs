@@ -30,7 +30,7 @@ pub(super) const REPEAT: Duration = Duration::from_secs(5);
 const LASTS: Duration = Duration::from_secs(12);
 
 /// For how long the address must have answered no standby before the leader gives it up.
-const PATIENCE: Duration = Duration::from_secs(8);
+const GIVES_UP_AFTER: Duration = Duration::from_secs(8);
 
 /// For how long it must have answered all standbys before it may move again for this reason.
 const SETTLED: Duration = Duration::from_secs(10 * 60);
@@ -46,6 +46,10 @@ const MOST: usize = 256;
 pub(super) struct AddressReachability {
     /// What this standby has last found, and the leader whose address that is about.
     found: Option<(SessionId, Reachability)>,
+    /// Whether that address has missed its last question, while another machine answers.
+    is_missed: bool,
+    /// Whether its leader has found itself cut off meanwhile. A leader that dies misses a question, too.
+    is_miss_confirmed: bool,
     /// When to tell that leader.
     tell_at: Timestamp,
     /// What the standbys have told this leader, by their sessions.
@@ -73,6 +77,8 @@ impl AddressReachability {
     pub(super) fn after(previous: &PreviousSession) -> Self {
         Self {
             found: None,
+            is_missed: false,
+            is_miss_confirmed: false,
             tell_at: Timestamp::ZERO,
             told: BTreeMap::new(),
             told_since: Timestamp::ZERO,
@@ -90,6 +96,14 @@ impl AddressReachability {
 }
 
 impl Machine {
+    /// Records for the next finding whether the leader's address has missed its last question while another machine
+    /// answers. That is too little for an alarm, and enough to have the leader look at its own port.
+    #[doc(hidden)]
+    pub const fn set_address_missed(&mut self, is_missed: bool) {
+        self.core.reachability.is_missed = is_missed;
+        self.core.reachability.is_miss_confirmed &= is_missed;
+    }
+
     /// Returns how many standbys ask for the address before this host, and how many the group has.
     pub fn rank_among_standbys(&self, leader: Option<&Holder>) -> (u32, u32) {
         let own = self.core.params.value.as_str();
@@ -143,6 +157,15 @@ impl MachineContext {
                 silence,
             },
         };
+        if self.reachability.is_missed {
+            self.say(
+                contact,
+                Datagram {
+                    message: Message::Question,
+                    ..datagram.clone()
+                },
+            );
+        }
         self.say(contact, datagram);
     }
 
@@ -207,8 +230,9 @@ impl MachineContext {
         reachability.answers_since = None;
         // Without a new finding, this host may lead again after a moment, and nothing has changed.
         if let Some((_, found)) = reachability.found.take() {
-            reachability.came_unanswered = found != Reachability::Answers;
-            reachability.may_give_up = found == Reachability::Answers;
+            reachability.came_unanswered = core::mem::take(&mut reachability.is_miss_confirmed)
+                || found != Reachability::Answers;
+            reachability.may_give_up = !reachability.came_unanswered;
         }
     }
 
@@ -218,7 +242,7 @@ impl MachineContext {
         let reachability = &self.reachability;
         let may = self.params.options.gives_up_unanswered && reachability.may_give_up;
         let silent_since = reachability.silent_since().filter(|_| may)?;
-        if now < silent_since + PATIENCE || now < reachability.told_since + HEARING {
+        if now < silent_since + GIVES_UP_AFTER || now < reachability.told_since + HEARING {
             return None;
         }
         let knows = |session: &SessionId| reachability.told.contains_key(session);
@@ -252,6 +276,16 @@ impl MachineContext {
         let silent = told.values().filter(|told| told.silent_since.is_some());
         let (silent, asking) = (silent.count(), told.len());
         (silent > 0).then_some(Unanswered { silent, asking })
+    }
+
+    pub(super) const fn confirm_miss(&mut self) {
+        self.reachability.is_miss_confirmed = self.reachability.is_missed;
+    }
+
+    /// Returns whether this standby has had no answer to its last question for the address of `leader`.
+    pub(super) fn misses_address(&self, leader: &Holder) -> bool {
+        self.address_answers(Some(leader))
+            .is_some_and(|answers| !answers || self.reachability.is_missed)
     }
 
     /// Returns whether the address of `leader` answers this standby, if it knows that. While it looks again

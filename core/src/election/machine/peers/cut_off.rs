@@ -93,7 +93,9 @@ impl MachineContext {
         };
         let round = |at: Timestamp| at.since_boot().as_secs() / pace.as_secs();
         let is_due = round(self.peers.neighbours_asked_at + CUT_OFF_PACE / 2) < round(now);
-        if is_due && (self.peers.cut_off || self.misses_standbys(now, since)) {
+        let is_doubted = now >= self.peers.neighbours_asked_at + CUT_OFF_PACE
+            && core::mem::take(&mut self.peers.is_doubted);
+        if is_doubted || is_due && (self.peers.cut_off || self.misses_standbys(now, since)) {
             self.ask_neighbours(now, self.standby_host());
         }
     }
@@ -156,6 +158,7 @@ impl MachineContext {
         let leader = self.listens_to().cloned();
         if let Some(leader) = leader.as_ref().filter(|_| is_better_off) {
             self.peers.look = true;
+            self.confirm_miss();
             // The other standbys are third machines, too. This makes them known to the kernel.
             self.say_to_all(now, own, leader, Message::Question);
         }
@@ -184,9 +187,8 @@ impl MachineContext {
     /// Returns whether this host could replace a leader that is no candidate, and that it does not reach.
     fn may_be_better_off(&self) -> bool {
         let hearing = self.leader_as_member().and(self.peers.hearing.as_ref());
-        hearing.is_some_and(|it| {
-            it.is_missed() || self.address_answers(Some(&it.leader)) == Some(false)
-        }) && self.may_lead()
+        hearing.is_some_and(|hearing| hearing.is_missed() || self.misses_address(&hearing.leader))
+            && self.may_lead()
             && self.has(Feature::PeerWatch)
     }
 

@@ -4,7 +4,7 @@ use super::takeover::{confirmed_for, ours};
 use super::vouching::{NUMBER, all, heartbeat, listing, voter, vouches, vouching};
 use super::*;
 use crate::election::candidate::{Candidate, Member};
-use crate::election::peer::{Neighbours, Reachability};
+use crate::election::peer::{Datagram, Message, Neighbours, Reachability};
 
 fn leader(candidates: Vec<Candidate>) -> Bench {
     let options = Options {
@@ -174,4 +174,42 @@ fn a_leader_that_was_isolated_as_a_standby_goes_by_its_neighbours() {
     assert!(bench.machine.status().cut_off && bench.asked_neighbours > 0);
     bench.step(Event::Neighbours(Neighbours::Others(bench.now)));
     assert!(!bench.machine.status().cut_off);
+}
+
+#[test]
+fn a_leader_whose_address_a_standby_has_just_missed_asks_its_neighbours_once() {
+    let mut bench = leader(all());
+    confirmed_for(&mut bench, 1_100);
+    for _ in 0..3 {
+        let said = Datagram {
+            from: voter(2).session,
+            leader: ours().session,
+            sequence: 1,
+            message: Message::Question,
+        };
+        let (at, from) = (bench.now, voter(2).contact.unwrap().address);
+        bench.step(Event::Heard { at, from, said });
+    }
+    assert_eq!(bench.asked_neighbours, 1);
+}
+
+#[test]
+fn one_missed_question_replaces_only_a_leader_that_reaches_nobody_itself() {
+    for (is_missed, is_leader_cut_off) in [(true, true), (true, false), (false, true)] {
+        let mut bench = standby(is_leader_cut_off);
+        assert!(!deposes(&mut bench, true, Neighbours::Others));
+        bench.machine.set_address_missed(is_missed);
+        let (leader, found) = (SessionId::new("theirs"), Some(Reachability::Answers));
+        bench.step(Event::Reachability { leader, found });
+        assert_eq!(
+            deposes(&mut bench, true, Neighbours::Others),
+            is_missed && is_leader_cut_off
+        );
+        bench.machine.core.begin_to_be_reached();
+        assert_eq!(
+            bench.machine.core.came_unanswered(),
+            is_missed && is_leader_cut_off,
+            "preemption"
+        );
+    }
 }
