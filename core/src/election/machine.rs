@@ -234,7 +234,7 @@ impl Machine {
                     session.candidacy.rewrite(now);
                 }
             }
-            Event::Health(health) => self.core.health = health,
+            Event::Health(health) => self.core.record_health(now, health),
             Event::Withdraw => self.core.has_withdrawn = true,
             Event::Stop => {
                 self.core.has_withdrawn = true;

@@ -105,6 +105,10 @@ impl VoterSupport {
         named.filter_map(|known| known.answered).max()
     }
 
+    fn newest_answer(&self) -> Option<Timestamp> {
+        self.known.iter().filter_map(|known| known.answered).max()
+    }
+
     /// Records that a proof has shown the lock as ours. Requests that check an older index are void.
     fn observe(&mut self, now: Timestamp, index: u64, number: Option<ListNumber>) {
         self.lists
@@ -282,7 +286,7 @@ impl MachineContext {
         let Some(index) = self.backing.lock_index else {
             return;
         };
-        if !answers || self.backing.writing.is_some() {
+        if !answers || self.backing.writing.is_some() || self.may_be_deaf(now) {
             return;
         }
         let usual = self.params.terms;

@@ -264,18 +264,6 @@ impl Group {
         });
         ahead.count().try_into().unwrap_or(u32::MAX)
     }
-
-    /// Returns the other candidates with a higher priority than `priority`, and since when each has
-    /// been there.
-    pub(super) fn challengers(
-        &self,
-        own: &SessionId,
-        priority: i32,
-    ) -> impl Iterator<Item = (&Candidate, Timestamp)> {
-        self.fit_others(own)
-            .filter(move |candidate| candidate.priority > priority)
-            .filter_map(|candidate| Some((candidate, self.since_of(&candidate.session)?)))
-    }
 }
 
 /// Returns a number that is as good as random for each pair of a group and a host.
@@ -291,33 +279,46 @@ impl MachineContext {
     }
 
     /// Returns the candidate that should get the lock from `own`: the one with the trigger value
-    /// `to`, or else the best. One that has fallen silent is the worst.
-    ///
+    /// `to`, or else the best. One that has fallen silent gets nothing: if it lives, it takes a released lock.
+    pub(super) fn successor(&self, own: &SessionId, to: Option<&str>) -> Option<Successor> {
+        let best = self.best_of(self.eligible(own, to))?;
+        Some(Successor {
+            session: best.session.clone(),
+            value: best.value.clone(),
+        })
+    }
+
+    /// Returns the other candidates that could hold our addresses, or only the one that is named.
+    pub(super) fn eligible<'a>(
+        &'a self,
+        own: &'a SessionId,
+        to: Option<&'a str>,
+    ) -> impl Iterator<Item = &'a Candidate> {
+        let others = self
+            .group
+            .fit_others(own)
+            .filter(|candidate| !self.has_other_addresses(candidate));
+        others.filter(move |candidate| to.is_none_or(|to| candidate.value == to))
+    }
+
     /// Of equally good candidates, it is the one that came last: if all hosts are restarted one after
     /// the other, that one has had its turn, and the address moves once or twice instead of each time.
     /// A host that comes and goes gets the lock only if there is no settled one. Nor does the host of
     /// the store's own leader: if both were lost together, nobody could take the lock before the store
     /// has elected another one.
-    pub(super) fn successor(&self, own: &SessionId, to: Option<&str>) -> Option<Successor> {
-        let group = &self.group;
-        let best = group
-            .fit_others(own)
-            .filter(|candidate| !self.has_other_addresses(candidate))
-            .filter(|candidate| to.is_none_or(|to| candidate.value == to))
-            .min_by_key(|candidate| {
-                let since = group.since_of(&candidate.session);
-                (
-                    self.has_fallen_silent(&candidate.value, since),
-                    Reverse(candidate.priority),
-                    group.is_restless(&candidate.value),
-                    self.backing.is_beside_store_leader(&candidate.value),
-                    Reverse(since),
-                    &candidate.value,
-                )
-            })?;
-        Some(Successor {
-            session: best.session.clone(),
-            value: best.value.clone(),
+    pub(super) fn best_of<'a>(
+        &self,
+        candidates: impl Iterator<Item = &'a Candidate>,
+    ) -> Option<&'a Candidate> {
+        let heard = candidates.filter(|candidate| !self.has_fallen_silent(candidate));
+        heard.min_by_key(|candidate| {
+            (
+                Reverse(candidate.priority),
+                self.group.is_restless(&candidate.value),
+                self.backing.is_beside_store_leader(&candidate.value),
+                Reverse(self.group.since_of(&candidate.session)),
+                &candidate.value,
+            )
         })
     }
 

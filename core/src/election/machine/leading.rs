@@ -14,7 +14,7 @@ use super::times::RECOVERY;
 use super::{CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::backoff::jitter;
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind, OpId, Pending};
-use crate::election::candidate::Request;
+use crate::election::candidate::{Candidate, Request};
 use crate::election::health::Health;
 use crate::election::lease::Lease;
 use crate::election::lock::{LockRead, LockState};
@@ -40,6 +40,8 @@ pub(super) struct Leading {
     confirmed_since: Timestamp,
     /// Whether the next confirm is due later, because the voters answer.
     relaxed: bool,
+    /// Whether a confirm was hurried because nobody is heard.
+    may_be_deaf: bool,
     /// Whether a hint came while a confirm was under way. The answer to that confirm may be older
     /// than the hint, so another confirm follows at once.
     again: bool,
@@ -66,6 +68,7 @@ impl Leading {
             confirm: Series::due(tenure.proven_at + interval),
             confirmed_since: tenure.proven_at,
             relaxed: false,
+            may_be_deaf: false,
             tenure,
             again: false,
             restore: None,
@@ -112,19 +115,6 @@ impl Leading {
             };
             return Some((Ending::Switchover(successor.value), plan));
         }
-        // This needs no deadline: each confirm leads here. An address that has answered nobody elsewhere does not go back.
-        if let Health::Failing(reason) = &core.health
-            && !(core.params.options.gives_up_unanswered && core.came_unanswered())
-            && now >= self.tenure.since + NEWS_DELAY
-            && !self.is_proof_old(now)
-            && let Some(to) = core.passing_successor(own)
-        {
-            let plan = HandoverPlan {
-                to: Some(to),
-                requested: false,
-            };
-            return Some((Ending::Unhealthy(reason.clone()), plan));
-        }
         if let Some(to) = core.reached_elsewhere(now, own) {
             let plan = HandoverPlan {
                 to: Some(to.clone()),
@@ -132,42 +122,34 @@ impl Leading {
             };
             return Some((Ending::Unanswered(to), plan));
         }
-        let to = self.challenger(core, now, own)?;
+        let due = self.challengers(core, own).filter(|(_, at)| *at <= now);
+        let to = core
+            .best_of(due.map(|(candidate, _)| candidate))?
+            .value
+            .clone();
         let plan = HandoverPlan {
             to: Some(to.clone()),
             requested: false,
         };
+        if let Health::Failing(reason) = &core.health {
+            return (!self.is_proof_old(now)).then(|| (Ending::Unhealthy(reason.clone()), plan));
+        }
         Some((Ending::Preempted(to), plan))
     }
 
-    /// Returns the best of the better candidates that have been there for long enough.
-    fn challenger(&self, core: &MachineContext, now: Timestamp, own: &SessionId) -> Option<String> {
-        let options = &core.params.options;
-        let after = options.preempt_after?;
-        if now < self.tenure.since + NEWS_DELAY || core.came_unanswered() {
-            return None;
-        }
-        core.group
-            .challengers(own, options.priority)
-            .filter(|(candidate, since)| {
-                now >= *since + after && !core.differs_from(&candidate.session)
-            })
-            .filter(|(candidate, since)| !core.has_fallen_silent(&candidate.value, Some(*since)))
-            .max_by_key(|(candidate, _)| candidate.priority)
-            .map(|(candidate, _)| candidate.value.clone())
-    }
-
-    /// Returns when the first better candidate has been there for long enough.
-    fn challenged_at(&self, core: &MachineContext, own: &SessionId) -> Option<Timestamp> {
-        let options = &core.params.options;
-        let is_over = core.wants_turn || core.came_unanswered();
-        let after = options.preempt_after.filter(|_| !is_over)?;
-        let since = core
-            .group
-            .challengers(own, options.priority)
-            .filter(|(candidate, _)| !core.differs_from(&candidate.session))
-            .map(|(_, since)| since);
-        Some((since.min()? + after).max(self.tenure.since + NEWS_DELAY))
+    /// Returns the better candidates, and when each has been so for long enough.
+    fn challengers<'a>(
+        &self,
+        core: &'a MachineContext,
+        own: &'a SessionId,
+    ) -> impl Iterator<Item = (&'a Candidate, Timestamp)> {
+        let earliest = self.tenure.since + NEWS_DELAY;
+        let agreeing = core
+            .eligible(own, None)
+            .filter(|candidate| !core.differs_from(&candidate.session));
+        agreeing.filter_map(move |candidate| {
+            Some((candidate, core.preferred_from(candidate)?.max(earliest)))
+        })
     }
 
     /// Returns the switchover request that was made to this leader, unless it was found that it
@@ -183,7 +165,11 @@ impl Leading {
 
     /// Returns the switchover request that is not followed, when to delete it, and whether it is
     /// older than this leader's tenure.
-    fn unwanted<'a>(&self, core: &'a MachineContext) -> Option<(&'a Request, Timestamp, bool)> {
+    fn unwanted<'a>(
+        &self,
+        core: &'a MachineContext,
+        own: &SessionId,
+    ) -> Option<(&'a Request, Timestamp, bool)> {
         let (request, taken_at) = (core.group.request()?, self.tenure.taken_at?);
         let known = |(index, _): &(u64, _)| *index >= request.index;
         // A request that waits for its turn is followed.
@@ -194,12 +180,17 @@ impl Leading {
             return None;
         }
         let old = request.index <= taken_at;
+        // A silent host soon answers again, or loses its entry.
+        let mut named = core.eligible(own, request.to.as_deref());
+        if !old && named.any(|candidate| core.has_fallen_silent(candidate)) {
+            return None;
+        }
         let at = self.tenure.since + if old { NEWS_DELAY } else { Duration::ZERO };
         Some((request, at, old))
     }
 
     fn drop_request(&mut self, core: &mut MachineContext, now: Timestamp, own: &SessionId) {
-        let Some((request, at, old)) = self.unwanted(core) else {
+        let Some((request, at, old)) = self.unwanted(core, own) else {
             return;
         };
         if now < at {
@@ -229,14 +220,16 @@ impl Leading {
         own: &SessionId,
         into: &mut Vec<(Timestamp, DeadlineReason)>,
     ) {
-        let challenged_at = self.challenged_at(core, own);
+        let challenged_at = self.challengers(core, own).map(|(_, at)| at).min();
+        // For a check that fails, each confirm and each heartbeat is soon enough.
+        let challenged_at = challenged_at.filter(|_| !core.wants_turn && !core.is_failing());
         // A leader that stands on its voters gives way to nobody. It looks again with each heartbeat.
         let (beat_at, _) = core
             .beat_deadline()
             .unwrap_or((Timestamp::ZERO, DeadlineReason::Heartbeat));
         into.extend(challenged_at.map(|at| (at.max(beat_at), DeadlineReason::Preempt)));
         into.extend(
-            self.unwanted(core)
+            self.unwanted(core, own)
                 .map(|(_, at, _)| (at, DeadlineReason::Retry)),
         );
         into.push((self.tenure.lease.end(), DeadlineReason::LeaseEnd));
@@ -272,6 +265,10 @@ impl Leading {
         }
         if core.backing.wants_proof() {
             self.confirm_again(now);
+        }
+        let may_be_deaf = core.may_be_deaf(now);
+        if !core::mem::replace(&mut self.may_be_deaf, may_be_deaf) && may_be_deaf {
+            self.confirm.hurry(now);
         }
         let backed = core.backed();
         let misses_voter = backed.is_none_or(|at| now >= self.missed_at(core, at));

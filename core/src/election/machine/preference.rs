@@ -1,12 +1,18 @@
-//! Pure: a check that only prefers. A host on which it fails stays a candidate, below all others. Safety does not depend on it.
+//! Pure: which candidates are better than the leader, by their priority or by a check that only prefers. A host on which
+//! such a check fails stays a candidate, below all others. Safety does not depend on it.
 
-use alloc::string::String;
+use core::time::Duration;
 
 use super::{FeatureRule, MachineContext};
 use crate::election::call::Successor;
-use crate::election::candidate::{DEMOTION, is_demoted};
+use crate::election::candidate::{Candidate, DEMOTION, is_demoted};
 use crate::election::health::Health;
 use crate::election::session::SessionId;
+use crate::election::time::Timestamp;
+
+/// For how long a candidate must pass while the leader fails. Hosts run a check at different instants, so when it fails or
+/// recovers everywhere, one of them seems better for up to an interval.
+const CHECK_SKEW: Duration = Duration::from_secs(2);
 
 impl MachineContext {
     pub(super) const fn is_failing(&self) -> bool {
@@ -21,25 +27,38 @@ impl MachineContext {
         }
     }
 
-    /// Returns the best successor, if its check passes and it seems to live.
-    pub(super) fn passing_successor(&self, own: &SessionId) -> Option<String> {
-        if !self.keeps(FeatureRule::FailingLeaderHandsOver) {
-            return None;
+    pub(super) fn record_health(&mut self, now: Timestamp, health: Health) {
+        if !self.is_failing() {
+            self.failing_since = now;
         }
-        let best = self.successor(own, None).filter(|it| self.passes(it))?;
-        let since = self.group.since_of(&best.session);
-        (!self.has_fallen_silent(&best.value, since)).then_some(best.value)
+        self.health = health;
+    }
+
+    /// Returns from when on this candidate should lead instead of this host, if it should. An address that has answered
+    /// nobody elsewhere does not go back.
+    pub(super) fn preferred_from(&self, candidate: &Candidate) -> Option<Timestamp> {
+        let (options, since) = (
+            &self.params.options,
+            self.group.since_of(&candidate.session)?,
+        );
+        let is_healthier = self.is_failing()
+            && self.passes(candidate)
+            && !(options.gives_up_unanswered && self.came_unanswered())
+            && self.keeps(FeatureRule::FailingLeaderHandsOver);
+        if is_healthier {
+            return Some(since.max(self.failing_since) + CHECK_SKEW);
+        }
+        let is_higher = candidate.priority > options.priority && !self.came_unanswered();
+        Some(since + options.preempt_after.filter(|_| is_higher)?)
     }
 
     /// Returns the successor of a leader that stays a candidate, unless that one would hand the lock straight back.
     pub(super) fn lasting_successor(&self, own: &SessionId, to: Option<&str>) -> Option<Successor> {
-        self.successor(own, to)
-            .filter(|it| self.is_failing() || self.passes(it))
+        let next = self.successor(own, to)?;
+        (self.is_failing() || self.passes(self.group.by_session(&next.session)?)).then_some(next)
     }
 
-    fn passes(&self, host: &Successor) -> bool {
-        let entry = self.group.by_session(&host.session);
-        entry.is_some_and(|it| !is_demoted(it.priority))
-            || !self.keeps(FeatureRule::SuccessorPasses)
+    fn passes(&self, candidate: &Candidate) -> bool {
+        !is_demoted(candidate.priority) || !self.keeps(FeatureRule::SuccessorPasses)
     }
 }

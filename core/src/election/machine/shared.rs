@@ -84,6 +84,8 @@ pub(super) struct MachineContext {
     pub(super) question: LockDelayQuery,
     pub(super) history: History,
     pub(super) health: Health,
+    /// Since when a check has failed that only prefers; meaningless while none does.
+    pub(super) failing_since: Timestamp,
     pub(super) group: Group,
     pub(super) liveness: Liveness,
     pub(super) peers: Peers,
@@ -134,6 +136,7 @@ impl MachineContext {
             report: None,
         });
         let mut core = Self {
+            failing_since: Timestamp::ZERO,
             health: params.options.health.clone(),
             reachability: AddressReachability::after(&params.previous_session),
             contact: params.options.first_contact,

@@ -25,7 +25,7 @@ pub enum Promise {
     EveryVoterExists,
     /// A leader whose preferred check fails hands over to a host that passes.
     FailingHandsOver,
-    /// It does so at once if nothing else has gone wrong.
+    /// It does so as soon as that host has been better for 2 s, if nothing else has gone wrong.
     FailingHandsOverAtOnce,
     /// A leader that has skipped its wait gives way to a machine that it hears, or that would answer its question.
     PreparedGivesWay,
@@ -47,7 +47,8 @@ impl Promise {
             Self::StaleGivesWay => Duration::from_secs(20),
             Self::RestartIsFree | Self::RebootIsFree => Duration::ZERO,
             Self::PredecessorGoes | Self::TenureIsTakenBack => Duration::from_secs(1),
-            Self::FailingHandsOverAtOnce | Self::PreparedGivesWay => Duration::from_secs(2),
+            Self::PreparedGivesWay => Duration::from_secs(2),
+            Self::FailingHandsOverAtOnce => Duration::from_secs(3),
             Self::SomebodyLeads
             | Self::FailingHandsOver
             | Self::LongWaitShows

@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use super::direct::MISSED_BEATS;
 use super::{SILENT_FOR, VoterSupport};
-use crate::election::candidate::{Contact, Secret};
+use crate::election::candidate::{Candidate, Contact, Secret};
 use crate::election::machine::MachineContext;
 use crate::election::rules::Rule;
 use crate::election::time::Timestamp;
@@ -64,20 +64,23 @@ impl KnownHost {
 }
 
 impl MachineContext {
-    /// Returns whether the host with this trigger value has vouched after `since`, and then stopped while another
-    /// one went on. It is probably dead, which the store notices only seconds later.
-    pub(in crate::election::machine) fn has_fallen_silent(
-        &self,
-        value: &str,
-        since: Option<Timestamp>,
-    ) -> bool {
-        let (known, options) = (&self.backing.known, &self.params.options);
-        let missed = options.peer_interval.unwrap_or_default() * MISSED_BEATS;
+    /// Returns whether this candidate has vouched, and then stopped. It is probably dead, which the store notices only
+    /// seconds later.
+    pub(in crate::election::machine) fn has_fallen_silent(&self, candidate: &Candidate) -> bool {
+        let missed = self.params.options.peer_interval.unwrap_or_default() * MISSED_BEATS;
         let missed = missed.max(self.pacing.least_voter_silence);
-        let newest = known.iter().filter_map(|known| known.answered).max();
-        let last = self.backing.last_answer_of(value);
-        let silence = newest.zip(last).map(|(newest, last)| newest.since(last));
-        last >= since && silence.is_some_and(|it| missed < it && it < PRESUMED_DEAD_FOR)
+        // The groups of a large process take note of few answers, so only those of other hosts show what was asked.
+        let asked_at = self
+            .backing
+            .asked_at
+            .filter(|_| self.pacing.allows_short_lease);
+        let asked_at = asked_at.max(self.backing.newest_answer());
+        let last = self.backing.last_answer_of(&candidate.value);
+        let silence = asked_at
+            .zip(last)
+            .map(|(asked_at, last)| asked_at.since(last));
+        last >= self.group.since_of(&candidate.session)
+            && silence.is_some_and(|silence| missed < silence && silence < PRESUMED_DEAD_FOR)
     }
 
     /// Returns the hosts that reach the store and have long not been heard: for a host that has led since then, those that

@@ -1,9 +1,10 @@
 //! Tests of a leader whose list of voters is direct.
 
 use super::vouching::{
-    backed_by, guarded, leading_beside_voters, silence, voter, vouches, written,
+    all, backed_by, guarded, leading_beside_voters, silence, voter, vouches, written,
 };
 use super::*;
+use crate::election::candidate::Request;
 use crate::election::lease::DIRECT_LOCK_DELAY;
 use crate::election::peer::Message;
 use crate::election::status::LongLeaseReason;
@@ -295,4 +296,33 @@ fn a_muted_address_outlasts_its_lease_and_is_gone_while_it_is_mute() {
         assert!(lifetime > left + ms(100));
         assert!(lifetime + KERNEL_LATENESS <= left + ms(2_500));
     }
+}
+
+#[test]
+fn a_leader_that_hears_nobody_keeps_its_direct_list_until_the_store_answers() {
+    let (mut bench, number) = direct_leader();
+    silence(&mut bench, ms(600), &[]);
+    assert_eq!(announced(&bench), None);
+    bench.answer_read(guarded(10, "ours", number));
+    assert_eq!(announced(&bench), Some(D));
+}
+
+#[test]
+fn a_leader_that_stops_beside_silent_standbys_releases_the_lock() {
+    let (mut bench, number) = backed_by(LeaseTerms::managed(D, T), VoterKind::Prompt);
+    calm(&mut bench, number, ms(700), &[]);
+    bench.step(Event::Stop);
+    bench.off();
+    assert!(bench.asks("Release") && !bench.asks("HandOver"));
+}
+
+#[test]
+fn a_switchover_to_a_silent_standby_waits_until_that_answers() {
+    let (mut bench, number) = backed_by(LeaseTerms::managed(D, T), VoterKind::Prompt);
+    calm(&mut bench, number, ms(700), &[3]);
+    let to = Some("web2".to_owned());
+    bench.answer_group(20, all(), Some(Request { index: 20, to }));
+    assert!(bench.leads() && !bench.asks("DropSwitchover"));
+    bench.step(vouches(2, bench.now));
+    assert!(!bench.leads());
 }

@@ -41,6 +41,9 @@ fn a_failing_leader_stays_until_a_standby_passes_whatever_the_priorities() {
         confirmed_for(&mut bench, 3_000);
         assert!(bench.leads());
         bench.answer_group(20, beside(-1000), None);
+        confirmed_for(&mut bench, 1_900);
+        assert!(bench.leads(), "its own check may be about to pass, too");
+        confirmed_for(&mut bench, 500);
         bench.off();
         assert_eq!(successor(&bench).as_deref(), Some("web2"));
         assert_eq!(
@@ -92,4 +95,16 @@ fn a_failing_host_asks_for_a_free_lock_after_those_that_pass() {
     assert!(!bench.asks("Acquire"));
     bench.pass(ms(30));
     assert!(bench.asks("Acquire"));
+}
+
+#[test]
+fn a_check_that_fails_on_the_standby_a_little_later_moves_nothing() {
+    let mut bench = Bench::leading(options(), beside(0));
+    confirmed_for(&mut bench, 3_000);
+    fail(&mut bench);
+    confirmed_for(&mut bench, 1_500);
+    assert!(bench.leads());
+    bench.answer_group(20, beside(-DEMOTION), None);
+    confirmed_for(&mut bench, 3_000);
+    assert!(bench.leads());
 }
