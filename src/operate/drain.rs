@@ -128,7 +128,7 @@ impl<S: Admin> Operator<'_, S> {
         let led = view.leader.as_deref() == Some(host);
         let nobody = refuse::leaves_nobody(&view, host);
         let already = refuse::is_drained(&view, host);
-        let mut timer = HandoverTimer::new(view.session, Duration::ZERO);
+        let mut timer = HandoverTimer::new(view.session.clone(), Duration::ZERO);
         let began = Instant::now();
         if !already {
             let note = self.note();
@@ -166,7 +166,7 @@ impl<S: Admin> Operator<'_, S> {
                 stands(name, host)
             ))),
             (Ok(Ok(())), Some(passed)) => {
-                let led = self.until_leading(group, &passed.to, &view.voters).await;
+                let led = self.until_leading(group, &passed.to, &view).await;
                 led.map_err(|error| error.and(&stands(name, host)))?;
                 let new = one_line(&passed.to);
                 self.say(&format!("{name}: {new} leads now, {}", passed.words()));

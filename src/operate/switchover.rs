@@ -37,7 +37,7 @@ impl<S: Admin> Operator<'_, S> {
         let view = self.ready(group, to).await?;
         let leader = view.leader.clone().unwrap_or_default();
         let store = self.store();
-        let timer = HandoverTimer::new(view.session, Duration::ZERO);
+        let timer = HandoverTimer::new(view.session.clone(), Duration::ZERO);
         let began = Instant::now();
         let index = match store.ask_for_switchover(group.name(), to, PATIENCE).await {
             Ok(index) => index,
@@ -67,7 +67,7 @@ impl<S: Admin> Operator<'_, S> {
             Ok(()) => error.and("the request was withdrawn"),
             Err(_) => error,
         })?;
-        self.until_leading(group, &passed.to, &view.voters).await?;
+        self.until_leading(group, &passed.to, &view).await?;
         let (name, new) = (group.name(), super::text::one_line(&passed.to));
         self.say(&format!("{name}: {new} leads now, {}", passed.words()));
         let priority = |name: &str| view.hosts.iter().find(|host| host.host == name)?.priority;
@@ -145,21 +145,27 @@ impl<S: Admin> Operator<'_, S> {
     }
 
     /// Waits for a sign of the host that has got the lock, which a dead one gets too: its list of voters, or its move on
-    /// record. None is expected where the last leader had no `voters`.
+    /// record. None is expected where the last leader had no voters.
     pub(super) async fn until_leading(
         &self,
         group: &Group,
         host: &str,
-        voters: &[String],
+        before: &GroupView,
     ) -> Result<(), Error> {
-        if voters.is_empty() {
+        if before.voters.is_empty() {
             return Ok(());
         }
         let until = Instant::now() + LIMIT;
         loop {
-            let view = self.inspector.look(group).await?;
-            let has_lock = view.leader.as_deref() == Some(host);
-            if has_lock && (!view.voters.is_empty() || view.last_move.is_some()) {
+            let view = self.inspector.look(group).await.ok();
+            let has_lock = view
+                .as_ref()
+                .is_none_or(|view| view.leader.as_deref() == Some(host));
+            // If the last leader has recorded no move, the newest one may be an old one to this host.
+            let has_sign = |view: GroupView| {
+                !view.voters.is_empty() || view.last_move.is_some() && before.last_move.is_some()
+            };
+            if has_lock && view.is_some_and(has_sign) {
                 return Ok(());
             }
             if !has_lock || Instant::now() >= until {

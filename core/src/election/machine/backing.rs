@@ -63,6 +63,8 @@ pub(super) struct VoterSupport {
     silent_since: Option<Timestamp>,
     /// When the last heartbeat was due. A leader that lists only itself answers its own question then.
     pub(super) asked_at: Option<Timestamp>,
+    /// How long the last proof has taken.
+    pub(super) proof_took: Duration,
     warning: Option<Warning>,
 }
 

@@ -101,7 +101,7 @@ impl Leading {
         if core.gives_way()
             && self.tenure.proven_at >= self.confirmed_since + RECOVERY
             && !self.is_proof_old(now)
-            && core.successor(own, None).is_some()
+            && core.eligible(own, None).next().is_some()
         {
             let reason = "its check has not been seen passing for too long".to_owned();
             return Some((Ending::Unhealthy(reason), HandoverPlan::default()));
@@ -405,6 +405,7 @@ impl Leading {
                 by, index, list, ..
             } if by == own => {
                 core.observe_lock(now, *index, *list);
+                core.backing.proof_took = now.since(sent.issued_at);
                 self.prolong(core, sent, now, again, core.read_gives_lease(*list));
                 core.record_sign_of_life();
                 core.peers.beat_now(now);

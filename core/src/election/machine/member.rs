@@ -232,7 +232,7 @@ impl Member {
             Position::Standby(standby)
                 if !core.stopping
                     && standby.proofs_come_too_late()
-                    && core.successor(&session.id, None).is_some() =>
+                    && core.eligible(&session.id, None).next().is_some() =>
             {
                 core.record_setback(now, now, Blocker::SlowConsul);
                 core.ending = Some(Ending::Blocked(Blocker::SlowConsul));

@@ -125,6 +125,8 @@ impl MachineContext {
         leader: SessionId,
         found: Option<Reachability>,
     ) {
+        let last = self.reachability.found.as_ref();
+        self.reachability.is_miss_confirmed &= last.is_some_and(|(of, _)| *of == leader);
         self.reachability.found = found.map(|found| (leader, found));
         self.reachability.tell_at = now;
     }

@@ -109,12 +109,15 @@ impl MachineContext {
 
     /// Returns whether neither a host nor the store has been heard since all hosts fell silent. Such a leader asks for a
     /// proof, and keeps its direct list until that comes. A write might arrive although no answer does, and make the
-    /// others wait for a long lease that this host never gets.
+    /// others wait for a long lease that this host never gets. A slow store leaves no time for that proof.
     pub(in crate::election::machine) fn may_be_deaf(&self, now: Timestamp) -> bool {
         let store_heard_at = self.backing.least_index.map(|(_, came_at)| came_at);
         let interval = self.params.options.peer_interval.unwrap_or_default();
         let silent_from = self.backing.newest_answer().map(|at| at + interval * 2);
-        self.may_have_direct_list() && store_heard_at < silent_from && silent_from < Some(now)
+        self.may_have_direct_list()
+            && self.backing.proof_took < self.voter_patience()
+            && store_heard_at < silent_from
+            && silent_from < Some(now)
     }
 
     pub(in crate::election::machine) fn misses_voter(&self, now: Timestamp) -> bool {

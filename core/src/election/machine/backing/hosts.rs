@@ -69,13 +69,16 @@ impl MachineContext {
     pub(in crate::election::machine) fn has_fallen_silent(&self, candidate: &Candidate) -> bool {
         let missed = self.params.options.peer_interval.unwrap_or_default() * MISSED_BEATS;
         let missed = missed.max(self.pacing.least_voter_silence);
-        // The groups of a large process take note of few answers, so only those of other hosts show what was asked.
+        let last = self.backing.last_answer_of(&candidate.value);
+        // If no other host answers either, the silence says less. A large process takes note of few answers, voters refuse
+        // a leader that gives way, and after a TTL a firewall is more likely than a death.
+        let expects_answers = self.pacing.allows_short_lease && !self.gives_way();
+        let is_recent = |at: &Timestamp| last > Some(at.before(self.params.terms.ttl()));
         let asked_at = self
             .backing
             .asked_at
-            .filter(|_| self.pacing.allows_short_lease);
+            .filter(|at| expects_answers && is_recent(at));
         let asked_at = asked_at.max(self.backing.newest_answer());
-        let last = self.backing.last_answer_of(&candidate.value);
         let silence = asked_at
             .zip(last)
             .map(|(asked_at, last)| asked_at.since(last));

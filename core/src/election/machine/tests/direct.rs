@@ -301,6 +301,7 @@ fn a_muted_address_outlasts_its_lease_and_is_gone_while_it_is_mute() {
 #[test]
 fn a_leader_that_hears_nobody_keeps_its_direct_list_until_the_store_answers() {
     let (mut bench, number) = direct_leader();
+    calm_at(&mut bench, guarded(10, "ours", number), ms(1_500), &[2, 3]);
     silence(&mut bench, ms(600), &[]);
     assert_eq!(announced(&bench), None);
     bench.answer_read(guarded(10, "ours", number));
@@ -325,4 +326,22 @@ fn a_switchover_to_a_silent_standby_waits_until_that_answers() {
     assert!(bench.leads() && !bench.asks("DropSwitchover"));
     bench.step(vouches(2, bench.now));
     assert!(!bench.leads());
+}
+
+#[test]
+fn beside_a_slow_store_a_leader_that_hears_nobody_writes_at_once() {
+    let (mut bench, _) = direct_leader();
+    bench.machine.core.backing.proof_took = ms(450);
+    silence(&mut bench, ms(600), &[]);
+    assert_eq!(announced(&bench), Some(D));
+}
+
+#[test]
+fn standbys_that_all_refuse_or_have_long_been_unheard_are_not_taken_for_dead() {
+    for (health, time) in [(Health::Stale, ms(700)), (Health::Good, T + ms(200))] {
+        let (bench, _) = backed_by(LeaseTerms::managed(D, T), VoterKind::Prompt);
+        let mut core = bench.machine.core;
+        (core.health, core.backing.asked_at) = (health, Some(bench.now + time));
+        assert!(!core.has_fallen_silent(&voter(2)));
+    }
 }
