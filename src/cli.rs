@@ -548,11 +548,12 @@ pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli, clap:
 fn parse_all(arguments: &[OsString]) -> Result<Cli, clap::Error> {
     let has = |word: &str| arguments.iter().skip(1).any(|argument| argument == word);
     let mut commands = Command::value_variants().iter();
-    let mut command = match commands.find(|it| has(&it.name()) && (has("-h") || has("--help"))) {
-        Some(asked) => help::of_command(Cli::command(), *asked),
-        None if has("-h") => help::brief(Cli::command()),
-        None => command(),
-    };
+    let mut command =
+        match commands.find(|command| has(&command.name()) && (has("-h") || has("--help"))) {
+            Some(asked) => help::of_command(Cli::command(), *asked),
+            None if has("-h") => help::brief(Cli::command()),
+            None => command(),
+        };
     let mut matches = command.try_get_matches_from_mut(arguments)?;
     let mut cli =
         Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))?;
@@ -576,10 +577,13 @@ pub fn command() -> clap::Command {
 
 /// Returns the flags that stand there with different values. The parser keeps only the last value, as Go's does.
 fn repeated(arguments: &[OsString]) -> BTreeSet<String> {
-    let mut words = arguments.iter().filter_map(|it| it.to_str()).peekable();
+    let mut words = arguments
+        .iter()
+        .filter_map(|argument| argument.to_str())
+        .peekable();
     let mut values = BTreeMap::new();
     let mut repeated = BTreeSet::new();
-    while let Some(word) = words.find(|it| it.starts_with("--")) {
+    while let Some(word) = words.find(|word| word.starts_with("--")) {
         let next = words.peek().copied().unwrap_or_default();
         let (flag, value) = word.split_once('=').unwrap_or((word, next));
         if values

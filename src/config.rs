@@ -339,14 +339,16 @@ fn load_up_to(
         address_options::Draft::resolve(&layers, process.manages(), &mut findings, &mut lines);
     let peers = peers::resolve(
         &layers,
-        follow.as_ref().map_or(peers::LISTEN, |it| it.listen),
+        follow
+            .as_ref()
+            .map_or(peers::LISTEN, |follow| follow.listen),
         &mut findings,
         &mut lines,
     );
     let probe = probe::resolve(&layers, &mut findings, &mut lines);
     let health_tls = access::health::resolve(
         &layers,
-        probe.as_ref().map(|it| &it.value),
+        probe.as_ref().map(|probe| &probe.value),
         &mut findings,
         &mut lines,
     );
@@ -359,8 +361,8 @@ fn load_up_to(
     let groups = group::resolve(&layers, manage_vip, has_address, &mut findings);
     let long_times = relations::check(&process, &groups, probe.as_ref(), &mut findings);
     let long_times = long_times.filter(|_| manage_vip);
-    let follow = follow.and_then(|it| {
-        it.finish(
+    let follow = follow.and_then(|follow| {
+        follow.finish(
             &layers,
             groups.first(),
             access.as_ref(),
@@ -368,7 +370,9 @@ fn load_up_to(
             &mut lines,
         )
     });
-    let is_routed = follow.as_ref().is_some_and(|it| !it.terms.is_managed);
+    let is_routed = follow
+        .as_ref()
+        .is_some_and(|follow| !follow.terms.is_managed);
 
     // A witness has the file of the other hosts, but not their service.
     let is_witness = manage_vip && !has_address;
@@ -378,10 +382,10 @@ fn load_up_to(
         .map(|group| group.finish(manage_vip, long_times, &process, &mut lines))
         .map(|group| {
             group
-                .map(|it| if is_routed { it.routed() } else { it })
-                .map(|mut it| {
-                    it.session.check_id.take_if(|_| is_witness);
-                    it
+                .map(|group| if is_routed { group.routed() } else { group })
+                .map(|mut group| {
+                    group.session.check_id.take_if(|_| is_witness);
+                    group
                 })
                 .map(Arc::new)
         });
@@ -488,7 +492,7 @@ impl Config {
     /// Returns how messages speak of the store.
     pub(crate) const fn wording(&self) -> &'static Wording {
         match self.store {
-            _ if matches!(&self.follow, Some(it) if matches!(it.terms.source, Source::Patroni)) => {
+            _ if matches!(&self.follow, Some(follow) if matches!(follow.terms.source, Source::Patroni)) => {
                 &wording::PATRONI
             }
             StoreKind::Consul => &wording::CONSUL,
@@ -532,8 +536,11 @@ impl Config {
     /// Returns whether nothing tells this host that its service has stopped, although it may lead.
     pub(crate) fn lacks_health_check(&self) -> bool {
         // A directory may be empty yet.
-        let has_check =
-            self.groups.is_empty() || self.groups.iter().any(|it| it.session.check_id.is_some());
+        let has_check = self.groups.is_empty()
+            || self
+                .groups
+                .iter()
+                .any(|group| group.session.check_id.is_some());
         self.probe.is_none()
             && !has_check
             && self.follow.is_none()

@@ -216,7 +216,10 @@ async fn supervise(
     // Background tasks. They end with this function, or before.
     let mut beside = JoinSet::new();
     let kernel = open_kernel(&config, config.kernel_lease, addresses).await?;
-    if let Some(why) = kernel.as_ref().and_then(|it| it.no_fence.borrow().clone()) {
+    if let Some(why) = kernel
+        .as_ref()
+        .and_then(|kernel| kernel.no_fence.borrow().clone())
+    {
         match FenceNeed::of(&config) {
             FenceNeed::Required => return Err(Error::NoFence(why)),
             FenceNeed::Advised => warn!("lock-delay {}", WarningKind::KernelTooLate),

@@ -151,7 +151,7 @@ pub(crate) fn run_with(
         .iter()
         .all(|view| view.is_some_and(|view| !view.voters.is_empty()));
     // A daemon says itself how long its certificates last.
-    let has_daemon = facts.groups.iter().any(|(it, _)| it.daemon.is_some());
+    let has_daemon = facts.groups.iter().any(|(group, _)| group.daemon.is_some());
     let certificates = (!has_daemon).then(|| {
         runtime
             .block_on(Reach::of(config).check(checks::TIMEOUT))
@@ -181,7 +181,7 @@ pub(crate) fn run_with(
         .min_by_key(LeaseTerms::longest_answer);
     let wanted = Wanted {
         ttls: ttls.into_iter().collect(),
-        longest_answer: strictest.map_or(Duration::MAX, |it| it.longest_answer()),
+        longest_answer: strictest.map_or(Duration::MAX, |terms| terms.longest_answer()),
     };
     let mut shared = Findings::of(None);
     judge_configuration(config, mistakes, &mut shared);
@@ -217,7 +217,7 @@ pub(crate) fn run_with(
     for reason in certificates
         .iter()
         .flatten()
-        .filter_map(|it| it.judge(SystemTime::now()))
+        .filter_map(|certificate| certificate.judge(SystemTime::now()))
     {
         verdict::add(&reason, &mut shared);
     }
@@ -330,9 +330,11 @@ fn judge_endpoints(config: &Config, findings: &mut Findings) {
     let groups = config.groups.iter();
     let managed = groups
         .clone()
-        .flat_map(|it| &it.vips)
+        .flat_map(|group| &group.vips)
         .map(|vip| &vip.address);
-    let elected: BTreeSet<_> = managed.chain(groups.flat_map(|it| &it.unmanaged)).collect();
+    let elected: BTreeSet<_> = managed
+        .chain(groups.flat_map(|group| &group.unmanaged))
+        .collect();
     let endpoints = config.access.endpoints.iter().filter_map(Endpoint::ip);
     for address in endpoints.filter(|address| elected.contains(address)) {
         let store = config.store.name();

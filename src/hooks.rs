@@ -136,7 +136,9 @@ async fn run_with(
             newest = reported.as_ref().map(state::after_leading);
         }
         let Some(next) = newest.and_then(|newest| state::next(reported.as_ref(), newest)) else {
-            let leading = reported.as_ref().filter(|it| it.role == HookKind::Leader);
+            let leading = reported
+                .as_ref()
+                .filter(|state| state.role == HookKind::Leader);
             tokio::select! {
                 biased;
                 changed = state.changed() => if changed.is_err() { return },

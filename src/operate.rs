@@ -269,10 +269,10 @@ pub(crate) fn verdicts(
             group,
             &directories,
         )));
-        let view = looked.unwrap_or_else(|it| {
+        let view = looked.unwrap_or_else(|failure| {
             alone::view(
                 group.name(),
-                &it.message,
+                &failure.message,
                 local::report(&directories, group.name()),
             )
         });
@@ -280,7 +280,7 @@ pub(crate) fn verdicts(
     } else {
         let reports = local::reports(
             &directories,
-            &Vec::from_iter(config.groups.iter().map(|it| it.name())),
+            &Vec::from_iter(config.groups.iter().map(|group| group.name())),
         );
         let GroupsInForce { groups, missing } =
             in_force::groups(config, mistakes, reports, place.has_daemon);

@@ -28,7 +28,7 @@ pub(crate) const DATA: &str = "/var/lib/vip-elector-etcd";
 pub(crate) const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// As long as `status --check` waits for the store.
-const LIMIT: Duration = Duration::from_millis(3500);
+const STORE_TIMEOUT: Duration = Duration::from_millis(3500);
 
 /// A look at this machine. It has its own thread, because the disk may hang, and the store is asked meanwhile.
 pub(crate) struct Look {
@@ -51,7 +51,7 @@ impl Look {
 
     /// Returns the troubles in the order in which they have to be mended.
     pub(crate) fn finish(self) -> Vec<Trouble> {
-        let left = LIMIT.saturating_sub(self.began.elapsed());
+        let left = STORE_TIMEOUT.saturating_sub(self.began.elapsed());
         self.found.recv_timeout(left).unwrap_or_default()
     }
 }

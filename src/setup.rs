@@ -95,7 +95,10 @@ fn try_again(error: anyhow::Error) -> anyhow::Error {
 /// Fails with all problems at once, if there are any.
 fn refuse(problems: &[String]) -> anyhow::Result<()> {
     let mut lines = Vec::new();
-    for problem in problems.iter().map(|it| vip_store::text::printable(it)) {
+    for problem in problems
+        .iter()
+        .map(|problem| vip_store::text::printable(problem))
+    {
         if !lines.contains(&problem) {
             lines.push(problem);
         }

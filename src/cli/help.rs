@@ -74,7 +74,7 @@ pub(super) fn of_command(command: Command, asked: super::Command) -> Command {
     let (arguments, text, flags) = page(asked);
     let about = asked
         .to_possible_value()
-        .and_then(|it| it.get_help().cloned());
+        .and_then(|value| value.get_help().cloned());
     let is_follower = asked == super::Command::Follow;
     let version = Arg::new("version").short('V').long("version");
     common(command)

@@ -78,7 +78,10 @@ fn refuse_expired_ca(config: &Config) -> anyhow::Result<()> {
 
 /// Says whether this host's kernel can mute an address, and fails where the daemon would refuse to start for lack of that.
 fn of_kernel(config: &Config) -> Result<String, daemon::Error> {
-    let is_for_replicas = config.follow.as_ref().is_some_and(|it| it.is_for_replicas);
+    let is_for_replicas = config
+        .follow
+        .as_ref()
+        .is_some_and(|follow| follow.is_for_replicas);
     if !config.manage_vip || config.kernel_lease == KernelLease::Off || is_for_replicas {
         return Ok(String::new());
     }

@@ -15,7 +15,7 @@ use crate::operate::{self, CommandContext, Consent, Settings};
 use crate::status::verdict::{Verdict, check_line};
 
 /// Leaves half a second of the five that are promised.
-const LIMIT: Duration = Duration::from_millis(4500);
+const CHECK_TIMEOUT: Duration = Duration::from_millis(4500);
 
 const NO_THREAD: &str = "starting a thread for the check";
 
@@ -27,8 +27,10 @@ pub(super) fn run(cli: &Cli) -> ExitCode {
     let asking = thread::Builder::new()
         .spawn(move || found_tx.send(of_host(&cli).map_err(with_local_cause)));
     let found = asking.context(NO_THREAD).and_then(|_| {
-        let late = |_| anyhow!("a file, the daemon or the store has not answered within {LIMIT:?}");
-        found.recv_timeout(LIMIT).map_err(late)?
+        let late = |_| {
+            anyhow!("a file, the daemon or the store has not answered within {CHECK_TIMEOUT:?}")
+        };
+        found.recv_timeout(CHECK_TIMEOUT).map_err(late)?
     });
     report(&found.unwrap_or_else(|error| failed(String::new(), &error)))
 }
@@ -39,7 +41,7 @@ pub fn refuse_check(message: &str) -> Option<ExitCode> {
     let is_check = |word: &str| matches!(word.split('=').next(), Some("--check" | "-check"));
     typed::arguments()
         .iter()
-        .find(|it| it.to_str().is_some_and(is_check))?;
+        .find(|argument| argument.to_str().is_some_and(is_check))?;
     let what = message.split("\n\n").next()?.trim_start_matches("error: ");
     Some(report(&[(
         String::new(),
@@ -88,7 +90,7 @@ fn of_host(cli: &Cli) -> anyhow::Result<Verdicts> {
         // A panic has ended the process.
         Ok(asked
             .into_iter()
-            .flat_map(|it| it.join().unwrap_or_default())
+            .flat_map(|thread| thread.join().unwrap_or_default())
             .collect())
     })
 }

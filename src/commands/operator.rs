@@ -19,8 +19,8 @@ pub(super) fn run(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
 pub(super) fn run_for_each(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
     let mut each = Settings::of_each(&typed::arguments(), cli)?;
     // A follower takes no orders.
-    each.retain(|it| {
-        matches!(cli.command, Some(Command::Status | Command::History)) || !it.cli.follows()
+    each.retain(|settings| {
+        matches!(cli.command, Some(Command::Status | Command::History)) || !settings.cli.follows()
     });
     if each.is_empty() {
         return run(cli, host_name);

@@ -70,7 +70,7 @@ impl Config {
         );
         if *has_copied_password && next.has_copied_password {
             let [from, to] = [access, &next.access]
-                .map(|it| it.http_auth.as_ref()?.expose_secret().split(':').next());
+                .map(|access| access.http_auth.as_ref()?.expose_secret().split(':').next());
             let why = "systemd has copied the password at the start";
             changes.compare(options::ETCD_USER.name, why, &from, &to);
         }
@@ -137,13 +137,13 @@ impl Group {
         let (from, to) = (Some(trigger_value), Some(&next.trigger_value));
         changes.compare("trigger-value", options::ELECTION, &from, &to);
         changes.value(&options::ADDRESSES, &all(vips), &all(&next.vips));
-        let [from, to] = [self, next].map(|it| {
-            let routes = Vec::from_iter(it.routes.iter().map(|(_, route)| route.to_string()));
+        let [from, to] = [self, next].map(|group| {
+            let routes = Vec::from_iter(group.routes.iter().map(|(_, route)| route.to_string()));
             (!routes.is_empty()).then(|| routes.join(", "))
         });
         changes.value(&options::ROUTES, &from, &to);
         changes.time(&options::TTL, Some(*ttl), Some(next.session.ttl));
-        let [from, to] = [self, next].map(|it| Some(it.session.shown_lock_delay()));
+        let [from, to] = [self, next].map(|group| Some(group.session.shown_lock_delay()));
         changes.time(&options::LOCK_DELAY, from, to);
         if from == to {
             let (from, to) = (*chose_lock_delay, next.session.chose_lock_delay);

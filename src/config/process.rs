@@ -69,7 +69,7 @@ impl Process {
         let metrics = resolver.choice(&METRICS, MetricsDetail::Groups);
         let format = resolver.choice(&LOG_FORMAT, LogFormat::Auto);
         let verbose = layers.for_follower("verbose", resolver.findings);
-        let is_verbose = verbose.is_some_and(|it| boolean(&it.value).unwrap_or_default())
+        let is_verbose = verbose.is_some_and(|verbose| boolean(&verbose.value).unwrap_or_default())
             || layers.follows.is_some() && layers.flags.verbose;
         let level = resolver.choice(
             &LOG_LEVEL,
@@ -134,7 +134,7 @@ fn listen_address(text: &str) -> Result<Option<SocketAddr>, Fault> {
     let named = localhost_port(text).map(|port| SocketAddr::new(local, port));
     let address = named.or_else(|| socket_address(text, local));
     address
-        .filter(|it| !it.ip().is_multicast())
+        .filter(|address| !address.ip().is_multicast())
         .map(Some)
         .ok_or(Fault::Listen)
 }

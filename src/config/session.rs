@@ -72,7 +72,8 @@ impl SessionOptions {
         findings: &mut Findings,
     ) -> Self {
         let mut resolver = Resolver { layers, findings };
-        let removal_time = interval.map(|it| (it + LOCK_DELAY_BEYOND_INTERVAL).min(MAX_LOCK_DELAY));
+        let removal_time =
+            interval.map(|interval| (interval + LOCK_DELAY_BEYOND_INTERVAL).min(MAX_LOCK_DELAY));
         let lock_delay = removal_time.unwrap_or(match layers.follows {
             Some(_) => follow::LOCK_DELAY,
             None => LOCK_DELAY_MANAGED,
@@ -210,10 +211,12 @@ impl SessionOptions {
                     liveness_ttl.unwrap_or_default(),
                 ),
             ] {
-                let shown = written.as_ref().map(|it| match it.value.duration < time {
-                    true => Sourced::new(time, Origin::Scale),
-                    false => Sourced::new(time, it.origin.clone()),
-                });
+                let shown = written
+                    .as_ref()
+                    .map(|written| match written.value.duration < time {
+                        true => Sourced::new(time, Origin::Scale),
+                        false => Sourced::new(time, written.origin.clone()),
+                    });
                 lines.add_to_group(name, shown.as_ref(), |time| Go(*time).to_string());
             }
         }

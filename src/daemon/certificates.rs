@@ -40,7 +40,7 @@ impl Reach {
         let patroni = config
             .follow
             .as_ref()
-            .filter(|it| it.terms.source == vip_core::follow::Source::Patroni);
+            .filter(|follow| follow.terms.source == vip_core::follow::Source::Patroni);
         let (server, tls, reread) = match (patroni, config.store) {
             (Some(follow), _) => (Server::Patroni, &follow.patroni_tls, &follow.reread_tls),
             (None, StoreKind::Consul) => (Server::Consul, &config.access.tls, &config.renewal.tls),
@@ -79,7 +79,7 @@ impl Reach {
         for endpoint in self
             .endpoints
             .iter()
-            .filter(|it| it.speaks_tls() && self.tls.verify)
+            .filter(|endpoint| endpoint.speaks_tls() && self.tls.verify)
         {
             let Endpoint::Http(url) = endpoint else {
                 continue;
@@ -107,9 +107,12 @@ impl Reach {
         let shown = self.shown.values().map(|shown| &shown.server);
         checks.of_servers = Vec::from_iter(shown.clone().filter_map(|shown| shown.judge(now)));
         checks.certificates = files.chain(shown.cloned()).collect();
-        checks
-            .reasons
-            .extend(checks.certificates.iter().filter_map(|it| it.judge(now)));
+        checks.reasons.extend(
+            checks
+                .certificates
+                .iter()
+                .filter_map(|certificate| certificate.judge(now)),
+        );
         checks
     }
 

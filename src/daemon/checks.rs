@@ -28,7 +28,7 @@ use crate::vip::shared_kernel::SharedKernel;
 use crate::wording;
 
 /// The time between two looks at other machines, and between two at this host. After a failure, the first is as short as the second.
-const PACE: Duration = Duration::from_secs(15);
+const REMOTE_PACE: Duration = Duration::from_secs(15);
 pub(super) const OWN_PACE: Duration = Duration::from_secs(2);
 
 /// The time between two looks at the store's servers while one of them has a fault.
@@ -54,7 +54,7 @@ pub(super) async fn of_store(
         let pace = match &health {
             Err(failure) if failure.kind == FailureKind::Unavailable => OWN_PACE,
             Ok(health) if !ServerFaults::of(health, None).is_empty() => FAULT_PACE,
-            Ok(_) | Err(_) => PACE,
+            Ok(_) | Err(_) => REMOTE_PACE,
         };
         let faults = memory.compare(&mut health);
         board.update_checks(|checks| {
@@ -152,11 +152,11 @@ pub(crate) fn time_of_day() -> u64 {
 
 fn is_here(server: &Server) -> bool {
     // Debian gives a host's own name the address 127.0.1.1. Every host has 127.0.0.1, which a single server may name.
-    let is_own = |it: &IpAddr| {
-        if it.is_loopback() {
-            *it == Ipv4Addr::new(127, 0, 1, 1)
+    let is_own = |address: &IpAddr| {
+        if address.is_loopback() {
+            *address == Ipv4Addr::new(127, 0, 1, 1)
         } else {
-            has_address(*it)
+            has_address(*address)
         }
     };
     server.addresses.iter().any(is_own)
@@ -172,11 +172,11 @@ fn only_endpoint(reach: &Reach, health: &StoreHealth) -> Option<Reason> {
     };
     let address = endpoint
         .ip()
-        .filter(|it| !it.is_loopback() && lacks_address(*it))?;
+        .filter(|address| !address.is_loopback() && lacks_address(*address))?;
     let name = servers
         .voters
         .iter()
-        .find(|it| it.addresses.contains(&address))?
+        .find(|server| server.addresses.contains(&address))?
         .name
         .as_str();
     let what = format!("it reaches the store only through {name}");
@@ -207,16 +207,16 @@ pub(super) async fn of_patroni(
             && patroni
                 .members
                 .values()
-                .filter(|it| **it == Ok(true))
+                .filter(|answer| **answer == Ok(true))
                 .count()
                 > 1;
-        board.update_checks(|it| it.patroni = Some(patroni));
-        let differs = |it: &Arc<Cluster>| {
-            (&it.members, it.settings, &it.leader)
+        board.update_checks(|checks| checks.patroni = Some(patroni));
+        let differs = |newer: &Arc<Cluster>| {
+            (&newer.members, newer.settings, &newer.leader)
                 != (&cluster.members, cluster.settings, &cluster.leader)
         };
         if let Ok(Err(_)) = timeout(
-            if is_well { PACE } else { OWN_PACE },
+            if is_well { REMOTE_PACE } else { OWN_PACE },
             clusters.wait_for(differs),
         )
         .await
@@ -238,11 +238,11 @@ pub(super) async fn of_host(
         let of_groups = groups
             .borrow()
             .iter()
-            .map(|it| (it, of_group(it, kernel.as_deref(), store.is_some())))
-            .filter(|(_, it)| !it.is_empty())
-            .map(|(group, it)| (group.name().to_owned(), it))
+            .map(|group| (group, of_group(group, kernel.as_deref(), store.is_some())))
+            .filter(|(_, reasons)| !reasons.is_empty())
+            .map(|(group, reasons)| (group.name().to_owned(), reasons))
             .collect();
-        board.update_checks(|it| it.of_groups = of_groups);
+        board.update_checks(|checks| checks.of_groups = of_groups);
         let Some(store) = &store else { continue };
         let mut refusal = None;
         for (host, reports) in reports_to_write(&board) {
@@ -253,12 +253,12 @@ pub(super) async fn of_host(
             );
             let failure = store.write_reports(&reports, &host, TIMEOUT).await.err();
             refusal = refusal.or(failure
-                .filter(|it| it.kind != FailureKind::Unavailable)
-                .map(|it| it.message));
+                .filter(|failure| failure.kind != FailureKind::Unavailable)
+                .map(|failure| failure.message));
         }
-        board.update_checks(|it| it.refusal.clone_from(&refusal));
+        board.update_checks(|checks| checks.refusal.clone_from(&refusal));
         if refusal.is_some() {
-            sleep(PACE).await;
+            sleep(REMOTE_PACE).await;
         }
     }
 }
@@ -269,14 +269,14 @@ fn of_group(group: &Group, kernel: Option<&SharedKernel>, looks_for_address: boo
         let unseen = group
             .unmanaged
             .iter()
-            .filter(|it| looks_for_address && lacks_address(**it));
+            .filter(|address| looks_for_address && lacks_address(**address));
         let remedy =
             "see that vip-manager runs there; in a container, give vip-elector the host's network";
         return unseen
-            .map(|it| {
+            .map(|address| {
                 State::Unknown.because(
                     code::NO_ADDRESS,
-                    format!("it leads, and {it} is not seen there"),
+                    format!("it leads, and {address} is not seen there"),
                     remedy,
                 )
             })

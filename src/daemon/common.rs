@@ -204,7 +204,10 @@ impl ProcessContext {
         Host {
             config: &self.config,
             machine: self.machine,
-            has_fence: self.kernel.as_ref().is_some_and(|it| it.fence.is_some()),
+            has_fence: self
+                .kernel
+                .as_ref()
+                .is_some_and(|kernel| kernel.fence.is_some()),
         }
     }
 

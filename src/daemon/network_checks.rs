@@ -25,7 +25,7 @@ use crate::vip::answer_question::own_address;
 use crate::vip::reach::Reach;
 
 /// How long another machine gets to answer. TCP sends a lost SYN again after a second.
-const WITHIN: Duration = Duration::from_millis(1200);
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(1200);
 
 /// How many Ethernet addresses a host reports.
 const MOST_MACS: usize = 12;
@@ -83,7 +83,7 @@ impl NetworkChecks {
             let services = all
                 .iter()
                 .flat_map(|known| firewall::services(&known.own, &known.others));
-            let knocking = firewall::knock_at_all(services.collect(), WITHIN);
+            let knocking = firewall::knock_at_all(services.collect(), ANSWER_TIMEOUT);
             let (neighbours, knocks) = tokio::join!(self.neighbours(&all), knocking);
             let answered = all
                 .iter()
@@ -188,7 +188,10 @@ impl NetworkChecks {
         );
         for interface in interfaces {
             // The kernel may keep the list of neighbours waiting.
-            let asked = timeout(WITHIN, self.reach.ask(interface, None, &vips, WITHIN / 2));
+            let asked = timeout(
+                ANSWER_TIMEOUT,
+                self.reach.ask(interface, None, &vips, ANSWER_TIMEOUT / 2),
+            );
             found.extend(
                 asked
                     .await

@@ -116,7 +116,7 @@ impl<A: Send + 'static> Reloading<A> {
             let (reread, prepare) = (Arc::clone(&self.reread), self.prepare);
             // On another thread, because a disk may be slow and a lease cannot wait.
             let reading = tokio::task::spawn_blocking(move || read(&reread, prepare));
-            let is_forced = request.as_ref().is_some_and(|it| it.is_forced);
+            let is_forced = request.as_ref().is_some_and(|request| request.is_forced);
             let outcome = match reading.await {
                 Ok(Ok((config, access))) => self.put_into_force(config, access, is_forced).await,
                 Ok(Err(refused)) => Err(refused.lines()),

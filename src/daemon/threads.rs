@@ -27,7 +27,7 @@ const COUNT: usize = 9;
 
 /// How long to wait for the threads to run. A thread that the kernel allows runs at once, except on
 /// a very busy host.
-const PATIENCE: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Every second task to run is one that another thread has woken, if there is any. An answer from the store
 /// comes that way in a process with hundreds of groups, and would otherwise wait for all that is due.
@@ -114,7 +114,9 @@ fn runtime_with(count: usize) -> io::Result<Runtime> {
         });
     }
     for _ in 0..count {
-        starts.recv_timeout(PATIENCE).map_err(|_| Errno::EAGAIN)?;
+        starts
+            .recv_timeout(START_TIMEOUT)
+            .map_err(|_| Errno::EAGAIN)?;
     }
     Ok(runtime)
 }

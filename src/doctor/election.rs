@@ -93,9 +93,10 @@ impl Facts {
     pub(crate) fn unheard_leader(&self) -> Option<String> {
         let candidates = self.candidates.as_ref().ok()?;
         let leader = self.holder()?;
-        let is_ready = candidates.iter().any(|it| it.value == leader);
+        let is_ready = candidates.iter().any(|candidate| candidate.value == leader);
         let mut hosts = candidates.iter().chain(&self.members);
-        let can_vouch = hosts.clone().any(|it| it.value != leader) && hosts.all(|it| it.vouches);
+        let can_vouch =
+            hosts.clone().any(|host| host.value != leader) && hosts.all(|host| host.vouches);
         if self.vouching != Vouching::On || !is_ready || !can_vouch {
             return None;
         }
@@ -207,7 +208,10 @@ fn judge_candidates(facts: &Facts, candidates: &[Candidate], findings: &mut Find
     let twins = candidates.iter().filter(|candidate| {
         candidate.value == facts.value && is_elsewhere(facts, candidate.node.as_ref())
     });
-    let mut alone = facts.daemon.as_ref().is_none_or(|it| it.twin.is_none());
+    let mut alone = facts
+        .daemon
+        .as_ref()
+        .is_none_or(|daemon| daemon.twin.is_none());
     for candidate in twins {
         alone = false;
         report_duplicate_name(facts, candidate.node.as_ref(), findings);
@@ -250,8 +254,8 @@ fn judge_vouching(facts: &Facts, candidates: &[Candidate], findings: &mut Findin
         Vouching::On => {}
     }
     let hosts = candidates.iter().chain(&facts.members);
-    let mut others = hosts.filter(|it| it.value != facts.value);
-    if let Some(other) = others.clone().find(|it| !it.vouches) {
+    let mut others = hosts.filter(|host| host.value != facts.value);
+    if let Some(other) = others.clone().find(|host| !host.vouches) {
         // A host that only lacks its port keeps no other one from vouching.
         let cost = match facts.lock_state().and_then(LockState::list) {
             Some(_) => "the leader has one voter less",

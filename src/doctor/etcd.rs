@@ -42,7 +42,7 @@ pub(super) fn judge(
         facts
             .endpoints
             .iter()
-            .filter_map(|it| it.status.as_ref().ok()),
+            .filter_map(|endpoint| endpoint.status.as_ref().ok()),
     );
     let reached = statuses.iter().any(|status| status.has_leader);
     for endpoint in &facts.endpoints {
@@ -147,8 +147,11 @@ fn judge_endpoint(
 }
 
 fn judge_versions(statuses: &[&Status], findings: &mut Findings) {
-    let versions = BTreeSet::from_iter(statuses.iter().map(|it| &it.version));
-    for version in versions.into_iter().filter(|it| revokes_after_stall(it)) {
+    let versions = BTreeSet::from_iter(statuses.iter().map(|status| &status.version));
+    for version in versions
+        .into_iter()
+        .filter(|version| revokes_after_stall(version))
+    {
         findings.warning(
             "members",
             format!("a leader of etcd {version} that was stalled may end sessions that are alive, which can move an address"),
@@ -172,7 +175,7 @@ fn judge_members(facts: &Facts, findings: &mut Findings) {
 fn revokes_after_stall(version: &str) -> bool {
     let numbers = version
         .split(['.', '-'])
-        .map_while(|it| it.parse::<u32>().ok());
+        .map_while(|part| part.parse::<u32>().ok());
     matches!(
         Vec::from_iter(numbers)[..],
         [3, ..4, _] | [3, 4, ..31] | [3, 5, ..13]
@@ -263,7 +266,7 @@ mod tests {
         };
         let mut findings = Findings::of(None);
         judge(&facts, Duration::from_secs(1), false, &mut findings);
-        findings.done().iter().map(|it| it.level).max()
+        findings.done().iter().map(|finding| finding.level).max()
     }
 
     #[test]

@@ -148,7 +148,7 @@ fn differs(what: &ProbeTarget) -> &'static str {
             if what
                 .parts()
                 .iter()
-                .any(|it| matches!(it, ProbeTarget::Unit(_))) =>
+                .any(|part| matches!(part, ProbeTarget::Unit(_))) =>
         {
             "if that stays so, see that it was started with the same flags, and that vip-elector-is-active.socket is active"
         }

@@ -10,7 +10,7 @@ pub(super) fn judge(verdict: &Verdict, is_new: bool, findings: &mut Findings) {
             verdict
                 .unchecked
                 .iter()
-                .map(|it| format!("; not checked: {it}")),
+                .map(|what| format!("; not checked: {what}")),
         );
         findings.ready(&format!("{}{unchecked}", verdict.summary()));
     }

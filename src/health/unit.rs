@@ -193,7 +193,7 @@ async fn first_line(from: impl AsyncRead + Unpin) -> io::Result<String> {
 /// A state is one word; anything else is a complaint.
 fn state_in(line: &str) -> State {
     let line = line.trim();
-    match !line.is_empty() && line.bytes().all(|it| it.is_ascii_lowercase()) {
+    match !line.is_empty() && line.bytes().all(|byte| byte.is_ascii_lowercase()) {
         true => Ok(line.to_owned()),
         false => Err(format!("said {line:?}")),
     }

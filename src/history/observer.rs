@@ -84,7 +84,7 @@ impl MoveObserver {
             return;
         };
         let note = |event| histories.note(group, host, event);
-        let [led, leads] = [before, after].map(|it| matches!(it.phase, Phase::Leading(_)));
+        let [led, leads] = [before, after].map(|status| matches!(status.phase, Phase::Leading(_)));
         if before.phase == Phase::Adopting && (leads || after.phase == Phase::Standby) {
             self.sign = self.sign.max(Sign::Adopted);
         }

@@ -10,7 +10,7 @@ use vip_base::clock::tick;
 use crate::config::{HookKind, Hooks};
 use crate::status::board::Board;
 
-const PACE: Duration = Duration::from_secs(4);
+const CHECK_INTERVAL: Duration = Duration::from_secs(4);
 
 /// Looks again and again, for as long as it is polled.
 pub(crate) async fn check(board: Board, hooks: watch::Receiver<Hooks>) {
@@ -31,7 +31,7 @@ pub(crate) async fn check(board: Board, hooks: watch::Receiver<Hooks>) {
             }
         }
         board.update_checks(|checks| checks.hooks = found);
-        tick(PACE).await;
+        tick(CHECK_INTERVAL).await;
     }
 }
 

@@ -23,7 +23,7 @@ use crate::wording;
 
 /// How long it may take until a running host has followed the request, and until the next host
 /// leads.
-const LIMIT: Duration = Duration::from_secs(15);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How often the drain of another host may come between the look and the write.
 const TRIES: usize = 10;
@@ -142,14 +142,18 @@ impl<S: Admin> Operator<'_, S> {
             "is drained"
         };
         self.say(&format!("{name}: {host} {been}"));
-        let limit = timeout(LIMIT, self.until_heeded(group, host));
+        let limit = timeout(DRAIN_TIMEOUT, self.until_heeded(group, host));
         let next = async {
             // This runs at the same time as the other wait, so that it sees when the lock has no
             // holder.
             if !led || nobody {
                 return None;
             }
-            let passed = timeout(LIMIT, self.until_handed_over(group, &mut timer, began)).await;
+            let passed = timeout(
+                DRAIN_TIMEOUT,
+                self.until_handed_over(group, &mut timer, began),
+            )
+            .await;
             passed.ok().and_then(Result::ok)
         };
         let (heeded, passed) = tokio::select! {
@@ -161,7 +165,7 @@ impl<S: Admin> Operator<'_, S> {
             (Err(_), _) => Err(Error::Refused(format!(
                 "{host} has not followed within {} s: is its vip-elector of this version, and may its {} read \
                  below {name}? {}",
-                LIMIT.as_secs(),
+                DRAIN_TIMEOUT.as_secs(),
                 wording::store().account,
                 stands(name, host)
             ))),
@@ -209,7 +213,7 @@ impl<S: Admin> Operator<'_, S> {
             return Ok(());
         }
         let back = tokio::select! {
-            back = timeout(LIMIT, self.until_back(group, host)) => back,
+            back = timeout(DRAIN_TIMEOUT, self.until_back(group, host)) => back,
             () = self.interrupted() => return Err(Error::Refused("interrupted".to_owned())),
         };
         let why_not = match back {

@@ -36,7 +36,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 const AT_ONCE: usize = 256;
 
 /// How long to wait for the next leader.
-const LIMIT: Duration = Duration::from_secs(15);
+const NEXT_LEADER_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Returns whether all these addresses could be asked for, and no machine has one.
 pub(super) async fn is_unanswered(vips: &[Vip]) -> bool {
@@ -156,7 +156,7 @@ impl<S: Admin> Operator<'_, S> {
 
     /// Waits until these groups have leaders, and says who they are.
     async fn next_leaders<'a>(&self, mut open: Vec<&'a str>) -> Vec<Line<'a>> {
-        let until = Instant::now() + LIMIT;
+        let until = Instant::now() + NEXT_LEADER_TIMEOUT;
         let mut lines = Vec::new();
         while !open.is_empty() && Instant::now() < until {
             sleep(PACE).await;

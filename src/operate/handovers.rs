@@ -25,10 +25,10 @@ use crate::wording;
 const AT_ONCE: usize = 200;
 
 /// How long a leader may take to hand over.
-const LIMIT: Duration = Duration::from_secs(15);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The shortest time between two looks at the groups.
-const PACE: Duration = Duration::from_millis(100);
+const MIN_LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How many times as long as a look the pause after it is. The groups are handed over through the same
 /// Consul, and leaders to which it answers late give up.
@@ -80,7 +80,7 @@ pub(super) enum NoHandover {
     #[error(
         "its leader has not handed over within {} s, and is not asked any more: its log says why, or {} does not answer on \
          its host",
-        LIMIT.as_secs(),
+        HANDOVER_TIMEOUT.as_secs(),
         wording::store().name
     )]
     Late,
@@ -180,7 +180,7 @@ impl<S: Admin> Operator<'_, S> {
         for (request, group) in open.into_iter().zip(read) {
             match outcome(&request, &group.lock, &group.entries.read) {
                 Some(outcome) => progress.done.push((request.order, outcome)),
-                None if request.asked.elapsed() > LIMIT => late.push(request),
+                None if request.asked.elapsed() > HANDOVER_TIMEOUT => late.push(request),
                 None => progress.open.push(request),
             }
         }
@@ -205,7 +205,7 @@ impl<S: Admin> Operator<'_, S> {
 
 /// Waits before the groups are looked at again.
 pub(super) async fn pause(looked: Instant) {
-    tokio::time::sleep(PACE.max(looked.elapsed() * SHARE)).await;
+    tokio::time::sleep(MIN_LOOK_INTERVAL.max(looked.elapsed() * SHARE)).await;
 }
 
 /// Returns what has come of a request, if that is clear. A leader that hands over deletes the request in

@@ -47,12 +47,12 @@ pub(crate) fn show_history(
             .zip(moves)
             .map(|(group, moves)| GroupMoves { group, moves }),
     );
-    let is_whole = groups.iter().all(|it| it.moves.is_some());
+    let is_whole = groups.iter().all(|group| group.moves.is_some());
     let layout = layout(place, wanted.wide);
     write(&match wanted.json {
         // Strings always serialise.
         true => serde_json::to_string_pretty(&Listing { groups }).unwrap_or_default() + "\n",
-        false => Vec::from_iter(groups.iter().map(|it| table(it, none, layout))).join("\n"),
+        false => Vec::from_iter(groups.iter().map(|group| table(group, none, layout))).join("\n"),
     })?;
     Ok(is_whole)
 }
@@ -62,14 +62,17 @@ fn stored(config: &Config, groups: &[&str]) -> Result<Vec<Option<Vec<Move>>>, Er
     let read = runtime.block_on(store::client(config)?.read_histories(groups));
     // Does not wait for name lookups that are still running.
     runtime.shutdown_background();
-    Ok(read?.into_iter().map(|it| Some(it?.moves)).collect())
+    Ok(read?
+        .into_iter()
+        .map(|history| Some(history?.moves))
+        .collect())
 }
 
 fn followed(groups: &[&str]) -> Result<Vec<Option<Vec<Move>>>, Error> {
     let directories = RuntimeDirectory::all(RuntimeDirectory::variable().as_deref());
     let moves = groups
         .iter()
-        .map(|group| local::report(&directories, group).map(|it| Some(it.moves)));
+        .map(|group| local::report(&directories, group).map(|report| Some(report.moves)));
     let why = "only a running follower knows the moves, and none answers; run this with sudo beside one, or see `patronictl history`";
     moves
         .collect::<Option<_>>()
@@ -77,14 +80,14 @@ fn followed(groups: &[&str]) -> Result<Vec<Option<Vec<Move>>>, Error> {
 }
 
 fn table(GroupMoves { group, moves }: &GroupMoves<'_>, none: &str, layout: Layout) -> String {
-    let row = |it: &Move| {
-        let from = one_line(it.from.as_deref().unwrap_or("-"));
+    let row = |moved: &Move| {
+        let from = one_line(moved.from.as_deref().unwrap_or("-"));
         (
             [
-                layout.with_ages(&one_line(&it.at)),
+                layout.with_ages(&one_line(&moved.at)),
                 from,
-                one_line(&it.to),
-                sentence(it.why()),
+                one_line(&moved.to),
+                sentence(moved.why()),
             ],
             None,
         )

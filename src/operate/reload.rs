@@ -22,7 +22,7 @@ use crate::config::process_environment;
 use crate::runtime::control::{DONE, RELOAD, RELOAD_AND_WARN, RELOAD_BY_FORCE};
 
 /// How long a daemon may take to read its files and try its checks. systemd waits for 90 s by default.
-const LIMIT: Duration = Duration::from_secs(60);
+const RELOAD_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The process that is to reload, if there is one.
 #[derive(Debug)]
@@ -103,14 +103,16 @@ fn by_request(control: &Control, is_forced: bool) -> Result<String, Error> {
     } else {
         RELOAD_AND_WARN
     };
-    let answer = match control.ask(request, LIMIT) {
+    let answer = match control.ask(request, RELOAD_TIMEOUT) {
         // A daemon of an earlier version, which tries no check.
-        Err(error) if error.kind() == ErrorKind::UnexpectedEof => control.ask(RELOAD, LIMIT),
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
+            control.ask(RELOAD, RELOAD_TIMEOUT)
+        }
         answer => answer,
     };
     let answer = answer.map_err(|error| {
         let what = match error.kind() == ErrorKind::WouldBlock {
-            true => format!("has not answered for {} s", LIMIT.as_secs()),
+            true => format!("has not answered for {} s", RELOAD_TIMEOUT.as_secs()),
             false => format!("has given no answer ({error})"),
         };
         Error::Refused(format!(
@@ -123,7 +125,8 @@ fn by_request(control: &Control, is_forced: bool) -> Result<String, Error> {
         return Err(refused(&answer));
     }
     let warnings = answer.trim_start_matches(DONE).lines();
-    let warnings = String::from_iter(warnings.map(|it| format!("WARNING: {}\n", sentence(it))));
+    let warnings =
+        String::from_iter(warnings.map(|warning| format!("WARNING: {}\n", sentence(warning))));
     Ok(format!("the new configuration is in force\n{warnings}"))
 }
 

@@ -15,7 +15,7 @@ impl<S: Admin> Operator<'_, S> {
         let (views, _) = self.inspector.look_at_all(self.groups).await?;
         let missed = groups_where(&views, |view| {
             view.host(host)
-                .is_some_and(|it| it.role == HostRole::Missing)
+                .is_some_and(|shown| shown.role == HostRole::Missing)
         });
         if missed.is_empty() {
             let known = match views.as_slice() {

@@ -199,7 +199,7 @@ impl<S: Admin> Operator<'_, S> {
         self.add_machine(&mut groups, machine).await;
         Ok(groups
             .into_iter()
-            .map(|it| (it.group, it.verdict))
+            .map(|view| (view.group, view.verdict))
             .collect())
     }
 
@@ -242,13 +242,13 @@ impl<S: Admin> Operator<'_, S> {
 
 /// Waits for a look, but not for so long that a monitoring system would give up.
 pub(super) async fn in_time<T>(look: impl Future<Output = T>) -> Result<T, Failure> {
-    const LIMIT: Duration = Duration::from_millis(3500);
-    tokio::time::timeout(LIMIT, look)
+    const STORE_TIMEOUT: Duration = Duration::from_millis(3500);
+    tokio::time::timeout(STORE_TIMEOUT, look)
         .await
         .map_err(|_| Failure {
             kind: FailureKind::Unavailable,
             message: format!(
-                "{} has not answered within {LIMIT:?}",
+                "{} has not answered within {STORE_TIMEOUT:?}",
                 crate::wording::store().name
             ),
         })

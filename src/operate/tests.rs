@@ -435,7 +435,7 @@ fn an_address_that_does_not_answer_is_said_by_the_leader_and_by_a_standby() {
             ..daemon(host, role, None)
         });
         let view = seen(host, group);
-        let is_said = view.remarks.iter().any(|it| it.contains(expected));
+        let is_said = view.remarks.iter().any(|remark| remark.contains(expected));
         assert!(is_said, "{:?}", view.remarks);
     }
 }

@@ -28,7 +28,7 @@ pub(super) async fn network(
                 .find(|machine| tables.count(machine.address) > 0);
             let advice = instead.map_or_else(
                 || "run it there, or correct the address with `init --update ca --host NAME=ADDRESS`".to_owned(),
-                |it| format!("use {}.join here", it.name),
+                |machine| format!("use {}.join here", machine.name),
             );
             return vec![format!(
                 "the file is for {name} at {address}, and this machine does not have that address; {advice}"
@@ -74,7 +74,7 @@ fn choose_interface(
     if let (None, Some(vip)) = (&group.interface, vips(join, group)?.first()) {
         let links = tables
             .links()
-            .filter(|it| is_covered(vip.address, tables.networks(it.index)));
+            .filter(|link| is_covered(vip.address, tables.networks(link.index)));
         match Vec::from_iter(links).as_slice() {
             [only] => group.interface = Some(only.name.clone()),
             links => {
@@ -88,11 +88,11 @@ fn choose_interface(
     }
     let missing = vips(join, group)?
         .into_iter()
-        .filter(|it| tables.link(&it.interface).is_none());
-    let problems = Vec::from_iter(missing.map(|it| {
+        .filter(|vip| tables.link(&vip.interface).is_none());
+    let problems = Vec::from_iter(missing.map(|vip| {
         format!(
             "there is no interface {} for {}; name the right one with --interface",
-            it.interface, it.address
+            vip.interface, vip.address
         )
     }));
     if problems.is_empty() {
@@ -106,7 +106,7 @@ fn vips(join: &JoinFile, group: &Group) -> Result<Vec<Vip>, Vec<String>> {
     Ok(files::load(join, group)?
         .groups
         .iter()
-        .flat_map(|it| it.vips.clone())
+        .flat_map(|group| group.vips.clone())
         .collect())
 }
 
@@ -127,7 +127,7 @@ pub(super) fn installation(join: &JoinFile, new: &[(usize, Group)]) -> Vec<Strin
         Ok(_) if !join.is_member() => true,
         Ok(text) => !files::identity(join)
             .lines()
-            .all(|line| text.lines().any(|it| it == line)),
+            .all(|line| text.lines().any(|written| written == line)),
         Err(_) => match system::holder() {
             Ok(installed) => Holder::of(&join.certificate).is_ok_and(|new| new != installed),
             Err(_) => system::has_data(),
@@ -160,7 +160,7 @@ pub(super) fn installation(join: &JoinFile, new: &[(usize, Group)]) -> Vec<Strin
         );
         if operate::installed_files()
             .iter()
-            .any(|it| it == Path::new(&path))
+            .any(|file| file == Path::new(&path))
         {
             problems.push(format!("{path} is for another store; stop its service and move it away, or give init another --name"));
         }
@@ -168,7 +168,7 @@ pub(super) fn installation(join: &JoinFile, new: &[(usize, Group)]) -> Vec<Strin
         ports.push(("UDP", socket.port(), UdpSocket::bind(socket).err()));
     }
     for (protocol, port, error) in ports {
-        if error.is_some_and(|it| it.kind() == std::io::ErrorKind::AddrInUse) {
+        if error.is_some_and(|error| error.kind() == std::io::ErrorKind::AddrInUse) {
             problems.push(format!(
                 "{protocol} port {port} is in use; `ss -lntup` shows by what"
             ));
@@ -193,19 +193,20 @@ pub(super) fn stop_scripts() -> Vec<String> {
 
 /// A host whose `health-unit` is misspelt would never lead.
 fn missing_units(group: &Group) -> impl Iterator<Item = String> {
-    let values = group.option("health-unit").into_iter().flat_map(|it| {
-        it.as_array()
-            .map_or(std::slice::from_ref(it), Vec::as_slice)
+    let values = group.option("health-unit").into_iter().flat_map(|value| {
+        value
+            .as_array()
+            .map_or(std::slice::from_ref(value), Vec::as_slice)
     });
     let units = values
-        .filter_map(|it| it.as_str())
-        .flat_map(|it| it.split(','))
+        .filter_map(|value| value.as_str())
+        .flat_map(|list| list.split(','))
         .map(str::trim);
     let is_missing = |unit: &&str| {
         system::run("systemctl", &["show", "--property=LoadState", "--", unit])
-            .is_ok_and(|it| it.trim() == "LoadState=not-found")
+            .is_ok_and(|printed| printed.trim() == "LoadState=not-found")
     };
-    units.filter(is_missing).map(|it| format!("there is no unit {it} for the health check; install it, or run init again with the right name"))
+    units.filter(is_missing).map(|unit| format!("there is no unit {unit} for the health check; install it, or run init again with the right name"))
 }
 
 /// Says why the installed etcd is of no use.
@@ -217,18 +218,18 @@ pub(super) fn etcd_program() -> Option<String> {
 /// Judges what `etcd --version` has printed, on the system of this os-release(5).
 fn unfit_etcd(printed: anyhow::Result<String>, release: &str) -> Option<String> {
     let numbers =
-        |text: &str| Vec::from_iter(text.split('.').map_while(|it| it.parse::<u32>().ok()));
+        |text: &str| Vec::from_iter(text.split('.').map_while(|part| part.parse::<u32>().ok()));
     let field = |name| {
         release
             .lines()
-            .find_map(|it| it.strip_prefix(name))
+            .find_map(|line| line.strip_prefix(name))
             .unwrap_or_default()
             .trim_matches('"')
     };
     let why = match printed {
         Ok(text) => match text
             .lines()
-            .find_map(|it| it.strip_prefix("etcd Version: "))
+            .find_map(|line| line.strip_prefix("etcd Version: "))
         {
             Some(version) if numbers(version) >= vec![3, 4] => return None,
             version => format!("this one is {}", version.unwrap_or("of an unknown version")),
@@ -254,11 +255,17 @@ pub(super) async fn keepalived<'a>(
 ) -> anyhow::Result<Vec<&'a Group>> {
     let (theirs, mut held) = (addresses_of_keepalived(), Vec::new());
     for group in &join.machine.groups {
-        let ours = vips(join, group).into_iter().flatten().map(|it| it.address);
-        for address in ours.filter(|it| theirs.contains(it)) {
+        let ours = vips(join, group)
+            .into_iter()
+            .flatten()
+            .map(|vip| vip.address);
+        for address in ours.filter(|address| theirs.contains(address)) {
             if join.machine.is_witness
                 || !system::is_active("keepalived")
-                || Netlink::open()?.look(|it| it.count(address)).await? == 0
+                || Netlink::open()?
+                    .look(|tables| tables.count(address))
+                    .await?
+                    == 0
             {
                 problems.push(format!("keepalived could add {address} here at any time; first run `sudo systemctl disable --now keepalived`"));
             } else if !held.contains(&group) {
@@ -276,15 +283,19 @@ fn addresses_of_keepalived() -> Vec<IpAddr> {
     }
     let path = Path::new(KEEPALIVED_CONF);
     let text = match keepalived::import(path) {
-        Ok(import) => import.groups.iter().map(|it| it.file(&[], &[])).collect(),
+        Ok(import) => import
+            .groups
+            .iter()
+            .map(|group| group.file(&[], &[]))
+            .collect(),
         // Every address in the file counts then, unless keepalived only balances load.
         Err(_) => system::read(path)
             .ok()
-            .filter(|it| it.contains("vrrp_instance"))
+            .filter(|text| text.contains("vrrp_instance"))
             .unwrap_or_default(),
     };
-    let words = text.split(|it: char| !it.is_ascii_hexdigit() && !".:".contains(it));
-    words.filter_map(|it| it.parse().ok()).collect()
+    let words = text.split(|letter: char| !letter.is_ascii_hexdigit() && !".:".contains(letter));
+    words.filter_map(|word| word.parse().ok()).collect()
 }
 
 #[cfg(test)]

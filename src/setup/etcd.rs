@@ -50,7 +50,7 @@ impl<'a> Etcd<'a> {
         };
         // As for any URL: the port for peers speaks no HTTP/2.
         let certificates =
-            Certificates::new(Server::HealthUrl, &tls, None).map_err(|it| anyhow!(it))?;
+            Certificates::new(Server::HealthUrl, &tls, None).map_err(|error| anyhow!(error))?;
         let client = pool::builder(Some(&certificates))
             // The port for peers closes an idle connection after 5 s, which may be just as it is used again.
             .pool_max_idle_per_host(0)
@@ -63,7 +63,7 @@ impl<'a> Etcd<'a> {
     pub(super) async fn survey(&self) -> Vec<Answer> {
         let is_closed = |error: &anyhow::Error| {
             let cause = error.root_cause().downcast_ref::<io::Error>();
-            cause.is_some_and(|it| it.kind() == io::ErrorKind::ConnectionRefused)
+            cause.is_some_and(|cause| cause.kind() == io::ErrorKind::ConnectionRefused)
         };
         join_all(self.join.others().map(async |machine| {
             let url = self.join.site.peer_url(machine);
@@ -123,7 +123,7 @@ impl<'a> Etcd<'a> {
 
     /// Returns the hosts that have an entry in each group, by the group's name.
     pub(super) async fn running(&self) -> anyhow::Result<BTreeMap<String, BTreeSet<String>>> {
-        let [key, end] = ["vip/", "vip0"].map(|it| BASE64_STANDARD.encode(it));
+        let [key, end] = ["vip/", "vip0"].map(|key| BASE64_STANDARD.encode(key));
         let range = json!({"key": key, "range_end": end, "keys_only": true});
         let answer = self.post("kv/range", range).await?;
         let mut groups = BTreeMap::<_, BTreeSet<_>>::new();

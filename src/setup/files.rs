@@ -160,7 +160,7 @@ pub(super) fn with_endpoints(join: &JoinFile, text: &str) -> Option<String> {
 fn endpoints(join: &JoinFile) -> Value {
     let own = join.is_member().then_some(&join.machine);
     let all = own.into_iter().chain(join.others());
-    all.map(|it| join.site.client_url(it)).collect()
+    all.map(|machine| join.site.client_url(machine)).collect()
 }
 
 /// Loads a group as its daemon will, before any file exists.
@@ -169,7 +169,7 @@ pub(super) fn load(join: &JoinFile, group: &Group) -> Result<Config, Vec<String>
     group.interface.get_or_insert_with(|| "eth0".to_owned());
     let files = Vec::from_iter(access(join).into_iter().chain(of_group(join, 0, &group)));
     let read = |path: &Path| {
-        let found = files.iter().find(|(it, _)| Path::new(it) == path);
+        let found = files.iter().find(|(name, _)| Path::new(name) == path);
         found
             .map(|(_, text)| text.clone().into_bytes())
             .ok_or_else(|| io::ErrorKind::NotFound.into())
@@ -184,12 +184,12 @@ pub(super) fn load(join: &JoinFile, group: &Group) -> Result<Config, Vec<String>
     };
     let typed =
         cli::parse(["vip-elector", "--config", &configuration(&group.name)].map(Into::into));
-    config::load(&typed.map_err(|it| vec![it.to_string()])?, &sources).map_err(|problems| {
+    config::load(&typed.map_err(|error| vec![error.to_string()])?, &sources).map_err(|problems| {
         // Without the line of a file that does not exist yet.
-        let words = |it| {
+        let words = |problem| {
             config::Problem {
                 origin: config::Origin::Default,
-                ..it
+                ..problem
             }
             .to_string()
         };

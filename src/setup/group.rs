@@ -55,11 +55,11 @@ impl Group {
 /// Returns whether a text can name a file, a unit, a key and a member of etcd as it is.
 pub(super) fn is_name(text: &str) -> bool {
     text.len() <= 63
-        && text.starts_with(|it: char| it.is_ascii_alphanumeric())
+        && text.starts_with(|letter: char| letter.is_ascii_alphanumeric())
         && !text.contains("..")
         && text
             .chars()
-            .all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it))
+            .all(|letter| letter.is_ascii_alphanumeric() || "-_.".contains(letter))
 }
 
 /// Returns the UDP port of a host's group at this position. The manual keeps 8548 for the status page.
@@ -78,7 +78,9 @@ fn yaml(value: &Value) -> String {
         Value::String(text) if is_plain(text) => text.clone(),
         Value::Array(all) => format!("[{}]", Vec::from_iter(all.iter().map(yaml)).join(", ")),
         Value::Object(all) => {
-            let pairs = all.iter().map(|(key, it)| format!("{key}: {}", yaml(it)));
+            let pairs = all
+                .iter()
+                .map(|(key, value)| format!("{key}: {}", yaml(value)));
             format!("{{{}}}", Vec::from_iter(pairs).join(", "))
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {
@@ -99,12 +101,12 @@ fn escaped(character: char) -> String {
 
 fn is_plain(text: &str) -> bool {
     let words = ["null", "true", "false", "yes", "no", "on", "off"];
-    text.starts_with(|it: char| it.is_ascii_alphanumeric() || it == '/')
+    text.starts_with(|letter: char| letter.is_ascii_alphanumeric() || letter == '/')
         && !text.ends_with(':')
         && !text.starts_with('0')
         && text.parse::<f64>().is_err()
         && !words.contains(&text.to_lowercase().as_str())
         && text
             .chars()
-            .all(|it| it.is_ascii_alphanumeric() || "-_./:@".contains(it))
+            .all(|letter| letter.is_ascii_alphanumeric() || "-_./:@".contains(letter))
 }

@@ -143,7 +143,7 @@ fn add_machines(site: &mut Site, flags: &Init) -> Vec<String> {
                 });
             } else if let Some(known) = site
                 .all_mut()
-                .find(|it| it.name == name && it.is_witness == is_witness)
+                .find(|machine| machine.name == name && machine.is_witness == is_witness)
             {
                 known.address = address;
             } else {
@@ -193,10 +193,10 @@ fn configuration_problems(join: &JoinFile) -> Vec<String> {
                 let addresses = config
                     .groups
                     .iter()
-                    .flat_map(|it| &it.vips)
-                    .map(|it| it.address);
-                let twice = addresses.filter(|it| !taken.insert(*it));
-                problems.extend(twice.map(|it| format!("{it} is a machine's own address, or a virtual IP already; choose a free one")));
+                    .flat_map(|group| &group.vips)
+                    .map(|vip| vip.address);
+                let twice = addresses.filter(|address| !taken.insert(*address));
+                problems.extend(twice.map(|address| format!("{address} is a machine's own address, or a virtual IP already; choose a free one")));
             }
             Err(more) => problems.extend(more),
         }
@@ -263,7 +263,7 @@ fn next_steps(site: &Site, flags: &Init) -> String {
     let udp = udp_ports(site);
     let commands = site
         .all()
-        .map(|it| format!("     {}$ sudo vip-elector join {0}.join\n", it.name));
+        .map(|machine| format!("     {}$ sudo vip-elector join {0}.join\n", machine.name));
     let order = match flags.from.is_empty() {
         true => "   The order does not matter.",
         false => {

@@ -24,9 +24,9 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
     // That is the last step of a join.
     join.has_cluster |= installed
         .keys()
-        .any(|it| systemctl(&["is-enabled", &files::unit(it)]).is_ok());
+        .any(|group| systemctl(&["is-enabled", &files::unit(group)]).is_ok());
     let mut new = Vec::from_iter(join.machine.groups.iter().cloned().enumerate());
-    new.retain(|(_, it)| flags.output.is_some() || !installed.contains_key(&it.name));
+    new.retain(|(_, group)| flags.output.is_some() || !installed.contains_key(&group.name));
     for (_, group) in &mut new {
         group.interface = flags.interface.clone().or_else(|| group.interface.take());
     }
@@ -91,7 +91,7 @@ fn write_below(root: &Path, join: &JoinFile, groups: &[(usize, Group)]) -> anyho
     for (path, text) in all.chain(
         groups
             .iter()
-            .flat_map(|(at, it)| files::of_group(join, *at, it)),
+            .flat_map(|(at, group)| files::of_group(join, *at, group)),
     ) {
         let mode = if path == files::KEY { 0o600 } else { 0o644 };
         let path = root.join(path.trim_start_matches('/'));
@@ -127,7 +127,7 @@ fn install(join: &JoinFile, new: &[(usize, Group)]) -> anyhow::Result<()> {
 
 /// Writes a file, unless it has that text.
 fn put((path, text): &File) -> anyhow::Result<()> {
-    if system::read(path.as_ref()).is_ok_and(|it| it == *text) {
+    if system::read(path.as_ref()).is_ok_and(|written| written == *text) {
         return Ok(());
     }
     if path == files::KEY {
@@ -142,7 +142,10 @@ fn put((path, text): &File) -> anyhow::Result<()> {
 }
 
 fn start_daemons() -> anyhow::Result<()> {
-    for unit in system::installed_groups().keys().map(|it| files::unit(it)) {
+    for unit in system::installed_groups()
+        .keys()
+        .map(|group| files::unit(group))
+    {
         systemctl(&["enable", &unit])?;
         systemctl(&["reload-or-restart", &unit])?;
         say(format!("{unit} runs"));
@@ -208,7 +211,7 @@ async fn compare_groups(join: &JoinFile, etcd: &Etcd<'_>) {
         let lacking = join
             .neighbours()
             .filter(|machine| !hosts.contains(&machine.name));
-        let lacking = Vec::from_iter(lacking.map(|it| it.name.as_str())).join(" and ");
+        let lacking = Vec::from_iter(lacking.map(|machine| machine.name.as_str())).join(" and ");
         if !installed.contains_key(&group) {
             say(format!(
                 "warning: the others also run {group:?}, which this file lacks; make a new one with `init --update` from the newest folder ca"

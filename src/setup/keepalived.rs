@@ -113,7 +113,10 @@ pub fn import_bytes(bytes: &[u8]) -> Result<Vec<String>, String> {
     let mut all = all.map_err(|error| error.to_string())?;
     let mut files = Vec::new();
     for group in &all.groups {
-        files.push(all.text(Some(&group.name)).map_err(|it| it.to_string())?);
+        files.push(
+            all.text(Some(&group.name))
+                .map_err(|error| error.to_string())?,
+        );
         all.notes.clear();
     }
     Ok(files)
@@ -122,9 +125,9 @@ pub fn import_bytes(bytes: &[u8]) -> Result<Vec<String>, String> {
 impl Import {
     /// Returns the file of each group, or of the one that is named. What changes behaviour stands above, the other notes below.
     pub(super) fn text(&self, only: Option<&str>) -> anyhow::Result<String> {
-        let names = Vec::from_iter(self.groups.iter().map(|it| it.name.as_str()));
+        let names = Vec::from_iter(self.groups.iter().map(|group| group.name.as_str()));
         let all = names.join(", ");
-        if let Some(name) = only.filter(|it| !names.contains(it)) {
+        if let Some(name) = only.filter(|name| !names.contains(name)) {
             bail!("there is no group {name:?}; the file has: {all}");
         }
         let (changes, rest) = apart(&self.notes);
@@ -190,13 +193,13 @@ fn objections(cli: &Cli, group: &Group) -> Vec<String> {
     let problems = config::load(cli, &sources)
         .err()
         .into_iter()
-        .flat_map(|it| it.0);
+        .flat_map(|problems| problems.0);
     // The lines of a file that nobody has seen would only confuse.
     problems
-        .map(|it| {
+        .map(|problem| {
             config::Problem {
                 origin: Origin::Default,
-                ..it
+                ..problem
             }
             .to_string()
         })
@@ -223,7 +226,7 @@ impl Files for Disk {
     // The library's own walk cannot be stopped in a circle of links.
     fn find(&mut self, folder: &Path, pattern: &str) -> io::Result<Vec<PathBuf>> {
         let mut found = vec![folder.to_owned()];
-        for part in Path::new(pattern).iter().map(|it| it.to_string_lossy()) {
+        for part in Path::new(pattern).iter().map(|part| part.to_string_lossy()) {
             if !part.contains(['*', '?', '[']) {
                 found.iter_mut().for_each(|path| path.push(&*part));
                 continue;
@@ -252,7 +255,9 @@ impl Files for Disk {
         }
         if pattern.contains(['*', '?', '[']) {
             let is_denied = |error: io::Error| error.kind() == io::ErrorKind::PermissionDenied;
-            found.retain(|path| fs::metadata(path).map_or_else(is_denied, |it| !it.is_dir()));
+            found.retain(|path| {
+                fs::metadata(path).map_or_else(is_denied, |metadata| !metadata.is_dir())
+            });
         }
         found.sort();
         Ok(found)

@@ -26,12 +26,12 @@ pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
     let units = Vec::from_iter(
         groups
             .iter()
-            .map(|it| files::unit(it))
+            .map(|group| files::unit(group))
             .chain(further_host.is_none().then(|| ETCD.to_owned())),
     );
     let of_groups = groups
         .iter()
-        .flat_map(|it| [files::scripts_drop_in(it), files::configuration(it)]);
+        .flat_map(|group| [files::scripts_drop_in(group), files::configuration(group)]);
     let of_etcd = [
         files::FIRST_START,
         files::DATA,
@@ -42,7 +42,7 @@ pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
     let paths = Vec::from_iter(
         of_groups
             .chain(of_etcd.map(String::from))
-            .filter(|it| Path::new(it).exists()),
+            .filter(|path| Path::new(path).exists()),
     );
     if paths.is_empty() {
         say("this machine has not joined");
@@ -92,12 +92,15 @@ pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
         };
         removed.with_context(|| format!("removing {}", path.display()))?;
         say(format!("removed {}", path.display()));
-        if let Some(drop_ins) = path.parent().filter(|it| it.starts_with("/etc/systemd")) {
+        if let Some(drop_ins) = path
+            .parent()
+            .filter(|folder| folder.starts_with("/etc/systemd"))
+        {
             // Fails unless it is empty.
             let _ = fs::remove_dir(drop_ins);
         }
     }
-    if groups.iter().any(|it| it == "vip") {
+    if groups.iter().any(|group| group == "vip") {
         let as_packaged = include_str!("../../packaging/vip.yml");
         system::write(
             files::configuration("vip").as_ref(),

@@ -39,7 +39,7 @@ pub(super) async fn check_cluster(
     })
     .await?;
     if let Step::Remove(old) = &step {
-        for url in old.peer_urls.iter().filter(|it| **it != join.peer_url()) {
+        for url in old.peer_urls.iter().filter(|url| **url != join.peer_url()) {
             ensure!(
                 etcd.members(url).await.is_err(),
                 "{} still runs at {url}; first run `vip-elector leave` there",

@@ -68,16 +68,19 @@ pub(super) fn next(join: &JoinFile, answers: &[Answer], is_first_time: bool) -> 
         };
     };
     let url = join.peer_url();
-    let is_here = |it: &Member| it.peer_urls.contains(&url);
+    let is_here = |member: &Member| member.peer_urls.contains(&url);
     // In any list, because one may be behind.
     let mut listed = clusters.iter().copied().flatten();
-    if let Some(old) =
-        listed.find(|it| it.name == join.machine.name && (it.has_served() || !is_here(it)))
-    {
+    if let Some(old) = listed.find(|member| {
+        member.name == join.machine.name && (member.has_served() || !is_here(member))
+    }) {
         return Step::Remove(old.clone());
     }
     // A member has no name between its addition and its start.
-    if !members.iter().any(|it| is_here(it) && !it.has_served()) {
+    if !members
+        .iter()
+        .any(|member| is_here(member) && !member.has_served())
+    {
         return Step::Add;
     }
     let entries = members.iter().flat_map(|member| {
@@ -99,7 +102,7 @@ pub(super) fn new_cluster(join: &JoinFile) -> String {
     let machines = join.site.machines.iter();
     first_start(
         "new",
-        machines.map(|it| format!("{}={}", it.name, join.site.peer_url(it))),
+        machines.map(|machine| format!("{}={}", machine.name, join.site.peer_url(machine))),
     )
 }
 
@@ -121,7 +124,7 @@ mod tests {
     }
 
     fn first_file() -> JoinFile {
-        let machines = [1, 2, 3].map(|it| json!({"name": format!("m{it}"), "address": format!("10.0.0.{it}"), "is_witness": false, "groups": []}));
+        let machines = [1, 2, 3].map(|number| json!({"name": format!("m{number}"), "address": format!("10.0.0.{number}"), "is_witness": false, "groups": []}));
         let site =
             json!({"format": 1, "token": "t", "etcd_port": 1, "machines": machines, "ca": ""});
         let join = json!({"machine": machines[0], "site": site, "certificate": "", "key": ""});
@@ -163,7 +166,7 @@ mod tests {
             || Members(vec![member(2, "m2", false)]),
             || Unknown("m3".to_owned()),
         );
-        let begins = |step| matches!(step, Step::Start(it) if it.contains("STATE=new"));
+        let begins = |step| matches!(step, Step::Start(settings) if settings.contains("STATE=new"));
         assert!(begins(step([Closed, Closed], false)));
         assert!(begins(step([waiting(), Closed], false)));
         assert!(begins(step([waiting(), off()], true)));

@@ -120,7 +120,7 @@ impl Site {
     /// Says which machines the site lacks.
     pub(super) fn shortage(&self) -> Vec<String> {
         let mut problems = Vec::new();
-        if self.machines.iter().all(|it| it.is_witness) {
+        if self.machines.iter().all(|machine| machine.is_witness) {
             problems.push(
                 "name each machine that may hold the address: --host NAME=ADDRESS".to_owned(),
             );
@@ -159,7 +159,7 @@ impl Site {
                         "{both} each need a name and an address of their own"
                     ));
                 }
-                let kind = |it: IpAddr| (it.is_ipv4(), it.is_loopback());
+                let kind = |address: IpAddr| (address.is_ipv4(), address.is_loopback());
                 if kind(earlier.address) != kind(machine.address) {
                     problems.push(format!("{both} cannot reach each other; name addresses of one kind, IPv4 or IPv6, and no loopback"));
                 }
@@ -171,12 +171,17 @@ impl Site {
 
 impl Machine {
     pub(super) fn problems(&self) -> Vec<String> {
-        let names = self.groups.iter().map(|it| &it.name).chain([&self.name]);
-        let advice =
-            |it| format!("'{it}' cannot be a name; use up to 63 letters, digits, '-', '_' and '.'");
-        let mut problems = Vec::from_iter(names.filter(|it| !is_name(it)).map(advice));
+        let names = self
+            .groups
+            .iter()
+            .map(|group| &group.name)
+            .chain([&self.name]);
+        let advice = |name| {
+            format!("'{name}' cannot be a name; use up to 63 letters, digits, '-', '_' and '.'")
+        };
+        let mut problems = Vec::from_iter(names.filter(|name| !is_name(name)).map(advice));
         let address = self.address;
-        let needs_a_zone = matches!(address, IpAddr::V6(it) if it.is_unicast_link_local());
+        let needs_a_zone = matches!(address, IpAddr::V6(ipv6) if ipv6.is_unicast_link_local());
         if address.is_unspecified() || address.is_multicast() || needs_a_zone {
             problems.push(format!(
                 "{} cannot be reached at {address}; name its own, permanent address",
@@ -184,7 +189,10 @@ impl Machine {
             ));
         }
         for (position, Group { name, .. }) in self.groups.iter().enumerate() {
-            if self.groups[..position].iter().any(|it| it.name == *name) {
+            if self.groups[..position]
+                .iter()
+                .any(|group| group.name == *name)
+            {
                 problems.push(format!(
                     "an address is called '{name}' already; give the new one another --name"
                 ));
@@ -236,7 +244,7 @@ impl JoinFile {
         self.site
             .machines
             .iter()
-            .filter(|it| it.name != self.machine.name)
+            .filter(|machine| machine.name != self.machine.name)
     }
 
     pub(super) fn peer_url(&self) -> String {

@@ -94,10 +94,10 @@ pub(super) fn installed_groups() -> BTreeMap<String, String> {
     let groups = paths.iter().filter_map(|path| {
         let name = path.file_name()?.to_str()?.strip_suffix(".yml")?;
         let text = fs::read_to_string(path).ok()?;
-        let uses_it = text.lines().any(|it| {
-            it.split('#')
+        let uses_it = text.lines().any(|line| {
+            line.split('#')
                 .next()
-                .is_some_and(|it| it.contains(files::CA))
+                .is_some_and(|setting| setting.contains(files::CA))
         });
         uses_it.then(|| (name.to_owned(), text))
     });

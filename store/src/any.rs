@@ -39,18 +39,18 @@ impl AnyConnection {
     #[doc(hidden)]
     pub fn admin(&self) -> AnyAdmin {
         match self {
-            Self::Consul(it) => Any::Consul(it.client().clone()),
-            Self::Etcd(it) => Any::Etcd(etcd::Client::clone(&it.client)),
+            Self::Consul(consul) => Any::Consul(consul.client().clone()),
+            Self::Etcd(etcd) => Any::Etcd(etcd::Client::clone(&etcd.client)),
         }
     }
 }
 
 /// Evaluates the same expression for whichever store it is.
 macro_rules! either {
-    ($any:expr, $it:ident => $then:expr) => {
+    ($any:expr, $store:ident => $then:expr) => {
         match $any {
-            Any::Consul($it) => $then,
-            Any::Etcd($it) => $then,
+            Any::Consul($store) => $then,
+            Any::Etcd($store) => $then,
         }
     };
 }
@@ -60,8 +60,8 @@ macro_rules! pass_on {
     ($($name:ident($($argument:ident: $type:ty),*) -> $result:ty;)+) => {$(
         async fn $name(&self, $($argument: $type),*) -> $result {
             match self {
-                Any::Consul(it) => it.$name($($argument),*).await,
-                Any::Etcd(it) => Box::pin(it.$name($($argument),*)).await,
+                Any::Consul(consul) => consul.$name($($argument),*).await,
+                Any::Etcd(etcd) => Box::pin(etcd.$name($($argument),*)).await,
             }
         }
     )+};
@@ -71,24 +71,24 @@ impl<C: Store, E: Store> Store for Any<C, E> {
     const NAME: &'static str = "the store";
 
     fn name(&self) -> &'static str {
-        either!(self, it => it.name())
+        either!(self, store => store.name())
     }
 
     fn call(&self, call: Call, timeout: Duration) -> impl Future<Output = Outcome> + Send {
         match self {
-            Self::Consul(it) => Either::Left(it.call(call, timeout)),
-            Self::Etcd(it) => Either::Right(it.call(call, timeout)),
+            Self::Consul(consul) => Either::Left(consul.call(call, timeout)),
+            Self::Etcd(etcd) => Either::Right(etcd.call(call, timeout)),
         }
     }
 
     fn known(&self, call: &Call, timeout: Duration) -> Option<Outcome> {
-        either!(self, it => it.known(call, timeout))
+        either!(self, store => store.known(call, timeout))
     }
 }
 
 impl<C: GuardedStore, E: GuardedStore> GuardedStore for Any<C, E> {
     fn until_foreign(&self) -> BoxFuture<'static, String> {
-        either!(self, it => it.until_foreign())
+        either!(self, store => store.until_foreign())
     }
 }
 
@@ -117,19 +117,19 @@ impl<C: Connection, E: Connection> Connection for Any<C, E> {
         previous: &PreviousSession,
     ) -> Self::Group {
         match self {
-            Self::Consul(it) => Any::Consul(it.bind(settings, published, previous)),
-            Self::Etcd(it) => Any::Etcd(it.bind(settings, published, previous)),
+            Self::Consul(consul) => Any::Consul(consul.bind(settings, published, previous)),
+            Self::Etcd(etcd) => Any::Etcd(etcd.bind(settings, published, previous)),
         }
     }
 
     fn answered_from(&self) -> Option<SocketAddr> {
-        either!(self, it => it.answered_from())
+        either!(self, store => store.answered_from())
     }
 
     fn replace_access(&self, access: Self::Access) {
         match (self, access) {
-            (Self::Consul(it), Any::Consul(access)) => it.replace_access(access),
-            (Self::Etcd(it), Any::Etcd(access)) => it.replace_access(access),
+            (Self::Consul(consul), Any::Consul(access)) => consul.replace_access(access),
+            (Self::Etcd(etcd), Any::Etcd(access)) => etcd.replace_access(access),
             // A reload that changes the store is refused before.
             (_, _) => {}
         }
@@ -137,15 +137,15 @@ impl<C: Connection, E: Connection> Connection for Any<C, E> {
 
     fn follow_credentials(self) -> impl Future<Output = ()> + Send + 'static {
         match self {
-            Self::Consul(it) => Either::Left(it.follow_credentials()),
-            Self::Etcd(it) => Either::Right(it.follow_credentials()),
+            Self::Consul(consul) => Either::Left(consul.follow_credentials()),
+            Self::Etcd(etcd) => Either::Right(etcd.follow_credentials()),
         }
     }
 
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         // Boxed, or the program would have the code of each task once for each store.
         let work: BoxFuture<'static, ()> = Box::pin(work);
-        either!(self, it => it.spawn(work));
+        either!(self, store => store.spawn(work));
     }
 }
 

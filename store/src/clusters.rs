@@ -99,7 +99,9 @@ impl Clusters {
         let until = *self.first_asked_at.get_or_init(Instant::now) + FIRST_WAIT;
         while Instant::now() < until {
             let ended = self.question_ended.notified();
-            let have_all_ended = lock(&self.questions).iter().all(|it| it.has_ever_ended);
+            let have_all_ended = lock(&self.questions)
+                .iter()
+                .all(|question| question.has_ever_ended);
             if have_all_ended || lock(&self.votes).is_settled_for(number) {
                 return;
             }
@@ -127,11 +129,11 @@ mod tests {
     #[test]
     fn only_a_follower_goes_with_most_endpoints_to_a_new_cluster() {
         for follows in [false, true] {
-            let clusters = Clusters::new((0..3).map(|it: u8| it.to_string()));
+            let clusters = Clusters::new((0..3).map(|number: u8| number.to_string()));
             if follows {
                 clusters.follow_majority();
             }
-            let ours = || [0, 1, 2].map(|it| clusters.is_ours(it));
+            let ours = || [0, 1, 2].map(|number| clusters.is_ours(number));
             for (number, id) in [(0, 1), (1, 1), (2, 1), (0, 2)] {
                 clusters.record(number, &Cluster::Id(id));
             }
@@ -144,7 +146,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_silent_endpoint_delays_only_a_start_without_a_majority() {
         for (endpoints, wait) in [(3, Duration::ZERO), (2, FIRST_WAIT)] {
-            let clusters = Clusters::new((0..endpoints).map(|it: u8| it.to_string()));
+            let clusters = Clusters::new((0..endpoints).map(|number: u8| number.to_string()));
             let start = Instant::now();
             clusters.ask(|number| match (number, Arc::clone(&clusters)) {
                 (0, _) => std::future::pending().boxed(),

@@ -24,7 +24,11 @@ pub struct Server {
 
 impl Server {
     pub fn shares_machine_with(&self, other: &Self) -> bool {
-        self == other || self.addresses.iter().any(|it| other.addresses.contains(it))
+        self == other
+            || self
+                .addresses
+                .iter()
+                .any(|address| other.addresses.contains(address))
     }
 }
 

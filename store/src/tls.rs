@@ -146,7 +146,7 @@ fn content(tls: &Tls) -> impl PartialEq {
     let identity = tls.identity.as_ref();
     (
         &tls.roots,
-        identity.map(|it| (&it.certificate, it.key.expose_secret())),
+        identity.map(|identity| (&identity.certificate, identity.key.expose_secret())),
     )
 }
 

@@ -27,7 +27,7 @@ impl Validity {
     pub fn of_ca(tls: &Tls) -> Option<Self> {
         tls.roots
             .iter()
-            .flat_map(|it| all_in(it))
+            .flat_map(|pem| all_in(pem))
             .max()
             .filter(|_| tls.verify)
     }
@@ -65,7 +65,7 @@ impl Validity {
                     .extensions()
                     .get()
                     .and_then(TlsInfo::peer_certificate);
-                Ok(shown.and_then(|it| Self::of(&X509::from_der(it).ok()?)))
+                Ok(shown.and_then(|der| Self::of(&X509::from_der(der).ok()?)))
             }
             Err(error) if error.is_connect() => certificates.explain(&error).map_or(Ok(None), Err),
             Err(_) => Ok(None),
@@ -84,5 +84,5 @@ fn all_in(pem: &[u8]) -> impl Iterator<Item = Validity> + use<> {
     X509::stack_from_pem(pem)
         .into_iter()
         .flatten()
-        .filter_map(|it| Validity::of(&it))
+        .filter_map(|certificate| Validity::of(&certificate))
 }

@@ -231,7 +231,7 @@ impl LeaseTerms {
     pub fn direct(&self) -> Self {
         let direct = self.direct.filter(|_| self.may_be_direct());
         Self {
-            lock_delay: direct.map_or(self.lock_delay, |it| it.min(self.lock_delay)),
+            lock_delay: direct.map_or(self.lock_delay, |delay| delay.min(self.lock_delay)),
             ..*self
         }
     }

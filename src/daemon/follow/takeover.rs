@@ -45,7 +45,7 @@ impl Takeover {
         };
         let _ = timeout(
             self.lifetime,
-            self.cluster.clone().wait_for(|it| it.is_settled),
+            self.cluster.clone().wait_for(|cluster| cluster.is_settled),
         )
         .await;
         let (known, named) = (self.check().await, self.named());
@@ -86,19 +86,20 @@ impl Takeover {
                 }
             }
             sleep(LOOK_PAUSE).await;
-            let _ = select_all(changes.iter_mut().map(|it| Box::pin(it.next()))).await;
+            let _ = select_all(changes.iter_mut().map(|changes| Box::pin(changes.next()))).await;
         }
     }
 
     /// Fails if Patroni keeps its keys elsewhere. So a migration ends on the first replica, before vip-manager is stopped.
     async fn check_store(&self) -> Result<(), Error> {
         // The address of the last process has to be prolonged at once.
-        if self.group.vips.iter().any(|it| has_address(it.address)) {
+        if self.group.vips.iter().any(|vip| has_address(vip.address)) {
             return Ok(());
         }
         let patience = self.source.borrow().settings().terms.timeout();
-        let has_looked =
-            |it: &Arc<Cluster>| it.is_settled || it.listed_at.is_some() || it.own.is_some();
+        let has_looked = |cluster: &Arc<Cluster>| {
+            cluster.is_settled || cluster.listed_at.is_some() || cluster.own.is_some()
+        };
         let _ = timeout(patience, self.cluster.clone().wait_for(has_looked)).await;
         if !self.cluster.borrow().is_elsewhere() {
             return Ok(());

@@ -48,7 +48,11 @@ impl<S: Admin> Reader<'_, S> {
         nodes: &BTreeMap<SessionId, String>,
     ) -> Facts {
         let lock = read.key.map(|found| {
-            let node = found.lock.holder().and_then(|it| nodes.get(it)).cloned();
+            let node = found
+                .lock
+                .holder()
+                .and_then(|session| nodes.get(session))
+                .cloned();
             (found, node)
         });
         let entries = read.entries;
@@ -88,7 +92,9 @@ impl<S: Admin> Reader<'_, S> {
 fn candidates(entries: &GroupEntries, nodes: &BTreeMap<SessionId, String>) -> Vec<Candidate> {
     let can_vouch = |value: &str| {
         let mut candidates = entries.read.candidates.iter();
-        candidates.any(|it| it.value == value && it.machine.is_some() && it.contact.is_some())
+        candidates.any(|candidate| {
+            candidate.value == value && candidate.machine.is_some() && candidate.contact.is_some()
+        })
     };
     let candidates = entries.registered.iter().map(|(value, session)| Candidate {
         value: value.clone(),

@@ -29,9 +29,12 @@ pub(super) fn patience(endpoints: &[Asked]) -> Duration {
 }
 
 pub(super) fn has_leader(endpoints: &[Asked]) -> bool {
-    endpoints
-        .iter()
-        .any(|it| it.status.as_ref().is_ok_and(|status| status.has_leader))
+    endpoints.iter().any(|endpoint| {
+        endpoint
+            .status
+            .as_ref()
+            .is_ok_and(|status| status.has_leader)
+    })
 }
 
 pub(super) async fn look(config: &Config, client: &Client) -> Facts {

@@ -60,7 +60,7 @@ pub(in crate::doctor) fn look(
     let has_command = config
         .probe
         .as_ref()
-        .is_some_and(|it| it.what.has_command());
+        .is_some_and(|probe| probe.what.has_command());
     if let Some(pid) = daemon.filter(|_| has_command && own.is_root()) {
         // Where that is refused, the command runs outside, and is still compared with the daemon's own result.
         let _ = privileges::enter_mounts_of(pid);

@@ -25,7 +25,7 @@ use crate::wording;
 const UNTIL_IGNORED: Duration = Duration::from_secs(1);
 
 /// How long it may take until a running host has followed the request, and until the next hosts lead.
-const LIMIT: Duration = Duration::from_secs(15);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long to wait for the next change before what is there is the result.
 const UNTIL_QUIET: Duration = Duration::from_secs(3);
@@ -56,7 +56,7 @@ impl<S: Admin> Operator<'_, S> {
         // A policy of the version before does not allow this key.
         let is_refused = written
             .as_ref()
-            .is_err_and(|it| it.kind == FailureKind::Denied);
+            .is_err_and(|failure| failure.kind == FailureKind::Denied);
         if !is_refused {
             let unsure = "the key may have been written all the same: see `vip-elector status`";
             written.map_err(|failure| Error::of_drain(failure).and(unsure))?;
@@ -104,7 +104,7 @@ impl<S: Admin> Operator<'_, S> {
         let began = Instant::now();
         let (mut followed, mut has_own_keys) = (began, false);
         let mut open: Vec<Draining<'_>> = views.iter().map(|view| draining(view, host)).collect();
-        while began.elapsed() < LIMIT {
+        while began.elapsed() < DRAIN_TIMEOUT {
             let (looked, before) = (Instant::now(), left(&open).len());
             open = self.still_open(open, host).await?;
             if open.is_empty() && (knows || has_own_keys) {
@@ -129,7 +129,7 @@ impl<S: Admin> Operator<'_, S> {
             groups => Err(Error::Refused(format!(
                 "{host} has not followed within {} s in {} ({}): its log says why, or {} does not answer there; to move \
                  the addresses now, stop vip-elector on it",
-                LIMIT.as_secs(),
+                DRAIN_TIMEOUT.as_secs(),
                 text::groups(groups.len()),
                 listed(groups, NAMED),
                 wording::store().name
@@ -247,7 +247,10 @@ impl<S: Admin> Operator<'_, S> {
     ) -> Result<Vec<&'a str>, Error> {
         let began = Instant::now();
         let (mut missing, mut changed) = (groups.to_vec(), began);
-        while !missing.is_empty() && changed.elapsed() < UNTIL_QUIET && began.elapsed() < LIMIT {
+        while !missing.is_empty()
+            && changed.elapsed() < UNTIL_QUIET
+            && began.elapsed() < DRAIN_TIMEOUT
+        {
             let (looked, count) = (Instant::now(), missing.len());
             let read = self.inspector.states(&missing).await?;
             let read = missing.into_iter().zip(read);

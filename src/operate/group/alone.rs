@@ -29,7 +29,8 @@ pub(crate) fn view(group: &str, why: &str, daemon: Option<GroupReport>) -> Group
             .and_then(|daemon| daemon.voters.clone())
             .unwrap_or_default(),
         lock_delay_ms: leads.and_then(|daemon| daemon.lock_delay_ms),
-        is_direct: leads.is_some_and(|it| it.lock_delay_ms.is_some() && it.not_quick.is_none()),
+        is_direct: leads
+            .is_some_and(|daemon| daemon.lock_delay_ms.is_some() && daemon.not_quick.is_none()),
         hosts: daemon.iter().map(host).collect(),
         members: Vec::new(),
         remarks: Vec::new(),

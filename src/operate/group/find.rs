@@ -26,7 +26,7 @@ pub(crate) fn find(groups: &[GroupView], names: &[String]) -> Result<Found, Stri
     for name in names {
         let address: Option<IpAddr> = name.parse().ok();
         let has_address =
-            |group: &&GroupView| address.is_some_and(|it| group.addresses.contains(&it));
+            |group: &&GroupView| address.is_some_and(|address| group.addresses.contains(&address));
         let named = match pick::named(&keys, std::slice::from_ref(name)) {
             Ok(named) => named,
             Err(_) if groups.iter().any(|group| has_address(&group)) => {

@@ -103,7 +103,7 @@ impl<S: Admin> Inspector<S> {
         self.client
             .store_health(crate::wording::store().commit_limit, checks::TIMEOUT)
             .await
-            .map_err(|it| it.message)
+            .map_err(|failure| failure.message)
     }
 
     async fn see_all(

@@ -6,7 +6,7 @@ use crate::operate::text::{one_line, sentence};
 
 /// Returns the newest move on record, unless it cannot be the last: a leader of an earlier version writes none.
 pub(crate) fn of(newest: Option<Move>, leader: Option<&str>) -> Option<Move> {
-    newest.filter(|it| leader.is_none_or(|leader| leader == it.to))
+    newest.filter(|newest| leader.is_none_or(|leader| leader == newest.to))
 }
 
 /// Returns the paragraph about it.

@@ -101,7 +101,11 @@ pub(crate) fn judged(
             (host.fit, host.health) = (false, without_session(&voters));
         }
     }
-    let members = seen.below.members.iter().filter(|it| it.machine.is_some());
+    let members = seen
+        .below
+        .members
+        .iter()
+        .filter(|member| member.machine.is_some());
     let mut view = GroupView {
         group: group.to_owned(),
         addresses: Vec::new(),
@@ -129,9 +133,9 @@ pub(crate) fn judged(
     let unfit = view
         .hosts
         .iter()
-        .filter(|it| !it.fit && (it.drained || it.role != HostRole::Missing));
+        .filter(|host| !host.fit && (host.drained || host.role != HostRole::Missing));
     let unfit = &unfit
-        .map(|it| (it.host.clone(), it.health.clone()))
+        .map(|host| (host.host.clone(), host.health.clone()))
         .collect();
     view.verdict = judge(&Facts {
         leader: view.leader.as_deref(),
@@ -150,7 +154,7 @@ pub(crate) fn judged(
         .verdict
         .reasons
         .iter()
-        .filter(|it| it.state != State::Unknown);
+        .filter(|reason| reason.state != State::Unknown);
     view.faults = known.map(ToString::to_string).collect();
     let here = why_not_here(&view, own);
     view.remarks = view.faults.iter().cloned().chain(here).collect();
@@ -164,7 +168,7 @@ fn mark_other_addresses(hosts: &mut [HostView], holder: &SessionId, below: &Grou
         if differ(&vips, &below.vips.of(holder))
             && let Some(host) = hosts
                 .iter_mut()
-                .find(|it| it.fit && it.host == candidate.value)
+                .find(|host| host.fit && host.host == candidate.value)
         {
             host.fit = false;
             host.health = format!(
@@ -337,7 +341,7 @@ fn health(
         let only_prefers = daemon
             .host_report
             .as_ref()
-            .is_some_and(|it| it.failing.is_some());
+            .is_some_and(|report| report.failing.is_some());
         let may_lead = matches!(role, HostRole::Leader | HostRole::Candidate);
         return (only_prefers && may_lead, sentence(&daemon.health));
     }

@@ -13,7 +13,7 @@ use crate::config::Group;
 use crate::operate::{GroupView, HostRole, Operator, PACE};
 
 /// How long to wait for that. Hundreds of groups that have moved at once need a second or two.
-const LIMIT: Duration = Duration::from_secs(5);
+const VOUCHING_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl<S: Admin> Operator<'_, S> {
     /// Returns the groups whose leader other hosts vouch for.
@@ -39,7 +39,7 @@ impl<S: Admin> Operator<'_, S> {
                 }
             }
         };
-        let _ = timeout(LIMIT, vouched).await;
+        let _ = timeout(VOUCHING_TIMEOUT, vouched).await;
     }
 }
 

@@ -48,8 +48,9 @@ impl RunningDaemon {
 pub(crate) fn running(directories: &[RuntimeDirectory]) -> RunningDaemons {
     let (mut found, mut known) = (RunningDaemons::default(), BTreeSet::new());
     // systemd keeps the directory of a dynamic user where only root can look.
-    let is_closed = |it: &RuntimeDirectory| {
-        fs::read_dir(it.path()).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
+    let is_closed = |directory: &RuntimeDirectory| {
+        fs::read_dir(directory.path())
+            .is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
     };
     found.is_one_hidden = directories.iter().any(is_closed);
     for socket in directories.iter().flat_map(RuntimeDirectory::sockets) {

@@ -8,14 +8,16 @@ use super::daemons::running;
 use crate::runtime::RuntimeDirectory;
 
 /// How long a daemon may take: somebody has pressed the tabulator key.
-const PATIENCE: Duration = Duration::from_millis(300);
+const COMPLETION_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Returns the names of `hosts` or `groups`, one on each line. There are none where no daemon runs, where
 /// this user may not ask it, and of anything else.
 pub fn known_names(what: &OsStr) -> String {
     let variable = RuntimeDirectory::variable();
     let daemons = running(&RuntimeDirectory::all(variable.as_deref())).seen;
-    let reports = daemons.iter().flat_map(|daemon| daemon.reports(PATIENCE));
+    let reports = daemons
+        .iter()
+        .flat_map(|daemon| daemon.reports(COMPLETION_TIMEOUT));
     let names: BTreeSet<String> = match what.to_str() {
         Some("hosts") => reports.flat_map(|report| report.hosts).collect(),
         Some("groups") => reports.map(|report| report.group).collect(),

@@ -31,7 +31,7 @@ pub(crate) fn installed_files() -> Vec<PathBuf> {
         .filter(|_| RuntimeDirectory::variable().is_none());
     let mut files = Vec::from_iter(
         folders
-            .flat_map(|it| list_directory(Path::new(it)))
+            .flat_map(|folder| list_directory(Path::new(folder)))
             .flatten(),
     );
     // The package's file has these lines only as comments.
@@ -42,7 +42,7 @@ pub(crate) fn installed_files() -> Vec<PathBuf> {
     };
     files.retain(|file| {
         let is_empty = || fs::read_to_string(file).is_ok_and(|text| !text.lines().any(is_filled));
-        file.extension().is_some_and(|it| it == "yml")
+        file.extension().is_some_and(|extension| extension == "yml")
             && (file.starts_with(FOLLOWER_FILES) || !is_empty())
     });
     files.sort();

@@ -127,7 +127,7 @@ impl Settings {
             let lines = files
                 .iter()
                 .take(LISTED)
-                .map(|it| format!("\n  --config={}", it.display()));
+                .map(|file| format!("\n  --config={}", file.display()));
             return Err(SettingsError::NoneRuns(why, lines.collect()));
         };
         let _ = writeln!(io::stderr(), "vip-elector: {why}; using {}", file.display());

@@ -32,7 +32,7 @@ fn row(group: &GroupView, layout: Layout) -> ([String; 5], Option<Colour>) {
         .verdict
         .reasons
         .first()
-        .map(|it| format!(": {}", layout.with_ages(&it.what)));
+        .map(|reason| format!(": {}", layout.with_ages(&reason.what)));
     let or_dash = |text: String| {
         if text.is_empty() {
             "-".to_owned()

@@ -67,7 +67,7 @@ pub(crate) fn summarize(
             problems.show()
         );
     }
-    for what in BTreeSet::from_iter(groups.iter().flat_map(|it| &it.verdict.unchecked))
+    for what in BTreeSet::from_iter(groups.iter().flat_map(|group| &group.verdict.unchecked))
         .into_iter()
         .take(FEW)
     {
@@ -95,7 +95,10 @@ fn headline(groups: &[GroupView], layout: Layout) -> String {
             .paint(Colour::Red, &format!("{without} without a leader")),
     };
     let states = State::ALL.into_iter().filter_map(|state| {
-        let count = groups.iter().filter(|it| it.verdict.state == state).count();
+        let count = groups
+            .iter()
+            .filter(|group| group.verdict.state == state)
+            .count();
         (count > 0).then(|| {
             layout
                 .style

@@ -86,7 +86,7 @@ pub(crate) fn show_daemon(daemon: &GroupReport, judged: &Verdict, layout: Layout
         Since::State.words(),
         one_line(&daemon.since),
     );
-    text += &addresses(daemon.addresses.iter().map(|it| it.address));
+    text += &addresses(daemon.addresses.iter().map(|vip| vip.address));
     text += &format!("\n\n{}", verdict(judged, layout));
     if let Some(why) = &daemon.why {
         text += &format!("\n  it does not lead: {}\n", sentence(why));
@@ -146,7 +146,7 @@ pub(crate) fn verdict(verdict: &Verdict, layout: Layout) -> String {
     for note in verdict
         .notes
         .iter()
-        .filter(|it| it.code != code::NO_STANDBY)
+        .filter(|note| note.code != code::NO_STANDBY)
     {
         text += &format!("  note: {note}\n");
     }
@@ -258,13 +258,17 @@ fn show_group(view: &GroupView, layout: Layout) -> String {
     for (number, remark) in view
         .remarks
         .iter()
-        .filter(|it| !view.faults.contains(it))
+        .filter(|remark| !view.faults.contains(remark))
         .enumerate()
     {
         let gap = if number == 0 { "\n" } else { "" };
         text += &format!("{gap}  {remark}\n");
     }
-    if view.daemon.as_ref().is_none_or(|it| it.role != Own::Leader) {
+    if view
+        .daemon
+        .as_ref()
+        .is_none_or(|daemon| daemon.role != Own::Leader)
+    {
         text += &standing_elsewhere(view);
     }
     if let Some(daemon) = &view.daemon {
@@ -299,7 +303,7 @@ fn headline(view: &GroupView, layout: Layout) -> String {
 
 /// Returns the end of a headline.
 fn addresses(all: impl Iterator<Item = IpAddr>) -> String {
-    match Vec::from_iter(all.map(|it| it.to_string())).as_slice() {
+    match Vec::from_iter(all.map(|address| address.to_string())).as_slice() {
         [] => String::new(),
         [one] => format!(", address {one}"),
         all => format!(", addresses {}", all.join(" ")),

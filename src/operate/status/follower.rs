@@ -37,7 +37,7 @@ pub(crate) fn show_follower(
         let view = runtime.block_on(look(&source, group, &directories));
         let waits = view
             .here()
-            .is_some_and(|it| it.role == HostRole::Leader && !it.fit);
+            .is_some_and(|host| host.role == HostRole::Leader && !host.fit);
         is_well = (view.leader.is_some() || view.lock == Lock::Held)
             && !waits
             && view.verdict.state != State::Down;
@@ -90,8 +90,8 @@ pub(crate) async fn look(
         let holder = view
             .daemon
             .as_ref()
-            .filter(|it| it.role == Role::Leader)
-            .map(|it| it.value.as_str());
+            .filter(|daemon| daemon.role == Role::Leader)
+            .map(|daemon| daemon.value.as_str());
         let holder = holder
             .or(patroni.replica(seen.as_ref().ok()))
             .map(str::to_owned);
@@ -103,9 +103,9 @@ pub(crate) async fn look(
     }
     view.verdict = judge(&Facts {
         leader: view.leader.as_deref(),
-        silent_store: seen.as_ref().err().map(|it| it.message.as_str()),
+        silent_store: seen.as_ref().err().map(|failure| failure.message.as_str()),
         patroni: Some(&patroni),
-        servers: Some(&servers.map_err(|it| it.message)),
+        servers: Some(&servers.map_err(|failure| failure.message)),
         ..Facts::of(view.daemon.as_ref())
     });
     view.faults = view
@@ -129,7 +129,10 @@ fn view(
     (view.lock, view.leader) = match seen {
         Ok(Seen::Own { .. }) => (
             Lock::Held,
-            cluster.name.clone().or(daemon.map(|it| it.value.clone())),
+            cluster
+                .name
+                .clone()
+                .or(daemon.map(|daemon| daemon.value.clone())),
         ),
         Ok(Seen::Other(leader)) => (Lock::Held, leader.clone().or(cluster.leader.clone())),
         Ok(Seen::Vacant | Seen::Unlocked { .. }) => (Lock::Missing, None),
@@ -138,7 +141,7 @@ fn view(
     let mut names: Vec<_> = cluster.members.keys().chain(&cluster.name).collect();
     // The daemon also remembers hosts that have left, and does not say whether those answer.
     if cluster.members.is_empty() {
-        names.extend(daemon.iter().flat_map(|it| &it.hosts));
+        names.extend(daemon.iter().flat_map(|daemon| &daemon.hosts));
     }
     names.sort();
     names.dedup();
@@ -151,15 +154,15 @@ fn view(
             None if here && geteuid().is_root() => (false, "no follower runs"),
             None if here => (false, "not known without sudo"),
             None => (false, "not known"),
-            Some(it) if here && it.role == Role::Leader => match it.unrouted {
+            Some(report) if here && report.role == Role::Leader => match report.unrouted {
                 Some(_) => (false, "waits for Hetzner"),
                 None => (true, "has the address"),
             },
-            Some(it) if here && (leads || !it.candidate) => {
-                (false, it.why.as_deref().unwrap_or_default())
+            Some(report) if here && (leads || !report.candidate) => {
+                (false, report.why.as_deref().unwrap_or_default())
             }
             Some(_) if here => (true, "runs"),
-            Some(it) if it.silent_hosts.contains(name) => (
+            Some(report) if report.silent_hosts.contains(name) => (
                 false,
                 "does not answer: start it, and let UDP of peer-listen through",
             ),
@@ -181,7 +184,7 @@ fn view(
             here,
         }
     });
-    let on_word = daemon.is_some_and(|it| it.on_voters_since.is_some());
+    let on_word = daemon.is_some_and(|daemon| daemon.on_voters_since.is_some());
     let remarks = [
         on_word.then(|| "the address stays without the store, because this host's Patroni leads, and the other members agree or have promised to wait".to_owned()),
         cluster.is_elsewhere().then(|| format!("Patroni has a leader, but its keys are not in the store: {NOT_IN_V3}")),
@@ -190,12 +193,12 @@ fn view(
     GroupView {
         addresses: [group.addresses(), group.unmanaged.clone()].concat(),
         last_move: last_move::of(
-            daemon.and_then(|it| it.moves.last().cloned()),
+            daemon.and_then(|daemon| daemon.moves.last().cloned()),
             view.leader.as_deref(),
         ),
         hosts: hosts.collect(),
         remarks: remarks.into_iter().flatten().collect(),
-        unseen: Vec::from_iter(seen.as_ref().err().map(|it| it.message.clone())),
+        unseen: Vec::from_iter(seen.as_ref().err().map(|failure| failure.message.clone())),
         ..view
     }
 }
@@ -210,11 +213,11 @@ fn text(view: &GroupView, layout: Layout) -> String {
     };
     let group = layout.style.paint(Colour::Bold, &one_line(&view.group));
     let mut text = format!("{group}  {} {leader}\n\n", addresses.join(", "));
-    let name = |it: &HostView| one_line(&it.host) + if it.here { " (this host)" } else { "" };
+    let name = |host: &HostView| one_line(&host.host) + if host.here { " (this host)" } else { "" };
     let width = view
         .hosts
         .iter()
-        .map(|it| name(it).chars().count())
+        .map(|host| name(host).chars().count())
         .fold("MEMBER".len(), usize::max);
     let _ = writeln!(text, "  {:width$}  {:7}  FOLLOWER", "MEMBER", "ROLE");
     for host in &view.hosts {
@@ -228,13 +231,17 @@ fn text(view: &GroupView, layout: Layout) -> String {
     }
     text += &last_move::text(view.last_move.as_ref());
     text += &format!("\n{}", verdict(&view.verdict, layout));
-    for line in view.remarks.iter().filter(|it| !view.faults.contains(it)) {
+    for line in view
+        .remarks
+        .iter()
+        .filter(|remark| !view.faults.contains(remark))
+    {
         let _ = write!(text, "\n  {}\n", sentence(line));
     }
     text += &view
         .daemon
         .as_ref()
-        .map(|it| past(it, layout))
+        .map(|daemon| past(daemon, layout))
         .unwrap_or_default();
     text + &refused_reloads(std::slice::from_ref(view), layout)
 }

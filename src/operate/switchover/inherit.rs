@@ -23,7 +23,10 @@ impl<S: Admin> Operator<'_, S> {
         if groups.is_empty() {
             return Ok(false);
         }
-        let names = listed(&Vec::from_iter(groups.iter().map(|it| it.name())), NAMED);
+        let names = listed(
+            &Vec::from_iter(groups.iter().map(|group| group.name())),
+            NAMED,
+        );
         self.say(&format!("{names}: another program has the address on {to}; leave it running for some seconds more"));
         let mut requests = Vec::new();
         let preparing = async {
@@ -57,7 +60,12 @@ impl<S: Admin> Operator<'_, S> {
         groups: &[Arc<Group>],
         to: &str,
     ) -> Result<Vec<Arc<Group>>, Error> {
-        let own = Vec::from_iter(groups.iter().filter(|it| it.trigger_value == to).cloned());
+        let own = Vec::from_iter(
+            groups
+                .iter()
+                .filter(|group| group.trigger_value == to)
+                .cloned(),
+        );
         if own.is_empty() {
             return Ok(own);
         }
@@ -95,7 +103,7 @@ impl<S: Admin> Operator<'_, S> {
     async fn until_prepared(&self, groups: &[Arc<Group>], to: &str) -> Result<(), Error> {
         let waits = groups
             .iter()
-            .map(|it| it.session.ttl * 2 + it.session.lock_delay);
+            .map(|group| group.session.ttl * 2 + group.session.lock_delay);
         let until = Instant::now() + waits.max().unwrap_or_default() + LIMIT;
         loop {
             let (views, _) = self.inspector.look_at_all(groups).await?;
@@ -117,10 +125,10 @@ impl<S: Admin> Operator<'_, S> {
 
 fn is_starting(view: &GroupView) -> bool {
     let daemon = view.daemon.as_ref();
-    daemon.is_none_or(|it| it.role == Role::Joining)
+    daemon.is_none_or(|daemon| daemon.role == Role::Joining)
 }
 
 fn says(view: &GroupView, state: Reported) -> bool {
-    let why = view.daemon.as_ref().and_then(|it| it.why.as_ref());
+    let why = view.daemon.as_ref().and_then(|daemon| daemon.why.as_ref());
     why.is_some_and(|why| state.is_in(why))
 }

@@ -25,7 +25,7 @@ const ROOM: usize = 64;
 const SPARE_LEADERS: usize = 64;
 
 /// For how long the last heartbeat of a leader is kept.
-const KEPT: Duration = Duration::from_secs(60);
+const HEARTBEAT_RETENTION: Duration = Duration::from_secs(60);
 
 /// Of a large process, each question about a leader is given to one group of so many. All of them know the same, but
 /// some may not know who asks; the next question goes to others.
@@ -207,7 +207,7 @@ impl SharedInboxes {
         };
         let mut beats = lock(&self.heartbeats);
         let Some(beat) = beats.get_mut(&said.leader) else {
-            beats.retain(|_, beat| now.since(beat.heard.at) <= KEPT);
+            beats.retain(|_, beat| now.since(beat.heard.at) <= HEARTBEAT_RETENTION);
             if beats.len() >= self.inboxes.len() + SPARE_LEADERS {
                 let audiences = lock(&self.audiences);
                 beats.retain(|leader, _| audiences.has(leader));

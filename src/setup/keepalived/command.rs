@@ -20,20 +20,22 @@ pub(super) fn arguments(line: &Directive) -> Option<Vec<String>> {
         rest = rest.trim_start();
     }
     // `{{.State}}` is for a program such as docker, and a shell has its own use for `${X}` and `<`.
-    let has_shell = words.iter().any(|it| it == "-c");
+    let has_shell = words.iter().any(|word| word == "-c");
     let mut unfilled = text
         .char_indices()
         .filter_map(|(at, _)| placeholder(&text[at..]));
-    let unfilled = unfilled.find(|it| match it.starts_with('{') {
-        true => !it.contains("{.") && !it.contains(" ."),
-        false => !has_shell && !it.contains('/'),
+    let unfilled = unfilled.find(|found| match found.starts_with('{') {
+        true => !found.contains("{.") && !found.contains(" ."),
+        false => !has_shell && !found.contains('/'),
     });
-    let program = words.first().map_or("", |it| it.trim_start_matches('<'));
+    let program = words
+        .first()
+        .map_or("", |word| word.trim_start_matches('<'));
     if has_password(text) {
         line.refuse("it seems to contain a password, which `status` and the log would show; put the command in a file");
     } else if let Some(word) = unfilled.or(is_placeholder(program).then_some(program)) {
         line.refuse_placeholder(word);
-    } else if words.is_empty() || text.contains(|it| it != '\t' && is_unreadable(it)) {
+    } else if words.is_empty() || text.contains(|letter| letter != '\t' && is_unreadable(letter)) {
         line.refuse("the command is missing, or is not plain text in UTF-8; type it again");
     } else if let Some(path) = text.strip_prefix('<') {
         // The one thing that keepalived leaves to a shell. Only bash knows /dev/tcp.
@@ -43,10 +45,10 @@ pub(super) fn arguments(line: &Directive) -> Option<Vec<String>> {
             format!("<{}", quoted(path.trim())),
         ]);
     } else {
-        let is_syntax = |it: &String| {
-            it.starts_with(['|', '&', '>', '<', '`', '$'])
-                || it.ends_with(';')
-                || it.starts_with("2>")
+        let is_syntax = |word: &String| {
+            word.starts_with(['|', '&', '>', '<', '`', '$'])
+                || word.ends_with(';')
+                || word.starts_with("2>")
         };
         if words.iter().any(is_syntax) {
             line.warn(Difference::Script, "keepalived 2 uses no shell, so `|`, `&&`, `>` and `$` stay plain arguments; remove their quotes if they are meant for one");
@@ -68,8 +70,10 @@ pub(super) fn built_in(line: &Directive, words: &[String]) -> Option<(&'static s
         words.retain(|word| !["-q", "--quiet", "--no-pager", "--system"].contains(word));
     }
     let port = |(host, port): (&str, &str)| {
-        let is_known =
-            host == "localhost" || host.parse().is_ok_and(|it: Ipv4Addr| it.is_loopback());
+        let is_known = host == "localhost"
+            || host
+                .parse()
+                .is_ok_and(|address: Ipv4Addr| address.is_loopback());
         (is_known && port.parse::<u16>().is_ok()).then(|| ("health-port", format!("{host}:{port}")))
     };
     match words[..] {
@@ -129,7 +133,7 @@ pub(super) fn quoted(word: &str) -> String {
     if !word.is_empty()
         && word
             .chars()
-            .all(|it| it.is_ascii_alphanumeric() || "-_./:@,+".contains(it))
+            .all(|letter| letter.is_ascii_alphanumeric() || "-_./:@,+".contains(letter))
     {
         word.to_owned()
     } else {
@@ -160,12 +164,12 @@ pub(super) fn has_password(command: &str) -> bool {
         "-token ",
         "authorization:",
     ];
-    marks.iter().any(|it| lower.contains(it))
+    marks.iter().any(|mark| lower.contains(mark))
         || (lower.contains("curl ") && lower.contains("--user "))
         || flags.iter().any(|(program, flag)| {
-            command.contains(program) && words.iter().any(|it| it.starts_with(flag))
+            command.contains(program) && words.iter().any(|word| word.starts_with(flag))
         })
         || words
             .iter()
-            .any(|it| url::Url::parse(it).is_ok_and(|it| it.password().is_some()))
+            .any(|word| url::Url::parse(word).is_ok_and(|url| url.password().is_some()))
 }

@@ -49,19 +49,19 @@ impl Directive {
     }
 
     pub(super) fn all(&self, name: &'static str) -> impl DoubleEndedIterator<Item = &Self> {
-        self.block.iter().filter(move |it| it.word(0) == name)
+        self.block.iter().filter(move |line| line.word(0) == name)
     }
 
     /// Returns the lines of all blocks with this name.
     pub(super) fn inside(&self, name: &'static str) -> impl Iterator<Item = &Self> {
-        self.all(name).flat_map(|it| &it.take(1).block)
+        self.all(name).flat_map(|line| &line.take(1).block)
     }
 
     /// Returns the last directive with this name, which is the one that counts.
     pub(super) fn last(&self, name: &'static str) -> Option<&Self> {
         let mut all = self.all(name);
         let last = all.next_back();
-        all.for_each(|it| it.leave("a later one replaces it"));
+        all.for_each(|line| line.leave("a later one replaces it"));
         last
     }
 
@@ -97,8 +97,8 @@ impl Directive {
 
     pub(super) fn number(&self, position: usize, range: RangeInclusive<i64>) -> Option<i64> {
         let what = format!("a number from {} to {}", range.start(), range.end());
-        self.parsed(position, &what, |it| {
-            it.parse().ok().filter(|it| range.contains(it))
+        self.parsed(position, &what, |word| {
+            word.parse().ok().filter(|number| range.contains(number))
         })
     }
 
@@ -108,7 +108,7 @@ impl Directive {
             let seconds = word
                 .parse::<f64>()
                 .ok()
-                .filter(|it| (0.0..1e9).contains(it));
+                .filter(|seconds| (0.0..1e9).contains(seconds));
             Some((seconds? * 1000.0).round() as i64)
         })
     }
@@ -203,10 +203,10 @@ impl Directive {
     fn name(&self) -> &str {
         let mut parts = self
             .word(0)
-            .split(|it: char| !it.is_ascii_alphanumeric() && !"_-@^".contains(it));
+            .split(|letter: char| !letter.is_ascii_alphanumeric() && !"_-@^".contains(letter));
         parts
             .next()
-            .filter(|it| !it.is_empty())
+            .filter(|part| !part.is_empty())
             .unwrap_or("this line")
     }
 
@@ -236,18 +236,19 @@ pub(super) fn duration(time: i64) -> String {
 /// Escapes what would end a comment, or move a terminal's cursor.
 pub(super) fn printable(text: &str) -> String {
     let mut plain = String::new();
-    for it in text.chars() {
-        if is_unreadable(it) {
-            plain.extend(it.escape_default())
+    for letter in text.chars() {
+        if is_unreadable(letter) {
+            plain.extend(letter.escape_default())
         } else {
-            plain.push(it)
+            plain.push(letter)
         }
     }
     plain
 }
 
-pub(super) fn is_unreadable(it: char) -> bool {
-    it.is_control() || matches!(it, '\u{2028}'..='\u{202e}' | '\u{feff}' | '\u{fffd}'..='\u{ffff}')
+pub(super) fn is_unreadable(letter: char) -> bool {
+    letter.is_control()
+        || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{feff}' | '\u{fffd}'..='\u{ffff}')
 }
 
 pub(super) fn is_placeholder(word: &str) -> bool {

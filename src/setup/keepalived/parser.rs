@@ -110,7 +110,7 @@ impl Parser<'_> {
             while line.starts_with(['$', '@']) && line.ends_with('\\') {
                 line.pop();
                 line.push('\n');
-                line.extend(lines.next().map(|it| it.0));
+                line.extend(lines.next().map(|next| next.0));
             }
             self.line(&line, path.parent().unwrap_or(path), depth)?;
         }
@@ -126,7 +126,7 @@ impl Parser<'_> {
         let (first, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
         if let Some(name) = first
             .strip_prefix('@')
-            .filter(|it| !it.contains(['@', '$']))
+            .filter(|name| !name.contains(['@', '$']))
         {
             let named = name.trim_start_matches('^');
             let counts = (named == self.host.name) != name.starts_with('^');
@@ -144,7 +144,7 @@ impl Parser<'_> {
             self.remark(first)?.note(&text);
             return self.line(if counts { rest } else { "" }, folder, depth + 1);
         }
-        if let Some((name, value)) = line.strip_prefix('$').and_then(|it| it.split_once('='))
+        if let Some((name, value)) = line.strip_prefix('$').and_then(|rest| rest.split_once('='))
             && !name.is_empty()
             && name.chars().all(is_of_name)
         {
@@ -155,7 +155,7 @@ impl Parser<'_> {
         if let Some(text) = self.expanded(line, folder)? {
             return text
                 .lines()
-                .try_for_each(|it| self.line(it, folder, depth + 1));
+                .try_for_each(|line| self.line(line, folder, depth + 1));
         }
         match first.strip_prefix("include") {
             Some("" | "r" | "m" | "w" | "b" | "a") => {
@@ -331,7 +331,9 @@ pub(super) fn word(rest: &mut &str, is_line: bool) -> Option<String> {
         let mut letters = rest.chars();
         match (letters.next(), quote) {
             (None, _) => return quote.is_none().then_some(word),
-            (Some(it), None) if it.is_whitespace() || (is_line && "{}".contains(it)) => {
+            (Some(letter), None)
+                if letter.is_whitespace() || (is_line && "{}".contains(letter)) =>
+            {
                 return Some(word);
             }
             (Some('\\'), _) if is_line => word.extend(['\\'].into_iter().chain(letters.next())),
@@ -341,9 +343,9 @@ pub(super) fn word(rest: &mut &str, is_line: bool) -> Option<String> {
                 other => other,
             }),
             (Some('\''), None) if is_line && !letters.as_str().contains('\'') => word.push('\''),
-            (Some(it @ ('"' | '\'')), None) => quote = Some(it),
-            (it, _) if it == quote => quote = None,
-            (Some(it), _) => word.push(it),
+            (Some(mark @ ('"' | '\'')), None) => quote = Some(mark),
+            (letter, _) if letter == quote => quote = None,
+            (Some(letter), _) => word.push(letter),
         }
         *rest = letters.as_str();
     }
@@ -360,11 +362,11 @@ pub(super) fn placeholder(text: &str) -> Option<&str> {
     };
     let near = (0..=text.len().min(200))
         .rev()
-        .find_map(|it| text.get(..it))?;
+        .find_map(|length| text.get(..length))?;
     let near = &near[..=near.rfind(end.chars().next_back()?)?];
     Some(&near[..near.find(end)? + end.len()])
 }
 
-fn is_of_name(it: char) -> bool {
-    it.is_ascii_alphanumeric() || it == '_'
+fn is_of_name(letter: char) -> bool {
+    letter.is_ascii_alphanumeric() || letter == '_'
 }

@@ -44,7 +44,7 @@ impl Scripts<'_> {
                 for name in [name, "notify"] {
                     let mut lines = part.all(name);
                     let Some(line) = lines.next() else { continue };
-                    lines.for_each(|it| it.leave("only the first one counts"));
+                    lines.for_each(|line| line.leave("only the first one counts"));
                     let Some(mut words) = arguments(line) else {
                         continue;
                     };
@@ -95,7 +95,7 @@ impl Scripts<'_> {
     ) -> String {
         self.need_root(line);
         let command = shell_line(words);
-        let Some((named, at)) = user.or(self.script_user.map(|it| (it, 1))) else {
+        let Some((named, at)) = user.or(self.script_user.map(|line| (line, 1))) else {
             line.note("runs as root; if the host has the user keepalived_script, keepalived took that: name it in `script_user`");
             return command;
         };
@@ -105,7 +105,7 @@ impl Scripts<'_> {
             .get(at + 1)
             .and_then(|_| named.value(at + 1))
             .map(quoted);
-        if user == "root" && group.as_ref().is_none_or(|it| it == "root") {
+        if user == "root" && group.as_ref().is_none_or(|group| group == "root") {
             return command;
         }
         let group = group.unwrap_or_else(|| format!("$(id -g {user})"));

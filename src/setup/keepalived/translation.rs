@@ -24,13 +24,13 @@ pub(super) fn groups(
     objections: Objections<'_>,
     inspect: Inspect<'_>,
 ) -> Vec<Group> {
-    let mut free = Vec::from_iter(root.all("vrrp_instance").map(|it| it.take(2)));
+    let mut free = Vec::from_iter(root.all("vrrp_instance").map(|instance| instance.take(2)));
     let mut items = free
         .iter()
         .copied()
         .chain(root.all("vrrp_sync_group"))
         .flat_map(|part| {
-            let lines = part.block.iter().flat_map(|it| &it.block);
+            let lines = part.block.iter().flat_map(|line| &line.block);
             lines.map(move |_| part)
         });
     if let Some(part) = items.nth(MOST_ITEMS).or(free.get(MOST_INSTANCES).copied()) {
@@ -42,7 +42,7 @@ pub(super) fn groups(
         let mut parts = Vec::new();
         for line in sync.take(2).inside("group") {
             for name in (0..line.words.len()).filter_map(|at| line.value(at)) {
-                match free.iter().position(|it| it.word(1) == name) {
+                match free.iter().position(|instance| instance.word(1) == name) {
                     Some(at) => parts.push(free.remove(at)),
                     None => line.leave(&format!("{name} is no instance, or is in a group already")),
                 }
@@ -54,9 +54,9 @@ pub(super) fn groups(
             sets.push([parts, vec![sync]].concat());
         }
     }
-    sets.extend(free.into_iter().map(|it| vec![it]));
+    sets.extend(free.into_iter().map(|instance| vec![instance]));
     // Positions decide names and ports, and another host's file may have another order.
-    sets.sort_by_key(|parts| parts.last().map(|it| it.word(1)));
+    sets.sort_by_key(|parts| parts.last().map(|part| part.word(1)));
     let mut translation = Translation {
         defined: root
             .block
@@ -98,13 +98,15 @@ impl<'a> Translation<'a> {
         let interfaces = self.add_addresses(&mut group, instances);
         if instances
             .iter()
-            .flat_map(|it| address_lines(it))
+            .flat_map(|instance| address_lines(instance))
             .next()
             .is_none()
         {
             head.refuse("it has no `virtual_ipaddress`; vip-elector needs an address to move");
         }
-        let lines = instances.iter().flat_map(|it| it.inside("virtual_routes"));
+        let lines = instances
+            .iter()
+            .flat_map(|instance| instance.inside("virtual_routes"));
         let routes = Vec::from_iter(lines.filter_map(|line| {
             let words: Option<Vec<_>> = (0..line.words.len()).map(|at| line.value(at)).collect();
             let route = words?.join(" ");
@@ -145,8 +147,11 @@ impl<'a> Translation<'a> {
         group.interface.as_ref()?;
         (self.objections)(&group)
             .iter()
-            .for_each(|it| head.refuse(it));
-        for id in instances.iter().flat_map(|it| it.all("virtual_router_id")) {
+            .for_each(|objection| head.refuse(objection));
+        for id in instances
+            .iter()
+            .flat_map(|instance| instance.all("virtual_router_id"))
+        {
             let key = group.trigger_key();
             id.take(2).note(&format!("became `trigger-key: {key}`"));
         }
@@ -154,9 +159,10 @@ impl<'a> Translation<'a> {
     }
 
     fn name(&mut self, head: &Directive) -> String {
-        let plain = head
-            .word(1)
-            .replace(|it: char| !it.is_ascii_alphanumeric() && it != '_', "-");
+        let plain = head.word(1).replace(
+            |letter: char| !letter.is_ascii_alphanumeric() && letter != '_',
+            "-",
+        );
         let plain = format!("{:.50}", plain.trim_matches(['-', '_']));
         let stem = if self.is_alone || !is_name(&plain) {
             "vip"
@@ -176,7 +182,7 @@ impl<'a> Translation<'a> {
         let (mut interfaces, mut further) = (Vec::new(), Vec::new());
         for instance in instances {
             let named = instance.last("interface");
-            let own = named.map(|it| it.value(1));
+            let own = named.map(|line| line.value(1));
             for line in address_lines(instance) {
                 let Some((ip, interface, label)) = self.address(line, own) else {
                     continue;
@@ -185,7 +191,7 @@ impl<'a> Translation<'a> {
                     (group.ip, group.interface) = (ip, Some(interface.to_owned()));
                     group
                         .options
-                        .extend(label.map(|it| ("label".to_owned(), it.into())));
+                        .extend(label.map(|label| ("label".to_owned(), label.into())));
                 } else {
                     further.push(match label {
                         Some(label) => json!({"ip": ip, "interface": interface, "label": label}),
@@ -194,7 +200,7 @@ impl<'a> Translation<'a> {
                 }
                 interfaces.push(interface);
             }
-            if let Some(named) = named.filter(|it| !interfaces.contains(&it.word(1))) {
+            if let Some(named) = named.filter(|line| !interfaces.contains(&line.word(1))) {
                 named.lose("no address is on it; `peer-listen` puts the heartbeats there, and `health-interface` tracks it");
             }
         }
@@ -247,7 +253,7 @@ impl<'a> Translation<'a> {
             return None;
         }
         let ip = format!("{ip}/{prefix}");
-        let label = label.filter(|it| self.accepts(line, &ip, interface, "label", it));
+        let label = label.filter(|label| self.accepts(line, &ip, interface, "label", label));
         Some((ip, interface, label))
     }
 
@@ -255,19 +261,19 @@ impl<'a> Translation<'a> {
     fn election(&self, instance: &Directive) -> Vec<(&'static str, Value)> {
         let (state, priority) = (instance.last("state"), priority(instance));
         let mut options = vec![("priority", priority.into())];
-        state.inspect(|it| {
-            it.leave("the first healthy host leads, and `priority` says who is next")
+        state.inspect(|line| {
+            line.leave("the first healthy host leads, and `priority` says who is next")
         });
         let is_master = state
-            .and_then(|it| it.value(1))
-            .map_or(priority == OWNER, |it| it == "MASTER");
+            .and_then(|line| line.value(1))
+            .map_or(priority == OWNER, |state| state == "MASTER");
         let switches = instance
             .block
             .iter()
-            .filter(|it| ["preempt", "nopreempt"].contains(&it.word(0)));
-        let stays = Vec::from_iter(switches.map(|it| it.take(1)))
+            .filter(|line| ["preempt", "nopreempt"].contains(&line.word(0)));
+        let stays = Vec::from_iter(switches.map(|line| line.take(1)))
             .pop()
-            .filter(|it| it.word(0) == "nopreempt");
+            .filter(|line| line.word(0) == "nopreempt");
         let preempts = stays.is_none() || is_master || priority == OWNER;
         let mut delay = instance.last("preempt_delay");
         let is_strict = match instance.last("strict_mode") {
@@ -290,15 +296,18 @@ impl<'a> Translation<'a> {
                 .last(name)
                 .or_else(|| self.global(&format!("vrrp_{name}")))
         };
-        let count = garp("garp_master_repeat").and_then(|it| it.number(1, 0..=100));
-        options.extend(count.map(|it| ("announce-count", it.max(1).into())));
+        let count = garp("garp_master_repeat").and_then(|line| line.number(1, 0..=100));
+        options.extend(count.map(|count| ("announce-count", count.max(1).into())));
         let refresh = garp("garp_master_refresh").and_then(Directive::time);
-        options.extend(refresh.map(|it| ("announce-refresh", duration(it).into())));
+        options.extend(refresh.map(|refresh| ("announce-refresh", duration(refresh).into())));
         options
     }
 
     fn global(&self, name: &str) -> Option<&'a Directive> {
-        self.globals.iter().rfind(|it| it.word(0) == name).copied()
+        self.globals
+            .iter()
+            .rfind(|line| line.word(0) == name)
+            .copied()
     }
 
     /// Returns whether an address can have this option. If not, the line says why.

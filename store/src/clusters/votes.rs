@@ -73,13 +73,18 @@ impl Votes {
 
     /// Goes on from the votes before a reload, so that a cluster which most endpoints have named still counts.
     pub(super) fn inherit(&mut self, last: &Self) {
-        let labels = |votes: &Self| Vec::from_iter(votes.0.iter().map(|it| it.label.clone()));
+        let labels =
+            |votes: &Self| Vec::from_iter(votes.0.iter().map(|endpoint| endpoint.label.clone()));
         let is_unchanged = labels(self) == labels(last);
         let settled = last
             .chosen()
-            .filter(|it| last.votes_for(it) * 2 > last.0.len());
+            .filter(|cluster| last.votes_for(cluster) * 2 > last.0.len());
         for endpoint in &mut self.0 {
-            if let Some(known) = last.0.iter().find(|it| it.label == endpoint.label) {
+            if let Some(known) = last
+                .0
+                .iter()
+                .find(|earlier| earlier.label == endpoint.label)
+            {
                 *endpoint = Endpoint {
                     answer: None,
                     ..known.clone()
@@ -116,8 +121,8 @@ impl Votes {
         let naming = self
             .0
             .iter()
-            .flat_map(|it| &it.named)
-            .filter(|it| it.is(cluster));
+            .flat_map(|endpoint| &endpoint.named)
+            .filter(|named| named.is(cluster));
         let is_named_by_most = naming.count() * 2 > self.0.len();
         for endpoint in &mut self.0 {
             if is_named_by_most {
@@ -125,14 +130,14 @@ impl Votes {
             }
             let known = endpoint.vote.iter_mut().chain(&mut endpoint.named);
             known
-                .filter(|it| it.is(cluster))
-                .for_each(|it| it.clone_from(cluster));
+                .filter(|known| known.is(cluster))
+                .for_each(|known| known.clone_from(cluster));
         }
     }
 
     /// Returns whether this endpoint has answered, and those that have not cannot change the choice.
     pub(super) fn is_settled_for(&self, number: usize) -> bool {
-        let has_majority = |it| self.votes_for(it) * 2 > self.0.len();
+        let has_majority = |cluster| self.votes_for(cluster) * 2 > self.0.len();
         self.0[number].named.is_some() && self.chosen().is_some_and(has_majority)
     }
 
@@ -162,11 +167,11 @@ impl Votes {
         }
         let clusters = clusters
             .iter()
-            .map(|(it, labels)| format!("{it} answers at {}", labels.join(" and ")));
+            .map(|(cluster, labels)| format!("{cluster} answers at {}", labels.join(" and ")));
         let clusters = Vec::from_iter(clusters).join(", ");
-        let used = self
-            .chosen()
-            .map_or("none of them".to_owned(), |it| format!("only {it}"));
+        let used = self.chosen().map_or("none of them".to_owned(), |cluster| {
+            format!("only {cluster}")
+        });
         format!(
             "{OTHER_CLUSTER}: {clusters}; {used} is used; correct the endpoints, or if the store was restored or replaced, \
              stop the daemons on all hosts before you start any (stores.md#restore-the-store)"
@@ -176,21 +181,22 @@ impl Votes {
     fn counts(&self, cluster: Option<&Cluster>) -> bool {
         cluster
             .zip(self.chosen())
-            .is_some_and(|(it, chosen)| it.is(chosen))
+            .is_some_and(|(cluster, chosen)| cluster.is(chosen))
     }
 
     fn chosen(&self) -> Option<&Cluster> {
-        let best = self.votes().max_by_key(|it| self.votes_for(it))?;
-        let ties = |it: &Cluster| !it.is(best) && self.votes_for(it) == self.votes_for(best);
+        let best = self.votes().max_by_key(|cluster| self.votes_for(cluster))?;
+        let ties =
+            |other: &Cluster| !other.is(best) && self.votes_for(other) == self.votes_for(best);
         (!self.votes().any(ties)).then_some(best)
     }
 
     fn votes_for(&self, cluster: &Cluster) -> usize {
-        self.votes().filter(|it| it.is(cluster)).count()
+        self.votes().filter(|vote| vote.is(cluster)).count()
     }
 
     fn votes(&self) -> impl Iterator<Item = &Cluster> {
-        self.0.iter().flat_map(|it| &it.vote)
+        self.0.iter().flat_map(|endpoint| &endpoint.vote)
     }
 }
 
@@ -205,13 +211,17 @@ mod tests {
 
     /// Returns the endpoints that are ours after these answers. An answer is an endpoint, then an id or a letter for each server.
     fn ours(votes: &mut Votes, answers: &str) -> String {
-        for (label, name) in answers.split(' ').map(|it| it.split_at(1)) {
+        for (label, name) in answers.split(' ').map(|answer| answer.split_at(1)) {
             let servers = Cluster::Servers(name.chars().map(String::from).collect());
-            let number = votes.0.iter().position(|it| it.label == label).unwrap();
+            let number = votes
+                .0
+                .iter()
+                .position(|endpoint| endpoint.label == label)
+                .unwrap();
             votes.record(number, &name.parse().map_or(servers, Cluster::Id));
         }
-        let ours = (0..votes.0.len()).filter(|it| votes.is_ours(*it));
-        ours.map(|it| &*votes.0[it].label).collect()
+        let ours = (0..votes.0.len()).filter(|number| votes.is_ours(*number));
+        ours.map(|number| &*votes.0[number].label).collect()
     }
 
     #[test]

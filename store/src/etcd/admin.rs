@@ -34,11 +34,11 @@ impl Admin for Client {
         timeout: Duration,
     ) -> Result<TriggerKey, Failure> {
         let found = self.read(&Keys::Lock(group.to_owned()), timeout).await?;
-        let trigger = found.keys.iter().find(|it| it.key == group);
+        let trigger = found.keys.iter().find(|entry| entry.key == group);
         let lock = found.lock(group).state;
         Ok(TriggerKey {
             value: trigger
-                .map(|it| String::from_utf8_lossy(&it.value).into_owned())
+                .map(|entry| String::from_utf8_lossy(&entry.value).into_owned())
                 .unwrap_or_default(),
             regular: matches!(lock, LockState::NotALock { .. }).then(|| RegularKey {
                 mark: "without a lease".to_owned(),

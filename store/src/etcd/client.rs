@@ -114,7 +114,7 @@ impl Client {
         let (transport, deadline) = (self.transport(), Deadline::within(timeout));
         let call = async move { transport.route(route, method, &body, deadline).await }.boxed();
         Box::pin(async move {
-            let reply = match self.0.thread.as_ref().filter(|it| !it.is_current()) {
+            let reply = match self.0.thread.as_ref().filter(|thread| !thread.is_current()) {
                 None => call.await,
                 Some(thread) => {
                     let mut one = JoinSet::new();

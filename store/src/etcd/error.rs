@@ -87,7 +87,7 @@ impl Error {
         let said = innermost(error);
         let is_away = ["timed out", "unreachable", "No route"]
             .iter()
-            .any(|it| said.contains(it));
+            .any(|words| said.contains(words));
         let why = match certificates {
             Some(certificates) => certificates.failed(error).unwrap_or(said),
             None if is_away || error.is_connect() => said,

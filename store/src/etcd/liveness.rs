@@ -95,7 +95,7 @@ impl Liveness {
         let kept = join_all(
             sessions
                 .into_iter()
-                .map(|it| client.keep_alive(it, timeout)),
+                .map(|session| client.keep_alive(session, timeout)),
         );
         let (_, said) = join(kept, self.say(client, leads, Deadline::within(timeout))).await;
         said.map_err(|mut failure| {
@@ -139,7 +139,7 @@ impl Liveness {
             .find_map(|reason| reason());
         let (why, since) = reason
             .clone()
-            .map(|it| (cut(&it.why, MAX_REASON), it.since))
+            .map(|reason| (cut(&reason.why, MAX_REASON), reason.since))
             .unzip();
         let last = lock(&self.written).clone().map(|(_, record)| record);
         let (said, at) = lock(&self.said).clone();
@@ -153,10 +153,10 @@ impl Liveness {
         let record = Record {
             leads: same_role
                 .as_ref()
-                .map(|it| it.leads)
+                .map(|last| last.leads)
                 .or(leads)
                 .unwrap_or_default(),
-            since: same_role.map_or_else(|| rfc3339(SystemTime::now()), |it| it.since),
+            since: same_role.map_or_else(|| rfc3339(SystemTime::now()), |last| last.since),
             not_leading: why,
             not_leading_since: since,
         };

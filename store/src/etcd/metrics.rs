@@ -39,7 +39,7 @@ impl Metrics {
         {
             text.extend_from_slice(&chunk);
         }
-        let from = answer.remote_addr().map(|it| it.ip());
+        let from = answer.remote_addr().map(|address| address.ip());
         Self::parse(&String::from_utf8_lossy(&text), from)
     }
 

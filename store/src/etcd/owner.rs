@@ -29,7 +29,7 @@ impl Client {
             .read_together(&siblings.map(Keys::One), Read::Linearizable, timeout)
             .await
         {
-            Ok(found) => Ok(Some(found.iter().all(|it| !it.keys.is_empty()))),
+            Ok(found) => Ok(Some(found.iter().all(|range| !range.keys.is_empty()))),
             // A wrong password shows nothing about that: the next one may see them.
             Err(failure)
                 if failure.kind == FailureKind::Denied

@@ -158,8 +158,8 @@ impl Client {
         timeout: Duration,
     ) -> Result<bool, Failure> {
         let found = self.read(&Keys::Lock(key.to_owned()), timeout).await?;
-        let held = found.keys.iter().filter(|it| it.lease != NO_LEASE);
-        Ok(held.map(|it| &it.key).eq([key]))
+        let held = found.keys.iter().filter(|entry| entry.lease != NO_LEASE);
+        Ok(held.map(|entry| &entry.key).eq([key]))
     }
 }
 
@@ -169,7 +169,7 @@ impl Status {
         Ok(Self {
             version: shorten(status.version.as_bytes()),
             has_leader: status.leader != 0,
-            errors: Vec::from_iter(status.errors.iter().map(|it| shorten(it.as_bytes()))),
+            errors: Vec::from_iter(status.errors.iter().map(|error| shorten(error.as_bytes()))),
         })
     }
 

@@ -179,12 +179,12 @@ async fn id_of(transport: &Transport, endpoint: &Member, within: Duration) -> Op
 }
 
 async fn addresses_of(member: &wire::Member, within: Duration) -> Vec<IpAddr> {
-    let Some(url) = member.peer_urls.iter().find_map(|it| Url::parse(it).ok()) else {
+    let Some(url) = member.peer_urls.iter().find_map(|url| Url::parse(url).ok()) else {
         return Vec::new();
     };
     let Some(host) = url.domain().map(NamedHost::of) else {
         return Vec::from_iter(Endpoint::Http(url).ip());
     };
     let found = host.addresses(&[], Deadline::within(within).at).await;
-    found.iter().map(|it| it.ip()).collect()
+    found.iter().map(|address| address.ip()).collect()
 }

@@ -5,7 +5,7 @@ fn time(second: u64) -> SystemTime {
 }
 
 fn began(second: u64, after: Option<&str>, sign: Sign) -> Event {
-    let after = after.map(|it| (it.to_owned(), time(second - 1)));
+    let after = after.map(|host| (host.to_owned(), time(second - 1)));
     Event::Began {
         at: time(second),
         after,
@@ -21,16 +21,16 @@ fn ended(why: &str) -> Event {
 fn after(writes: &[(&str, &[Event])]) -> Vec<String> {
     let mut history = History::default();
     history.add("a", &[began(1, None, Sign::Lost)], None);
-    for (host, events) in writes.iter().flat_map(|it| [it, it]) {
+    for (host, events) in writes.iter().flat_map(|write| [write, write]) {
         history.add(host, events, None);
         history = History::parse(&history.to_bytes(1)).unwrap();
     }
-    let said = |it: &Move| {
+    let said = |moved: &Move| {
         format!(
             "{}>{} {}",
-            it.from.as_ref().unwrap(),
-            it.to,
-            it.cause.as_deref().unwrap_or("?")
+            moved.from.as_ref().unwrap(),
+            moved.to,
+            moved.cause.as_deref().unwrap_or("?")
         )
     };
     history.moves[1..].iter().map(said).collect()

@@ -69,7 +69,7 @@ impl Server {
         } = self.words();
         let said = said.trim_start_matches("unexpected error: ");
         let said = said.split(": Other(").next().unwrap_or(said);
-        let has = |words: &[&str]| words.iter().any(|it| said.contains(it));
+        let has = |words: &[&str]| words.iter().any(|word| said.contains(word));
         let is_alert = has(&["fatal alert"]);
         let refuses_us = match has_certificate {
             true => format!(

@@ -384,7 +384,7 @@ impl MachineContext {
         if result.is_err() || backing.lock_index != Some(index) {
             backing.wants_proof |= result
                 .as_ref()
-                .is_err_and(|it| it.kind == FailureKind::Changed);
+                .is_err_and(|failure| failure.kind == FailureKind::Changed);
             return Some(None);
         }
         // The lock has another index now, so all other lists are replaced or void.

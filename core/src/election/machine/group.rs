@@ -89,10 +89,14 @@ impl Group {
         } = read;
         self.arrivals.retain(|(_, at)| now < *at + SETTLING);
         // A host whose check passes again counts as one that has just come.
-        for was in self.candidates.iter().filter(|it| is_demoted(it.priority)) {
+        for was in self
+            .candidates
+            .iter()
+            .filter(|entry| is_demoted(entry.priority))
+        {
             if candidates
                 .iter()
-                .any(|it| it.session == was.session && !is_demoted(it.priority))
+                .any(|entry| entry.session == was.session && !is_demoted(entry.priority))
             {
                 self.since.retain(|(of, _)| *of != was.session);
             }

@@ -140,7 +140,10 @@ impl History {
     /// Records the list of voters in a read of the group, unless the store has gone back in time.
     pub(super) fn note_list(&mut self, read: &GroupRead) {
         if read.index >= self.newest_list.0 {
-            self.newest_list = (read.index, read.voters.as_ref().map(|it| it.voters.number));
+            self.newest_list = (
+                read.index,
+                read.voters.as_ref().map(|list| list.voters.number),
+            );
         }
     }
 
@@ -288,7 +291,7 @@ impl MachineContext {
             lock, held_beside, ..
         } = &self.history;
         let list = self.group.voters().map(|read| &read.voters);
-        let is_plain = |number| list.is_some_and(|it| it.number == number && !it.is_direct);
+        let is_plain = |number| list.is_some_and(|list| list.number == number && !list.is_direct);
         held_beside.is_some_and(|number| !is_plain(number))
             || lock
                 .as_ref()
@@ -303,7 +306,7 @@ impl MachineContext {
             held_at,
             ..
         } = self.history;
-        let is_replaced = self.group.voters().is_some_and(|it| it.index > held_at);
+        let is_replaced = self.group.voters().is_some_and(|read| read.index > held_at);
         !is_replaced && held_beside.is_some_and(|list| !self.was_voter_on(list))
     }
 
@@ -350,7 +353,8 @@ impl MachineContext {
             self.history.note_deletion(read.index);
         }
         // A watch may have overtaken the read, but then the read cannot have the higher index.
-        let is_later = |shown: &Version| newest.is_some_and(|(it, _)| shown.changed > it.changed);
+        let is_later =
+            |shown: &Version| newest.is_some_and(|(newest, _)| shown.changed > newest.changed);
         let older = |shown: &Version| (was_known || is_later(shown)) && self.is_old(read);
         let Some(shown) = Version::of(read).filter(older) else {
             self.record_lock_state(now, read);

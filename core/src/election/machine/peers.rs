@@ -342,7 +342,7 @@ impl MachineContext {
             && self.has(Feature::PeerWatch)
             && !self
                 .listens_to()
-                .is_some_and(|it| self.is_for_voters_to_take(it))
+                .is_some_and(|leader| self.is_for_voters_to_take(leader))
     }
 
     fn next_look(&self, now: Timestamp, interval: Duration) -> Option<Timestamp> {

@@ -28,7 +28,8 @@ impl MachineContext {
             return;
         }
         let was_here = |entry: &&Candidate| {
-            let is_earlier = |it: Contact| it.address == ours.address && it.secret != ours.secret;
+            let is_earlier =
+                |contact: Contact| contact.address == ours.address && contact.secret != ours.secret;
             entry.value == self.params.value && entry.contact.is_some_and(is_earlier)
         };
         let entry = self.group.other_voters(own).find(was_here);

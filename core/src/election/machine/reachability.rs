@@ -27,7 +27,7 @@ use crate::election::time::Timestamp;
 pub(super) const REPEAT: Duration = Duration::from_secs(5);
 
 /// How long that counts. Two datagrams may be lost.
-const LASTS: Duration = Duration::from_secs(12);
+const ANSWER_LIFETIME: Duration = Duration::from_secs(12);
 
 /// For how long the address must have answered no standby before the leader gives it up.
 const GIVES_UP_AFTER: Duration = Duration::from_secs(8);
@@ -40,7 +40,7 @@ const SETTLED: Duration = Duration::from_secs(10 * 60);
 const HEARING: Duration = Duration::from_secs(6);
 
 /// From how many standbys answers are kept.
-const MOST: usize = 256;
+const MAX_STANDBYS: usize = 256;
 
 #[derive(Debug)]
 pub(super) struct AddressReachability {
@@ -197,7 +197,7 @@ impl MachineContext {
         let reachability = &mut self.reachability;
         let last = reachability.told.get(&said.from);
         if last.is_some_and(|last| said.sequence <= last.sequence)
-            || last.is_none() && reachability.told.len() >= MOST
+            || last.is_none() && reachability.told.len() >= MAX_STANDBYS
         {
             return;
         }
@@ -220,7 +220,9 @@ impl MachineContext {
     /// Forgets what standbys have said that have been silent themselves since.
     pub(super) fn forget_old_answers(&mut self, now: Timestamp) {
         let reachability = &mut self.reachability;
-        reachability.told.retain(|_, told| now < told.at + LASTS);
+        reachability
+            .told
+            .retain(|_, told| now < told.at + ANSWER_LIFETIME);
         let answers_since = reachability.answers_since;
         reachability.may_give_up |= answers_since.is_some_and(|since| now >= since + SETTLED);
     }

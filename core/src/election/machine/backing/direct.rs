@@ -69,7 +69,8 @@ impl MachineContext {
         let voters = self.wanted_voters(now, own);
         let counts_itself = !self.keeps(FeatureRule::LoneListIsNotDirect);
         let has_voters = (voters.is_ok() || counts_itself) && (self.backed().is_some() || is_first);
-        let is_seldom = voters.is_ok_and(|all| all.iter().any(|it| it.voter == VoterKind::Seldom));
+        let is_seldom =
+            voters.is_ok_and(|all| all.iter().any(|host| host.voter == VoterKind::Seldom));
         let obstacle = if is_seldom {
             Some(LongLeaseReason::SeldomVoter)
         } else {

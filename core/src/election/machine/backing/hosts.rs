@@ -110,10 +110,16 @@ impl MachineContext {
     /// remembered for as long as it answers or is listed, unless it has come back under another name or address.
     pub(in crate::election::machine) fn meet_voters(&mut self, now: Timestamp) {
         let held = self.group.held_entries();
-        let held = held.filter_map(|it| KnownHost::new(&it.value, it.machine, it.contact?, true));
+        let held = held
+            .filter_map(|entry| KnownHost::new(&entry.value, entry.machine, entry.contact?, true));
         let mut entered: Vec<KnownHost> = held.collect();
-        for it in &self.group.members {
-            let member = KnownHost::new(&it.value, it.machine, it.contact, false);
+        for entered_member in &self.group.members {
+            let member = KnownHost::new(
+                &entered_member.value,
+                entered_member.machine,
+                entered_member.contact,
+                false,
+            );
             let is_entered = |member: &KnownHost| {
                 entered.iter().any(|one| {
                     one.host == member.host

@@ -124,14 +124,17 @@ impl MachineContext {
     fn standby_heard_at(&self) -> Option<Timestamp> {
         self.group
             .fit()
-            .filter_map(|it| self.backing.last_answer_of(&it.value))
+            .filter_map(|standby| self.backing.last_answer_of(&standby.value))
             .max()
     }
 
     fn standby_host(&self) -> Option<IpAddr> {
-        let standbys = self.group.fit().filter(|it| it.value != self.params.value);
+        let standbys = self
+            .group
+            .fit()
+            .filter(|standby| standby.value != self.params.value);
         standbys
-            .filter_map(|it| Some(it.contact?.address.ip()))
+            .filter_map(|standby| Some(standby.contact?.address.ip()))
             .min()
     }
 
@@ -163,8 +166,8 @@ impl MachineContext {
             self.say_to_all(now, own, leader, Message::Question);
         }
         let contact = leader.and_then(|leader| self.group.by_session(&leader)?.contact);
-        let contact = contact.or(self.leader_as_member().map(|it| it.contact));
-        self.ask_neighbours(now, contact.map(|it| it.address.ip()));
+        let contact = contact.or(self.leader_as_member().map(|member| member.contact));
+        self.ask_neighbours(now, contact.map(|contact| contact.address.ip()));
     }
 
     pub(super) fn neighbours_due(&self) -> Option<Timestamp> {
@@ -198,7 +201,7 @@ impl MachineContext {
             .group
             .members
             .iter()
-            .find(|it| it.value == leader.value);
+            .find(|member| member.value == leader.value);
         member.filter(|_| self.group.by_session(&leader.session).is_none())
     }
 }

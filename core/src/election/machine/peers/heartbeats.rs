@@ -130,7 +130,10 @@ impl MachineContext {
             // A leader speaks to all members, and to voters whose entry has gone.
             let members = self.group.members.iter();
             let members = members.filter(|member| member.value != self.params.value);
-            for contact in members.map(|it| it.contact).chain(self.backing.contacts()) {
+            for contact in members
+                .map(|member| member.contact)
+                .chain(self.backing.contacts())
+            {
                 if !contacts.contains(&contact) {
                     contacts.push(contact);
                 }

@@ -121,7 +121,11 @@ impl Standby {
 
     /// Records that a proof has shown the holder.
     pub(super) fn prove_holder(&mut self, core: &MachineContext, now: Timestamp, sent: Pending) {
-        if let Some(held) = self.held.as_mut().filter(|it| it.proven_at(core).is_none()) {
+        if let Some(held) = self
+            .held
+            .as_mut()
+            .filter(|held| held.proven_at(core).is_none())
+        {
             held.proof = Some((sent.issued_at, now));
         }
     }
@@ -136,7 +140,10 @@ impl Standby {
     /// Returns when to ask for a proof at the latest, whether others are under way or have failed. `None` unless this
     /// host has to take over, or to get its own lease back.
     pub(super) fn urgent_proof_at(&self, core: &MachineContext) -> Option<Timestamp> {
-        let unproven = self.held.as_ref().filter(|it| it.proven_at(core).is_none());
+        let unproven = self
+            .held
+            .as_ref()
+            .filter(|held| held.proven_at(core).is_none());
         let lapsed = self.lapse.as_ref().map(|lapse| lapse.since);
         let since = lapsed.or_else(|| unproven?.look_at(core))?;
         Some(match self.asked_at.filter(|at| *at >= since) {
