@@ -44,7 +44,8 @@ pub(super) struct Arguments {
         long,
         value_name = "N",
         default_value_t = 20,
-        default_value_if("patroni", "true", "5")
+        default_value_if("patroni", "true", "5"),
+        default_value_if("init", "true", "10")
     )]
     runs: usize,
     /// How often to repeat each slow fault, which takes most of a minute to recover from (never
@@ -56,7 +57,8 @@ pub(super) struct Arguments {
         default_value_if("patroni", "true", "2")
     )]
     slow_runs: usize,
-    /// What to measure [default: ours,ours-tuned; with --peers everything]
+    /// What to measure [default: ours,ours-tuned; with --peers everything; with --init
+    /// ours,keepalived,keepalived-fast]
     #[arg(long, value_name = "NAMES", value_enum, value_delimiter = ',')]
     stacks: Vec<Stack>,
     /// The store to run on; to measure both in one run, name the stacks ours and ours-etcd instead
@@ -127,10 +129,23 @@ pub(super) struct Arguments {
     /// Which scenes to play with --patroni [default: all]
     #[arg(long, value_name = "NAMES", value_enum, value_delimiter = ',', requires = "patroni", default_values_t = Scene::ALL, hide_default_value = true)]
     scenes: Vec<Scene>,
-    /// Measure the set-up of `vip-elector init` beside keepalived instead: the death of each of its
-    /// three machines. etcd's data is in --out, which should be on a real disk
-    #[arg(long, conflicts_with_all = ["slow_runs", "stacks", "store", "faults", "peers", "weight", "pauses", "clients", "ipv6", "groups", "patroni", "light", "within", "with"])]
+    /// Measure the set-up of `vip-elector init` beside keepalived instead: the faults of
+    /// --rows. etcd's data is in --out, which should be on a real disk
+    #[arg(long, conflicts_with_all = ["slow_runs", "store", "faults", "peers", "weight", "pauses", "clients", "ipv6", "groups", "patroni", "light", "within", "with"])]
     init: bool,
+    /// Which faults to play with --init [default: all]
+    #[arg(
+        long,
+        value_name = "NAMES",
+        value_enum,
+        value_delimiter = ',',
+        requires = "init",
+        conflicts_with = "rest"
+    )]
+    rows: Vec<init::Row>,
+    /// With --init: how many sites of each program run at the same time
+    #[arg(long, value_name = "N", default_value_t = 3, requires = "init", conflicts_with = "rest", value_parser = clap::value_parser!(u8).range(1..=32))]
+    sites: u8,
     /// With --init: let nothing happen for this long, and fail if the address moves
     #[arg(long, value_name = "MINUTES", requires = "init", conflicts_with = "runs", value_parser = clap::value_parser!(u32).range(1..=240))]
     rest: Option<u32>,
@@ -172,8 +187,8 @@ How fast a thousand connections follow a planned move (5 minutes):
   cargo lab bench --clients 1000 --faults stop,switchover --stacks ours
 `vip-elector follow` and vip-manager with Patroni (20 minutes):
   cargo lab bench --patroni
-The set-up of `vip-elector init` and keepalived (10 minutes):
-  cargo lab bench --init
+The set-up of `vip-elector init` and keepalived (12 minutes):
+  cargo lab bench --init --sites 6
 Memory, processor time and requests:
   cargo lab bench --runs 0 --weight --peers
 Many groups and hosts (half an hour; with --peers an hour), into groups.json and groups.md:
@@ -202,7 +217,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     }
     if arguments.init {
         let out = out(arguments)?;
-        return init::run(&programs, arguments.runs, arguments.rest, &out, screen);
+        return init::run(arguments, &programs, &out, screen);
     }
     let machine = machine::look(&stores, &programs);
     let out = out(arguments)?;
@@ -240,7 +255,11 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
             good &= !stack.promises() && arguments.within.is_none();
         }
         if let Some(limit) = arguments.within.filter(|_| stack.promises()) {
-            for fault in seen.faults.iter().filter(|it| !it.is_within(limit.into())) {
+            for fault in seen
+                .faults
+                .iter()
+                .filter(|fault| !fault.is_within(limit.into()))
+            {
                 screen.bad(&format!("{}: not over within {limit} ms", fault.title));
                 good = false;
             }

@@ -8,6 +8,6 @@ mod site;
 
 pub(crate) use host::{Host, Software};
 pub(crate) use layout::{Layout, Networks, Role, Service};
-pub(crate) use network::drop_incoming;
+pub(crate) use network::{drop_incoming, flush_firewall};
 pub(crate) use service::Hook;
 pub(crate) use site::{Site, WITNESS, patiently};

@@ -1,233 +1,170 @@
 //! Driver: `cargo lab bench --init`: measures the set-up that `vip-elector init` and `join` make, beside
-//! pairs of keepalived: when a machine dies, or at rest.
+//! pairs of keepalived: under faults, or at rest.
 
-mod deaths;
+mod contender;
+mod play;
+mod rest;
+mod results;
+mod row;
 
+use std::fs;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc;
+use std::time::Duration;
 
-use deaths::Death;
-use vip_lab::observer::{Stalls, measure};
-use vip_lab::{parts, sandbox};
+use clap::ValueEnum;
+use contender::Contender;
+use play::Play;
+use results::{Cost, Results};
+pub(super) use row::Row;
+use vip_lab::observer::{Probe, Stalls};
+use vip_lab::{parts, runner, sandbox};
 
-use super::keepalived::{self, Adverts};
-use super::stack::{PROBE_INTERVAL, Programs};
-use super::{machine, record, script, table};
-use crate::private::{Layout, Role, Service, Site, Software};
+use super::stack::{PROBE_INTERVAL, Programs, Stack};
+use super::{Arguments, machine, record, table};
 use crate::screen::Screen;
-use crate::table::{align, milliseconds};
+use crate::table::milliseconds;
 
-const REST_HEADINGS: [&str; 8] = [
-    "program",
-    "minutes",
-    "moves",
-    "longest silence",
-    "overlap",
-    "etcd's elections",
-    "etcd at first",
-    "at the end",
-];
+const REPORT: &str = "report.txt";
 
-const DEATH_NOTES: &str = "\
-Outage: the longest time without an answer while the machine is dead, which it is for 5 s at least.
-Between deaths: the longest one while it comes back, etcd's leader is put in its place, and 2 to 3 s pass.
-Elsewhere: on each of the two other machines in turn.";
-
-const REST_NOTES: &str = "Moves: how often a host lost the address, even if it got it back.";
+/// The time between the starts of a program's first sites. A start takes far more processor time than a run.
+const STAGGER: Duration = Duration::from_secs(2);
 
 const NOTES: &str = "\
-Overlap: how long two living hosts had the address, even a muted one. etcd: the peak of resident memory, of the largest member.
-keepalived advertises every second, keepalived-fast every 100 ms. No program checks a service.";
+Two holders: how long two living hosts had the address, even one that no client reaches, in the worst run.
+etcd: the peak of resident memory, of the largest member. keepalived advertises every second, keepalived-fast every 100 ms.";
 
-/// What is done with one site.
-struct Job {
-    program: &'static str,
-    software: Software,
-    deaths: [Death; 2],
-}
-
-/// Lines of a table, and whether vip-elector has passed.
-type Findings<const COLUMNS: usize> = (Vec<[String; COLUMNS]>, bool);
-
-/// Plays each death `runs` times, or watches for `rest` minutes. Returns whether everything was
-/// measured, two of our hosts never had the address at the same time, and it stayed at rest.
+/// Plays the rows, or watches at rest. Returns whether everything was measured, and vip-elector has passed.
 pub(super) fn run(
+    arguments: &Arguments,
     programs: &Programs,
-    runs: usize,
-    rest: Option<u32>,
     out: &Path,
     screen: Screen,
 ) -> anyhow::Result<bool> {
-    let mut jobs = jobs(programs, screen)?;
+    let contenders = contenders(&arguments.stacks, programs, screen)?;
     let machine = machine::look(&[parts::etcd()?], programs);
     let logs = tempfile::Builder::new()
         .prefix("init-")
         .tempdir_in(out)?
         .keep();
-    screen.plain(&format!("the logs: {}", logs.display()));
+    screen.plain(&format!("the logs and {REPORT}: {}", logs.display()));
     sandbox::enter()?;
     let stalls = Stalls::watch()?;
-    let ((mut lines, good), notes) = if let Some(minutes) = rest {
-        jobs.dedup_by_key(|job| job.program);
-        let watch = |job: &Job, site: Site| job.rest(&site, minutes, screen);
-        let (rows, good) = side_by_side(&jobs, &logs, REST_HEADINGS, screen, watch);
-        ((align(&rows, 1), good), REST_NOTES)
+    let ((mut lines, good), notes, sites, rhythm) = if let Some(minutes) = arguments.rest {
+        let found = rest::run(&contenders, minutes, &logs, screen);
+        (found, rest::NOTES, 1, PROBE_INTERVAL)
     } else {
-        let play = |job: &Job, site| Ok(job.play(site, runs, screen));
-        let (rows, good) = side_by_side(&jobs, &logs, deaths::HEADINGS, screen, play);
-        ((align(&rows, 3), good), DEATH_NOTES)
+        // The steps of a fault must follow each other in time, however busy the other sites are.
+        runner::take_priority_of_units();
+        let found = play_all(arguments, &contenders, &logs, screen);
+        (
+            found,
+            results::NOTES,
+            arguments.sites,
+            Probe::CONNECT_INTERVAL,
+        )
     };
     lines.extend(["", notes, NOTES].map(str::to_owned));
     lines.push(format!(
-        "{} sites ran side by side, on the same processors and disk.",
-        jobs.len()
+        "Sites side by side, on the same processors and disk: {sites} of each program."
     ));
     let stall = stalls.longest().map(milliseconds);
     lines.extend(stall.map(|time| format!("The machine stood still for up to {time}.")));
-    lines.extend(table::header(
-        &machine,
-        record::milliseconds(PROBE_INTERVAL),
-    ));
+    lines.extend(table::header(&machine, record::milliseconds(rhythm)));
     screen.table(&lines);
-    std::fs::write(logs.join("report.txt"), lines.join("\n") + "\n")?;
+    fs::write(logs.join(REPORT), lines.join("\n") + "\n")?;
     if !good {
         screen.verdict(
             false,
-            "failed: an overlap, a move at rest, or the error above",
+            "failed: two holders, no failover despite a quorum, a move at rest, or an error above",
         );
     }
     Ok(good)
 }
 
-/// Returns a site of ours for each role, and the pairs of keepalived if it is installed.
-fn jobs(programs: &Programs, screen: Screen) -> anyhow::Result<Vec<Job>> {
-    let death = |role, with_raft_leader| Death {
-        role,
-        with_raft_leader,
-    };
-    let ours = Software::Ours {
-        daemon: programs.daemon.clone(),
-        etcd: parts::etcd()?,
-    };
-    let mut jobs = Vec::from(
-        [Role::Leader, Role::Standby, Role::Witness].map(|role| Job {
-            program: "vip-elector",
-            software: ours.clone(),
-            deaths: [false, true].map(|here| death(role, Some(here))),
-        }),
-    );
-    let nothing = script("true").map_err(anyhow::Error::msg)?;
-    for (name, adverts) in [
-        ("keepalived", Adverts::Default),
-        ("keepalived-fast", Adverts::Fast),
-    ] {
-        match &programs.keepalived {
-            Ok(program) => jobs.push(Job {
-                program: name,
-                software: Software::Keepalived {
-                    program: program.clone(),
-                    configuration: keepalived::configuration(adverts, &nothing),
-                },
-                deaths: [Role::Leader, Role::Standby].map(|role| death(role, None)),
-            }),
-            Err(why) => screen.bad(&format!("{name} is left out: {why}")),
-        }
-    }
-    Ok(jobs)
-}
-
-/// Gives each job a site and a thread, and puts their lines below the `headings`.
-fn side_by_side<const COLUMNS: usize>(
-    jobs: &[Job],
-    logs: &Path,
-    headings: [&str; COLUMNS],
+/// Returns the programs that were `named`, or else all that are installed.
+fn contenders(
+    named: &[Stack],
+    programs: &Programs,
     screen: Screen,
-    work: impl Fn(&Job, Site) -> anyhow::Result<Findings<COLUMNS>> + Sync,
-) -> Findings<COLUMNS> {
-    let one = &|job: &Job, letter: char| {
-        let layout = Layout::plain(Service::Datagrams(PROBE_INTERVAL));
-        let site = Site::start(&letter.to_string(), &job.software, layout, logs, logs);
-        let found = site.and_then(|site| work(job, site));
-        found.unwrap_or_else(|error| {
-            screen.bad(&format!("{}: {error:#}", job.program));
-            (Vec::new(), false)
-        })
-    };
-    let (mut rows, mut good) = (vec![headings.map(str::to_owned)], true);
-    std::thread::scope(|scope| {
-        let start = |(job, letter)| scope.spawn(move || one(job, letter));
-        let threads: Vec<_> = jobs.iter().zip('a'..).map(start).collect();
-        for thread in threads {
-            let (more, passed) = thread.join().unwrap_or_default();
-            rows.extend(more);
-            good &= passed;
+) -> anyhow::Result<Vec<Contender>> {
+    let stacks: &[Stack] = match (named, &programs.keepalived) {
+        ([], Ok(_)) => &[Stack::Ours, Stack::Keepalived, Stack::KeepalivedFast],
+        ([], Err(why)) => {
+            screen.bad(&format!("keepalived is left out: {why}"));
+            &[Stack::Ours]
         }
-    });
-    (rows, good)
+        (named, _) => named,
+    };
+    stacks
+        .iter()
+        .map(|stack| Contender::of(*stack, programs))
+        .collect()
 }
 
-impl Job {
-    fn is_ours(&self) -> bool {
-        matches!(self.software, Software::Ours { .. })
-    }
-
-    /// Plays the deaths. After an error, the runs so far are still reported.
-    fn play(&self, mut site: Site, runs: usize, screen: Screen) -> Findings<9> {
-        let (mut rows, mut good) = (Vec::new(), true);
-        for death in self.deaths {
-            let mut costs = Vec::new();
-            let played = (0..runs).try_for_each(|number| {
-                let cost = death.play(&mut site, number, screen)?;
-                screen.note(&death.row(self.program, &[cost]).join("  "));
-                good &= !self.is_ours() || cost.overlap.is_zero();
-                costs.push(cost);
-                anyhow::Ok(())
-            });
-            rows.push(death.row(self.program, &costs));
-            if let Err(error) = played {
-                screen.bad(&format!("{}: {error:#}", self.program));
-                return (rows, false);
+/// Gives each run a new site, so that an error spoils no other. Returns the table, and whether all have passed.
+fn play_all(
+    arguments: &Arguments,
+    contenders: &[Contender],
+    logs: &Path,
+    screen: Screen,
+) -> (Vec<String>, bool) {
+    let queues = contenders.iter().map(|contender| {
+        (
+            contender,
+            runs_of(contender, arguments),
+            AtomicUsize::new(0),
+        )
+    });
+    let queues = Vec::from_iter(queues);
+    let sites_made = AtomicUsize::new(0);
+    let play = &|contender: &Contender, row: Row, run: usize, name: &str| -> anyhow::Result<Cost> {
+        let (number, logs) = (sites_made.fetch_add(1, Ordering::Relaxed), logs.join(name));
+        fs::create_dir_all(&logs)?;
+        let site = contender.start(number, Some(row), row.layout(), &logs)?;
+        let phase = Duration::from_secs_f64(run as f64 / arguments.runs as f64);
+        Play::new(site, number).run(row, phase)
+    };
+    let (mut results, mut good) = (Results::default(), true);
+    std::thread::scope(|scope| {
+        let (sender, finished) = mpsc::channel();
+        for (contender, runs, next) in &queues {
+            for place in 0..arguments.sites {
+                let sender = sender.clone();
+                scope.spawn(move || {
+                    std::thread::sleep(STAGGER * place.into());
+                    while let Some(&(row, run)) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
+                        let name = format!("{}.{}.{run}", row.name(), contender.name());
+                        let cost = play(contender, row, run, &name);
+                        let _ = sender.send((*contender, row, name, cost));
+                    }
+                });
             }
         }
-        (rows, good)
-    }
-
-    /// Leaves the site alone. It must still be ready at the end.
-    fn rest(&self, site: &Site, minutes: u32, screen: Screen) -> anyhow::Result<Findings<8>> {
-        let raft = || self.is_ours().then(|| site.raft_leader()).transpose();
-        let memory = || site.etcd_peak().map(|mib| format!("{mib} MiB"));
-        let (first_raft, first_memory) = (raft()?, memory());
-        screen.note(&format!("{} rests for {minutes} min", self.program));
-        let start = Instant::now();
-        std::thread::sleep(Duration::from_secs(60) * minutes);
-        let (window, tenures) = (start..Instant::now(), site.tenures()?);
-        let silences = site.probe.silences(window.clone());
-        for silence in &silences {
-            let length = milliseconds(silence.length);
-            screen.change(
-                silence.from,
-                &format!("{}: no answer for {length}", self.program),
-            );
+        drop(sender);
+        for (contender, row, name, cost) in finished {
+            match &cost {
+                Ok(cost) => screen.note(&format!("{name}: {}", cost.sentence())),
+                Err(error) => screen.bad(&format!("{name}: {error:#}")),
+            }
+            let cost = cost.ok();
+            good &= cost.is_some_and(|cost| !contender.is_ours() || cost.passes(row));
+            results.add(row, contender.name(), cost);
+            // Saved after each run, so that an interruption loses little. The last write reports an error.
+            let _ = fs::write(logs.join(REPORT), results.table().join("\n") + "\n");
         }
-        let moves = tenures.iter().filter(|it| it.until > Some(start)).count();
-        let overlap = measure::overlap(&tenures, &[], window);
-        site.settle()?;
-        let elections = first_raft
-            .zip(raft()?)
-            .map(|((_, first), (_, last))| (last - first).to_string());
-        let row = [
-            self.program.to_owned(),
-            minutes.to_string(),
-            moves.to_string(),
-            milliseconds(measure::longest(&silences)),
-            milliseconds(overlap),
-            elections.unwrap_or_default(),
-            first_memory.unwrap_or_default(),
-            memory().unwrap_or_default(),
-        ];
-        Ok((
-            vec![row],
-            !self.is_ours() || (moves == 0 && overlap.is_zero()),
-        ))
-    }
+    });
+    (results.table(), good)
+}
+
+/// Returns the first run of every row, then the second, and so on: all rows then meet the same load.
+fn runs_of(contender: &Contender, arguments: &Arguments) -> Vec<(Row, usize)> {
+    let mut rows = Row::value_variants().to_vec();
+    rows.retain(|row| arguments.rows.is_empty() || arguments.rows.contains(row));
+    rows.retain(|row| contender.is_ours() || row.applies_to_keepalived());
+    // The slow rows are the last ones, and would hold up the end.
+    rows.reverse();
+    let round = |run| rows.iter().map(move |row| (*row, run));
+    (1..=arguments.runs).flat_map(round).collect()
 }

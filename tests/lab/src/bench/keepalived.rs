@@ -1,8 +1,13 @@
 //! Pure: keepalived's configuration for a virtual IP that stays on its host until that host fails.
 
-use std::path::Path;
+use std::net::Ipv4Addr;
 
-use vip_lab::cluster::{LOCAL_URL, VIP};
+use vip_lab::cluster::VIP;
+
+/// The hosts' priorities, around the default. They must differ: two backups of one priority take over in the
+/// same instant, and if the loser's gratuitous ARP comes last, clients send to it until the winner repeats
+/// its own after `garp_master_delay`, which is 5 s.
+const PRIORITIES: [u8; 3] = [110, 100, 90];
 
 /// How often the VRRP master sends advertisements.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -13,37 +18,90 @@ pub(super) enum Adverts {
     Fast,
 }
 
-/// Returns the configuration file, which is the same on all hosts: no priority, no preemption, and
-/// a script that requests the host's health endpoint every second, which is as often as keepalived
-/// can.
-pub(super) fn configuration(adverts: Adverts, curl: &Path) -> String {
-    let timing = match adverts {
-        Adverts::Default => "advert_int 1",
-        Adverts::Fast => "version 3\n    advert_int 0.1",
-    };
-    format!(
-        "global_defs {{
+/// A VRRP instance on up to three hosts.
+pub(super) struct Instance<'a> {
+    pub(super) adverts: Adverts,
+    /// The host names, by which each keepalived finds its priority.
+    pub(super) hosts: &'a [String],
+    /// A command that runs every second, which is as often as keepalived can.
+    pub(super) check: &'a str,
+    /// Whether a failed check only lowers the priority.
+    pub(super) prefers: bool,
+    /// An address that moves with the virtual IP.
+    pub(super) second: Option<Ipv4Addr>,
+}
+
+impl Instance<'_> {
+    /// Returns the configuration file, which is the same on all hosts.
+    pub(super) fn configuration(&self) -> String {
+        let timing = match self.adverts {
+            Adverts::Default => "advert_int 1",
+            Adverts::Fast => "version 3\n    advert_int 0.1",
+        };
+        // A weight has no effect without preemption. `fall` and `rise` are the defaults of vip-elector.
+        let (weight, preemption) = match self.prefers {
+            true => ("weight -30\n    fall 3\n    rise 2", ""),
+            false => ("", "nopreempt"),
+        };
+        let priorities = self.hosts.iter().zip(PRIORITIES);
+        let priorities = priorities.map(|(host, priority)| format!("@{host} priority {priority}"));
+        let addresses = [VIP].into_iter().chain(self.second);
+        let addresses = addresses.map(|address| format!("{address}/24 dev eth0"));
+        // Without a `router_id`, keepalived looks up its host name when it starts. The lab has no DNS, so
+        // that takes 10 s behind a gateway.
+        format!(
+            "global_defs {{
+    router_id lab
     script_user root
     enable_script_security
 }}
 vrrp_script health {{
-    script \"{curl} --fail --silent --max-time 1 --output /dev/null {LOCAL_URL}\"
+    script \"{check}\"
     interval 1
+    {weight}
 }}
 vrrp_instance vip {{
     state BACKUP
-    nopreempt
+    {preemption}
+    {priorities}
     interface eth0
     virtual_router_id 51
     {timing}
     virtual_ipaddress {{
-        {VIP}/24 dev eth0
+        {addresses}
     }}
     track_script {{
         health
     }}
 }}
 ",
-        curl = curl.display(),
-    )
+            check = self.check,
+            priorities = Vec::from_iter(priorities).join("\n    "),
+            addresses = Vec::from_iter(addresses).join("\n        "),
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn no_two_hosts_have_the_same_priority() {
+        let file = Instance {
+            adverts: Adverts::Default,
+            hosts: &["a", "b", "c"].map(str::to_owned),
+            check: "/bin/true",
+            prefers: false,
+            second: None,
+        }
+        .configuration();
+        let lines = file
+            .lines()
+            .filter_map(|line| line.split_once(" priority "));
+        let (hosts, priorities): (BTreeSet<_>, BTreeSet<_>) = lines.unzip();
+        assert_eq!((hosts.len(), priorities.len()), (3, 3));
+    }
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 use vip_lab::cluster::{LOCAL_URL, Program, Setup, Store};
 
 use super::fault::Fault;
-use super::keepalived::{self, Adverts};
+use super::keepalived::{Adverts, Instance};
 
 /// The flags of `ours-tuned`, in addition to those of `ours`.
 const TUNED: [&str; 2] = ["--lock-delay=250ms", "--health-interval=50ms"];
@@ -227,7 +227,18 @@ fn unknown(flag: &str) -> String {
 }
 
 fn with_keepalived(setup: Setup, programs: &Programs, adverts: Adverts) -> Result<Setup, String> {
-    let configuration = keepalived::configuration(adverts, &programs.curl.clone()?);
+    let curl = programs.curl.clone()?;
+    let configuration = Instance {
+        adverts,
+        hosts: &[1, 2, 3].map(|number| format!("web{number}")),
+        check: &format!(
+            "{} --fail --silent --max-time 1 --output /dev/null {LOCAL_URL}",
+            curl.display()
+        ),
+        prefers: false,
+        second: None,
+    }
+    .configuration();
     let program = Program::new(programs.keepalived.clone()?).args([
         "--dont-fork",
         "--log-console",

@@ -18,10 +18,7 @@ use crate::netns::Namespace;
 use crate::worker::{Stop, Wake, Worker, raise_priority};
 
 /// The largest age at which the last answer still says which host answers now.
-const A_MOMENT: Duration = Duration::from_millis(100);
-
-/// The time between two connections, and for how long each is tried.
-const CONNECT_INTERVAL: Duration = Duration::from_millis(40);
+const FRESH_ANSWER: Duration = Duration::from_millis(100);
 
 /// An answer that reached the client.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -46,6 +43,9 @@ impl Probe {
     /// The usual time between two questions. An outage that is shorter cannot be distinguished from
     /// this interval.
     pub const INTERVAL: Duration = Duration::from_millis(4);
+
+    /// The time between two connections, and for how long each is tried.
+    pub const CONNECT_INTERVAL: Duration = Duration::from_millis(40);
 
     /// Starts asking `address` from `client`, every `interval`.
     pub fn start(
@@ -113,7 +113,7 @@ impl Probe {
     /// ago.
     pub fn now(&self) -> Option<Arc<str>> {
         let last = self.answers.read(|answers| answers.last().cloned())?;
-        (last.at.elapsed() < A_MOMENT).then_some(last.by)
+        (last.at.elapsed() < FRESH_ANSWER).then_some(last.by)
     }
 
     /// Returns the times within `window` during which no host answered.
@@ -178,7 +178,7 @@ fn connect_until(
     raise_priority();
     let mut names = Vec::new();
     let mut asked = Instant::now();
-    while stop.pause(CONNECT_INTERVAL.saturating_sub(asked.elapsed())) {
+    while stop.pause(Probe::CONNECT_INTERVAL.saturating_sub(asked.elapsed())) {
         let to = questions.len() as u64;
         asked = Instant::now();
         questions.push(asked);
@@ -192,7 +192,7 @@ fn connect_until(
 /// Returns the name of the host that greets a new connection to `address`.
 fn greeting(address: IpAddr) -> Option<String> {
     let service = (address, responder::PORT).into();
-    let mut stream = TcpStream::connect_timeout(&service, CONNECT_INTERVAL).ok()?;
+    let mut stream = TcpStream::connect_timeout(&service, Probe::CONNECT_INTERVAL).ok()?;
     setsockopt(&stream, sockopt::Linger, &greeter::RESET).ok()?;
     stream.set_read_timeout(Some(measure::IN_FLIGHT)).ok()?;
     let mut name = [0; 64];

@@ -4,8 +4,10 @@ use std::fs;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use nix::sys::signal::Signal;
 use serde_json::Value;
 use vip_lab::netns::{Bridge, Namespace, Port};
 use vip_lab::process::{Log, Process, favour};
@@ -17,6 +19,11 @@ const CONFIGURATION: &str = "etc/vip-elector/vip.yml";
 const ETCD: &str = "etc/vip-elector/etcd";
 /// etcd's variables. The second file overrides the first, and is gone after a loss of power.
 const VARIABLES: [&str; 2] = ["etc/vip-elector/etcd/etcd.env", "run/vip-elector-etcd.env"];
+
+const ETCD_UNIT: &str = include_str!("../../../../systemd/vip-elector-etcd.service");
+/// The `TimeoutStopSec` of the two units.
+const DAEMON_STOP_TIMEOUT: Duration = Duration::from_secs(30);
+const ETCD_STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// What runs on the machines of a site.
 #[derive(Clone, Debug)]
@@ -106,15 +113,64 @@ impl Host {
     pub(crate) fn boot(&mut self, software: &Software, logs: &Path) -> anyhow::Result<()> {
         fs::create_dir_all(self.runtime())?;
         self.cables.iter().try_for_each(|cable| cable.port.up())?;
+        if let Software::Ours { etcd, .. } = software {
+            let mut etcd = self.favoured(etcd);
+            self.add_etcd_variables(&mut etcd);
+            self.etcd = Some(self.start(etcd, logs, "etcd")?);
+        }
+        self.start_daemon(software, logs)
+    }
+
+    pub(super) fn restart_daemon(
+        &mut self,
+        software: &Software,
+        logs: &Path,
+    ) -> anyhow::Result<()> {
+        stop(self.daemon.take(), DAEMON_STOP_TIMEOUT)?;
+        self.start_daemon(software, logs)
+    }
+
+    /// Stops the daemon, runs the `ExecStop` of etcd's unit, and stops etcd.
+    pub(super) fn shut_down(&mut self, software: &Software, logs: &Path) -> anyhow::Result<()> {
+        stop(self.daemon.take(), DAEMON_STOP_TIMEOUT)?;
+        if let (Software::Ours { daemon, .. }, Some(etcd)) = (software, self.etcd_id()) {
+            // The command does nothing unless it finds the groups and an enabled unit in /etc. For
+            // that, systemctl needs no running systemd.
+            let script = r#"systemctl --root="$1" enable vip-elector-etcd.service &&
+                mount --bind "$1/etc" /etc && systemctl is-enabled vip-elector-etcd.service &&
+                exec "$2" before-etcd-stops"#;
+            fs::write(
+                self.root
+                    .join("etc/systemd/system/vip-elector-etcd.service"),
+                ETCD_UNIT,
+            )?;
+            let mut command = self.favoured(Path::new("unshare"));
+            command
+                .args(["--mount", "sh", "-c", script, "sh"])
+                .args([&self.root, daemon])
+                .env("MAINPID", etcd.to_string());
+            self.add_etcd_variables(&mut command);
+            let status = self.start(command, logs, "etcd")?.wait(ETCD_STOP_TIMEOUT)?;
+            ensure!(
+                status.success(),
+                "cannot run before-etcd-stops on {}; see its etcd's log",
+                self.name()
+            );
+        }
+        stop(self.etcd.take(), ETCD_STOP_TIMEOUT)
+    }
+
+    fn add_etcd_variables(&self, command: &mut Command) {
+        for file in VARIABLES {
+            let text = fs::read_to_string(self.root.join(file)).unwrap_or_default();
+            let lines = text.lines().filter(|line| !line.starts_with('#'));
+            command.envs(lines.filter_map(|line| line.split_once('=')));
+        }
+    }
+
+    fn start_daemon(&mut self, software: &Software, logs: &Path) -> anyhow::Result<()> {
         let daemon = match software {
-            Software::Ours { daemon, etcd } => {
-                let mut etcd = self.favoured(etcd);
-                for file in VARIABLES {
-                    let text = fs::read_to_string(self.root.join(file)).unwrap_or_default();
-                    let lines = text.lines().filter(|line| !line.starts_with('#'));
-                    etcd.envs(lines.filter_map(|line| line.split_once('=')));
-                }
-                self.etcd = Some(self.start(etcd, logs, "etcd")?);
+            Software::Ours { daemon, .. } => {
                 let mut daemon = self.favoured(daemon);
                 daemon.arg("--config").arg(self.root.join(CONFIGURATION));
                 daemon
@@ -124,7 +180,7 @@ impl Host {
                 configuration,
             } => {
                 fs::write(self.runtime().join("conf"), configuration)?;
-                let mut daemon = self.command(program);
+                let mut daemon = self.favoured(program);
                 daemon.args(["--dont-fork", "--log-console", "--vrrp"]);
                 for (flag, file) in [
                     ("use-file", "conf"),
@@ -140,13 +196,19 @@ impl Host {
         Ok(())
     }
 
-    /// Cuts the power: first the cable, so that no connection is seen to end. The addresses and
-    /// `/run` are lost.
-    pub(crate) fn crash(&mut self) -> anyhow::Result<()> {
+    /// Takes all its carriers away.
+    pub(crate) fn unplug(&self) -> anyhow::Result<()> {
         // etcd's cable goes first, or the daemon would use it to hand over when it loses the other carrier.
         for cable in self.cables.iter().rev() {
             cable.port.down()?;
         }
+        Ok(())
+    }
+
+    /// Cuts the power: first the cable, so that no connection is seen to end. The addresses and
+    /// `/run` are lost.
+    pub(crate) fn crash(&mut self) -> anyhow::Result<()> {
+        self.unplug()?;
         (self.daemon, self.etcd) = (None, None);
         for Cable {
             interface, address, ..
@@ -270,12 +332,22 @@ impl Host {
     }
 }
 
+/// Ends a program as systemd does: with SIGTERM, and after the `timeout` with SIGKILL.
+fn stop(process: Option<Process>, timeout: Duration) -> anyhow::Result<()> {
+    if let Some(mut process) = process {
+        process.signal(Signal::SIGTERM)?;
+        let _ = process.wait(timeout);
+    }
+    Ok(())
+}
+
 /// Runs a command that must succeed, and returns its standard output.
 pub(crate) fn output(command: &mut Command) -> anyhow::Result<String> {
     let output = command
         .output()
         .with_context(|| format!("cannot run {command:?}"))?;
-    let [said, errors] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
+    let [said, errors] =
+        [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
     ensure!(
         output.status.success(),
         "{command:?} failed: {said}{errors}"

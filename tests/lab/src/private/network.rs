@@ -40,7 +40,7 @@ impl Network {
         Ipv4Addr::new(a, b, c, number)
     }
 
-    pub(super) fn plug(&self, machine: &Namespace, number: u8) -> anyhow::Result<Port> {
+    pub(crate) fn plug(&self, machine: &Namespace, number: u8) -> anyhow::Result<Port> {
         let address = format!("{}/24", self.address(number));
         Ok(self.switch.plug_with(machine, self.interface, &[address])?)
     }
@@ -81,6 +81,11 @@ pub(crate) fn drop_incoming(machine: &Namespace, packets: &str) -> anyhow::Resul
          add rule inet filter input iifname != lo {packets} drop"
     );
     nft(machine, &rules).map(drop)
+}
+
+/// Removes all of a machine's rules, the daemon's fence included, as a loss of power does.
+pub(crate) fn flush_firewall(machine: &Namespace) -> anyhow::Result<()> {
+    nft(machine, "flush ruleset").map(drop)
 }
 
 fn nft(namespace: &Namespace, commands: &str) -> anyhow::Result<String> {

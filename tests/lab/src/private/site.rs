@@ -21,11 +21,14 @@ use super::service::Server;
 /// The witness's place among the hosts.
 pub(crate) const WITNESS: usize = 2;
 
+/// The last byte of the gateway's address.
+const GATEWAY: u8 = 254;
+
 /// How long a site may take to become whole.
-const LIMIT: Duration = Duration::from_secs(60);
+const SETTLE_LIMIT: Duration = Duration::from_secs(60);
 
 /// The pause between two looks. Each starts programs, which take the processor from other sites.
-const PAUSE: Duration = Duration::from_millis(500);
+const POLL_PAUSE: Duration = Duration::from_millis(500);
 
 /// Two hosts, and with vip-elector a witness.
 pub(crate) struct Site {
@@ -37,7 +40,7 @@ pub(crate) struct Site {
     pub(crate) client: Namespace,
     /// The clients' network comes first.
     pub(crate) networks: Vec<Network>,
-    _gateway: Option<Namespace>,
+    gateway: Option<Namespace>,
     _servers: Vec<Server>,
     _files: TempDir,
 }
@@ -51,6 +54,18 @@ impl Site {
         disk: &Path,
         logs: &Path,
     ) -> anyhow::Result<Self> {
+        Self::start_with(suffix, software, layout, &[], disk, logs)
+    }
+
+    /// Does the same, with more flags for `init`.
+    pub(crate) fn start_with(
+        suffix: &str,
+        software: &Software,
+        layout: Layout,
+        flags: &[String],
+        disk: &Path,
+        logs: &Path,
+    ) -> anyhow::Result<Self> {
         let files = tempfile::tempdir_in(disk)?;
         let mut networks = vec![Network::of_clients(suffix)?];
         if layout.networks != Networks::One {
@@ -58,16 +73,23 @@ impl Site {
         }
         let client = Namespace::new(&format!("client{suffix}"))?;
         networks[0].plug(&client, 1)?;
-        let host = |name, number, networks: &[Network]| {
-            Host::new(&format!("{name}{suffix}"), number, networks, files.path())
+        let host = |name: &str, number, networks: &[Network]| {
+            Host::new(name, number, networks, files.path())
         };
-        let mut hosts = vec![host("lb1", 11, &networks)?, host("lb2", 12, &networks)?];
+        let [lb1, lb2] = Self::host_names(suffix);
+        let mut hosts = vec![host(&lb1, 11, &networks)?, host(&lb2, 12, &networks)?];
         if let Software::Ours { daemon, .. } = software {
             let first = usize::from(layout.networks == Networks::WitnessApart);
-            hosts.push(host("arb", 13, &networks[first..])?);
-            install(daemon, &hosts, layout.service, &files.path().join("init"))?;
+            hosts.push(host(&format!("arb{suffix}"), 13, &networks[first..])?);
+            install(
+                daemon,
+                &hosts,
+                layout.service,
+                flags,
+                &files.path().join("init"),
+            )?;
         }
-        let gateway = || add_gateway(&format!("gateway{suffix}"), &networks[0], &hosts);
+        let gateway = || add_gateway(&format!("gateway{suffix}"), &networks[0]);
         let gateway = layout.has_gateway.then(gateway).transpose()?;
         let namespaces: Vec<_> = hosts.iter().map(|host| host.namespace.clone()).collect();
         if layout.drops_icmp {
@@ -91,7 +113,7 @@ impl Site {
             logs: logs.to_owned(),
             client,
             networks,
-            _gateway: gateway,
+            gateway,
             _files: files,
         };
         (0..site.hosts.len()).try_for_each(|host| site.boot(host))?;
@@ -99,8 +121,28 @@ impl Site {
         Ok(site)
     }
 
+    /// Returns the names of the two hosts that can lead.
+    pub(crate) fn host_names(suffix: &str) -> [String; 2] {
+        ["lb1", "lb2"].map(|name| format!("{name}{suffix}"))
+    }
+
     pub(crate) fn boot(&mut self, host: usize) -> anyhow::Result<()> {
-        self.hosts[host].boot(&self.software, &self.logs)
+        let host = &mut self.hosts[host];
+        if self.gateway.is_some() && host.address_for_clients().is_some() {
+            let gateway = self.networks[0].address(GATEWAY).to_string();
+            host.namespace
+                .ip(&["route", "replace", "default", "via", &gateway])?;
+        }
+        host.boot(&self.software, &self.logs)
+    }
+
+    pub(crate) fn restart_daemon(&mut self, host: usize) -> anyhow::Result<()> {
+        self.hosts[host].restart_daemon(&self.software, &self.logs)
+    }
+
+    /// Stops a machine's programs as their units do. It keeps its power.
+    pub(crate) fn shut_down(&mut self, host: usize) -> anyhow::Result<()> {
+        self.hosts[host].shut_down(&self.software, &self.logs)
     }
 
     /// Waits until one host has the address and answers, and every verdict is `ready`.
@@ -110,7 +152,7 @@ impl Site {
             self.probe.now().context("the address does not answer")?;
             match &self.software {
                 Software::Ours { daemon, .. } => {
-                    self.hosts.iter().try_for_each(|it| it.check(daemon))
+                    self.hosts.iter().try_for_each(|host| host.check(daemon))
                 }
                 Software::Keepalived { .. } => Ok(()),
             }
@@ -186,9 +228,16 @@ impl Site {
 }
 
 /// Runs `init`, and `join` on each machine.
-fn install(daemon: &Path, hosts: &[Host], service: Service, folder: &Path) -> anyhow::Result<()> {
+fn install(
+    daemon: &Path,
+    hosts: &[Host],
+    service: Service,
+    flags: &[String],
+    folder: &Path,
+) -> anyhow::Result<()> {
     let mut init = Command::new(daemon);
-    init.args(["init", "--ip", &format!("{VIP}/24")]);
+    init.args(["init", "--ip", &format!("{VIP}/24")])
+        .args(flags);
     if service == Service::Checked {
         init.args(["--health-port", &Greeter::PORT.to_string()]);
     }
@@ -200,25 +249,16 @@ fn install(daemon: &Path, hosts: &[Host], service: Service, folder: &Path) -> an
     hosts.iter().try_for_each(|host| host.join(daemon, folder))
 }
 
-/// Plugs in a gateway, and gives the machines of its network a default route.
-fn add_gateway(name: &str, network: &Network, hosts: &[Host]) -> anyhow::Result<Namespace> {
+fn add_gateway(name: &str, network: &Network) -> anyhow::Result<Namespace> {
     let gateway = Namespace::new(name)?;
-    network.plug(&gateway, 254)?;
-    let address = network.address(254).to_string();
-    for host in hosts
-        .iter()
-        .filter(|host| host.address_for_clients().is_some())
-    {
-        host.namespace
-            .ip(&["route", "add", "default", "via", &address])?;
-    }
+    network.plug(&gateway, GATEWAY)?;
     Ok(gateway)
 }
 
 /// Looks until there is no error, for as long as a site may take to become whole.
 pub(crate) fn patiently<T>(what: &str, look: impl Fn() -> anyhow::Result<T>) -> anyhow::Result<T> {
-    let look = || look().inspect_err(|_| std::thread::sleep(PAUSE));
-    Ok(until(what, LIMIT, || {
+    let look = || look().inspect_err(|_| std::thread::sleep(POLL_PAUSE));
+    Ok(until(what, SETTLE_LIMIT, || {
         look().map_err(|error| format!("{error:#}"))
     })?)
 }

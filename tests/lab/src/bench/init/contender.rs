@@ -1,0 +1,101 @@
+//! Driver: starts a site of vip-elector or keepalived, with settings that mean the same to both.
+
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+
+use anyhow::bail;
+use vip_lab::cluster::VIP;
+use vip_lab::observer::Greeter;
+use vip_lab::parts;
+
+use super::row::Row;
+use crate::bench::keepalived::{Adverts, Instance};
+use crate::bench::script;
+use crate::bench::stack::{Programs, Stack};
+use crate::private::{Layout, Site, Software};
+
+/// The last byte of the group's second address, which the printer has as well.
+pub(super) const PRINTER: u8 = 101;
+
+/// A program that is measured.
+pub(super) enum Contender {
+    Ours(Software),
+    Keepalived(PathBuf, Adverts),
+}
+
+impl Contender {
+    pub(super) fn of(stack: Stack, programs: &Programs) -> anyhow::Result<Self> {
+        let keepalived = || programs.keepalived.clone().map_err(anyhow::Error::msg);
+        Ok(match stack {
+            Stack::Ours | Stack::OursEtcd => Self::Ours(Software::Ours {
+                daemon: programs.daemon.clone(),
+                etcd: parts::etcd()?,
+            }),
+            Stack::Keepalived => Self::Keepalived(keepalived()?, Adverts::Default),
+            Stack::KeepalivedFast => Self::Keepalived(keepalived()?, Adverts::Fast),
+            Stack::OursTuned | Stack::Other | Stack::VipManager => {
+                bail!("with --init, choose --stacks from ours, keepalived and keepalived-fast")
+            }
+        })
+    }
+
+    pub(super) fn name(&self) -> &'static str {
+        match self {
+            Self::Ours(_) => "vip-elector",
+            Self::Keepalived(_, Adverts::Default) => "keepalived",
+            Self::Keepalived(_, Adverts::Fast) => "keepalived-fast",
+        }
+    }
+
+    pub(super) fn is_ours(&self) -> bool {
+        matches!(self, Self::Ours(_))
+    }
+
+    /// Starts the site of this `number` for a `row`, or without one for a rest.
+    pub(super) fn start(
+        &self,
+        number: usize,
+        row: Option<Row>,
+        layout: Layout,
+        logs: &Path,
+    ) -> anyhow::Result<Site> {
+        let suffix = format!("-{number:x}");
+        let find = |program| script(program).map_err(anyhow::Error::msg);
+        let [a, b, c, _] = VIP.octets();
+        let second = (row == Some(Row::Printer)).then_some(Ipv4Addr::new(a, b, c, PRINTER));
+        let prefers = row == Some(Row::Prefer);
+        let check = if prefers {
+            format!("{} ! -e {}", find("test")?.display(), failure_file(number))
+        } else if row.is_some() {
+            let (bash, port) = (find("bash")?, Greeter::PORT);
+            format!("{} -c ': </dev/tcp/127.0.0.1/{port}'", bash.display())
+        } else {
+            find("true")?.display().to_string()
+        };
+        let mut flags = Vec::from_iter(second.map(|address| format!("--ip={address}/24")));
+        if prefers {
+            flags.push("--health-mode=prefer".to_owned());
+            flags.push(format!("--health-command={check}"));
+        }
+        let software = match self {
+            Self::Ours(software) => software.clone(),
+            Self::Keepalived(program, adverts) => Software::Keepalived {
+                program: program.clone(),
+                configuration: Instance {
+                    adverts: *adverts,
+                    hosts: &Site::host_names(&suffix),
+                    check: &check,
+                    prefers,
+                    second,
+                }
+                .configuration(),
+            },
+        };
+        Site::start_with(&suffix, &software, layout, &flags, logs, logs)
+    }
+}
+
+/// The check that only prefers fails on all hosts of a site while this file exists.
+pub(super) fn failure_file(site: usize) -> String {
+    format!("/run/check-fails-{site}")
+}

@@ -1,0 +1,207 @@
+//! Driver: does one fault to a new site, and measures what that costs the client.
+
+use std::fs;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::bail;
+use vip_lab::netns::Namespace;
+use vip_lab::observer::measure::{self, Span};
+
+use super::contender::{PRINTER, failure_file};
+use super::results::Cost;
+use super::row::Row;
+use crate::private::{Role, Site, WITNESS, drop_incoming, flush_firewall};
+
+/// How long a whole site is left alone before a fault.
+const CALM: Duration = Duration::from_secs(2);
+/// How long a fault is watched at least: beyond etcd's election and the end of a daemon's lease.
+const SHORTEST_WATCH: Duration = Duration::from_secs(5);
+/// A client that is still not served after this time has got no failover.
+const FAILOVER_LIMIT: Duration = Duration::from_secs(20);
+/// How long the client must be served without a break for a fault to be over.
+const STEADY_SERVICE: Duration = Duration::from_secs(2);
+/// From the standby's death to the leader's restart.
+const RESTART_GAP: Duration = Duration::from_millis(300);
+/// How long the witness has been off when the leader goes.
+const WITNESS_OFF: Duration = Duration::from_secs(8);
+/// How long a machine is off when it reboots.
+const REBOOT_TIME: Duration = Duration::from_secs(10);
+const POLL_PAUSE: Duration = Duration::from_millis(200);
+
+/// One run on a site of its own.
+pub(super) struct Play {
+    site: Site,
+    number: usize,
+    /// When each machine was off.
+    dead: Vec<Span>,
+    printer: Option<Namespace>,
+}
+
+impl Play {
+    pub(super) fn new(site: Site, number: usize) -> Self {
+        Self {
+            site,
+            number,
+            dead: Vec::new(),
+            printer: None,
+        }
+    }
+
+    /// Plays the `row`. The runs differ in `phase`, so that faults are not in step with heartbeats or adverts.
+    pub(super) fn run(mut self, row: Row, phase: Duration) -> anyhow::Result<Cost> {
+        if row == Row::Prefer {
+            // Hosts that were started together run their checks in step, which real ones do not.
+            sleep(phase);
+            self.site.restart_daemon(1 - self.site.leader()?)?;
+            self.site.settle()?;
+        }
+        let leader = self.aim(row.raft_leader(), phase)?;
+        let etcd_mib = self.site.etcd_peak();
+        let mut start = Instant::now();
+        let mut returning = None;
+        match row {
+            Row::LeaderDies | Row::BothLeadersDie => returning = Some(leader),
+            Row::StandbyDies => returning = Some(1 - leader),
+            Row::WitnessDies => returning = Some(WITNESS),
+            Row::RestartWithoutStandby => {
+                self.power_off(1 - leader)?;
+                sleep(RESTART_GAP.saturating_sub(start.elapsed()));
+                self.site.restart_daemon(leader)?;
+            }
+            Row::DeadPort => self.site.hosts[leader].isolate_port()?,
+            Row::DeafLeader => drop_incoming(&self.site.hosts[leader].namespace, "")?,
+            Row::Printer => start = self.cut_power_beside_printer()?,
+            Row::Prefer => self.fail_checks()?,
+            Row::RebootWithoutWitness => {
+                self.lose_witness()?;
+                self.site.shut_down(leader)?;
+                self.power_off(leader)?;
+                sleep(REBOOT_TIME);
+                self.power_on(leader)?;
+            }
+            Row::CrashWithoutWitness => {
+                self.lose_witness()?;
+                self.power_off(leader)?;
+            }
+        }
+        if let Some(host) = returning {
+            self.power_off(host)?;
+        }
+        let is_served = self.wait_for_service();
+        if let Some(host) = returning.filter(|_| is_served) {
+            self.power_on(host)?;
+            self.site.settle()?;
+        }
+        let window = start..Instant::now();
+        let silences = self.site.probe.silences(window.clone());
+        let answers = self.site.probe.answers();
+        let moves = answers.windows(2);
+        let moves = moves.filter(|pair| pair[1].at > start && pair[0].by != pair[1].by);
+        Ok(Cost {
+            without_service: is_served.then(|| silences.iter().map(|silence| silence.length).sum()),
+            moves: moves.count(),
+            two_holders: measure::overlap(&self.site.tenures()?, &self.dead, window),
+            etcd_mib,
+        })
+    }
+
+    /// Puts etcd's leader in its place, waits, and returns the host with the address.
+    fn aim(&self, raft_leader: Role, phase: Duration) -> anyhow::Result<usize> {
+        let site = &self.site;
+        for _ in 0..5 {
+            let leader = site.leader()?;
+            let wanted = self.has_witness().then_some(match raft_leader {
+                Role::Leader => leader,
+                Role::Standby => 1 - leader,
+                Role::Witness => WITNESS,
+            });
+            if let Some(host) = wanted {
+                site.move_raft_leader(host)?;
+            }
+            sleep(CALM + phase);
+            let in_place = wanted.is_none() || wanted == Some(site.raft_leader()?.0);
+            if in_place && site.leader().ok() == Some(leader) {
+                return Ok(leader);
+            }
+            site.settle()?;
+        }
+        bail!("the address or etcd's leader keeps moving by itself")
+    }
+
+    /// Returns when the power came back.
+    fn cut_power_beside_printer(&mut self) -> anyhow::Result<Instant> {
+        let printer = Namespace::new(&format!("printer-{:x}", self.number))?;
+        self.site.networks[0].plug(self.printer.insert(printer), PRINTER)?;
+        sleep(CALM);
+        // No machine may live long enough to take over from another.
+        for host in &self.site.hosts {
+            host.unplug()?;
+        }
+        let machines = self.site.hosts.len();
+        (0..machines).try_for_each(|host| self.power_off(host))?;
+        let back = Instant::now();
+        (0..machines).try_for_each(|host| self.power_on(host))?;
+        Ok(back)
+    }
+
+    fn fail_checks(&self) -> anyhow::Result<()> {
+        let file = failure_file(self.number);
+        for round in 1..=4 {
+            // Each change meets the checks in another phase.
+            let shift = Duration::from_millis(200) * round;
+            if round > 1 {
+                sleep(Duration::from_secs(5) + shift);
+            }
+            fs::write(&file, "")?;
+            sleep(Duration::from_secs(6) + shift);
+            fs::remove_file(&file)?;
+        }
+        Ok(())
+    }
+
+    fn has_witness(&self) -> bool {
+        self.site.hosts.len() > WITNESS
+    }
+
+    fn lose_witness(&mut self) -> anyhow::Result<()> {
+        if self.has_witness() {
+            self.power_off(WITNESS)?;
+            sleep(WITNESS_OFF);
+        }
+        Ok(())
+    }
+
+    fn power_off(&mut self, host: usize) -> anyhow::Result<()> {
+        let host = &mut self.site.hosts[host];
+        self.dead.push(Span {
+            host: host.name().into(),
+            from: Instant::now(),
+            until: None,
+        });
+        host.crash()?;
+        flush_firewall(&host.namespace)
+    }
+
+    fn power_on(&mut self, host: usize) -> anyhow::Result<()> {
+        let name = self.site.hosts[host].name();
+        if let Some(span) = self.dead.iter_mut().rfind(|span| *span.host == *name) {
+            span.until = Some(Instant::now());
+        }
+        self.site.boot(host)
+    }
+
+    /// Returns whether the client is served again in time.
+    fn wait_for_service(&self) -> bool {
+        let (start, probe) = (Instant::now(), &self.site.probe);
+        sleep(SHORTEST_WATCH);
+        while start.elapsed() < FAILOVER_LIMIT {
+            let now = Instant::now();
+            if probe.now().is_some() && probe.silences(now - STEADY_SERVICE..now).is_empty() {
+                return true;
+            }
+            sleep(POLL_PAUSE);
+        }
+        probe.now().is_some()
+    }
+}

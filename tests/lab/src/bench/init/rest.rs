@@ -1,0 +1,98 @@
+//! Driver: leaves a site of each program alone, and watches whether the address stays.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use vip_lab::observer::measure;
+
+use super::contender::Contender;
+use crate::bench::stack::PROBE_INTERVAL;
+use crate::private::{Layout, Service, Site};
+use crate::screen::Screen;
+use crate::table::{align, milliseconds};
+
+const HEADINGS: [&str; 8] = [
+    "program",
+    "minutes",
+    "moves",
+    "longest silence",
+    "two holders",
+    "etcd's elections",
+    "etcd at first",
+    "at the end",
+];
+
+pub(super) const NOTES: &str = "Moves: how often a host lost the address, even if it got it back. No program checks a service.";
+
+/// Returns the table, and whether all was measured and vip-elector's address has stayed.
+pub(super) fn run(
+    contenders: &[Contender],
+    minutes: u32,
+    logs: &Path,
+    screen: Screen,
+) -> (Vec<String>, bool) {
+    let rest = &|number, contender: &Contender| {
+        let layout = Layout::plain(Service::Datagrams(PROBE_INTERVAL));
+        contender
+            .start(number, None, layout, logs)
+            .and_then(|site| watch(contender, &site, minutes, screen))
+            .inspect_err(|error| screen.bad(&format!("{}: {error:#}", contender.name())))
+    };
+    let (mut rows, mut good) = (vec![HEADINGS.map(str::to_owned)], true);
+    std::thread::scope(|scope| {
+        let start = |(number, contender)| scope.spawn(move || rest(number, contender));
+        for thread in Vec::from_iter(contenders.iter().enumerate().map(start)) {
+            let (row, passed) = thread.join().ok().and_then(Result::ok).unzip();
+            rows.extend(row);
+            good &= passed == Some(true);
+        }
+    });
+    (align(&rows, 1), good)
+}
+
+/// Leaves the site alone. It must still be ready at the end.
+fn watch(
+    contender: &Contender,
+    site: &Site,
+    minutes: u32,
+    screen: Screen,
+) -> anyhow::Result<([String; 8], bool)> {
+    let raft = || contender.is_ours().then(|| site.raft_leader()).transpose();
+    let memory = || site.etcd_peak().map(|mib| format!("{mib} MiB"));
+    let (first_raft, first_memory) = (raft()?, memory());
+    screen.note(&format!("{} rests for {minutes} min", contender.name()));
+    let start = Instant::now();
+    std::thread::sleep(Duration::from_secs(60) * minutes);
+    let (window, tenures) = (start..Instant::now(), site.tenures()?);
+    let silences = site.probe.silences(window.clone());
+    for silence in &silences {
+        let length = milliseconds(silence.length);
+        screen.change(
+            silence.from,
+            &format!("{}: no answer for {length}", contender.name()),
+        );
+    }
+    let moves = tenures
+        .iter()
+        .filter(|tenure| tenure.until > Some(start))
+        .count();
+    let overlap = measure::overlap(&tenures, &[], window);
+    site.settle()?;
+    let elections = first_raft
+        .zip(raft()?)
+        .map(|((_, first), (_, last))| (last - first).to_string());
+    let row = [
+        contender.name().to_owned(),
+        minutes.to_string(),
+        moves.to_string(),
+        milliseconds(measure::longest(&silences)),
+        milliseconds(overlap),
+        elections.unwrap_or_default(),
+        first_memory.unwrap_or_default(),
+        memory().unwrap_or_default(),
+    ];
+    Ok((
+        row,
+        !contender.is_ours() || (moves == 0 && overlap.is_zero()),
+    ))
+}

@@ -1,0 +1,140 @@
+//! Pure: what the runs of `bench --init` have cost, as a table.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::row::Row;
+use crate::bench::record;
+use crate::bench::statistics::Summary;
+use crate::table::{align, milliseconds};
+
+const HEADINGS: [&str; 9] = [
+    "row",
+    "program",
+    "runs",
+    "errors",
+    "ms without service",
+    "no failover",
+    "moves",
+    "two holders",
+    "etcd",
+];
+
+pub(super) const NOTES: &str = "\
+Three numbers are the minimum, median and maximum. Without service: the sum of all times without an answer.
+No failover: the runs without service after 20 s. Errors: further runs, which could not be measured.";
+
+/// What one run has cost.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Cost {
+    /// `None` if the service did not return.
+    pub(super) without_service: Option<Duration>,
+    /// How often the host that answered the client changed.
+    pub(super) moves: usize,
+    pub(super) two_holders: Duration,
+    pub(super) etcd_mib: Option<u64>,
+}
+
+impl Cost {
+    /// Returns whether vip-elector has done what it says. It promises no failover without a quorum.
+    pub(super) fn passes(&self, row: Row) -> bool {
+        self.two_holders.is_zero()
+            && (self.without_service.is_some() || row == Row::CrashWithoutWitness)
+    }
+
+    pub(super) fn sentence(&self) -> String {
+        let lost = self.without_service.map(milliseconds);
+        format!(
+            "{}, {} moves, two holders for {}",
+            lost.as_deref().unwrap_or("no failover"),
+            self.moves,
+            milliseconds(self.two_holders)
+        )
+    }
+}
+
+/// The runs of each row and program. `None` is one that ended with an error.
+#[derive(Default)]
+pub(super) struct Results(BTreeMap<(Row, &'static str), Vec<Option<Cost>>>);
+
+impl Results {
+    pub(super) fn add(&mut self, row: Row, program: &'static str, cost: Option<Cost>) {
+        self.0.entry((row, program)).or_default().push(cost);
+    }
+
+    pub(super) fn table(&self) -> Vec<String> {
+        let mut lines = vec![HEADINGS.map(str::to_owned)];
+        for ((row, program), runs) in &self.0 {
+            lines.push(line(*row, program, runs));
+        }
+        align(&lines, 2)
+    }
+}
+
+fn line(row: Row, program: &str, runs: &[Option<Cost>]) -> [String; 9] {
+    let costs = || runs.iter().flatten();
+    let unserved = costs().filter(|cost| cost.without_service.is_none());
+    let two_holders = costs().map(|cost| cost.two_holders).max();
+    let memory = costs().filter_map(|cost| cost.etcd_mib).max();
+    [
+        row.name(),
+        program.to_owned(),
+        costs().count().to_string(),
+        (runs.len() - costs().count()).to_string(),
+        spread(costs().map(|cost| cost.without_service.map(record::milliseconds))),
+        unserved.count().to_string(),
+        spread(costs().map(|cost| Some(cost.moves as f64))),
+        two_holders.map(milliseconds).unwrap_or_default(),
+        memory.map(|mib| format!("{mib} MiB")).unwrap_or_default(),
+    ]
+}
+
+fn spread(figures: impl Iterator<Item = Option<f64>>) -> String {
+    let print = |figure: Option<f64>| {
+        figure.map_or_else(|| "never".to_owned(), |figure| figure.ceil().to_string())
+    };
+    match Summary::of(&Vec::from_iter(figures)) {
+        None => String::new(),
+        Some(Summary { min: None, .. }) => "no failover".to_owned(),
+        Some(summary) => [summary.min, summary.median, summary.max]
+            .map(print)
+            .join("/"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cost(lost: Option<u64>) -> Cost {
+        Cost {
+            without_service: lost.map(Duration::from_millis),
+            moves: 1,
+            two_holders: Duration::ZERO,
+            etcd_mib: None,
+        }
+    }
+
+    #[test]
+    fn neither_an_error_nor_a_missing_failover_is_hidden() {
+        let cells = |runs: &[Option<Cost>]| line(Row::DeadPort, "x", runs)[2..6].join(" | ");
+        let [quick, slow, never] = [Some(1000), Some(3000), None].map(cost).map(Some);
+        assert_eq!(
+            cells(&[never, quick, None, slow]),
+            "3 | 1 | 1000/3000/never | 1"
+        );
+        assert_eq!(cells(&[never, never]), "2 | 0 | no failover | 2");
+        assert_eq!(cells(&[None]), "0 | 1 |  | 0");
+    }
+
+    #[test]
+    fn a_lost_quorum_excuses_a_missing_failover_but_not_two_holders() {
+        assert!(cost(None).passes(Row::CrashWithoutWitness));
+        assert!(!cost(None).passes(Row::RebootWithoutWitness));
+        let doubled = Cost {
+            two_holders: Duration::from_micros(1),
+            ..cost(Some(900))
+        };
+        assert!(!doubled.passes(Row::CrashWithoutWitness));
+    }
+}

@@ -1,0 +1,72 @@
+//! Pure: the faults of `bench --init`, and the site that each of them needs.
+
+use clap::ValueEnum;
+
+use crate::private::{Layout, Networks, Role, Service};
+
+/// A fault, which is a row of the table in docs/benchmarks.md.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, ValueEnum)]
+pub(in crate::bench) enum Row {
+    /// The leader loses power, and returns
+    LeaderDies,
+    /// The same, with etcd's leader on that machine
+    BothLeadersDie,
+    /// The standby loses power together with etcd's leader, and returns
+    StandbyDies,
+    /// The witness loses power together with etcd's leader, and returns
+    WitnessDies,
+    /// The leader's daemon is restarted 0.3 s after its standby has died
+    RestartWithoutStandby,
+    /// The leader's port passes nothing and keeps its carrier; etcd has its own network
+    DeadPort,
+    /// The leader's firewall drops all that comes in
+    DeafLeader,
+    /// A printer has the second address of the group, and the power returns to all machines
+    Printer,
+    /// A check that only prefers fails on both hosts, four times
+    Prefer,
+    /// The witness is off, and the leader reboots
+    RebootWithoutWitness,
+    /// The witness is off, and the leader loses power
+    CrashWithoutWitness,
+}
+
+impl Row {
+    /// Returns its name on the command line and in the results.
+    pub(super) fn name(self) -> String {
+        self.to_possible_value()
+            .map_or_else(String::new, |value| value.get_name().to_owned())
+    }
+
+    pub(super) fn applies_to_keepalived(self) -> bool {
+        !matches!(self, Self::BothLeadersDie | Self::WitnessDies)
+    }
+
+    /// Returns the machine that has etcd's leader at first.
+    pub(super) fn raft_leader(self) -> Role {
+        match self {
+            Self::BothLeadersDie | Self::RebootWithoutWitness | Self::CrashWithoutWitness => {
+                Role::Leader
+            }
+            Self::StandbyDies => Role::Standby,
+            Self::LeaderDies
+            | Self::WitnessDies
+            | Self::RestartWithoutStandby
+            | Self::DeadPort
+            | Self::DeafLeader
+            | Self::Printer
+            | Self::Prefer => Role::Witness,
+        }
+    }
+
+    pub(super) fn layout(self) -> Layout {
+        Layout {
+            networks: match self == Self::DeadPort {
+                true => Networks::Two,
+                false => Networks::One,
+            },
+            has_gateway: true,
+            ..Layout::plain(Service::Checked)
+        }
+    }
+}
