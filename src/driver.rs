@@ -114,7 +114,7 @@ pub(crate) fn run_with_probes<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
         Machine::start_paced(params, Arc::clone(&pacing), clock.now(), seed);
     machine.set_words(&wording::store().core);
     let mut runner = ActionRunner::new(group, store, memory, peers, probes);
-    runner.carry_out(actions);
+    runner.carry_out(&machine, actions);
     runner.write_note();
     let mut driver = Driver {
         machine,
@@ -422,14 +422,16 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
     /// results of calls that need no request.
     fn step(&mut self, now: Timestamp, event: Event) -> Effect {
         let actions = self.machine.step(now, event);
-        let mut is_quiet = actions.iter().all(|it| matches!(it, Action::Send { .. }));
-        self.runner.carry_out(actions);
+        let mut is_quiet = actions
+            .iter()
+            .all(|action| matches!(action, Action::Send { .. }));
+        self.runner.carry_out(&self.machine, actions);
         for _ in 0..KNOWN_AT_ONCE {
             let Some((op, result)) = self.runner.known.pop_front() else {
                 break;
             };
             let actions = self.machine.step(now, Event::Completed { op, result });
-            self.runner.carry_out(actions);
+            self.runner.carry_out(&self.machine, actions);
         }
         self.runner.write_note();
         self.listen_for_claims();
@@ -471,7 +473,8 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
 
     /// Publishes only the lease of a leader. A short one would seem to be over if it waited for the next status.
     fn publish_lease(&self) {
-        let Some(VipTarget::HeldUntil(lease)) = self.machine.vip_order().map(|it| it.target) else {
+        let Some(VipTarget::HeldUntil(lease)) = self.machine.vip_order().map(|order| order.target)
+        else {
             return;
         };
         self.snapshot_tx.send_if_modified(|snapshot| {

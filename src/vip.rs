@@ -9,6 +9,7 @@ mod answers;
 pub(crate) mod by_hand;
 pub mod conflict_monitor;
 pub mod conflict_questions;
+pub(crate) mod duplicates;
 pub mod fence;
 mod journal;
 pub mod kernel;

@@ -5,6 +5,8 @@ pub mod announce;
 pub mod answer;
 pub mod carrier;
 pub mod conflict;
+#[doc(hidden)]
+pub mod duplicates;
 pub mod pace;
 pub mod reconcile;
 pub mod timetable;

@@ -19,6 +19,7 @@ use crate::runtime::RuntimeDirectory;
 use crate::runtime::address::AddressFile;
 use crate::status::snapshot::Snapshot;
 use crate::vip::conflict_monitor::MonitoredGroup;
+use crate::vip::duplicates::DuplicateWatch;
 use crate::vip::kernel::LinkKernel;
 use crate::vip::shared_kernel::SharedKernel;
 use crate::vip::task;
@@ -53,6 +54,7 @@ impl GroupAddresses {
         self,
         first: VipOrder,
         listeners: Option<Listeners>,
+        duplicates: Option<Box<DuplicateWatch>>,
         snapshot_tx: &watch::Sender<Snapshot>,
     ) -> (RunningAddresses, Option<Link>) {
         let Self {
@@ -114,7 +116,7 @@ impl GroupAddresses {
             let turns = shared.add_turns.clone();
             let (fence, addresses) = (shared.fence.clone(), group.addresses());
             let task = async move {
-                task::run(&name, kernels, turns, clock, ends).await;
+                task::run_beside_duplicates(&name, kernels, turns, clock, ends, duplicates).await;
                 if let Some(fence) = fence {
                     fence.hand_back(&addresses).await;
                 }

@@ -195,6 +195,7 @@ pub(super) async fn supervise(
     let (addresses, link) = addresses.start(
         machine.vip_order(),
         peers.as_ref().map(Peers::listeners),
+        None,
         &snapshot_tx,
     );
     let (stop_tx, stop) = oneshot::channel();

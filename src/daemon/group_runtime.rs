@@ -11,11 +11,13 @@ use futures_util::future::BoxFuture;
 use tokio::sync::{Semaphore, oneshot, watch};
 use tracing::warn;
 use vip_base::clock::{self, BootClock};
+use vip_base::lock::lock;
 use vip_core::election::candidate::Contact;
 use vip_core::election::health::Health;
 use vip_core::election::machine::{Event, Options, Params};
 use vip_core::election::note::PreviousSession;
 use vip_core::election::status::{Occupant, Outcome};
+use vip_core::vip::duplicates::Duplicates;
 use vip_store::connection::ProvenLock;
 use vip_store::session_name::session_name;
 
@@ -28,7 +30,9 @@ use crate::config::Group;
 use crate::driver::{self, Environment};
 use crate::peers::wire::group_id;
 use crate::runtime::session::SessionWriter;
+use crate::status::counters::AddressCounters;
 use crate::status::snapshot::Snapshot;
+use crate::vip::duplicates::DuplicateWatch;
 use crate::vip::probe::Prober;
 use crate::wording;
 
@@ -100,7 +104,22 @@ impl GroupRuntime {
             proven: lock.proof.get().cloned(),
         };
         let listeners = peers.as_ref().map(GroupPeers::audience);
-        let (addresses, link) = addresses.start(params.first_order(), listeners, &snapshot_tx);
+        let counters = Arc::clone(&snapshot_tx.borrow().about.address_counters);
+        // The counters may outlast a reload that changes the addresses.
+        *vip_base::lock::lock(&counters.duplicates) = Duplicates::default();
+        let may_withhold = params.options.asks_before_adding && group.vips.len() > 1;
+        let search = prober.old_holders.clone().filter(|_| may_withhold);
+        let duplicates = search.map(|search| {
+            let (group, counters) = (Arc::clone(&group), Arc::clone(&counters));
+            Box::new(DuplicateWatch::new(
+                search,
+                group,
+                counters,
+                params.terms.lock_delay(),
+            ))
+        });
+        let (addresses, link) =
+            addresses.start(params.first_order(), listeners, duplicates, &snapshot_tx);
         let world = Environment {
             store: Arc::new(store),
             clock,
@@ -112,7 +131,11 @@ impl GroupRuntime {
             snapshot_tx,
             turns,
         };
-        let probes = Box::new(GroupProbes { prober, group });
+        let probes = Box::new(GroupProbes {
+            prober,
+            group,
+            counters,
+        });
         let driver = driver::run_with_probes(&name, params, plan.pacing, seed, world, Some(probes));
         addresses.serve(driver).map(move |outcome| match outcome? {
             Outcome::Stopped => Ok(()),
@@ -132,6 +155,7 @@ impl GroupRuntime {
 struct GroupProbes {
     prober: Arc<Prober>,
     group: Arc<Group>,
+    counters: Arc<AddressCounters>,
 }
 
 impl driver::Probes for GroupProbes {
@@ -143,13 +167,20 @@ impl driver::Probes for GroupProbes {
     fn old_holder(
         &self,
         hosts: Option<Vec<IpAddr>>,
+        met: Option<Vec<IpAddr>>,
         last: Option<Occupant>,
     ) -> BoxFuture<'static, Event> {
         let (prober, group) = (Arc::clone(&self.prober), Arc::clone(&self.group));
+        let counters = Arc::clone(&self.counters);
         Box::pin(async move {
-            let (asked_at, found) = match &prober.old_holders {
-                Some(search) => search.ask(&group.vips, hosts.as_deref(), last).await,
-                None => (clock::now(), None),
+            let (asked_at, found) = match (&prober.old_holders, met) {
+                (Some(search), Some(met)) => {
+                    let (asked_at, replies) = search.survey(&group.vips, &met, last).await;
+                    let mut duplicates = lock(&counters.duplicates);
+                    (asked_at, duplicates.before_lock(&replies, hosts.is_none()))
+                }
+                (Some(search), None) => search.ask(&group.vips, hosts.as_deref(), last).await,
+                (None, _) => (clock::now(), None),
             };
             Event::HolderAnswer { asked_at, found }
         })

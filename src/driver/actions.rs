@@ -12,7 +12,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, timeout};
 use tracing::trace;
 use vip_core::election::call::{Answer, Call, Failure, FailureKind, OpId};
-use vip_core::election::machine::{Action, Event};
+use vip_core::election::machine::{Action, Event, Machine};
 use vip_core::election::note::SessionRecord;
 use vip_core::election::peer::Neighbours;
 use vip_core::election::status::Occupant;
@@ -36,7 +36,7 @@ use crate::status::counters::Timed;
 /// - A session is *created* after its name has been written, or after this time. The next process
 ///   uses the name to find the session. Without the name, the session only ends with its TTL. That
 ///   costs time, and nothing else.
-const NOTE_PATIENCE: Duration = Duration::from_secs(2);
+const NOTE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Keeps the notes of one group for the next process.
 pub trait SessionRecorder: Send {
@@ -54,10 +54,11 @@ pub(crate) trait Probes: Send {
     /// Carries out [`Action::Probe`].
     fn occupant(&self, is_urgent: bool) -> BoxFuture<'static, Option<Occupant>>;
 
-    /// Carries out [`Action::AskForHolder`].
+    /// Carries out [`Action::AskForHolder`]. `met` is [`Machine::hosts_beside_duplicates`].
     fn old_holder(
         &self,
         hosts: Option<Vec<IpAddr>>,
+        met: Option<Vec<IpAddr>>,
         last: Option<Occupant>,
     ) -> BoxFuture<'static, Event>;
 
@@ -124,7 +125,7 @@ impl<S: Store, M: SessionRecorder, O: Peers> ActionRunner<S, M, O> {
         }
     }
 
-    pub(super) fn carry_out(&mut self, actions: Vec<Action>) {
+    pub(super) fn carry_out(&mut self, machine: &Machine, actions: Vec<Action>) {
         for action in actions {
             match action {
                 Action::Call { op, call, timeout } => {
@@ -153,15 +154,22 @@ impl<S: Store, M: SessionRecorder, O: Peers> ActionRunner<S, M, O> {
                     self.neighbours = Some(asking.boxed());
                 }
                 Action::Probe { is_urgent } => {
-                    let asking = self.probes.as_ref().map(|it| it.occupant(is_urgent));
-                    self.probe = asking.map(|it| it.map(Event::Probed).map(Some).boxed());
+                    let asking = self
+                        .probes
+                        .as_ref()
+                        .map(|probes| probes.occupant(is_urgent));
+                    self.probe = asking.map(|answer| answer.map(Event::Probed).map(Some).boxed());
                 }
                 Action::AskForHolder { hosts, last } => {
-                    let asking = self.probes.as_ref().map(|it| it.old_holder(hosts, last));
-                    self.probe = asking.map(|it| it.map(Some).boxed());
+                    let met = machine.hosts_beside_duplicates();
+                    let asking = self
+                        .probes
+                        .as_ref()
+                        .map(|probes| probes.old_holder(hosts, met, last));
+                    self.probe = asking.map(|answer| answer.map(Some).boxed());
                 }
                 Action::LookForAddress => {
-                    let found = self.probes.as_ref().map(|it| it.look_for_address());
+                    let found = self.probes.as_ref().map(|probes| probes.look_for_address());
                     let (stays_for, is_seen) = found.unwrap_or_default();
                     self.probe = Some(ready(Some(Event::Looked { stays_for, is_seen })).boxed());
                 }
@@ -182,7 +190,7 @@ impl<S: Store, M: SessionRecorder, O: Peers> ActionRunner<S, M, O> {
         let Some((op, note)) = self.next_note.take() else {
             return;
         };
-        let writing = timeout(NOTE_PATIENCE, self.memory.remember(note));
+        let writing = timeout(NOTE_TIMEOUT, self.memory.remember(note));
         let late = || (false, Some("its disk stands still".to_owned()));
         let note = writing.map(move |noted| noted.unwrap_or_else(|_| late()));
         let note = note.boxed().shared();

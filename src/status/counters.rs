@@ -10,6 +10,7 @@ use tokio::sync::{Notify, mpsc};
 use vip_core::election::call::{Call, Change, FailureKind};
 use vip_core::election::status::Occupant;
 use vip_core::election::time::Timestamp;
+use vip_core::vip::duplicates::Duplicates;
 use vip_core::vip::reconcile::Step;
 
 #[doc(hidden)]
@@ -92,6 +93,8 @@ pub struct AddressCounters {
     pub(crate) added: Notify,
     /// Tells the election who claims an address. It is open only while the leader would give way.
     pub(crate) claims: Mutex<Option<mpsc::Sender<Occupant>>>,
+    /// The addresses that other machines have.
+    pub(crate) duplicates: Mutex<Duplicates>,
     /// For each address, one of its routes that is missing, as a sentence.
     pub(crate) refused_routes: Mutex<BTreeMap<IpAddr, String>>,
 }
@@ -117,6 +120,7 @@ impl AddressCounters {
             step: _,
             added: _,
             claims: _,
+            duplicates: _,
             routes: _,
             refused_routes: _,
         } = self;
@@ -167,7 +171,8 @@ impl HookRuns {
             .map(HookKind::hook)
             .into_iter()
             .chain([Hooks::ON_ADDRESS]);
-        let load = |counts: &[AtomicU64; 2]| counts.each_ref().map(|it| it.load(Ordering::Relaxed));
+        let load =
+            |counts: &[AtomicU64; 2]| counts.each_ref().map(|count| count.load(Ordering::Relaxed));
         names.zip(self.counts.iter().map(load))
     }
 

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use vip_core::election::status::Mismatch;
+use vip_core::election::status::{Mismatch, Occupant};
 
 /// What to do if the address of a key without a leader is in use.
 pub(crate) const IF_OCCUPIED: &str = "compare trigger-key and ip with the other hosts; if both are right, take the address off \
@@ -19,6 +19,14 @@ pub(crate) const IF_CUT_OFF: &str = "see its cable, its switch port and its VLAN
 
 /// What to do if hosts have different addresses.
 pub(crate) const IF_MISMATCHED: &str = "compare `ip` and `addresses` in the files of the hosts";
+
+/// What to do if a leader leaves out an address.
+pub(crate) const IF_WITHHELD: &str = "take the address off that machine, and the leader adds it by itself; or take it out of the \
+    files of the hosts";
+
+pub(crate) fn withheld(address: IpAddr, occupant: Occupant) -> String {
+    format!("{address} is not added, because {occupant}")
+}
 
 pub(crate) fn list(vips: &[IpAddr]) -> String {
     Vec::from_iter(vips.iter().map(IpAddr::to_string)).join(", ")

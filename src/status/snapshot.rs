@@ -10,10 +10,12 @@ mod report;
 mod verdict;
 
 use std::collections::VecDeque;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use vip_base::calendar::rfc3339;
+use vip_base::lock::lock;
 use vip_core::election::call::{Answer, Failure, FailureKind};
 use vip_core::election::candidate::GroupRead;
 use vip_core::election::lease::{Lease, LeaseTerms};
@@ -21,7 +23,7 @@ use vip_core::election::lock::LockState;
 use vip_core::election::machine::Event;
 use vip_core::election::pacing::Pacing;
 use vip_core::election::session::SessionId;
-use vip_core::election::status::{LockDelay, Phase, Status, VoterSupport};
+use vip_core::election::status::{LockDelay, Occupant, Phase, Status, VoterSupport};
 use vip_core::election::target::{Blocker, VipReport};
 use vip_core::election::time::Timestamp;
 use vip_core::follow::Seen;
@@ -287,10 +289,9 @@ impl Snapshot {
                 self.moves.preferred = preferred.map(|(host, _)| host.clone()).collect();
                 self.roster = Roster::of(group, &self.about.value);
                 said.entries = self.sight.news(group);
-                said.is_news = self
-                    .entries
-                    .as_ref()
-                    .is_some_and(|it| it.reports != group.reports || it.known != group.known);
+                said.is_news = self.entries.as_ref().is_some_and(|before| {
+                    before.reports != group.reports || before.known != group.known
+                });
                 self.entries = Some(Arc::new(GroupRead::clone(group)));
             }
             Ok(Answer::Created(_)) => self.was_refused = false,
@@ -464,7 +465,8 @@ impl Snapshot {
     /// Returns whether Consul does not answer this host, so that what it knows of others may be old.
     pub(crate) fn may_be_old(&self) -> bool {
         let trouble = self.status.trouble.as_ref();
-        self.lease().is_none() && trouble.is_some_and(|it| it.kind == FailureKind::Unavailable)
+        self.lease().is_none()
+            && trouble.is_some_and(|trouble| trouble.kind == FailureKind::Unavailable)
     }
 
     /// Returns why this host does not lead, as a sentence.
@@ -544,8 +546,13 @@ impl Snapshot {
             address: vip.address,
             prefix: vip.prefix,
             interface: vip.interface.clone(),
-            held: self.held,
+            held: self.held && self.withholds(vip.address).is_none(),
         })
+    }
+
+    /// Returns the machine because of which this leader does not add an address.
+    pub(super) fn withholds(&self, address: IpAddr) -> Option<Occupant> {
+        lock(&self.about.address_counters.duplicates).withholds(address)
     }
 }
 

@@ -36,7 +36,7 @@ const AT_REST: RateLimit = RateLimit::new(1, Duration::from_millis(500));
 pub(crate) struct Prober {
     /// `None` beside vip-manager.
     kernel: Option<Arc<SharedKernel>>,
-    pub(crate) old_holders: Option<HolderSearch>,
+    pub(crate) old_holders: Option<Arc<HolderSearch>>,
     /// What vip-manager was told for each group: its address, and how long it may need to take that off.
     managers: Mutex<BTreeMap<String, (Option<IpAddr>, Duration)>>,
     vips: Mutex<BTreeSet<IpAddr>>,
@@ -54,7 +54,7 @@ struct Network<'a> {
 impl Prober {
     pub(crate) fn new(kernel: Option<Arc<SharedKernel>>) -> Self {
         Self {
-            old_holders: kernel.clone().map(HolderSearch::new),
+            old_holders: kernel.clone().map(HolderSearch::new).map(Arc::new),
             kernel,
             managers: Mutex::default(),
             vips: Mutex::default(),
@@ -153,7 +153,7 @@ impl Prober {
                 false => network.ask(own, address, PROXY_ANSWER).await,
             }
         };
-        let [first, second] = far_from(vip.address, |it| lock(&self.vips).contains(it));
+        let [first, second] = far_from(vip.address, |other| lock(&self.vips).contains(other));
         let (for_own, first, second) = tokio::join!(for_own, for_other(first), for_other(second));
         let [for_own, first, second] = [for_own, first, second].map(Result::unwrap_or_default);
         machines
@@ -202,7 +202,7 @@ pub(crate) fn far_from(address: IpAddr, is_vip: impl Fn(&IpAddr) -> bool) -> [Ip
     let next = |distance: u8, taken: IpAddr| {
         let mut further = (0..=u8::MAX).map(|more| shifted(address, distance.wrapping_add(more)));
         further
-            .find(|it| !is_vip(it) && *it != taken)
+            .find(|other| !is_vip(other) && *other != taken)
             .unwrap_or(address)
     };
     let first = next(85, address);
@@ -232,11 +232,14 @@ mod tests {
     #[test]
     fn a_gateway_is_asked_for_addresses_that_are_no_virtual_ips() {
         let at = |last| IpAddr::from([10, 0, 0, last]);
-        assert_eq!(far_from(at(100), |it| *it == at(100)), [at(185), at(14)]);
-        let is_vip = |it: &IpAddr| (at(100)..at(200)).contains(it);
+        assert_eq!(
+            far_from(at(100), |other| *other == at(100)),
+            [at(185), at(14)]
+        );
+        let is_vip = |other: &IpAddr| (at(100)..at(200)).contains(other);
         assert_eq!(far_from(at(100), is_vip), [at(200), at(14)]);
         assert_eq!(far_from(at(190), is_vip), [at(19), at(200)]);
-        let is_vip = |it: &IpAddr| (at(10)..=at(200)).contains(it);
+        let is_vip = |other: &IpAddr| (at(10)..=at(200)).contains(other);
         assert_eq!(far_from(at(10), is_vip), [at(201), at(202)]);
     }
 }

@@ -20,10 +20,12 @@ use vip_core::election::target::{VipOrder, VipReport, VipTarget};
 use vip_core::election::time::Timestamp;
 use vip_core::vip::aggregate;
 use vip_core::vip::announce::Announcing;
+use vip_core::vip::duplicates::Reply;
 use vip_core::vip::reconcile::{Next, Observed, Reconciler, Step};
 
 use crate::status::counters::AddressCounters;
 use crate::vip::add_permits::{AddPermit, AddPermits};
+use crate::vip::duplicates::DuplicateWatch;
 use crate::vip::journal::Journal;
 
 /// How many looks and steps may follow each other without a wait. This limits the work if the
@@ -67,12 +69,25 @@ pub async fn run<K: Kernel, C: Clock>(
     group: &str,
     kernels: Vec<(IpAddr, Announcing, K)>,
     turns: AddPermits,
+    clock: C,
+    link: Link,
+) {
+    run_beside_duplicates(group, kernels, turns, clock, link, None).await;
+}
+
+/// Does the same, and leaves out the addresses that other machines have.
+pub(crate) async fn run_beside_duplicates<K: Kernel, C: Clock>(
+    group: &str,
+    kernels: Vec<(IpAddr, Announcing, K)>,
+    turns: AddPermits,
     mut clock: C,
     mut link: Link,
+    duplicates: Option<Box<DuplicateWatch>>,
 ) {
     let hands = kernels
         .into_iter()
         .map(|(address, announcing, kernel)| ManagedAddress {
+            address,
             kernel,
             reconciler: Reconciler::new(announcing),
             journal: Journal::of(group, address),
@@ -84,6 +99,7 @@ pub async fn run<K: Kernel, C: Clock>(
         reports: vec![None; hands.len()],
         addresses: hands,
         turn: AddPermit::new(turns),
+        duplicates,
     };
     while task
         .addresses
@@ -105,6 +121,7 @@ pub async fn run<K: Kernel, C: Clock>(
             changed = link.orders.changed() => if changed.is_err() { break },
             () = changed(&mut task.addresses) => {}
             () = task.turn.come() => {}
+            Some(replies) = async { task.duplicates.as_mut()?.replies().await } => task.record(&replies),
             () = sleep => {}
         }
     }
@@ -123,6 +140,10 @@ pub async fn run<K: Kernel, C: Clock>(
     }
 }
 
+const fn leads(order: &VipOrder) -> bool {
+    matches!(order.target, VipTarget::HeldUntil(_))
+}
+
 /// Returns the newest order.
 type Newest<'a> = &'a (dyn Fn() -> VipOrder + Sync);
 
@@ -131,6 +152,7 @@ struct Task<K> {
     /// The last report of each address.
     reports: Vec<Option<VipReport>>,
     turn: AddPermit,
+    duplicates: Option<Box<DuplicateWatch>>,
 }
 
 impl<K: Kernel> Task<K> {
@@ -144,6 +166,9 @@ impl<K: Kernel> Task<K> {
         for hand in &mut self.addresses {
             hand.reconciler.begin();
         }
+        if let Some(duplicates) = &mut self.duplicates {
+            duplicates.follow(leads(&order()));
+        }
         let before = self.is_blocked();
         let mut wake_at = self.round(clock, link, order).await;
         // The result for one address may change the orders of those before it.
@@ -151,7 +176,7 @@ impl<K: Kernel> Task<K> {
             wake_at = self.round(clock, link, order).await;
         }
         self.turn.end_pass();
-        if let Some(report) = aggregate::report(&self.reports) {
+        if let Some(report) = self.report(link, &order()) {
             link.reports.send_if_modified(|last| {
                 let modified = last.as_ref() != Some(&report);
                 *last = Some(report);
@@ -159,6 +184,41 @@ impl<K: Kernel> Task<K> {
             });
         }
         wake_at
+    }
+
+    fn report(&self, link: &Link, order: &VipOrder) -> Option<VipReport> {
+        let mut report = aggregate::report(&self.reports)?;
+        if self.duplicates.is_some() && leads(order) {
+            // The order has not been carried out before that.
+            lock(&link.counters.duplicates).has_asked().then_some(())?;
+            // An address that stays off needs no fence, and must not cost the others their fast takeover.
+            let mut each = self.reports.iter().flatten().enumerate();
+            report.is_fenced |= report.held
+                && each.all(|(number, own)| own.is_fenced || self.stays_off(link, number));
+        }
+        Some(report)
+    }
+
+    fn is_up(&self, number: usize) -> bool {
+        self.reports[number]
+            .as_ref()
+            .is_some_and(|report| report.held)
+    }
+
+    /// Returns whether an address must not be added, because another machine has it or may have it.
+    fn stays_off(&self, link: &Link, number: usize) -> bool {
+        let found = lock(&link.counters.duplicates);
+        let is_free =
+            found.has_asked() && found.withholds(self.addresses[number].address).is_none();
+        self.duplicates.is_some() && !is_free && !self.is_up(number)
+    }
+
+    fn record(&self, replies: &[(IpAddr, Reply)]) {
+        let lacking = (0..self.addresses.len()).filter(|number| !self.is_up(*number));
+        let lacking = Vec::from_iter(lacking.map(|number| self.addresses[number].address));
+        if let Some(duplicates) = &self.duplicates {
+            duplicates.record(replies, &lacking);
+        }
     }
 
     fn is_blocked(&self) -> bool {
@@ -177,7 +237,15 @@ impl<K: Kernel> Task<K> {
         for number in 0..self.addresses.len() {
             let (before, after) = self.reports.split_at(number);
             let others = before.iter().chain(after.iter().skip(1));
-            let own = || aggregate::order_for(&order(), others.clone());
+            let stays_off = self.stays_off(link, number);
+            let own = || {
+                let mut own = aggregate::order_for(&order(), others.clone());
+                if stays_off && leads(&own) {
+                    // Not `Absent`: the first look may yet find the address of an adopted session.
+                    own.target = VipTarget::Kept;
+                }
+                own
+            };
             let (report, at) = self.addresses[number]
                 .pass(clock, link, &own, &mut self.turn)
                 .await;
@@ -208,6 +276,7 @@ async fn changed<K: Kernel>(addresses: &mut [ManagedAddress<K>]) {
 
 /// One address of the group.
 struct ManagedAddress<K> {
+    address: IpAddr,
     kernel: K,
     reconciler: Reconciler,
     journal: Journal,

@@ -19,6 +19,7 @@ mod companion;
 mod cut_off;
 mod daemon;
 mod doctor;
+mod duplicates;
 mod endings;
 mod etcd;
 mod failover;
@@ -106,6 +107,7 @@ fn main() -> ExitCode {
         .chain(migration::trials())
         .chain(imported::trials())
         .chain(mistakes::trials())
+        .chain(duplicates::trials())
         .chain(old_holder::trials())
         .chain(stopping::trials())
         .chain(stops::trials())

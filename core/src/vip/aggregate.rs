@@ -2,7 +2,8 @@
 //!
 //! # The argument
 //!
-//! A group's addresses move together: a host holds all of them or none. The election machine knows
+//! A group's addresses move together: a host holds all of them or none, except for those that
+//! [another machine has](crate::vip::duplicates). The election machine knows
 //! of only one address, so a report to it must be true for each of them:
 //!
 //! - *Held* is true if any address is up. A leader gives the lock away only after a report that

@@ -113,7 +113,7 @@ fn address(page: &mut Page, groups: &[Snapshot]) {
     let managed = groups.iter().filter(|group| !group.about.vips.is_empty());
     let managed: Vec<_> = managed.collect();
     let routes = |group: &Snapshot| lock(&group.about.address_counters.routes).clone();
-    if managed.is_empty() && groups.iter().all(|it| routes(it).is_empty()) {
+    if managed.is_empty() && groups.iter().all(|group| routes(group).is_empty()) {
         return;
     }
     let name = "vip_elector_address_held";
@@ -128,7 +128,8 @@ fn address(page: &mut Page, groups: &[Snapshot]) {
                 ("address", &vip.address.to_string()),
                 ("interface", &vip.interface),
             ];
-            page.sample(name, labels, u8::from(group.held));
+            let is_up = group.held && group.withholds(vip.address).is_none();
+            page.sample(name, labels, u8::from(is_up));
         }
     }
     for group in groups {

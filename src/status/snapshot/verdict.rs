@@ -14,6 +14,7 @@ use vip_store::entries::MAX_REPORT;
 use super::Snapshot;
 use crate::status::checks::Checks;
 use crate::status::leader::{Asker, who_leads};
+use crate::status::mistakes::{IF_WITHHELD, withheld};
 use crate::status::verdict::State::{AtRisk, Down};
 use crate::status::verdict::network::{Answerer, NetworkReport};
 use crate::status::verdict::servers::is_refused;
@@ -43,16 +44,19 @@ impl Snapshot {
         unfit.extend(
             self.public_reason()
                 .filter(|_| !self.status.candidate)
-                .map(|it| (report.value.clone(), it.why)),
+                .map(|reason| (report.value.clone(), reason.why)),
         );
         let election = self.lock.as_ref().zip(self.entries.as_deref());
         let ttl = self.about.terms.ttl();
-        let patroni = checks.patroni.as_ref().map(|it| self.patroni(it));
+        let patroni = checks.patroni.as_ref().map(|checked| self.patroni(checked));
         let is_chosen = matches!(self.chosen, Some(Seen::Own { .. }));
-        let trouble = self.status.trouble.as_ref().filter(|it| {
-            it.kind == FailureKind::Unavailable
-                || is_refusal(it)
-                || matches!(it.doing, StoreOperation::Reading | StoreOperation::Watching)
+        let trouble = self.status.trouble.as_ref().filter(|trouble| {
+            trouble.kind == FailureKind::Unavailable
+                || is_refusal(trouble)
+                || matches!(
+                    trouble.doing,
+                    StoreOperation::Reading | StoreOperation::Watching
+                )
         });
         let facts = Facts {
             leader: if is_chosen {
@@ -60,11 +64,11 @@ impl Snapshot {
             } else {
                 patroni
                     .as_ref()
-                    .and_then(|it| it.replica(self.chosen.as_ref()))
+                    .and_then(|patroni| patroni.replica(self.chosen.as_ref()))
                     .or(who_leads(Asker::Daemon, self.lock.as_ref(), Some(&report)))
             },
             silent_store: trouble
-                .map(|it| &it.message)
+                .map(|trouble| &trouble.message)
                 .or(self.without_entries())
                 .map(String::as_str),
             election: election.map(|(lock, entries)| Election {
@@ -137,7 +141,9 @@ impl Snapshot {
         (report.server_faults, report.passes_checks) = (None, false);
         // The leader hears from all standbys whether its address answers, and alone says that it is down. A silent store is over
         // once this is written.
-        reasons.retain(|it| (report.leads || it.state != Down) && it.code != code::STORE_SILENT);
+        reasons.retain(|reason| {
+            (report.leads || reason.state != Down) && reason.code != code::STORE_SILENT
+        });
         (report.reasons, report.address_answers) = (reasons, false);
         report.at = Some(checks.at);
         loop {
@@ -163,20 +169,24 @@ impl Snapshot {
         let mut report = self.plain_report(now);
         let (host, leads) = (&report.value, self.role == Role::Leader);
         let of_group = checks.of_groups.get(&report.group).into_iter().flatten();
-        let of_group = of_group.filter(|it| leads || it.code != code::NO_ADDRESS);
+        let of_group = of_group.filter(|reason| leads || reason.code != code::NO_ADDRESS);
         let mut reasons = Vec::from_iter(
             self.of_store(now, checks)
                 .into_iter()
                 .chain(of_group.chain(&checks.reasons).cloned()),
         );
+        reasons.extend(self.about.vips.iter().filter(|_| leads).filter_map(|vip| {
+            let what = withheld(vip.address, self.withholds(vip.address)?);
+            Some(Down.because(code::NO_ADDRESS, what, IF_WITHHELD))
+        }));
         let mut unchecked = checks.unchecked.clone();
         self.judge_hooks(checks, &mut reasons, &mut unchecked);
-        if leads && !reasons.iter().any(|it| it.code == code::ROUTE) {
+        if leads && !reasons.iter().any(|reason| reason.code == code::ROUTE) {
             let refused = lock(&self.about.address_counters.refused_routes);
-            reasons.extend(refused.values().map(|it| {
+            reasons.extend(refused.values().map(|refusal| {
                 AtRisk.because(
                     code::ROUTE,
-                    it,
+                    refusal,
                     "correct `routes`, or the network of that host",
                 )
             }));
@@ -227,14 +237,16 @@ impl Snapshot {
     /// Returns this daemon's own trouble with the store.
     fn of_store(&self, now: Timestamp, checks: &Checks) -> Vec<Reason> {
         let (store, trouble) = (wording::store(), self.status.trouble.as_ref());
-        let refusal = trouble.filter(|it| is_refusal(it)).map(|it| &it.message);
+        let refusal = trouble
+            .filter(|trouble| is_refusal(trouble))
+            .map(|trouble| &trouble.message);
         let refusal = refusal.or(self.without_entries()).or(self.failed.as_ref()).or(checks.refusal.as_ref()).map(|why| {
             let remedy = format!("correct that, as a rule the daemon's {} or certificate; if this stays, run vip-elector-renew there, or restart the daemon", store.account);
             AtRisk.because(code::STORE_TROUBLE, why, remedy)
         });
         let silence = trouble
-            .filter(|it| it.kind == FailureKind::Unavailable && !is_refusal(it))
-            .map(|it| &it.message);
+            .filter(|trouble| trouble.kind == FailureKind::Unavailable && !is_refusal(trouble))
+            .map(|trouble| &trouble.message);
         let left = UNLISTED_WAIT.saturating_sub(now.since(self.confirmed_at));
         let minutes = left.as_secs().div_ceil(60);
         let silence = match self
@@ -248,7 +260,9 @@ impl Snapshot {
                 "{} does not confirm the lock, and this host leads on the word of {}, with less than {minutes} minutes left{}",
                 store.name,
                 voters.join(", "),
-                silence.map(|it| format!(": {it}")).unwrap_or_default()
+                silence
+                    .map(|message| format!(": {message}"))
+                    .unwrap_or_default()
             )),
             None => silence.cloned(),
         };

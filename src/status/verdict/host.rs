@@ -61,7 +61,14 @@ pub(crate) fn reasons(daemon: &GroupReport) -> Vec<Reason> {
             ),
         );
     }
-    if let Some(lacking) = daemon.addresses.iter().find(|it| leads && !it.held) {
+    // A leader that withholds an address says why. To move the group would not help.
+    let mut reported = daemon.host_report.iter().flat_map(|report| &report.reasons);
+    let withholds = reported.any(|reason| reason.state == Down && reason.code == code::NO_ADDRESS);
+    if let Some(lacking) = daemon
+        .addresses
+        .iter()
+        .find(|address| leads && !withholds && !address.held)
+    {
         let what = format!(
             "it leads, but {} is not up on {}",
             lacking.address, lacking.interface
@@ -81,7 +88,7 @@ pub(crate) fn reasons(daemon: &GroupReport) -> Vec<Reason> {
             "the follower tries again by itself; its log has Hetzner's answers",
         );
     }
-    if let Some(unanswered) = &daemon.unanswered {
+    if let Some(unanswered) = daemon.unanswered.as_ref().filter(|_| !withholds) {
         let (what, remedy) = unanswered.words();
         let what = Since::Aside.time(&what, &whole_seconds(&unanswered.since));
         add(

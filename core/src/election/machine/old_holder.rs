@@ -4,13 +4,15 @@
 //! This is a second safeguard. It only puts requests off, so silence shortens no wait and proves nothing.
 //!
 //! A stranger with the address must not prevent a failover, so only the hosts that this process has met count. But a
-//! process that has just started may know them from an old copy of the keys, or not at all. For it, every machine counts.
+//! process that has just started may know them from an old copy of the keys, or not at all. For it, every machine counts,
+//! unless some addresses of the group are silent: see [`duplicates`](crate::vip::duplicates).
 
 use alloc::collections::VecDeque;
+use alloc::vec::Vec;
 use core::net::IpAddr;
 use core::time::Duration;
 
-use super::{Action, MachineContext};
+use super::{Action, Machine, MachineContext};
 use crate::election::candidate::GroupRead;
 use crate::election::lock::{FORCED, LockState};
 use crate::election::rules::Rule;
@@ -97,7 +99,22 @@ impl OldHolder {
     }
 }
 
+impl Machine {
+    /// Returns the hosts that this process has met, if a stranger with only some of the addresses is no answer to
+    /// [`Action::AskForHolder`]. The caller must then keep those addresses off.
+    #[doc(hidden)]
+    pub fn hosts_beside_duplicates(&self) -> Option<Vec<IpAddr>> {
+        (!self.core.fears_rival()).then(|| self.core.old_holder.hosts.clone().into())
+    }
+}
+
 impl MachineContext {
+    /// Returns whether the program that had the addresses before this group may still run on another machine.
+    fn fears_rival(&self) -> bool {
+        // A first leader that has given way to a stranger may have failed to say so in the key.
+        self.skips_wait() || self.has_only_heir_led() && !self.old_holder.is_forced
+    }
+
     /// Returns whether this host asks before it leads. The first leader of a key has a longer test of its own, unless it skips that.
     pub(super) fn asks_for_old_holder(&self) -> bool {
         self.params.options.asks_before_adding
@@ -115,11 +132,14 @@ impl MachineContext {
     /// Remembers the hosts in the last read of the group. Their entries may go before their addresses do.
     pub(super) fn meet_hosts(&mut self) {
         let group = &self.group;
-        let held = group.held_entries().filter_map(|it| it.contact);
-        let entered = held.chain(group.members.iter().map(|it| it.contact));
-        let listed = group.voters().into_iter().flat_map(|it| &it.voters.hosts);
-        let listed = listed.filter_map(|it| it.address);
-        for address in entered.map(|it| it.address).chain(listed) {
+        let held = group.held_entries().filter_map(|entry| entry.contact);
+        let entered = held.chain(group.members.iter().map(|member| member.contact));
+        let listed = group
+            .voters()
+            .into_iter()
+            .flat_map(|list| &list.voters.hosts);
+        let listed = listed.filter_map(|voter| voter.address);
+        for address in entered.map(|contact| contact.address).chain(listed) {
             self.old_holder.meet(address.ip());
         }
     }
@@ -197,13 +217,11 @@ impl MachineContext {
     pub(super) fn ask_for_old_holder(&mut self, now: Timestamp) {
         // The driver has one question under way at a time.
         self.first_leader.cancel_probe();
-        // A first leader that has given way to a stranger may have failed to say so in the key.
-        let counts_all =
-            self.skips_wait() || self.has_only_heir_led() && !self.old_holder.is_forced;
+        let counts_all = self.fears_rival();
         let own = &mut self.old_holder;
         own.asking = Some(now);
         // Without heartbeats, no host publishes an address.
-        let here = self.contact.map(|it| it.address.ip());
+        let here = self.contact.map(|contact| contact.address.ip());
         let knows_others = own.knows_group && own.hosts.iter().any(|host| Some(*host) != here);
         self.actions.push(Action::AskForHolder {
             hosts: (!counts_all && (knows_others || own.is_forced))

@@ -1,0 +1,89 @@
+//! Driver: asks, for the VIP task of a leader with several addresses, which of them other machines have.
+//! [`vip_core::vip::duplicates`] has the argument.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+use tokio::task::JoinSet;
+use tracing::warn;
+use vip_base::lock::lock;
+use vip_core::vip::duplicates::{REPEATS, Reply};
+
+use crate::config::Group;
+use crate::status::counters::AddressCounters;
+use crate::status::mistakes::{IF_WITHHELD, withheld};
+use crate::vip::old_holder::HolderSearch;
+
+pub(crate) struct DuplicateWatch {
+    search: Arc<HolderSearch>,
+    group: Arc<Group>,
+    counters: Arc<AddressCounters>,
+    lock_delay: Duration,
+    /// That of the elections. On the thread of the VIP tasks, a wait for the kernel would pass for silence.
+    runtime: Handle,
+    question: JoinSet<Vec<(IpAddr, Reply)>>,
+}
+
+impl DuplicateWatch {
+    /// Its questions run on the current tokio runtime.
+    pub(crate) fn new(
+        search: Arc<HolderSearch>,
+        group: Arc<Group>,
+        counters: Arc<AddressCounters>,
+        lock_delay: Duration,
+    ) -> Self {
+        Self {
+            search,
+            group,
+            counters,
+            lock_delay,
+            runtime: Handle::current(),
+            question: JoinSet::new(),
+        }
+    }
+
+    /// Keeps a question under way for as long as this host leads and may not add every address.
+    pub(super) fn follow(&mut self, leads: bool) {
+        let mut duplicates = lock(&self.counters.duplicates);
+        if !leads {
+            duplicates.end_tenure();
+            self.question = JoinSet::new();
+            return;
+        }
+        let is_first = !duplicates.has_asked();
+        let vips = self.group.vips.iter();
+        let open = vips.filter(|vip| is_first || duplicates.withholds(vip.address).is_some());
+        let open = Vec::from_iter(open.cloned());
+        if open.is_empty() || !self.question.is_empty() {
+            return;
+        }
+        let (search, pause) = (Arc::clone(&self.search), self.lock_delay / REPEATS);
+        let asking = async move {
+            match is_first {
+                true => search.survey(&open, &[], None).await.1,
+                false => search.survey_slowly(&open, pause).await,
+            }
+        };
+        self.question.spawn_on(asking, &self.runtime);
+    }
+
+    /// Waits for the end of a question. Cancel safe.
+    pub(super) async fn replies(&mut self) -> Option<Vec<(IpAddr, Reply)>> {
+        Some(self.question.join_next().await?.unwrap_or_default())
+    }
+
+    /// Records the replies, and logs what is withheld from now on.
+    pub(super) fn record(&self, replies: &[(IpAddr, Reply)], lacking: &[IpAddr]) {
+        let mut duplicates = lock(&self.counters.duplicates);
+        let before = Vec::from_iter(lacking.iter().map(|address| duplicates.withholds(*address)));
+        duplicates.while_leading(replies, lacking);
+        for (address, before) in lacking.iter().zip(before) {
+            if let (None, Some(occupant)) = (before, duplicates.withholds(*address)) {
+                let what = withheld(*address, occupant);
+                warn!(group = self.group.name(), "{what}; {IF_WITHHELD}");
+            }
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Tests of a group of nine addresses, one more than a question covers, of which another machine has some.
+
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use libtest_mimic::Trial;
+use vip_lab::cluster::{Cluster, Program, Setup};
+
+use crate::DAEMON;
+use crate::failover::{LIMIT, Outcome, run};
+
+const FILE: &str = "ip: 10.77.0.200/24
+interface: eth0
+trigger-key: service/demo/leader
+trigger-value: {host}
+dcs-type: consul
+vip-elector:
+  manage-vip: true
+  addresses: [10.77.0.201, 10.77.0.202, 10.77.0.203, 10.77.0.204, 10.77.0.205, 10.77.0.206, 10.77.0.207, 10.77.0.208]
+";
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let name = "every_leader_leaves_out_a_duplicate_until_it_is_gone";
+    vec![Trial::test(name, || {
+        let daemon = Program::new(DAEMON).args(["--config={directory}/nine.yml"]);
+        let setup = Setup::new().servers(1).store_apart().daemon(daemon);
+        Ok(setup.file("nine.yml", FILE).run(beside_printer)?)
+    })]
+}
+
+fn beside_printer(cluster: &mut Cluster, first: &str) -> Outcome {
+    let others = Vec::from_iter(cluster.others(first).map(|host| host.name().to_owned()));
+    let (second, printer) = (&others[0], &others[1]);
+    for host in [printer, second, first] {
+        cluster.stop_daemon(host)?;
+    }
+    cluster.renumber(printer, [10, 77, 0, 77].into())?;
+    set(cluster, printer, "add", "18")?;
+    let link = ip(cluster, printer, "-brief link show eth0")?;
+    let mac = link.split_whitespace().nth(2).ok_or("no MAC")?;
+    let named = format!("10.77.0.201 is not added, because the machine with the MAC {mac}");
+
+    cluster.start_daemon(first)?;
+    until_has(cluster, first, "0234567")?;
+    cluster.start_daemon(second)?;
+    for host in [first, second] {
+        until_says(cluster, host, "--check", &named)?;
+    }
+    until_says(cluster, first, "--json", "\"lock-delay-ms\": 850")?;
+
+    // A handover, and then the restart of a leader.
+    cluster.stop_daemon(first)?;
+    until_has(cluster, second, "0234567")?;
+    cluster.kill_daemon(second)?;
+    let from = cluster.host(second)?.log().len();
+    cluster.start_daemon(second)?;
+    cluster.host(second)?.log().wait_for(&named, from, LIMIT)?;
+    until_has(cluster, second, "0234567")?;
+
+    let removed = Instant::now();
+    set(cluster, printer, "delete", "1")?;
+    until_has(cluster, second, "01234567")?;
+    assert!(removed.elapsed() >= Duration::from_secs(3));
+
+    // With all that is asked, it may be an old holder, even if only one address replies to pings.
+    cluster.stop_daemon(second)?;
+    set(cluster, printer, "add", "01234567")?;
+    ip(
+        cluster,
+        printer,
+        "rule add priority 1 from 10.77.0.200 lookup main",
+    )?;
+    ip(
+        cluster,
+        printer,
+        "rule add priority 2 from 10.77.0.192/27 ipproto 1 blackhole",
+    )?;
+    cluster.start_daemon(second)?;
+    until_says(cluster, second, "--check", "the address is still in use")?;
+    until_has(cluster, second, "")
+}
+
+fn ip(cluster: &Cluster, host: &str, words: &str) -> Outcome<String> {
+    let words = Vec::from_iter(words.split(' '));
+    Ok(cluster.host(host)?.namespace().ip(&words)?)
+}
+
+/// Adds or deletes the addresses with these last digits.
+fn set(cluster: &Cluster, host: &str, verb: &str, digits: &str) -> Outcome {
+    for digit in digits.chars() {
+        ip(
+            cluster,
+            host,
+            &format!("address {verb} 10.77.0.20{digit}/32 dev eth0"),
+        )?;
+    }
+    Ok(())
+}
+
+/// Waits until a host has the addresses with these last digits. It must have no other meanwhile.
+fn until_has(cluster: &Cluster, host: &str, digits: &str) -> Outcome {
+    until(|| {
+        let shown = ip(cluster, host, "-brief address show eth0")?;
+        let has = |digit: &char| shown.contains(&format!("10.77.0.20{digit}/"));
+        let held = String::from_iter(('0'..='8').filter(has));
+        assert!(held.chars().all(|digit| digits.contains(digit)), "{shown}");
+        Ok((held == digits, shown))
+    })
+}
+
+fn until_says(cluster: &Cluster, host: &str, flag: &str, words: &str) -> Outcome {
+    until(|| {
+        let (_, said) = run(cluster, host, &["status", flag])?;
+        Ok((said.contains(words), said))
+    })
+}
+
+fn until(look: impl Fn() -> Outcome<(bool, String)>) -> Outcome {
+    let end = Instant::now() + LIMIT;
+    loop {
+        match look()? {
+            (true, _) => return Ok(()),
+            (false, seen) if Instant::now() > end => return Err(seen.into()),
+            (false, _) => sleep(Duration::from_millis(200)),
+        }
+    }
+}
