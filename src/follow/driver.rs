@@ -51,12 +51,18 @@ pub(crate) struct Environment {
     pub(crate) snapshot_tx: watch::Sender<Snapshot>,
 }
 
+/// What a request has found beside its event.
+enum Detail {
+    ReadFailed(Failure),
+    FailsafeActive { sent: Timestamp },
+}
+
 struct Driver {
     machine: Machine,
     world: Environment,
     reporter: Reporter,
-    /// The requests under way. A read that has failed says why.
-    requests: FuturesUnordered<BoxFuture<'static, (Event, Option<Failure>)>>,
+    /// The requests under way.
+    requests: FuturesUnordered<BoxFuture<'static, (Event, Option<Detail>)>>,
     greet_at: Timestamp,
     /// What the machine was last told.
     told_cluster: Option<Arc<Cluster>>,
@@ -124,7 +130,13 @@ impl Driver {
                 reporter.address = Some(report);
                 return Some(Event::Vip { version, held });
             }
-            Some((event, failure)) = requests.next() => {
+            Some((event, detail)) = requests.next() => {
+                let mut failure = None;
+                match detail {
+                    Some(Detail::ReadFailed(cause)) => failure = Some(cause),
+                    Some(Detail::FailsafeActive { sent }) => machine.note_failsafe(sent),
+                    None => {}
+                }
                 if let Event::Read { sent, .. } = event {
                     count(&world.snapshot_tx, world.clock.now().since(sent), failure.as_ref());
                     reporter.read_ended(sent, failure);
@@ -193,7 +205,11 @@ impl Driver {
         let mut state =
             self.reporter
                 .report(now, &self.machine, &cluster, self.world.peers.as_ref());
-        state.status.address_answers = self.world.answers.as_mut().and_then(|it| it.check(&state));
+        state.status.address_answers = self
+            .world
+            .answers
+            .as_mut()
+            .and_then(|answers| answers.check(&state));
         let at = self.world.clock.time_of_day();
         self.world
             .snapshot_tx
@@ -205,11 +221,12 @@ impl Driver {
     fn news(&mut self, source: &Source, cluster: &Arc<Cluster>) -> Vec<Event> {
         let (mut news, network) = (Vec::new(), self.world.network.as_ref());
         if self.machine.vip_order().target == VipTarget::Kept
-            && network.is_some_and(|it| it.is_muted())
+            && network.is_some_and(|network| network.is_muted())
         {
             news.push(Event::GiveUp);
         }
-        let has_fence = self.reporter.address.is_some() && network.is_some_and(|it| it.has_fence());
+        let has_fence =
+            self.reporter.address.is_some() && network.is_some_and(|network| network.has_fence());
         if std::mem::replace(&mut self.told_fence, has_fence) != has_fence {
             news.push(Event::Fence(has_fence));
         }
@@ -217,7 +234,7 @@ impl Driver {
             self.world
                 .peers
                 .as_mut()
-                .and_then(|it| it.released.take())
+                .and_then(|peers| peers.released.take())
                 .map(Event::Released),
         );
         let told = self.told_cluster.replace(Arc::clone(cluster));
@@ -281,13 +298,17 @@ impl Driver {
                         false => source.read_without(&cluster, &unable).await,
                     };
                     let seen = read.as_ref().ok().cloned();
-                    (Event::Read { sent, seen }, read.err())
+                    (
+                        Event::Read { sent, seen },
+                        read.err().map(Detail::ReadFailed),
+                    )
                 }
                 .boxed()
             }
             (Action::AskPatroni, _) => async move {
-                let answer = source.ask_own(&cluster).await;
-                (Event::Patroni { sent, answer }, None)
+                let (answer, is_failsafe) = source.ask_own(&cluster).await.unzip();
+                let detail = (is_failsafe == Some(true)).then_some(Detail::FailsafeActive { sent });
+                (Event::Patroni { sent, answer }, detail)
             }
             .boxed(),
             (Action::AskMember(id), _) => async move {
@@ -301,7 +322,7 @@ impl Driver {
                 };
                 let hosts = cluster
                     .known()
-                    .flat_map(|(_, it)| it.addresses.iter().chain(&it.database));
+                    .flat_map(|(_, member)| member.addresses.iter().chain(&member.database));
                 // Between replicas, this is the only safeguard.
                 let members_only =
                     (members_only || self.knows_members) && !source.settings().is_for_replicas;

@@ -78,8 +78,8 @@ impl Source {
             (
                 member.0.clone(),
                 status
-                    .map(|it| it.answer.status.to_string() == wanted)
-                    .map_err(|it| it.message),
+                    .map(|status| status.answer.status.to_string() == wanted)
+                    .map_err(|failure| failure.message),
             )
         });
         Patroni {
@@ -135,7 +135,7 @@ impl Source {
                     .members
                     .get(&self.value)
                     .filter(|_| cluster.own_status().is_none());
-                match member.and_then(|it| elsewhere(&it.addresses)) {
+                match member.and_then(|member| elsewhere(&member.addresses)) {
                     None => Ok(Seen::Own { index: key.index }),
                     Some(address) => Err(refused(format!(
                         "trigger-value is {}, and that member is at {address}, which is not this host; write this host's name, or name \
@@ -153,7 +153,11 @@ impl Source {
 
     /// Fails unless it is known who leads.
     pub(crate) async fn check_leader(&self, cluster: &Cluster) -> Result<(), String> {
-        match self.read(cluster).await.map_err(|it| it.message)? {
+        match self
+            .read(cluster)
+            .await
+            .map_err(|failure| failure.message)?
+        {
             Seen::Own { .. } | Seen::Other(_) => Ok(()),
             Seen::Vacant if cluster.is_elsewhere() => Err(NOT_IN_V3.to_owned()),
             Seen::Vacant => Err(
@@ -181,23 +185,17 @@ impl Source {
         })
     }
 
-    /// Asks this host's Patroni whether it leads.
-    pub(super) async fn ask_own(&self, cluster: &Cluster) -> Option<Answer> {
-        Some(
-            self.ask(
-                cluster
-                    .own_api
-                    .as_ref()
-                    .filter(|_| !self.follow.is_for_replicas),
-                "/leader",
-            )
-            .await
-            .ok()?
-            .answer,
-        )
+    /// Asks this host's Patroni whether it leads, and whether its failsafe mode is active.
+    pub(super) async fn ask_own(&self, cluster: &Cluster) -> Option<(Answer, bool)> {
+        let api = cluster
+            .own_api
+            .as_ref()
+            .filter(|_| !self.follow.is_for_replicas);
+        let (status, is_failsafe) = self.ask_with_failsafe(api, "/leader").await.ok()?;
+        Some((status.answer, is_failsafe))
     }
 
-    /// Asks another member's Patroni the same.
+    /// Asks another member's Patroni whether it leads.
     pub(super) async fn ask_other(&self, cluster: &Cluster, id: PeerId) -> Option<Answer> {
         let member = cluster.find(id).filter(|_| !self.follow.is_for_replicas)?;
         Some(
@@ -229,7 +227,8 @@ impl Source {
                 .others()
                 .filter(|(name, _)| Some(*name) < cluster.name.as_ref() && !unable.contains(name))
         };
-        let answers = join_all(earlier().map(|it| self.ask_member(cluster, it, &self.key))).await;
+        let answers =
+            join_all(earlier().map(|member| self.ask_member(cluster, member, &self.key))).await;
         let mut silent = None;
         for ((name, _), answer) in earlier().zip(answers) {
             match answer {
@@ -266,13 +265,24 @@ impl Source {
     }
 
     async fn ask(&self, api: Option<&Url>, path: &str) -> Result<Status, Failure> {
+        Ok(self.ask_with_failsafe(api, path).await?.0)
+    }
+
+    async fn ask_with_failsafe(
+        &self,
+        api: Option<&Url>,
+        path: &str,
+    ) -> Result<(Status, bool), Failure> {
         let api = api.ok_or_else(|| {
             unavailable("it is not known where Patroni's API is; set patroni-url".to_owned())
         })?;
-        let status = self.api.status(api, path, self.timeout()).await?;
+        let (status, is_failsafe) = self
+            .api
+            .status_with_failsafe(api, path, self.timeout())
+            .await?;
         let is_in = |prefix| format!("/{prefix}/").contains(&format!("/{}/", status.scope));
         match self.prefix().is_none_or(is_in) {
-            true => Ok(status),
+            true => Ok((status, is_failsafe)),
             false => Err(unavailable(format!(
                 "the Patroni at {api} has the scope {}, which is not in trigger-key; check that, or set patroni-url",
                 status.scope

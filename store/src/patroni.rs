@@ -66,7 +66,10 @@ impl Api {
                 // Patroni closes each connection. One that a proxy keeps open could only go bad.
                 .pool_max_idle_per_host(0)
                 .dns_resolver(names.clone());
-            Ok((builder.build().map_err(|it| innermost(&it))?, certificates))
+            Ok((
+                builder.build().map_err(|error| innermost(&error))?,
+                certificates,
+            ))
         });
         Self { names, client }
     }
@@ -84,7 +87,7 @@ impl Api {
             .into_iter()
             .flatten()
             .flatten()
-            .map(|it| it.ip())
+            .map(|address| address.ip())
             .collect()
     }
 
@@ -96,6 +99,18 @@ impl Api {
         timeout: Duration,
     ) -> Result<Status, Failure> {
         self.get(base, path, timeout, Status::parse).await
+    }
+
+    /// Does the same, and also returns whether failsafe mode is active.
+    #[doc(hidden)]
+    pub async fn status_with_failsafe(
+        &self,
+        base: &Url,
+        path: &str,
+        timeout: Duration,
+    ) -> Result<(Status, bool), Failure> {
+        self.get(base, path, timeout, Status::parse_with_failsafe)
+            .await
     }
 
     /// Asks for the members. The answer may come from a cache, and takes one of Patroni's threads while the store is silent.

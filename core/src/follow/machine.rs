@@ -53,6 +53,8 @@ pub struct Machine {
     peers: Peers,
     /// When this host's Patroni was last asked, and its answer.
     own_patroni: (Timestamp, Option<Answer>),
+    /// When it was asked for the last answer in which its failsafe mode was active.
+    failsafe_at: Option<Timestamp>,
     /// The newest answered read, and when it was sent.
     seen: Option<(Timestamp, Seen)>,
     /// Whether a lease has run out since that read, without having been left.
@@ -88,6 +90,7 @@ impl Machine {
             abilities: Abilities::default(),
             peers: Peers::new(terms, random),
             own_patroni: (Timestamp::ZERO, None),
+            failsafe_at: None,
             seen: None,
             has_run_out: false,
             order: VipOrder::first(VipTarget::Kept),
@@ -124,7 +127,13 @@ impl Machine {
         self.peers
             .all
             .get(&id)
-            .is_some_and(|it| self.peers.counts(it))
+            .is_some_and(|peer| self.peers.counts(peer))
+    }
+
+    /// Adds to the coming [`Event::Patroni`] with this `sent` that its answer has `failsafe_mode_is_active`.
+    #[doc(hidden)]
+    pub const fn note_failsafe(&mut self, sent: Timestamp) {
+        self.failsafe_at = Some(sent);
     }
 
     /// Handles an event. The lease is compared with the clock first, because the process may have been frozen.
@@ -149,7 +158,7 @@ impl Machine {
             self.actions.push(Action::Notify);
         }
         self.update_order();
-        self.hand_over();
+        self.hand_over(now);
         self.peers.update(now, self.own(now));
         self.send_what_is_due(now);
         core::mem::take(&mut self.actions)
@@ -221,7 +230,7 @@ impl Machine {
                     peer.hear_patroni(&self.terms, now, sent, answer);
                 }
                 // Its follower may know nothing of this host, and then waits for no more than D from its own 200.
-                if answer.is_some_and(|it| it.says_yes())
+                if answer.is_some_and(|answer| answer.says_yes())
                     && self.is_on_word()
                     && self.terms.keeps(Rule::RivalEndsWord)
                 {
@@ -238,7 +247,8 @@ impl Machine {
             Event::Roster(roster) => self.peers.list(now, &roster),
             Event::Heard(id, beat) => {
                 let reply = self.peers.hear(now, id, &beat);
-                self.actions.extend(reply.map(|it| Action::Send(id, it)));
+                self.actions
+                    .extend(reply.map(|reply| Action::Send(id, reply)));
             }
             Event::Released(id) => {
                 if let Some(peer) = self.peers.all.get_mut(&id) {
@@ -249,8 +259,8 @@ impl Machine {
             Event::GiveUp => self.leave(),
             Event::Members { sent, own, others } => {
                 self.requests.members.is_open = false;
-                let denies = |other: &Option<Answer>| other.is_some_and(|it| it.says_no());
-                if own.is_some_and(|it| it.says_yes()) && others.iter().all(denies) {
+                let denies = |other: &Option<Answer>| other.is_some_and(|answer| answer.says_no());
+                if own.is_some_and(|answer| answer.says_yes()) && others.iter().all(denies) {
                     self.prolong(now, sent);
                 }
             }
@@ -368,14 +378,14 @@ impl Machine {
         }
         let answers = |until| wait.proven <= until;
         self.peers.end(wait.span()?.from, wait.has_key(), |peer| {
-            peer.said.idle.is_some_and(|it| answers(it.to))
+            peer.said.idle.is_some_and(|idle| answers(idle.to))
         })
     }
 
     fn hear_own_patroni(&mut self, now: Timestamp, sent: Timestamp, answer: Option<Answer>) {
         let is_vacant = self.seen() == Some(&Seen::Vacant);
         // In pause, Patroni may be stopped while its PostgreSQL goes on.
-        let is_primary = |was| answer.map_or(self.is_paused && was, |it| it.is_primary);
+        let is_primary = |was| answer.map_or(self.is_paused && was, |answer| answer.is_primary);
         match &mut self.state {
             State::Waiting(wait) if wait.has_key() || is_primary(true) => {
                 wait.hear_own_patroni(now, sent, answer)
@@ -388,7 +398,8 @@ impl Machine {
 
     fn prolong_by_word(&mut self, now: Timestamp) {
         let (sent, answer) = self.own_patroni;
-        if let Some(from) = self.peers.word(sent, answer) {
+        let is_failsafe = self.terms.source == Source::Key && self.failsafe_at == Some(sent);
+        if let Some(from) = self.peers.word(sent, answer, is_failsafe) {
             self.prolong(now, from);
         }
     }
@@ -477,9 +488,14 @@ impl Machine {
         }
     }
 
-    fn hand_over(&mut self) {
-        // The asker knows of its lock before this host's Patroni does.
-        if matches!(&self.state, State::Holding(it) if !it.is_up && it.asker.is_some()) {
+    fn hand_over(&mut self, now: Timestamp) {
+        // The asker knows of its lock before this host's Patroni does, and a stopped Patroni never tells. A silent store is
+        // no reason: an old question would then cost the address until the store is back.
+        let is_patroni_silent = self.terms.source == Source::Patroni && self.late_at() <= now;
+        if let State::Holding(tenure) = &self.state
+            && tenure.asker.is_some()
+            && (!tenure.is_up || is_patroni_silent)
+        {
             self.leave();
         }
         let is_off = self.is_off || !self.terms.keeps(Rule::HandoverAfterAddressOff);
@@ -508,7 +524,7 @@ impl Machine {
             self.is_off = false;
         }
         self.order.target = target;
-        if let Some(long) = self.lease().filter(|it| !it.terms().is_fenced()) {
+        if let Some(long) = self.lease().filter(|lease| !lease.terms().is_fenced()) {
             self.peers.long_until = self
                 .peers
                 .long_until
@@ -522,7 +538,7 @@ impl Machine {
             Some((sent, seen)) if *sent + self.terms.often() >= asked_at => {
                 (*sent, matches!(seen, Seen::Own { .. }))
             }
-            Some(_) | None => (asked_at, answer.is_some_and(|it| it.says_yes())),
+            Some(_) | None => (asked_at, answer.is_some_and(|answer| answer.says_yes())),
         };
         let is_off = self.is_off || !self.terms.keeps(Rule::IdleAfterAddressOff);
         Own {

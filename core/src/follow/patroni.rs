@@ -37,6 +37,11 @@ impl Answer {
         self.status == 503
     }
 
+    /// Returns whether this is a primary that knows of no leader, and has to take the key or step down.
+    pub(super) const fn is_primary_without_key(&self) -> bool {
+        self.says_no() && self.is_primary && self.is_unlocked && !self.is_paused
+    }
+
     /// Returns what the answer of this host's Patroni to a leader's path shows, if it shows anything.
     pub fn seen(&self) -> Option<Seen> {
         let is_primary = self.is_primary;

@@ -179,6 +179,23 @@ fn a_leader_gives_nothing_and_one_that_was_replaced_gives_once() {
     assert_eq!(bench.given(), [2, 2]);
 }
 
+#[test]
+fn a_holder_gives_way_when_its_patroni_is_silent_and_not_when_its_store_is() {
+    for (source, gives) in [(Source::Patroni, true), (Source::Key, false)] {
+        let mut bench = Bench::holder(source);
+        bench.step(Event::Asked(asker(1)));
+        bench.run(500, None, None);
+        assert!(bench.holds());
+        // A proof shows that the question was an old one.
+        bench.run(250, Some(OWN), None);
+        bench.run(1000, None, None);
+        assert!(bench.holds());
+        bench.step(Event::Asked(asker(2)));
+        assert_eq!(bench.holds(), !gives);
+        assert_eq!(bench.given(), Vec::from_iter(gives.then_some(2)));
+    }
+}
+
 /// Another replica may have begun its wait meanwhile.
 #[test]
 fn a_lease_that_has_seen_another_leader_does_not_come_back() {

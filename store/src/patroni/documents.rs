@@ -75,6 +75,11 @@ impl Written {
 
 impl Status {
     pub fn parse(status: u16, body: &[u8]) -> Option<Self> {
+        Self::parse_with_failsafe(status, body).map(|(status, _)| status)
+    }
+
+    /// Also returns whether failsafe mode is active.
+    pub(super) fn parse_with_failsafe(status: u16, body: &[u8]) -> Option<(Self, bool)> {
         #[derive(Deserialize)]
         struct Patroni {
             scope: String,
@@ -87,13 +92,14 @@ impl Status {
             role: Option<String>,
             pause: Option<bool>,
             cluster_unlocked: Option<bool>,
+            failsafe_mode_is_active: Option<bool>,
             postmaster_start_time: Option<String>,
         }
         let body: Body = serde_json::from_slice(body).ok()?;
         let mut run = DefaultHasher::new();
         body.postmaster_start_time.hash(&mut run);
         let is_running = body.state.as_deref() == Some("running");
-        Some(Self {
+        let status = Self {
             answer: Answer {
                 status,
                 is_primary: is_running && body.role.as_deref().is_some_and(leads),
@@ -102,8 +108,9 @@ impl Status {
                 run: run.finish(),
             },
             scope: name(body.patroni.scope.as_bytes()),
-            name: body.patroni.name.map(|it| name(it.as_bytes())),
-        })
+            name: body.patroni.name.map(|text| name(text.as_bytes())),
+        };
+        Some((status, body.failsafe_mode_is_active.unwrap_or_default()))
     }
 }
 
@@ -117,8 +124,11 @@ impl Cluster {
         let Body { members, pause } = serde_json::from_slice(body).ok()?;
         let named = |member: &Written| name(member.name.as_bytes());
         Some(Self {
-            leader: members.iter().find(|it| leads(&it.role)).map(named),
-            members: members.iter().map(|it| (named(it), it.member())).collect(),
+            leader: members.iter().find(|member| leads(&member.role)).map(named),
+            members: members
+                .iter()
+                .map(|member| (named(member), member.member()))
+                .collect(),
             is_paused: pause.unwrap_or_default(),
         })
     }
@@ -136,7 +146,7 @@ pub fn times(value: &[u8]) -> Option<Times> {
     let seconds = |key: &str, default: u16| {
         let written = config
             .get(key)
-            .and_then(|it| it.to_string().trim_matches('"').parse().ok());
+            .and_then(|value| value.to_string().trim_matches('"').parse().ok());
         Duration::from_secs(written.unwrap_or(default).into())
     };
     Some(Times::of(seconds("ttl", 30), seconds("loop_wait", 10)))
@@ -158,7 +168,7 @@ pub fn failsafe(value: &[u8]) -> Members {
     };
     members
         .iter()
-        .map(|(it, url)| (name(it.as_bytes()), member(url)))
+        .map(|(text, url)| (name(text.as_bytes()), member(url)))
         .collect()
 }
 
@@ -201,6 +211,15 @@ mod tests {
     }
 
     #[test]
+    fn failsafe_mode_is_active_only_if_patroni_says_so() {
+        for (key, is_active) in [("", false), (r#""failsafe_mode_is_active": true,"#, true)] {
+            let body = format!(r#"{{{key} "patroni": {{"scope": "pg"}}}}"#);
+            let parsed = Status::parse_with_failsafe(503, body.as_bytes());
+            assert_eq!(parsed.unwrap().1, is_active);
+        }
+    }
+
+    #[test]
     fn a_promotion_keeps_the_run_and_a_restart_does_not() {
         let run = |role: &str, start: &str| {
             let body = format!(
@@ -218,7 +237,7 @@ mod tests {
         let members = failsafe(br#"{"a": "https://a:8008/patroni", "b": "ftp://b/patroni", "c": "http://u:p@c/patroni"}"#);
         let urls: Vec<_> = members
             .values()
-            .map(|it| it.api.as_ref().map(Url::as_str))
+            .map(|member| member.api.as_ref().map(Url::as_str))
             .collect();
         assert_eq!(urls, [Some("https://a:8008/"), None, None]);
     }

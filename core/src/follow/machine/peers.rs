@@ -121,7 +121,7 @@ impl Peers {
         let peer = self
             .all
             .get_mut(&from)
-            .filter(|it| !is_own && !it.has_answered_later(beat))?;
+            .filter(|peer| !is_own && !peer.has_answered_later(beat))?;
         peer.present_at = now;
         if let Some(after) = after {
             peer.hear(
@@ -166,9 +166,9 @@ impl Peers {
             } else {
                 self.terms.often()
             };
-        let peers = self.all.iter().filter(|(_, it)| self.counts(it));
+        let peers = self.all.iter().filter(|(_, peer)| self.counts(peer));
         peers
-            .map(|(id, it)| (*id, self.heartbeat(now, it, false)))
+            .map(|(id, peer)| (*id, self.heartbeat(now, peer, false)))
             .collect()
     }
 
@@ -208,7 +208,7 @@ impl Peers {
 
     /// Returns whether a lease that counts from `sent` has to be short.
     pub(super) fn need_short_lease(&self, sent: Timestamp) -> bool {
-        let expects = |it: &Peer| sent <= it.owed.short_until && !self.covers(it, sent);
+        let expects = |peer: &Peer| sent <= peer.owed.short_until && !self.covers(peer, sent);
         match self.times {
             _ if !self.terms.keeps(Rule::ShortLeaseAsAnnounced) => false,
             Some(_) => self.all.values().any(expects),
@@ -231,30 +231,39 @@ impl Peers {
     }
 
     /// Returns from when a lease may count without the store, if this host's Patroni has given this answer to a question at `sent`.
-    pub(super) fn word(&self, sent: Timestamp, own: Option<Answer>) -> Option<Timestamp> {
+    /// `is_failsafe` says whether its failsafe mode was active then.
+    pub(super) fn word(
+        &self,
+        sent: Timestamp,
+        own: Option<Answer>,
+        is_failsafe: bool,
+    ) -> Option<Timestamp> {
         let (terms, since) = (&self.terms, sent.before(self.terms.lock_delay));
-        if !self.has_us || self.all.values().any(|it| it.has_led_since(since)) {
+        if !self.has_us || self.all.values().any(|peer| peer.has_led_since(since)) {
             return None;
         }
-        let listed = || self.all.values().filter(|it| it.is_listed);
-        let (own, covers) = (own.filter(Answer::says_yes), |it| self.covers(it, sent));
+        let listed = || self.all.values().filter(|peer| peer.is_listed);
+        let covers = |peer| self.covers(peer, sent);
+        // The others take any 503 for the end of their promises.
+        let says_yes = own.is_some_and(|answer| answer.says_yes());
         if self.all.values().any(covers)
             && (listed().all(covers) || !terms.keeps(Rule::EveryMemberPromises))
-            && (own.is_some() || !terms.keeps(Rule::PromiseNeedsOwnPatroni))
+            && (says_yes || !terms.keeps(Rule::PromiseNeedsOwnPatroni))
         {
             return Some(sent);
         }
+        // Failsafe mode ends when the 200 would have ended, had Patroni not seen that its key is gone.
+        let own =
+            own.filter(|answer| says_yes || is_failsafe && answer.is_primary_without_key())?;
         // In pause, a primary never steps down, and anybody may be promoted beside it.
-        if own?.is_paused
-            && listed().next().is_none()
-            && terms.keeps(Rule::PausedAloneProvesNothing)
+        if own.is_paused && listed().next().is_none() && terms.keeps(Rule::PausedAloneProvesNothing)
         {
             return None;
         }
         // A member that says 503 has not begun its wait, so that ends after a lease from this question.
         let lax = (!terms.keeps(Rule::EveryMemberDenies)).then_some(sent);
-        listed().try_fold(sent, |at, it| {
-            Some(at.min(it.denial.map(|it| it.to).or(lax)?))
+        listed().try_fold(sent, |at, peer| {
+            Some(at.min(peer.denial.map(|denial| denial.to).or(lax)?))
         })
     }
 
@@ -263,9 +272,9 @@ impl Peers {
         let idle_until = self
             .all
             .values()
-            .filter_map(|it| Some(it.said.idle?.to.min(wait.to)));
+            .filter_map(|peer| Some(peer.said.idle?.to.min(wait.to)));
         let is_free = |at: &Timestamp| {
-            self.end(wait.from, has_key, |it| it.is_idle_at(*at))
+            self.end(wait.from, has_key, |peer| peer.is_idle_at(*at))
                 .is_some_and(|end| end <= *at)
         };
         idle_until.chain([wait.to]).filter(is_free).max()
@@ -296,7 +305,7 @@ impl Peers {
         for peer in self
             .all
             .values()
-            .filter(|it| self.counts(it) && !is_idle(it))
+            .filter(|peer| self.counts(peer) && !is_idle(peer))
         {
             // Reads that show no key go on prolonging its lease.
             if !has_key && terms.keeps(Rule::NoKeyNeedsEveryFollower) {
@@ -311,9 +320,11 @@ impl Peers {
 
     /// Returns whether the holder has been silent for so long that Patroni is about to choose another.
     pub(super) fn expect_failover(&self, now: Timestamp) -> bool {
-        let is_due = |it: &Peer| {
-            it.owed.promised_until <= now + SHORT_LOCK_DELAY && now <= it.said.short_until
+        let is_due = |peer: &Peer| {
+            peer.owed.promised_until <= now + SHORT_LOCK_DELAY && now <= peer.said.short_until
         };
-        self.all.values().any(|it| it.said.has_lease && is_due(it))
+        self.all
+            .values()
+            .any(|peer| peer.said.has_lease && is_due(peer))
     }
 }

@@ -14,7 +14,7 @@ const LATE: u32 = 8;
 impl Machine {
     /// Returns when to call [`step`](Self::step) again without an event.
     pub fn deadline(&self, now: Timestamp) -> Option<Timestamp> {
-        let ends = [self.stops_at, self.lease().map(|it| it.end())];
+        let ends = [self.stops_at, self.lease().map(|lease| lease.end())];
         let ends = ends.into_iter().flatten().filter(|at| *at > now);
         let requests = self.planned(now).map(|(at, _)| at);
         ends.chain(requests).chain(self.peers.beat_at()).min()
@@ -121,8 +121,8 @@ impl Machine {
             .filter(|_| self.stops_at.is_none())
     }
 
-    /// Returns when the store counts as silent.
-    fn late_at(&self) -> Timestamp {
+    /// Returns when the source counts as silent.
+    pub(super) fn late_at(&self) -> Timestamp {
         let due_at = self
             .seen
             .as_ref()
@@ -131,7 +131,7 @@ impl Machine {
             });
         let length = self
             .lease()
-            .map_or(SHORT_LOCK_DELAY, |it| it.terms().lock_delay());
+            .map_or(SHORT_LOCK_DELAY, |lease| lease.terms().lock_delay());
         due_at + length.min(LOCK_DELAY) / LATE
     }
 }

@@ -168,7 +168,10 @@ fn a_lone_primary_goes_on_without_the_store_unless_in_pause() {
         bench.run(
             5000,
             None,
-            says(200, true).map(|it| Answer { is_paused, ..it }),
+            says(200, true).map(|answer| Answer {
+                is_paused,
+                ..answer
+            }),
         );
         assert_eq!(bench.holds(), !is_paused);
     }
@@ -216,4 +219,38 @@ fn beside_a_follower_without_heartbeats_waits_and_leases_last_for_the_lock_delay
     bench.stand_by(20_000);
     bench.step(Event::Released(OTHER));
     assert_eq!(bench.wait(), 4000);
+}
+
+#[test]
+fn a_primary_that_takes_its_key_again_stays_while_failsafe_mode_lasts_and_the_other_denies() {
+    // Each case takes one condition away.
+    for case in [
+        "all is so",
+        "failsafe ends",
+        "demoted",
+        "replaced",
+        "paused",
+        "only a promise",
+    ] {
+        let answer = Some(Answer {
+            status: 503,
+            is_primary: case != "demoted",
+            is_unlocked: case != "replaced",
+            is_paused: case == "paused",
+            run: 0,
+        });
+        let mut bench = Bench::with_short_lease();
+        bench.hear(IDLE, 20, 0);
+        for round in 0..20 {
+            bench.now = bench.now + Duration::from_millis(250);
+            let (id, sent) = (OTHER, bench.now);
+            if round == 0 || case != "failsafe ends" {
+                bench.machine.note_failsafe(sent);
+            }
+            bench.step(Event::Patroni { sent, answer });
+            let answer = says(503, false).filter(|_| case != "only a promise");
+            bench.step(Event::Member { id, sent, answer });
+        }
+        assert_eq!(bench.holds(), case == "all is so", "{case}");
+    }
 }
