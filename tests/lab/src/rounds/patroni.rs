@@ -87,6 +87,10 @@ const OF_THE_REST: [Fault; 16] = [
 struct Tally {
     rounds: usize,
     moves: usize,
+    /// The rounds in which the store was away, no follower had a fault, and Patroni kept its primary.
+    store_outages: usize,
+    /// Those of them in which the address was removed all the same.
+    losses: usize,
     faults: BTreeMap<Fault, usize>,
 }
 
@@ -119,9 +123,12 @@ pub(crate) fn run(daemon: &std::path::Path, arguments: &Arguments) -> anyhow::Re
     let kept = logs::keep(&cluster, &format!("chaos-patroni-{seed}"))?;
     screen.plain(&format!("the logs: {}", kept.display()));
     let verdict = format!(
-        "build {build} with Patroni on {store}, seed {seed}: {} rounds, {} with a new primary; overlap {}; {}",
+        "build {build} with Patroni on {store}, seed {seed}: {} rounds, {} with a new primary; address lost in {} of {} \
+         outages of the store that Patroni rode out; overlap {}; {}",
         tally.rounds,
         tally.moves,
+        tally.losses,
+        tally.store_outages,
         milliseconds(overlap),
         if good { "passed" } else { "failed" }
     );
@@ -186,6 +193,18 @@ fn rounds(
         writer.wait_for(&next, Instant::now(), WRITE_LIMIT)?;
         tally.rounds += 1;
         tally.moves += usize::from(next != primary);
+        // Unlike the check above, this covers the store's return.
+        if first.is_none()
+            && second.stops_store()
+            && next == primary
+            && !cluster.has_demoted(&primary, start)?
+        {
+            tally.store_outages += 1;
+            if cluster.has_lost_an_address(start..Instant::now())? {
+                tally.losses += 1;
+                screen.bad(&format!("round {}: Patroni kept {primary} through {second:?}, and that lost the address", tally.rounds));
+            }
+        }
         primary = next;
         let overlap = cluster.breach(start..Instant::now())?;
         ensure!(
@@ -260,6 +279,10 @@ impl Fault {
         )
     }
 
+    fn stops_store(self) -> bool {
+        self.is_ridden_out() || matches!(self, Self::StoreFrozen | Self::StoreFrozenWithoutFailsafe)
+    }
+
     fn inject(self, cluster: &mut Cluster, host: &str, primary: &str) -> Result<(), Error> {
         match self {
             Self::FollowerFrozen => cluster.freeze_daemon(host),
@@ -275,8 +298,8 @@ impl Fault {
             Self::FollowerUpgraded => cluster.upgrade_daemon(host),
             Self::DatagramsDropped => cluster.cut_all_heartbeats(host),
             Self::Switchover => {
-                let replica = cluster.others(primary).find(|it| it.name() != host);
-                cluster.switch_primary(primary, replica.map_or(host, |it| it.name()))
+                let replica = cluster.others(primary).find(|other| other.name() != host);
+                cluster.switch_primary(primary, replica.map_or(host, |other| other.name()))
             }
             Self::SwitchoverInPause => {
                 cluster.configure_patroni(&json!({ "pause": true }))?;
