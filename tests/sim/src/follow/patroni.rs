@@ -3,7 +3,8 @@
 //! A member says 200 from when it has learnt that it has the key until it learns otherwise, gives up, or its ttl is over. It
 //! restarts PostgreSQL to demote it. Where followers read the key, nothing else is assumed: a leader that has lost the store
 //! may go on saying 200 beside the next one. In pause nobody is demoted, a primary without the store says 200 without end, and
-//! a replica takes the key only when it is told to.
+//! a replica takes the key only when it is told to. A leader in failsafe mode that finds its key gone says 503, and stays in that
+//! mode for the rest of its ttl.
 
 use std::time::Duration;
 
@@ -23,6 +24,7 @@ pub(super) struct Key {
 #[derive(Clone, Copy, Debug, Default)]
 struct Member {
     leads_until: Duration,
+    failsafe_until: Duration,
     is_primary: bool,
     is_unlocked: bool,
     run: u64,
@@ -70,12 +72,26 @@ impl Cluster {
     }
 
     pub(super) fn listed(&self) -> [bool; HOSTS] {
-        std::array::from_fn(|it| self.names.expire[it].is_some() || self.names.failsafe[it])
+        std::array::from_fn(|host| self.names.expire[host].is_some() || self.names.failsafe[host])
     }
 
     /// Returns whether a member thinks that it has the key.
     pub(super) fn has_lock(&self, now: Duration, host: usize) -> bool {
         now < self.members[host].leads_until
+    }
+
+    pub(super) fn is_in_failsafe(&self, now: Duration, host: usize) -> bool {
+        now < self.members[host].failsafe_until
+    }
+
+    /// Has the store return for just long enough to end its old keys, and to answer one read of this member.
+    pub(super) fn glimpse(&mut self, now: Duration, host: usize) {
+        self.expire(now);
+        let member = &mut self.members[host];
+        member.is_unlocked = self.key.is_none();
+        if self.key.is_none_or(|key| key.host != host) {
+            member.leads_until = Duration::ZERO;
+        }
     }
 
     pub(super) fn answer(&self, now: Duration, host: usize) -> Answer {
@@ -113,10 +129,10 @@ impl Cluster {
             .unwrap_or_default();
         self.key = key.map(|key| Key { expires, ..key });
         self.names = Names {
-            expire: names.expire.map(|it| it.and(Some(expires))),
+            expire: names.expire.map(|expiry| expiry.and(Some(expires))),
             ..names
         };
-        (self.leader, self.index) = key.map_or((self.leader, 0), |it| (it.host, it.index));
+        (self.leader, self.index) = key.map_or((self.leader, 0), |key| (key.host, key.index));
     }
 
     /// Has this member take the key when there is none, also in pause.
@@ -139,12 +155,13 @@ impl Cluster {
         member.lacks_store = !reach.store;
         if !reach.store {
             member.is_unlocked = true;
-            if now < member.leads_until
+            if now < member.leads_until.max(member.failsafe_until)
                 && schedule.failsafe
                 && reach.all_members
                 && !member.is_paused
             {
                 (member.leads_until, member.reached_store) = (now + schedule.ttl, now);
+                member.failsafe_until = member.leads_until;
             } else if now < member.leads_until
                 && now < member.reached_store + schedule.retry_timeout
             {
@@ -163,10 +180,11 @@ impl Cluster {
             Some(key) if key.host == host => {
                 key.expires = now + schedule.ttl;
                 (member.leads_until, member.is_primary) = (key.expires, true);
+                member.failsafe_until = Duration::ZERO;
                 self.names.failsafe = self
                     .names
                     .expire
-                    .map(|it| schedule.failsafe && it.is_some());
+                    .map(|expiry| schedule.failsafe && expiry.is_some());
             }
             Some(_) if member.is_paused => member.leads_until = Duration::ZERO,
             Some(_) => member.demote(),
@@ -206,6 +224,7 @@ impl Cluster {
     pub(super) fn kill(&mut self, host: usize, with_database: bool) {
         let member = &mut self.members[host];
         (member.leads_until, member.is_unlocked) = (Duration::ZERO, true);
+        member.failsafe_until = Duration::ZERO;
         if with_database {
             member.demote();
         }
@@ -216,5 +235,6 @@ impl Member {
     fn demote(&mut self) {
         self.run += u64::from(self.is_primary);
         (self.leads_until, self.is_primary) = (Duration::ZERO, false);
+        self.failsafe_until = Duration::ZERO;
     }
 }

@@ -9,7 +9,7 @@ use vip_core::follow::heartbeat::Times;
 use vip_core::follow::{LOCK_DELAY, Source};
 
 use super::HOSTS;
-use super::story::{AIMED, Goal, ORDINARY, Scene};
+use super::story::{AIMED, Goal, IN_FAILSAFE, ORDINARY, Scene};
 use crate::schedule::busy::{address_lifetime, has_busy_kernel, hold_time};
 
 /// When the first leader has the address at the latest.
@@ -49,10 +49,12 @@ pub enum Fault {
     UpgradeWithoutMemory,
     RtnlHeld,
     NftablesHeld,
+    /// Patroni gets one answer of the store, and its loop then waits for the next. Its API goes on answering.
+    LoopStalls,
 }
 
 impl Fault {
-    pub const ALL: [(Self, &'static str); 25] = [
+    pub const ALL: [(Self, &'static str); 26] = [
         (Self::Switchover, "switchover"),
         (Self::KeyDeleted, "key deleted"),
         (Self::Pause, "pause"),
@@ -84,6 +86,7 @@ impl Fault {
         ),
         (Self::RtnlHeld, "rtnl held"),
         (Self::NftablesHeld, "nftables held"),
+        (Self::LoopStalls, "patroni's loop stalls after a read"),
     ];
 
     pub(super) const fn name(self) -> &'static str {
@@ -142,11 +145,11 @@ impl Schedule {
         });
         let ttl = Duration::from_secs(draw.u64(4..=14));
         let released_of_four = [0, 0, 0, 0, 2, 3][draw.usize(..6)];
-        let mut it = Self {
+        let mut schedule = Self {
             seed,
             source,
             members: [1, 2, 2, 2, 2, 3, 3, 3, 3, 3, 3, 3][draw.usize(..12)],
-            has_fence: lock_delays.map(|it| match it == LOCK_DELAY {
+            has_fence: lock_delays.map(|delay| match delay == LOCK_DELAY {
                 true => draw.u8(..4) > 0,
                 false => !seed.is_multiple_of(4),
             }),
@@ -165,35 +168,46 @@ impl Schedule {
             strikes: Vec::new(),
         };
         match draw.u8(..16) {
-            0 => it.make_ordinary(&mut draw),
-            1 => it.add_random(&mut draw, 1..=1),
+            0 => schedule.make_ordinary(&mut draw),
+            1 => schedule.add_random(&mut draw, 1..=1),
             2..8 => {
                 let story = AIMED[draw.usize(..AIMED.len())];
                 // Most stories need promises that outlast a wait, and a leader that goes on without the store.
                 if draw.u8(..4) > 0 {
-                    (it.ttl, it.failsafe) = (Duration::from_secs(13), false);
-                    it.retry_timeout = if source == Source::Key {
-                        it.ttl * 3
+                    (schedule.ttl, schedule.failsafe) = (Duration::from_secs(13), false);
+                    schedule.retry_timeout = if source == Source::Key {
+                        schedule.ttl * 3
                     } else {
-                        it.ttl / 2
+                        schedule.ttl / 2
                     };
                 }
-                it.add_story(&mut draw, story);
+                schedule.add_story(&mut draw, story);
                 if draw.bool() {
-                    it.add_random(&mut draw, 1..=8);
+                    schedule.add_random(&mut draw, 1..=8);
                 }
             }
-            _ => it.add_random(&mut draw, 2..=24),
+            8 if source == Source::Key => {
+                (schedule.ttl, schedule.failsafe) = (Duration::from_secs(13), true);
+                let story = IN_FAILSAFE[draw.usize(..IN_FAILSAFE.len())];
+                schedule.add_story(&mut draw, story);
+                if draw.bool() {
+                    schedule.add_random(&mut draw, 1..=12);
+                }
+            }
+            _ => schedule.add_random(&mut draw, 2..=24),
         }
         if has_busy_kernel(seed) {
-            it.hold_locks(&mut draw);
+            schedule.hold_locks(&mut draw);
         }
-        it.strikes.sort_by_key(|it| it.at);
+        schedule.strikes.sort_by_key(|strike| strike.at);
         let mut numbers = 0..;
-        it.strikes
-            .retain(|_| numbers.next().is_some_and(|it| !without.contains(&it)));
-        it.goal.take_if(|_| !without.is_empty());
-        it
+        schedule.strikes.retain(|_| {
+            numbers
+                .next()
+                .is_some_and(|number| !without.contains(&number))
+        });
+        schedule.goal.take_if(|_| !without.is_empty());
+        schedule
     }
 
     fn make_ordinary(&mut self, draw: &mut Rng) {
@@ -203,8 +217,8 @@ impl Schedule {
         (self.lock_delays, self.is_released) = ([LOCK_DELAY; HOSTS], [false; HOSTS]);
         self.failsafe |= goal == Goal::StaysInFailsafe;
         self.has_fence[0] |= goal == Goal::Moves;
-        // A stopped Patroni is no source.
-        if goal == Goal::Returns {
+        // A stopped Patroni is no source, nor is one that waits for its key.
+        if goal == Goal::Returns || story.iter().any(|scene| scene.0 == Fault::LoopStalls) {
             self.source = Source::Key;
         }
         self.add_story(draw, story);

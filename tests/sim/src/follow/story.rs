@@ -32,16 +32,18 @@ const THROUGHOUT: Range<u64> = 55_000..56_000;
 
 /// Ordinary bad days, with a ttl of 30 s and no other fault.
 #[rustfmt::skip]
-pub(super) const ORDINARY: [(Goal, &[Scene]); 10] = [
+pub(super) const ORDINARY: [(Goal, &[Scene]); 12] = [
     (Goal::Stays, &[(HostDown, 1, SOON, 1000..60_000), (StoreSilent, 0, NOW, 5000..13_000)]),
     (Goal::Stays, &[(Upgrade, 0, SOON, RESTART)]),
     (Goal::StaysInFailsafe, &[(StoreSilent, 0, SOON, THROUGHOUT), (CutOff, 1, 0..45_000, 1000..9000)]),
     (Goal::StaysInFailsafe, &[(StoreSilent, 0, SOON, THROUGHOUT), (Upgrade, 0, 0..45_000, RESTART)]),
+    (Goal::StaysInFailsafe, &[(StoreSilent, 0, SOON, THROUGHOUT), (LoopStalls, 0, 31_000..50_000, 4000..10_000)]),
     (Goal::Returns, &maintenance((Upgrade, 0, 32_000..35_000, 1..5000))),
     (Goal::Returns, &maintenance((StoreSilent, 0, 32_000..35_000, 1000..8000))),
     (Goal::Moves, &[(HostDown, 0, SOON, 35_000..36_000)]),
     (Goal::Moves, &[(HostDown, 0, SOON, 35_000..36_000), (StoreSilent, 0, NOW, 1000..13_000)]),
     (Goal::MovesAfterLockDelay, &[(FollowerStopped, 0, SOON, 9000..9001), (Switchover, 1, 10..1500, NOW), (HostDown, 0, NOW, 9000..9001)]),
+    (Goal::IsHandedOver, &[(Switchover, 1, SOON, NOW), (PatroniKilled, 0, NOW, 9000..9001)]),
     (Goal::IsHandedOver, &[(PatroniKilled, 0, SOON, 35_000..36_000)]),
 ];
 
@@ -91,4 +93,15 @@ pub(super) const AIMED: &[&[Scene]] = &[
     &[(SlowRequests, 1, NOW, 9000..12_000), (DatagramsLate, 1, NOW, 9000..12_000), (Switchover, 1, SOON, NOW), (Switchover, 0, SOON, NOW), (Switchover, 1, 0..5000, NOW), (Switchover, 2, SOON, NOW)],
     &[(CutFromMembers, 0, NOW, 20_000..21_000), (SlowRequests, 1, 13_000..14_500, 900..1000), (Switchover, 1, 700..1000, NOW)],
     &[(DatagramsLost, 1, NOW, 12_000..15_000), (SlowRequests, 1, NOW, 4000..5000), (Switchover, 1, SOON, NOW), (FollowerFrozen, 1, 1500..2500, 9000..14_000), (Switchover, 0, NOW, NOW)],
+];
+
+/// Stories of a primary in failsafe mode that finds its key gone, with a ttl of 13 s. Another member then gets the key.
+#[rustfmt::skip]
+pub(super) const IN_FAILSAFE: &[&[Scene]] = &[
+    // Only the members' Patronis tell the holder of it.
+    &[(StoreSilent, 0, NOW, 15_000..20_000), (FollowerCutFromStore, 0, NOW, LONG), (LoopStalls, 0, 14_000..15_000, 4000..20_000), (LoopStalls, 2, NOW, SOON), (DatagramsLost, 0, SOON, 0..12_000), (LoopStalls, 1, 0..5000, 0..5000)],
+    // The next leader's Patroni is silent, and its follower takes the primary's 503 for the end of its promise.
+    &[(StoreSilent, 0, NOW, 15_000..15_001), (FollowerCutFromStore, 0, NOW, LONG), (LoopStalls, 0, 14_000..14_001, 12_000..20_000), (LoopStalls, 2, NOW, 3000..4000), (DatagramsLost, 0, NOW, 12_000..13_000), (PatroniKilled, 1, 1000..1700, 9000..12_000)],
+    // The holder has not heard of that member, and failsafe mode is long over.
+    &[(PatroniKilled, 1, NOW, THROUGHOUT), (StoreSilent, 0, 19_000..20_000, 15_000..16_000), (CutFromStore, 0, NOW, THROUGHOUT), (LoopStalls, 0, 14_000..15_000, 40_000..41_000), (LoopStalls, 2, NOW, LONG), (CutFromMembers, 1, NOW, 40_000..41_000)],
 ];

@@ -134,7 +134,7 @@ pub(super) fn run(schedule: &Schedule, options: RunOptions, trace: Trace) -> End
     let violation = world.run();
     Ended::new(
         world.now,
-        violation.map(|it| (world.now, it)),
+        violation.map(|violation| (world.now, violation)),
         world.tally,
         world.trace,
     )
@@ -145,7 +145,7 @@ impl World<'_> {
         let strikes = &self.schedule.strikes;
         let end = strikes
             .iter()
-            .map(|it| it.at + it.lasts)
+            .map(|strike| strike.at + strike.lasts)
             .fold(SETTLED, Duration::max)
             + RECOVERY;
         self.agenda.push(end, Event::Check(Violation::NoHolder));
@@ -182,7 +182,7 @@ impl World<'_> {
     }
 
     fn handle(&mut self, event: Event) -> Option<Violation> {
-        let key = self.cluster.key.map(|it| it.host);
+        let key = self.cluster.key.map(|key| key.host);
         let may_be_cause = matches!(
             event,
             Event::Strike(_) | Event::Heal(..) | Event::Loop { .. }
@@ -211,7 +211,7 @@ impl World<'_> {
         if may_be_cause {
             self.note_causes();
         }
-        if key != self.cluster.key.map(|it| it.host) {
+        if key != self.cluster.key.map(|key| key.host) {
             self.key_changed();
         }
         None
@@ -220,8 +220,8 @@ impl World<'_> {
     fn check(&mut self) -> Option<Violation> {
         let has_lease = |host: usize| {
             let Host { clock, process, .. } = &self.hosts[host];
-            let lease = process.as_ref().and_then(|it| it.machine.lease());
-            self.has_address(host) || lease.is_some_and(|it| it.is_live(clock.read(self.now)))
+            let lease = process.as_ref().and_then(|process| process.machine.lease());
+            self.has_address(host) || lease.is_some_and(|lease| lease.is_live(clock.read(self.now)))
         };
         let mut hosts = (0..HOSTS).filter(|host| has_lease(*host));
         match (hosts.next(), hosts.next()) {
@@ -270,7 +270,7 @@ impl World<'_> {
                     .schedule
                     .strikes
                     .first()
-                    .is_none_or(|it| self.now < it.at))
+                    .is_none_or(|strike| self.now < strike.at))
     }
 
     fn strike(&mut self, number: usize) {
@@ -292,6 +292,9 @@ impl World<'_> {
         {
             self.cluster
                 .switch_over(self.now, (host + usize::from(host == leader)) % members);
+        }
+        if fault == Fault::LoopStalls && self.patroni_runs(host) {
+            self.cluster.glimpse(self.now, host);
         }
         if fault == Fault::Failover {
             self.cluster.fail_over(host, self.now + strike.lasts);
@@ -356,7 +359,7 @@ impl World<'_> {
         if self.store_runs() {
             self.cluster.expire(self.now);
         }
-        if !self.patroni_runs(host) {
+        if !self.patroni_runs(host) || self.has(host, Fault::LoopStalls) {
             return;
         }
         let reach = Reach {
@@ -434,14 +437,14 @@ impl World<'_> {
     fn patroni_runs(&self, host: usize) -> bool {
         ![Fault::HostDown, Fault::PatroniKilled, Fault::PatroniFrozen]
             .iter()
-            .any(|it| self.has(host, *it))
+            .any(|fault| self.has(host, *fault))
     }
 
     fn reaches(&self, host: usize, other: usize) -> bool {
         let is_cut = |host| {
             [Fault::CutOff, Fault::CutFromMembers, Fault::HostDown]
                 .iter()
-                .any(|it| self.has(host, *it))
+                .any(|fault| self.has(host, *fault))
         };
         host == other || !is_cut(host) && !is_cut(other)
     }

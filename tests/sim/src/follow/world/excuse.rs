@@ -18,6 +18,8 @@ pub(super) struct Causes {
     two_locks: Option<Duration>,
     /// Its Patroni said 200, and the other had the key.
     two_leaders: Option<Duration>,
+    /// Its Patroni said 200, or was within the ttl of a round of failsafe mode.
+    in_office: Option<Duration>,
     /// It could not ask the other's Patroni and act on the answer.
     apart: Option<Duration>,
     /// It prolonged its lease without the store; and did so by a list that lacks the other.
@@ -28,10 +30,10 @@ pub(super) struct Causes {
 impl World<'_> {
     pub(super) fn note_causes(&mut self) {
         let (now, members) = (self.now, self.schedule.members);
-        for (host, other) in
-            (0..members).flat_map(|host| (1..members).map(move |it| (host, (host + it) % members)))
+        for (host, other) in (0..members)
+            .flat_map(|host| (1..members).map(move |step| (host, (host + step) % members)))
         {
-            let mut it = self.hosts[host].causes[other];
+            let mut causes = self.hosts[host].causes[other];
             let note = |at: &mut Option<Duration>, is_so: bool| *at = is_so.then_some(now).or(*at);
             let hindrances = [
                 Fault::SlowRequests,
@@ -39,21 +41,25 @@ impl World<'_> {
                 Fault::FollowerKilled,
             ];
             note(
-                &mut it.two_locks,
+                &mut causes.two_locks,
                 self.cluster.has_lock(now, host) && self.cluster.has_lock(now, other),
             );
             note(
-                &mut it.two_leaders,
+                &mut causes.two_leaders,
                 self.cluster.answer(now, host).says_yes() && self.cluster.leader == other,
             );
             note(
-                &mut it.apart,
+                &mut causes.in_office,
+                self.cluster.answer(now, host).says_yes() || self.cluster.is_in_failsafe(now, host),
+            );
+            note(
+                &mut causes.apart,
                 !self.reaches(host, other)
                     || !self.patroni_runs(other)
-                    || hindrances.iter().any(|it| self.has(host, *it)),
+                    || hindrances.iter().any(|fault| self.has(host, *fault)),
             );
 
-            self.hosts[host].causes[other] = it;
+            self.hosts[host].causes[other] = causes;
         }
     }
 
@@ -77,18 +83,18 @@ impl World<'_> {
         // A ping comes before a lease, and a late add or an inherited lease may come after it.
         if [old, new]
             .iter()
-            .any(|it| self.hosts[*it].kernel.is_overdue(self.now))
+            .any(|host| self.hosts[*host].kernel.is_overdue(self.now))
         {
             return Some(("rtnl without a fence", "anything"));
         }
-        let it = self.hosts[old].causes[new];
+        let causes = self.hosts[old].causes[new];
         let lately = |at: Option<Duration>| at.is_some_and(|at| self.now <= at + LATELY);
-        let exception = if self.schedule.source == Source::Patroni && lately(it.two_locks) {
+        let exception = if self.schedule.source == Source::Patroni && lately(causes.two_locks) {
             "F1"
-        } else if lately(it.unlisted) {
+        } else if lately(causes.unlisted) && lately(causes.in_office) {
             "F2"
         } else if !self.knows(new, old)
-            && [it.two_leaders, it.apart, it.on_word]
+            && [causes.two_leaders, causes.apart, causes.on_word]
                 .into_iter()
                 .all(lately)
         {
@@ -99,7 +105,7 @@ impl World<'_> {
         let answers_since = self.hosts[old].kernel.answers_since(self.now);
         let hidden_by = if !self.schedule.pings_pass || self.hosts[new].is_released {
             "no ping"
-        } else if lately(it.apart) {
+        } else if lately(causes.apart) {
             "a partition"
         } else if answers_since.is_none_or(|since| self.now < since + Duration::from_secs(1)) {
             "an address being off"

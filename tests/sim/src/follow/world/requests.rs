@@ -76,8 +76,9 @@ impl World<'_> {
     /// Sends the hellos by which a follower without heartbeats is known. It is assumed that none is under way for so long that
     /// both its sender and its receiver are replaced meanwhile.
     pub(super) fn greet(&mut self, host: usize) {
-        let it = &self.hosts[host];
-        if !it.is_released || it.process.is_none() || self.has(host, Fault::FollowerFrozen) {
+        let sender = &self.hosts[host];
+        if !sender.is_released || sender.process.is_none() || self.has(host, Fault::FollowerFrozen)
+        {
             return;
         }
         for other in (0..HOSTS).filter(|other| *other != host) {
@@ -192,9 +193,16 @@ impl World<'_> {
         } else {
             follow::Event::Read {
                 sent,
-                seen: ask(host).and_then(|it| it.seen()),
+                seen: ask(host).and_then(|answer| answer.seen()),
             }
         };
+        if action == Action::AskPatroni
+            && self.cluster.is_in_failsafe(self.now, host)
+            && let Some(asker) = &mut self.hosts[host].process
+            && asker.number == process
+        {
+            asker.machine.note_failsafe(sent);
+        }
         self.agenda.push(
             at.min(times_out),
             Event::Deliver(host, Some(process), event),
