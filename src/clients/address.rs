@@ -1,6 +1,7 @@
 //! Pure: the clients of one address. Decides which connections to reset and when, and when to list
 //! and to end them.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -33,7 +34,7 @@ const LAST_LIST: Duration = Duration::from_millis(5);
 /// and would otherwise look for the address here.
 const END: Duration = Duration::from_millis(200);
 
-/// From how many holders lists are accepted at a time.
+/// Of how many holders lists are kept. The one that was heard longest ago makes room for another.
 const HOLDERS: usize = 3;
 
 /// How many clients are reset at a time, whatever the lists contain: as many as these holders may
@@ -235,15 +236,16 @@ impl Heard {
     /// the clients of the holders before it, so their lists are dropped. Until then it is not known
     /// who the last holder is, and all lists count.
     fn take(&mut self, now: Timestamp, part: Part) {
-        let by_it = |list: &List| list.head().is_some_and(|head| head.from == part.head.from);
-        let Some(known) = self.lists.iter().position(by_it) else {
-            if self.lists.len() < HOLDERS {
-                self.lists.push(List {
-                    newest: [(part.number, part)].into(),
-                    before: BTreeMap::new(),
-                    at: now,
-                });
-            }
+        let is_of_sender =
+            |list: &List| list.head().is_some_and(|head| head.from == part.head.from);
+        let Some(known) = self.lists.iter().position(is_of_sender) else {
+            self.lists.sort_by_key(|list| Reverse(list.at));
+            self.lists.truncate(HOLDERS - 1);
+            self.lists.push(List {
+                newest: [(part.number, part)].into(),
+                before: BTreeMap::new(),
+                at: now,
+            });
             return;
         };
         let last = self.lists[known].at;
@@ -257,7 +259,7 @@ impl Heard {
 
     /// Returns all connections, those of the last holder first, as far as that is known.
     fn connections(&mut self) -> impl Iterator<Item = Connection> + '_ {
-        self.lists.sort_by_key(|list| std::cmp::Reverse(list.at));
+        self.lists.sort_by_key(|list| Reverse(list.at));
         let lists = self.lists.iter();
         let parts = lists.flat_map(|list| list.newest.values().chain(list.before.values()));
         let own = self.own.iter().copied();

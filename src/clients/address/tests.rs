@@ -203,6 +203,17 @@ fn whoever_says_twice_that_it_holds_the_address_has_reset_the_clients_of_the_las
 }
 
 #[test]
+fn the_last_holder_is_heard_after_any_number_of_short_tenures() {
+    let mut address = away();
+    for holder in 1..=9 {
+        let parts = list(holder, 1, [holder.into()].into_iter());
+        hear_at(&mut address, at(holder.into()), parts);
+    }
+    address.announced(at(10));
+    assert_eq!(resets(&mut address, at(10)), (vec![9, 8, 7], vec![]));
+}
+
+#[test]
 fn clients_of_the_last_holder_come_first() {
     let mut address = away();
     hear_at(&mut address, at(0), list(1, 1, 1..2));
