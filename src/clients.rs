@@ -3,8 +3,8 @@
 //! A client that waits for an answer sends nothing, and so does not notice that the address has
 //! moved. It would wait until its keepalive or its retransmissions time out. Therefore:
 //!
-//! - The leader regularly tells the other hosts who is connected to its addresses, and once more
-//!   after it has given an address up.
+//! - The leader regularly tells the other hosts who is connected to its addresses. It sends a last
+//!   list when it has given an address up, and again when it learns that another host leads.
 //! - The host that takes an address makes these clients give up their connections, as soon as it
 //!   has announced the address.
 //! - The host that has lost an address to another one ends the connections that are left on it,

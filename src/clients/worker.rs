@@ -85,6 +85,8 @@ struct ListedAddress {
     listed: usize,
     /// The last list that was sent to the other hosts.
     last_sent: Option<SentList>,
+    /// Who was connected when the address left, until that has been sent a second time.
+    last_list: Vec<Connection>,
 }
 
 #[derive(Clone, Copy)]
@@ -145,12 +147,14 @@ impl Worker {
                         address: Address::new(now, ip.is_ipv6()),
                         listed: 0,
                         last_sent: None,
+                        last_list: Vec::new(),
                     });
                     place.group = group.clone();
                 }
             }
             Command::Announced(ip) => {
                 if let Some(place) = self.addresses.get_mut(&ip) {
+                    place.last_list = Vec::new();
                     let clients = place.address.announced(now);
                     if clients > 0 {
                         let group = &place.group.snapshot.borrow().about.group;
@@ -388,12 +392,15 @@ impl Worker {
                 found.push(one);
             }
         });
-        let mut trouble = listed.err();
+        let (mut sent, mut trouble) = (0, listed.err());
         for ip in addresses {
             let is_had = self.is_on_other_interfaces(*ip, 0);
             let Some(place) = self.addresses.get_mut(ip) else {
                 continue;
             };
+            // What has cost this host the address may also have kept its last list from the others.
+            let last_list = std::mem::take(&mut place.last_list);
+            sent = place.send_list(clock::now(), *ip, &last_list, sent);
             place.address.ended();
             if is_had {
                 continue;
@@ -452,7 +459,7 @@ impl ListedAddress {
         now: Timestamp,
         ip: IpAddr,
         mut connections: Vec<Connection>,
-        mut sent: usize,
+        sent: usize,
     ) -> usize {
         connections.sort_unstable();
         connections.dedup();
@@ -466,6 +473,22 @@ impl ListedAddress {
                 .clients_left
                 .fetch_add(as_u64(left), Ordering::Relaxed);
         }
+        let sent = self.send_list(now, ip, &connections, sent);
+        if is_last {
+            self.last_list.clone_from(&connections);
+            self.address.has_listed_last(now, connections);
+        }
+        sent
+    }
+
+    /// Sends a sorted list, unless the other hosts know it well enough. Counts datagrams like [`Self::tell`].
+    fn send_list(
+        &mut self,
+        now: Timestamp,
+        ip: IpAddr,
+        connections: &[Connection],
+        mut sent: usize,
+    ) -> usize {
         let audience = self.group.listeners.as_ref();
         let audience = audience.and_then(|audience| Some((audience, audience.now(now)?)));
         if let Some((audience, (from, hosts))) = audience {
@@ -480,14 +503,14 @@ impl ListedAddress {
             let is_known = last.is_some_and(|last| {
                 last.times >= TIMES && (connections.is_empty() || now.since(last.at) < REPEATED)
             });
-            if is_last || !is_known {
+            if self.address.stage() != Stage::Here || !is_known {
                 let head = Head {
                     from,
                     sequence: now.since_boot().as_micros().try_into().unwrap_or(u64::MAX),
                     group: self.group.id,
                     address: ip,
                 };
-                let parts = list::write(&head, &connections).unwrap_or_default();
+                let parts = list::write(&head, connections).unwrap_or_default();
                 debug!(
                     address = %ip,
                     connections = connections.len(),
@@ -512,9 +535,6 @@ impl ListedAddress {
                     at: now,
                 });
             }
-        }
-        if is_last {
-            self.address.has_listed_last(now, connections);
         }
         sent
     }

@@ -42,7 +42,30 @@ pub(crate) fn trials() -> Vec<Trial> {
             .run(published)
             .map_err(Failed::from)
     });
-    vec![follow, stay, forwarded]
+    let newest = Trial::test("a_living_leader_passes_on_its_newest_clients", || {
+        let program = Program::manager(DAEMON);
+        Setup::new()
+            .daemon(program)
+            .run(newest)
+            .map_err(Failed::from)
+    });
+    vec![follow, stay, forwarded, newest]
+}
+
+/// The clients connect just before the fault, so that hardly a regular list has them.
+fn newest(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
+    let mut leader = leader.to_owned();
+    for fault in [Fault::Partition, Fault::CheckFailure, Fault::Freeze] {
+        until_all_stand(cluster, &leader)?;
+        let clients = cluster.connect_clients(3, &leader)?;
+        let start = Instant::now();
+        cluster.inject(fault, &leader)?;
+        let answer = cluster.wait_for_successor(start, &leader, LIMIT)?;
+        cluster.repair(fault, &leader)?;
+        clients.wait_for(&answer.by, LIMIT)?;
+        leader = cluster.settle(LIMIT)?;
+    }
+    Ok(())
 }
 
 /// The server is in a container, so the host has no socket of the connection.
@@ -76,7 +99,7 @@ fn published(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> 
     client.set_read_timeout(Some(SOON))?;
     cluster.inject(Fault::Stop, leader)?;
     assert_eq!(
-        client.read(&mut [0]).map_err(|it| it.kind()),
+        client.read(&mut [0]).map_err(|error| error.kind()),
         Err(ErrorKind::ConnectionReset)
     );
     Ok(())
