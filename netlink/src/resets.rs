@@ -1,4 +1,4 @@
-//! Makes clients give up connections that this host does not know.
+//! Applier: makes clients give up connections that this host does not know.
 //!
 //! The client is sent the second packet (SYN/ACK) of a handshake that it has not begun. Its answer
 //! contains the current sequence numbers of its connection (RFC 5961, section 4.2). This host's
@@ -46,8 +46,8 @@ impl Resets {
             let flags = SockFlag::SOCK_CLOEXEC;
             let socket = socket(family, SockType::Raw, flags, SockProtocol::Tcp)?;
             drop_all_packets(&socket)?;
-            let patience = TimeVal::milliseconds(TIMEOUT_MS);
-            setsockopt(&socket, sockopt::SendTimeout, &patience)?;
+            let timeout = TimeVal::milliseconds(TIMEOUT_MS);
+            setsockopt(&socket, sockopt::SendTimeout, &timeout)?;
             Ok(socket)
         };
         open()
@@ -65,9 +65,24 @@ impl Resets {
     /// Returns [`Error::Refused`] if this host does not have the address, or has no route to the
     /// client.
     pub fn send(&self, server: SocketAddr, client: SocketAddr) -> Result<(), Error> {
+        self.send_through(None, server, client)
+    }
+
+    /// Does the same through the interface with this index. The routes of a VRF apply only if one of its interfaces is named.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::send`].
+    pub fn send_through(
+        &self,
+        interface: Option<u32>,
+        server: SocketAddr,
+        client: SocketAddr,
+    ) -> Result<(), Error> {
+        let interface = interface.unwrap_or(0);
         let sent = match (server.ip(), client.ip()) {
-            (IpAddr::V4(from), IpAddr::V4(to)) => self.send_v4(from, to, server, client),
-            (IpAddr::V6(from), IpAddr::V6(to)) => self.send_v6(from, to, server, client),
+            (IpAddr::V4(from), IpAddr::V4(to)) => self.send_v4(interface, from, to, server, client),
+            (IpAddr::V6(from), IpAddr::V6(to)) => self.send_v6(interface, from, to, server, client),
             (_, _) => Err(io::ErrorKind::InvalidInput.into()),
         };
         sent.map_err(|source| Error::refused(Operation::Reset(server, client), source))
@@ -75,6 +90,7 @@ impl Resets {
 
     fn send_v4(
         &self,
+        interface: u32,
         from: Ipv4Addr,
         to: Ipv4Addr,
         server: SocketAddr,
@@ -84,7 +100,7 @@ impl Resets {
             tcp::ipv4_checksum(&packet.to_immutable(), &from, &to)
         })?;
         let source = libc::in_pktinfo {
-            ipi_ifindex: 0,
+            ipi_ifindex: interface.try_into().map_err(io::Error::other)?,
             ipi_spec_dst: libc::in_addr {
                 s_addr: from.to_bits().to_be(),
             },
@@ -99,6 +115,7 @@ impl Resets {
 
     fn send_v6(
         &self,
+        interface: u32,
         from: Ipv6Addr,
         to: Ipv6Addr,
         server: SocketAddr,
@@ -111,7 +128,7 @@ impl Resets {
             ipi6_addr: libc::in6_addr {
                 s6_addr: from.octets(),
             },
-            ipi6_ifindex: 0,
+            ipi6_ifindex: interface,
         };
         let to = SockaddrIn6::from(SocketAddrV6::new(to, 0, 0, 0));
         let source = [ControlMessage::Ipv6PacketInfo(&source)];

@@ -290,11 +290,15 @@ impl Worker {
             let counters = Arc::clone(&snapshot.about.address_counters);
             drop(snapshot);
             let resets = &mut self.resets[usize::from(ip.is_ipv6())];
+            let interface = self
+                .netlink
+                .glance(|tables| vrf_port(tables, *ip))
+                .flatten();
             while sent < RESETS
                 && let Some((connection, first)) = place.address.next_reset(now)
             {
                 sent += 1;
-                let done = send(resets, *ip, connection);
+                let done = send(resets, interface, *ip, connection);
                 if first {
                     let counter = match done {
                         Ok(()) => &counters.clients_reset,
@@ -544,10 +548,27 @@ fn as_u64(count: usize) -> u64 {
     u64::try_from(count).unwrap_or(u64::MAX)
 }
 
-fn send(resets: &mut Option<Resets>, ip: IpAddr, connection: Connection) -> Result<(), Error> {
+/// Returns the interface that has an address, if it is in a VRF. Elsewhere, the routes choose the way to a client.
+fn vrf_port(tables: &Tables, ip: IpAddr) -> Option<u32> {
+    let ports = tables.links().filter(|link| link.table.is_some());
+    ports
+        .map(|link| link.index)
+        .find(|index| tables.at(*index, ip).next().is_some())
+}
+
+fn send(
+    resets: &mut Option<Resets>,
+    interface: Option<u32>,
+    ip: IpAddr,
+    connection: Connection,
+) -> Result<(), Error> {
     let resets = match resets {
         Some(resets) => resets,
         None => resets.insert(Resets::open(ip)?),
     };
-    resets.send(SocketAddr::new(ip, connection.port), connection.client)
+    resets.send_through(
+        interface,
+        SocketAddr::new(ip, connection.port),
+        connection.client,
+    )
 }

@@ -12,6 +12,7 @@ mod limits;
 mod links;
 mod mirror;
 mod monitor;
+mod vrf;
 mod world;
 
 use std::process::ExitCode;
@@ -111,6 +112,13 @@ fn main() -> ExitCode {
             "a_client_gives_up_what_nobody_knows_and_nothing_else",
             clients::given_up,
         ),
+        trial(
+            "an_address_in_a_vrf_is_muted_and_its_clients_are_reset",
+            vrf::muted_and_reset,
+        )
+        .with_kind("needs cargo lab --kernel")
+        // Only a guest is known to have the module.
+        .with_ignored_flag(!vip_lab::busy::may_hold_rtnl()),
         trial(
             "a_fenced_address_is_mute_when_its_lease_is_over",
             fence::ends,
