@@ -1,10 +1,13 @@
 //! Applier: reads this host's interfaces without waiting for rtnl, as `getifaddrs` does.
 
+use std::io;
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
 use nix::ifaddrs::getifaddrs;
 use nix::net::if_::InterfaceFlags;
-use vip_netlink::{Netlink, Tables};
+use tokio::net::TcpSocket;
+use vip_netlink::{Link, Netlink, Tables};
 
 /// The daemon's copy of the kernel's tables. Commands have none, and may wait.
 static NETLINK: OnceLock<Arc<Netlink>> = OnceLock::new();
@@ -20,6 +23,23 @@ pub(crate) async fn follow(netlink: Option<Arc<Netlink>>) {
 /// Returns `None` if only a listing can tell.
 pub(crate) fn glance<T>(read: impl FnOnce(&Tables) -> T) -> Option<T> {
     NETLINK.get()?.glance(read)
+}
+
+/// Opens a socket for a service behind an interface. It is bound to that interface only in a VRF, whose routes would not
+/// apply otherwise.
+pub(crate) fn tcp_socket(
+    service: SocketAddr,
+    interface: impl FnOnce(&Tables) -> Option<&Link>,
+) -> io::Result<TcpSocket> {
+    let socket = match service {
+        SocketAddr::V4(_) => TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+    };
+    let link = glance(|tables| interface(tables).cloned()).flatten();
+    if let Some(port) = link.filter(|link| link.table.is_some()) {
+        socket.bind_device(Some(port.name.as_bytes()))?;
+    }
+    Ok(socket)
 }
 
 /// Returns the flags of an interface, or of the one that has this label.

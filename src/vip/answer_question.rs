@@ -4,12 +4,12 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, SocketAddrV6};
 use std::time::Duration;
 
-use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout, timeout_at};
 use vip_core::vip::answer::Outcome;
 use vip_netlink::{Link, Netlink, Tables};
 
 use crate::config::Vip;
+use crate::interfaces::tcp_socket;
 use crate::peers::contact::{OwnAddress, same_network};
 use crate::status::verdict::network::Answerer;
 use crate::vip::announcement_queue::AnnouncementQueue;
@@ -73,7 +73,10 @@ pub(super) async fn connect(interface: u32, address: IpAddr, port: u16) -> Outco
         // The kernel uses the interface only for link-local addresses.
         IpAddr::V6(v6) => SocketAddrV6::new(v6, port, 0, interface).into(),
     };
-    let error = match timeout(WITHIN, TcpStream::connect(to)).await {
+    let Ok(socket) = tcp_socket(to, |tables| tables.link_at(interface)) else {
+        return Outcome::Unknown;
+    };
+    let error = match timeout(WITHIN, socket.connect(to)).await {
         Ok(Ok(_)) => return Outcome::Answered,
         Err(_) => return Outcome::Missed,
         Ok(Err(error)) => error.kind(),

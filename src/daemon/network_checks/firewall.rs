@@ -10,10 +10,11 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use socket2::SockRef;
-use tokio::net::TcpSocket;
 use tokio::time::{sleep, timeout};
+use vip_netlink::is_covered;
 
 use crate::config::ProbeTarget;
+use crate::interfaces::tcp_socket;
 use crate::status::verdict::network::NetworkReport;
 
 /// How many ports are asked at once.
@@ -103,10 +104,13 @@ pub(super) fn record(own: &mut NetworkReport, others: &Others, knocks: &Knocks) 
 /// Begins a connection, and resets it in place of the handshake's last ACK. The service never sees it: MySQL would block a host
 /// after 100 connections without a login.
 async fn knock(service: SocketAddr) -> io::Result<()> {
-    let socket = match service {
-        SocketAddr::V4(_) => TcpSocket::new_v4()?,
-        SocketAddr::V6(_) => TcpSocket::new_v6()?,
-    };
+    let socket = tcp_socket(service, |tables| {
+        let near = tables
+            .links()
+            .filter(|link| is_covered(service.ip(), tables.networks(link.index)));
+        // A network that exists both outside a VRF and in one is asked outside.
+        near.min_by_key(|link| link.table)
+    })?;
     SockRef::from(&socket).set_tcp_quickack(false)?;
     SockRef::from(&socket).set_linger(Some(Duration::ZERO))?;
     socket.connect(service).await.map(drop)
