@@ -320,11 +320,15 @@ impl OwnContact {
                     let own = interfaces.get(&vip.interface).map(Vec::as_slice);
                     let own = own.unwrap_or_default();
                     let vips = Arc::clone(&lock(&self.vips));
-                    // An interface without an address of its own: the hosts reach each other where they reach the store.
-                    contact::on_interface(listen, vip.address, &vips, own).or_else(|| {
+                    let on_interface = contact::on_interface(listen, vip.address, &vips, own);
+                    let vrf = netlink.look(|tables| tables.link(&vip.interface)?.table);
+                    let is_in_vrf = matches!(vrf.await, Ok(Some(_)));
+                    // If the interface has no address of its own, or is in a VRF, where the socket hears nothing, the hosts
+                    // reach each other where they reach the store.
+                    on_interface.filter(|_| !is_in_vrf).or_else(|| {
                         let sources = sources.get_or_insert_with(|| own::sources(&self.towards()));
                         sources.retain(|source| !vips.contains(source));
-                        contact::on_route(listen, sources)
+                        contact::on_route(listen, sources).or(on_interface)
                     })
                 }
                 (_, _) => {
