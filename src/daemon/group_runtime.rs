@@ -174,7 +174,10 @@ impl driver::Probes for GroupProbes {
         let counters = Arc::clone(&self.counters);
         Box::pin(async move {
             let (asked_at, found) = match (&prober.old_holders, met) {
-                (Some(search), Some(met)) => {
+                (Some(search), Some(mut met)) => {
+                    met.extend(lock(&counters.host_addresses).iter());
+                    met.sort();
+                    met.dedup();
                     let (asked_at, replies) = search.survey(&group.vips, &met, last).await;
                     let mut duplicates = lock(&counters.duplicates);
                     (asked_at, duplicates.before_lock(&replies, hosts.is_none()))

@@ -9,6 +9,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use vip_base::clock::tick;
+use vip_base::lock::lock;
+use vip_core::election::candidate::GroupRead;
 use vip_core::election::peer::Neighbours;
 use vip_netlink::{Netlink, Tables};
 
@@ -154,7 +156,12 @@ impl NetworkChecks {
                 .or_insert_with(|| self.netlink.glance(|tables| place(tables, &group)));
             let monitor = self.answers.as_ref().filter(|_| !leads);
             let answered_by = monitor.and_then(|monitor| monitor.answerer(group.name(), &leader));
+            pass_on_reports(snapshot, &others);
             let own = NetworkReport {
+                duplicates: lock(&snapshot.about.address_counters.duplicates)
+                    .to_report()
+                    .take(MOST_MACS)
+                    .collect(),
                 answered_by: answered_by.unwrap_or_default(),
                 service_port: group.service_port.or(health_port),
                 ..place.clone().unwrap_or_default()
@@ -202,6 +209,19 @@ impl NetworkChecks {
         }
         found
     }
+}
+
+/// Tells the question before a takeover what the other hosts have reported. Their reports go when they do.
+fn pass_on_reports(snapshot: &Snapshot, others: &BTreeMap<String, NetworkReport>) {
+    let shared = &snapshot.about.address_counters;
+    if let Some(leader) = snapshot.leader().and_then(|host| others.get(host)) {
+        lock(&shared.duplicates).follow_leader(&leader.duplicates);
+    }
+    let mut addresses = lock(&shared.host_addresses);
+    if addresses.len() > GroupRead::MAX_CANDIDATES {
+        addresses.clear();
+    }
+    addresses.extend(others.values().filter_map(|report| report.address));
 }
 
 /// Returns by which addresses this host is known on the network of a group.

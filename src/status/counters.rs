@@ -1,6 +1,6 @@
 //! Pure: the counters of a group since the start of the process.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -95,6 +95,8 @@ pub struct AddressCounters {
     pub(crate) claims: Mutex<Option<mpsc::Sender<Occupant>>>,
     /// The addresses that other machines have.
     pub(crate) duplicates: Mutex<Duplicates>,
+    /// The own addresses that other hosts have reported on this network. In a VRF, a host answers for no other.
+    pub(crate) host_addresses: Mutex<BTreeSet<IpAddr>>,
     /// For each address, one of its routes that is missing, as a sentence.
     pub(crate) refused_routes: Mutex<BTreeMap<IpAddr, String>>,
 }
@@ -121,6 +123,7 @@ impl AddressCounters {
             added: _,
             claims: _,
             duplicates: _,
+            host_addresses: _,
             routes: _,
             refused_routes: _,
         } = self;

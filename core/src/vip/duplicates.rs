@@ -2,7 +2,7 @@
 //!
 //! A printer with one address must not keep the others from being served. But what looks like a printer may be an old
 //! holder that this process has never met. So beside such a machine, a leader adds only what it has asked for in vain.
-//! Every leader asks for itself, which needs no word from its predecessor and no memory.
+//! Every leader asks for itself. What its predecessor has reported counts like an answer, in case that one is lost.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::net::IpAddr;
@@ -95,6 +95,23 @@ impl Duplicates {
             let was_asked = replies.iter().any(|(asked, _)| asked == address);
             self.taken.contains_key(address) || !was_asked && !self.taken.is_empty()
         });
+    }
+
+    /// Replaces what this standby knows by what its leader reports.
+    pub fn follow_leader(&mut self, reported: &[(IpAddr, [u8; 6])]) {
+        if !self.has_asked() {
+            let taken = reported
+                .iter()
+                .map(|&(address, mac)| (address, (Occupant { address, mac }, 0)));
+            self.taken = taken.collect();
+        }
+    }
+
+    /// Returns what a leader reports: each address that another machine has, with its MAC.
+    pub fn to_report(&self) -> impl Iterator<Item = (IpAddr, [u8; 6])> {
+        self.taken
+            .values()
+            .map(|(occupant, _)| (occupant.address, occupant.mac))
     }
 
     /// Makes the next tenure ask anew.
@@ -205,5 +222,16 @@ mod tests {
         assert!(!duplicates.has_asked());
         assert_eq!(lead(duplicates, "-- ?- ?- ?-"), "+..");
         assert_eq!(lead(duplicates, "?-"), "+++");
+    }
+
+    #[test]
+    fn a_successor_whose_ping_is_lost_goes_by_the_last_report() {
+        for (of_leader, added) in [("-s-", "+.+"), ("---", "+++")] {
+            let (leader, standby) = (&mut Duplicates::default(), &mut Duplicates::default());
+            lead(leader, of_leader);
+            standby.before_lock(&replies("--s"), false);
+            standby.follow_leader(&Vec::from_iter(leader.to_report()));
+            assert_eq!(lead(standby, "---"), added);
+        }
     }
 }

@@ -28,6 +28,9 @@ pub(crate) struct NetworkReport {
     pub(crate) reaches_neighbour: Option<bool>,
     /// Whether its service's port is closed to a host whose own is open.
     pub(crate) is_closed: bool,
+    /// The addresses that it leaves to other machines, with their MACs.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) duplicates: Vec<(IpAddr, [u8; 6])>,
 }
 
 /// Who has answered for an address. The better proof is the greater one.
