@@ -112,7 +112,8 @@ pub(super) async fn supervise(
     }
     let id = wire::id_of(group.addresses());
     let (listen, hello) = (config.peers.filter(|_| config.manage_vip), random()?);
-    let peers = listen.map(|it| Peers::new(it.listen, id, &source, hello, clients.clone()));
+    let peers =
+        listen.map(|settings| Peers::new(settings.listen, id, &source, hello, clients.clone()));
     if let Some(peers) = &peers
         && let Err(error) = peers.bind()
     {
@@ -165,24 +166,32 @@ pub(super) async fn supervise(
     let lifetime = config.address_lifetime;
     let mut shutdown = services.serve(&mut beside, config, prepare, replace);
     beside.spawn(async move {
-        let _ = timeout(lock_delay, snapshot.wait_for(|it| it.role != Role::Joining)).await;
+        let _ = timeout(
+            lock_delay,
+            snapshot.wait_for(|snapshot| snapshot.role != Role::Joining),
+        )
+        .await;
         ready.tell(&Notification::Ready);
     });
 
-    let has_fence = kernel.as_ref().is_some_and(|it| it.fence.is_some());
+    let has_fence = kernel.as_ref().is_some_and(|kernel| kernel.fence.is_some());
     let machine = Machine::new(follow.terms, random()?).with(Abilities {
         may_be_short: has_fence
             && peers.is_some()
             && source.has_members()
             && !group.session.chose_lock_delay,
-        asks_network: kernel.as_ref().is_some_and(|it| it.options.asks_hosts),
+        asks_network: kernel
+            .as_ref()
+            .is_some_and(|kernel| kernel.options.asks_hosts),
         was_holder,
     });
-    let network = kernel.as_ref().map(|it| Network::new(it, &group.vips));
+    let network = kernel
+        .as_ref()
+        .map(|kernel| Network::new(kernel, &group.vips));
     let answers = kernel
         .as_ref()
         .filter(|_| peers.is_some())
-        .map(|it| Answers::start(it, &group));
+        .map(|kernel| Answers::start(kernel, &group));
     let addresses = GroupAddresses {
         group,
         id,
@@ -258,7 +267,7 @@ fn first_snapshot(group: &Group, follow: &Follow) -> Snapshot {
 
 fn random() -> Result<u128, Error> {
     let secret =
-        own::fresh_secret().map_err(|it| setup("a random number")(io::Error::other(it)))?;
+        own::fresh_secret().map_err(|error| setup("a random number")(io::Error::other(error)))?;
     Ok(u128::from_ne_bytes(
         secret.0.first_chunk().copied().unwrap_or_default(),
     ))

@@ -193,10 +193,16 @@ fn log_takeover(group: &str, before: &Status, after: &Status) {
 
 /// Logs the signs of a mistake in the file of some host.
 fn log_mistakes(group: &str, before: &Status, after: &Status) {
-    if let Some(occupant) = after.occupant.filter(|it| Some(*it) != before.occupant) {
+    if let Some(occupant) = after
+        .occupant
+        .filter(|occupant| Some(*occupant) != before.occupant)
+    {
         warn!(group, reason = %occupant, "nobody has led by this trigger key, but its address is in use, so this host waits; {IF_OCCUPIED}");
     }
-    if let Some(holder) = after.old_holder.filter(|it| Some(*it) != before.old_holder) {
+    if let Some(holder) = after
+        .old_holder
+        .filter(|holder| Some(*holder) != before.old_holder)
+    {
         warn!(group, reason = %holder, "{STILL_HELD}; {IF_STILL_HELD}");
     }
     if let Some(mismatch) = after

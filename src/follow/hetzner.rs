@@ -22,7 +22,7 @@ const ELSEWHERE: i32 = 10;
 const NOT_NOTED: i32 = 11;
 
 /// How long a move may take. Hetzner answers a change only when it has made it, which takes up to a minute or two.
-const LIMIT: Duration = Duration::from_secs(180);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The pause after the first failure, which doubles up to the longest. Hetzner allows 100 reads an hour.
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
@@ -38,15 +38,15 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10 * 60);
 pub(crate) async fn run(addresses: Vec<IpAddr>, mut snapshot: watch::Receiver<Snapshot>) {
     let about = snapshot.borrow().about.clone();
     loop {
-        let unknown = |it: &IpAddr| (*it, Err("Hetzner has not answered yet".to_owned()));
+        let unknown = |address: &IpAddr| (*address, Err("Hetzner has not answered yet".to_owned()));
         *lock(&about.address_counters.routes) = addresses.iter().map(unknown).collect();
-        let leading = snapshot.wait_for(|it| it.role == Role::Leader);
+        let leading = snapshot.wait_for(|snapshot| snapshot.role == Role::Leader);
         if leading.await.is_err() {
             return;
         }
         tokio::select! {
             () = keep_routed(&about, &addresses) => {}
-            ended = snapshot.wait_for(|it| it.role != Role::Leader) => if ended.is_err() { return },
+            ended = snapshot.wait_for(|snapshot| snapshot.role != Role::Leader) => if ended.is_err() { return },
         }
     }
 }
@@ -54,7 +54,7 @@ pub(crate) async fn run(addresses: Vec<IpAddr>, mut snapshot: watch::Receiver<Sn
 async fn keep_routed(about: &About, addresses: &[IpAddr]) {
     let (since, mut retry) = (Instant::now(), FIRST_PAUSE);
     loop {
-        let longest = match since.elapsed() < LIMIT {
+        let longest = match since.elapsed() < MOVE_TIMEOUT {
             true => EARLY_PAUSE,
             false => CHECK_INTERVAL,
         };
@@ -81,7 +81,7 @@ async fn keep_routed(about: &About, addresses: &[IpAddr]) {
 async fn route(about: &About, addresses: &[IpAddr]) -> Result<(), Failed> {
     let host = own::sources(&[])
         .into_iter()
-        .find(|it| it.is_ipv4() && !addresses.contains(it));
+        .find(|source| source.is_ipv4() && !addresses.contains(source));
     for &address in addresses {
         match ask(about, "look", address, host).await {
             Err(failed) if failed.code == Some(ELSEWHERE) => {
@@ -107,11 +107,11 @@ async fn ask(
         ("VIP_ELECTOR_ADDRESS", address.to_string()),
         (
             "VIP_ELECTOR_SERVER",
-            host.map(|it| it.to_string()).unwrap_or_default(),
+            host.map(|host| host.to_string()).unwrap_or_default(),
         ),
         ("VIP_ELECTOR_REFUSAL", refusal.display().to_string()),
     ];
-    let result = run_one(&about.group, "hetzner", HOOK, &environment, LIMIT).await;
+    let result = run_one(&about.group, "hetzner", HOOK, &environment, MOVE_TIMEOUT).await;
     let routed = result.as_ref().copied().map_err(sentence);
     let before = lock(&about.address_counters.routes).insert(address, routed);
     if result.is_ok() && before != Some(Ok(())) {

@@ -49,7 +49,7 @@ impl Network {
         for vip in &self.vips {
             for host in hosts
                 .iter()
-                .filter(|it| it.is_ipv4() == vip.address.is_ipv4())
+                .filter(|host| host.is_ipv4() == vip.address.is_ipv4())
             {
                 if self.search.reaches(vip, **host).await {
                     return true;

@@ -99,7 +99,7 @@ impl Codec {
         let kinds = [Kind::Hello, Kind::Question, Kind::Yours, Kind::Notice];
         let lock_delay = u32::from_be_bytes(lock_delay.try_into().ok()?);
         Some(Datagram {
-            kind: kinds.into_iter().find(|it| *it as u8 == kind)?,
+            kind: kinds.into_iter().find(|known| *known as u8 == kind)?,
             number: u128::from_be_bytes(*number),
             lock_delay: Duration::from_millis(lock_delay.into()).min(MAX_LOCK_DELAY),
         })
@@ -114,8 +114,8 @@ impl Codec {
         let flags = claim + REPLY * u8::from(beat.is_reply) + LEADS * u8::from(beat.leads);
         let stamps = [beat.stamp, beat.echo].map(u128::to_be_bytes);
         let times = [idle_for, beat.promise, beat.short_for];
-        let times = times.map(|it| {
-            u32::try_from(it.as_millis())
+        let times = times.map(|time| {
+            u32::try_from(time.as_millis())
                 .unwrap_or(u32::MAX)
                 .to_be_bytes()
         });
@@ -192,7 +192,12 @@ mod tests {
 
     fn codec(addresses: &[&str], secret: &str) -> Codec {
         Codec::new(
-            id_of(addresses.iter().map(|it| it.parse().unwrap()).collect()),
+            id_of(
+                addresses
+                    .iter()
+                    .map(|address| address.parse().unwrap())
+                    .collect(),
+            ),
             secret.as_bytes(),
         )
     }

@@ -31,13 +31,13 @@ pub(crate) fn judge(facts: &Facts<'_>) -> Verdict {
     let mut takeover = None;
     verdict
         .reasons
-        .extend(facts.daemon.iter().flat_map(|it| host::reasons(it)));
+        .extend(facts.daemon.iter().flat_map(|daemon| host::reasons(daemon)));
     verdict.reasons.extend_from_slice(facts.found);
     verdict.unchecked.extend(
         facts
             .own_report()
             .iter()
-            .flat_map(|it| it.unchecked.clone()),
+            .flat_map(|report| report.unchecked.clone()),
     );
     if let Some(why) = facts.silent_store {
         store::judge_silent(facts, why, &mut verdict);
@@ -58,7 +58,7 @@ pub(crate) fn judge(facts: &Facts<'_>) -> Verdict {
             (None, None, _) => {
                 let why = facts
                     .daemon
-                    .and_then(|it| it.why.as_deref())
+                    .and_then(|daemon| daemon.why.as_deref())
                     .unwrap_or("it has just started");
                 verdict.doubt(
                     code::NOT_CHECKED,
@@ -70,7 +70,10 @@ pub(crate) fn judge(facts: &Facts<'_>) -> Verdict {
         };
         // A risk in the store would say that the address is held.
         if takeover.is_none()
-            && verdict.reasons.iter().any(|it| it.state == State::Unknown)
+            && verdict
+                .reasons
+                .iter()
+                .any(|reason| reason.state == State::Unknown)
             && (facts.patroni.is_some() || facts.leader.is_none())
         {
             return verdict.conclude(None);

@@ -28,7 +28,7 @@ use crate::vip::fence::AddressFence;
 
 /// The rate limit for announcements: a switch handles broadcast frames on one slow processor, and
 /// drops frames that arrive in a burst.
-const PACE: RateLimit = RateLimit::new(32, Duration::from_millis(1));
+const ANNOUNCEMENT_RATE: RateLimit = RateLimit::new(32, Duration::from_millis(1));
 
 /// The time between two routine announcements by ARP, and between two routine probes: no second has two. A switch
 /// with ARP inspection shuts a port at 15 frames a second.
@@ -238,7 +238,7 @@ impl AnnouncementQueue {
 impl Queue {
     const fn new() -> Self {
         Self {
-            pace: PACE,
+            pace: ANNOUNCEMENT_RATE,
             news: VecDeque::new(),
             again: VecDeque::new(),
             queued: BTreeSet::new(),
@@ -351,7 +351,9 @@ impl Shared {
 
     /// A daemon that was frozen wakes with announcements that are due, and the address may be another host's by then.
     fn is_mute(&self, address: IpAddr) -> bool {
-        self.fence.as_ref().is_some_and(|it| it.has_ended(address))
+        self.fence
+            .as_ref()
+            .is_some_and(|fence| fence.has_ended(address))
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {

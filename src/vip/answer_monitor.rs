@@ -32,7 +32,7 @@ use crate::vip::reach::Reach;
 const REPEAT_GAP: Duration = Duration::from_millis(200);
 
 /// For how long an answer counts after the next question was due. A silence is noticed as soon.
-const LASTS: Duration = Duration::from_secs(5);
+const ANSWER_GRACE: Duration = Duration::from_secs(5);
 
 /// How many addresses of a group are asked.
 pub(super) const MOST_ADDRESSES: usize = 8;
@@ -405,7 +405,10 @@ impl Shared {
             if record.is_alone {
                 answer = Err(Outcome::Unknown);
             }
-            record.add(asked_at, answer.map(|by| (by, asked_at + round + LASTS)));
+            record.add(
+                asked_at,
+                answer.map(|by| (by, asked_at + round + ANSWER_GRACE)),
+            );
             let is_missed = number == 0
                 && answer == Err(Outcome::Missed)
                 && record.count.verdict() == Some(Reachability::Answers)

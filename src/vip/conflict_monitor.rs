@@ -109,7 +109,7 @@ impl MonitoredGroup {
     /// Passes a claim on to the election if that waits for one, and returns whether it does.
     fn gives_way_to(&self, Claim { address, mac, .. }: Claim) -> bool {
         let claims = lock(&self.counters.claims);
-        let Some(claims) = claims.as_ref().filter(|it| !it.is_closed()) else {
+        let Some(claims) = claims.as_ref().filter(|claims| !claims.is_closed()) else {
             return false;
         };
         // One claim is enough.

@@ -120,7 +120,11 @@ impl LinkKernel {
 
     /// Whether this process or an earlier one has added this address.
     fn is_ours(&self, address: &Address) -> bool {
-        address.is_ours() || self.unmarked.as_ref().is_some_and(|it| it.is_ours(address))
+        address.is_ours()
+            || self
+                .unmarked
+                .as_ref()
+                .is_some_and(|unmarked| unmarked.is_ours(address))
     }
 
     fn state(&self, tables: &Tables, index: u32, vip: &Address) -> VipState {

@@ -141,7 +141,7 @@ impl Renewals {
         let (socket, loopback, other) = match address {
             IpAddr::V4(_) => (&self.ipv4, Ipv4Addr::LOCALHOST.into(), address),
             IpAddr::V6(_) => (
-                self.ipv6.as_ref().map_err(|it| *it)?,
+                self.ipv6.as_ref().map_err(|error| *error)?,
                 Ipv6Addr::LOCALHOST.into(),
                 ALL_NODES.into(),
             ),

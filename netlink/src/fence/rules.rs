@@ -297,7 +297,7 @@ impl Table {
             ];
             is_step
                 .into_iter()
-                .chain(renewal.into_iter().flat_map(|it| [self.subject(), it]))
+                .chain(renewal.into_iter().flat_map(|step| [self.subject(), step]))
                 .chain([drop()])
                 .collect()
         });

@@ -143,8 +143,8 @@ impl Ruleset {
                 .looks
                 .list(&chain::listing(table.family()))
                 .map_err(unchecked)?;
-            if !(shown.is_some_and(|it| are_shown(&[Table::awake()], &it))
-                && table.chains().iter().all(|it| it.is_among(&listed)))
+            if !(shown.is_some_and(|tables| are_shown(&[Table::awake()], &tables))
+                && table.chains().iter().all(|chain| chain.is_among(&listed)))
             {
                 return Ok(false);
             }
@@ -251,7 +251,7 @@ mod tests {
     #[test]
     fn what_the_kernel_lacks_is_named() {
         let messages = Table::Arp.make(|_| false);
-        let first = |kind| messages.iter().position(|it| it.kind == kind);
+        let first = |kind| messages.iter().position(|message| message.kind == kind);
         for (message, errno, expected) in [
             (None, libc::EOPNOTSUPP, NF_TABLES),
             (first(libc::NFT_MSG_NEWCHAIN), libc::ENOENT, FAMILIES),

@@ -25,12 +25,15 @@ pub(super) fn passes(commits: &Commits, renewals: &Renewals) -> io::Result<bool>
     let address = stand_in(commits, Ipv4Addr::UNSPECIFIED.into());
     let becomes = |is_right: &dyn Fn(Option<Duration>) -> bool| {
         for _ in 0..LOOKS {
-            let shown = Elements::of(address).map(|it| commits.get(&it.ask()[1]));
+            let shown = Elements::of(address).map(|elements| commits.get(&elements.ask()[1]));
             let shown = shown.collect::<io::Result<Vec<_>>>()?;
-            if shown
-                .iter()
-                .all(|it| is_right(it.as_ref().map(|it| expiry(it).unwrap_or(Duration::MAX))))
-            {
+            if shown.iter().all(|element| {
+                is_right(
+                    element
+                        .as_ref()
+                        .map(|element| expiry(element).unwrap_or(Duration::MAX)),
+                )
+            }) {
                 return Ok::<_, io::Error>(true);
             }
             sleep(Duration::from_millis(1));
@@ -40,9 +43,9 @@ pub(super) fn passes(commits: &Commits, renewals: &Renewals) -> io::Result<bool>
     let (short, long) = (Duration::from_secs(1), Duration::from_secs(3));
     for _ in 0..TRIES {
         if renewals.give(address, Purpose::Hold, || short)?
-            && becomes(&|left| left.is_some_and(|it| it <= short))?
+            && becomes(&|left| left.is_some_and(|left| left <= short))?
             && renewals.give(address, Purpose::Renew, || long)?
-            && becomes(&|left| left.is_some_and(|it| short < it && it <= long))?
+            && becomes(&|left| left.is_some_and(|left| short < left && left <= long))?
             && renewals.send(address, Purpose::Renew, MUTE)?
             && becomes(&|left| left.is_none())?
             && !renewals.give(address, Purpose::Renew, || long)?

@@ -101,7 +101,7 @@ impl<'a> Facts<'a> {
     /// Returns the facts of somebody who knows only what this host's daemon says.
     pub(crate) fn of(daemon: Option<&'a GroupReport>) -> Self {
         Self {
-            leader: daemon.and_then(|it| it.leader.as_deref()),
+            leader: daemon.and_then(|daemon| daemon.leader.as_deref()),
             daemon,
             silent_store: None,
             election: None,
@@ -131,7 +131,7 @@ impl<'a> Facts<'a> {
         });
         let own = self
             .daemon
-            .map(|it| it.value.as_str())
+            .map(|daemon| daemon.value.as_str())
             .zip(self.own_report().cloned());
         stored.chain(own).collect()
     }
@@ -143,7 +143,7 @@ impl<'a> Facts<'a> {
             servers,
             host,
             reports.get(host),
-            self.election.map(|it| it.entries),
+            self.election.map(|election| election.entries),
         )
     }
 }
@@ -155,19 +155,28 @@ pub(super) fn server_on<'a>(
     report: Option<&HostReport>,
     entries: Option<&GroupRead>,
 ) -> Option<&'a Server> {
-    let name = report.and_then(|it| it.server.as_deref()).unwrap_or(host);
+    let name = report
+        .and_then(|report| report.server.as_deref())
+        .unwrap_or(host);
     let contact = entries.and_then(|entries| {
         let held = entries
             .candidates
             .iter()
             .chain(&entries.witnesses)
-            .find(|it| it.value == host);
-        held.and_then(|it| it.contact)
-            .or_else(|| Some(entries.members.iter().find(|it| it.value == host)?.contact))
+            .find(|entry| entry.value == host);
+        held.and_then(|entry| entry.contact).or_else(|| {
+            Some(
+                entries
+                    .members
+                    .iter()
+                    .find(|member| member.value == host)?
+                    .contact,
+            )
+        })
     });
-    servers.voters.iter().find(|it| {
-        it.name == name
-            || contact.is_some_and(|contact| it.addresses.contains(&contact.address.ip()))
+    servers.voters.iter().find(|server| {
+        server.name == name
+            || contact.is_some_and(|contact| server.addresses.contains(&contact.address.ip()))
     })
 }
 
@@ -179,7 +188,7 @@ impl HostReport {
     /// Returns what is wrong with a host whose entry says that its check fails.
     pub(crate) fn why_failing(report: Option<&Self>) -> &str {
         report
-            .and_then(|it| it.failing.as_deref())
+            .and_then(|report| report.failing.as_deref())
             .unwrap_or("its health check fails")
     }
 
@@ -210,7 +219,7 @@ impl Patroni {
     pub(crate) fn with_choice(self, seen: Option<&Seen>) -> Self {
         let has_leader = seen.map(|seen| match seen {
             Seen::Other(None) if self.is_for_replicas => {
-                self.members.is_empty() || self.members.values().any(|it| *it != Ok(false))
+                self.members.is_empty() || self.members.values().any(|answer| *answer != Ok(false))
             }
             Seen::Own { .. } | Seen::Other(_) => true,
             Seen::Vacant | Seen::Unlocked { .. } => false,
@@ -223,7 +232,7 @@ impl Patroni {
         let (name, _) = self
             .members
             .iter()
-            .find(|(name, it)| **name != self.name && **it == Ok(true))?;
+            .find(|(name, answer)| **name != self.name && **answer == Ok(true))?;
         (self.is_for_replicas && seen == Some(&Seen::Other(None))).then_some(name)
     }
 }

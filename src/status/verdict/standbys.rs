@@ -30,13 +30,18 @@ pub(super) fn judge(
     verdict: &mut Verdict,
 ) -> Option<Duration> {
     let entries = election.entries;
-    let own = entries.candidates.iter().find(|it| it.value == leader);
+    let own = entries
+        .candidates
+        .iter()
+        .find(|entry| entry.value == leader);
     let vips = own.map_or_else(
         || entries.vips.of_list.clone(),
-        |it| entries.vips.of(&it.session),
+        |entry| entries.vips.of(&entry.session),
     );
-    let standbys = entries.candidates.iter().filter(|it| {
-        it.value != leader && is_fit(election, it) && !differ(&vips, &entries.vips.of(&it.session))
+    let standbys = entries.candidates.iter().filter(|entry| {
+        entry.value != leader
+            && is_fit(election, entry)
+            && !differ(&vips, &entries.vips.of(&entry.session))
     });
     let has_reported =
         |host| HostReport::stored(entries, host).is_some_and(|report| report.network.is_some());
@@ -70,16 +75,16 @@ pub(super) fn judge(
             None => {}
         }
     }
-    let standby = standbys.min_by_key(|it| is_demoted(it.priority));
+    let standby = standbys.min_by_key(|standby| is_demoted(standby.priority));
     add_failing(entries, leader, standby, reports, verdict);
     let absent = Vec::from_iter(absent(election, leader));
     match (standby, absent.first()) {
         (Some(_), _) => verdict.notes.extend(absent),
         (None, first) => {
-            let why = String::from_iter(absent.iter().map(|it| format!("; {}", it.what)));
+            let why = String::from_iter(absent.iter().map(|reason| format!("; {}", reason.what)));
             let remedy = first.map_or(
                 "start vip-elector on a second host, with the same file",
-                |it| &it.remedy,
+                |reason| &reason.remedy,
             );
             let what = format!("there is no standby to take over from {leader}{why}");
             verdict.reasons.push(
@@ -111,7 +116,7 @@ pub(super) fn judge(
     }
     let is_beside_raft_leader = match reports
         .get(leader)
-        .filter(|it| it.leads && it.server.is_some())
+        .filter(|report| report.leads && report.server.is_some())
     {
         Some(report) => report.beside_raft_leader,
         None => facts.server_on(leader, reports).is_some(),
@@ -139,12 +144,14 @@ fn add_failing(
     let demoted = entries
         .candidates
         .iter()
-        .filter(|it| is_demoted(it.priority));
+        .filter(|entry| is_demoted(entry.priority));
     // A leader may have no entry.
-    let says_so = reports.get(leader).is_some_and(|it| it.failing.is_some());
+    let says_so = reports
+        .get(leader)
+        .is_some_and(|report| report.failing.is_some());
     for host in std::collections::BTreeSet::from_iter(
         demoted
-            .map(|it| it.value.as_str())
+            .map(|entry| entry.value.as_str())
             .chain(says_so.then_some(leader)),
     ) {
         let why = HostReport::why_failing(reports.get(host));
@@ -159,7 +166,7 @@ fn add_failing(
             verdict
                 .reasons
                 .insert(0, reason(AtRisk, "leads, and is not healthy"));
-        } else if best.is_some_and(|it| is_demoted(it.priority)) {
+        } else if best.is_some_and(|best| is_demoted(best.priority)) {
             verdict
                 .reasons
                 .push(reason(AtRisk, "would take over, and is not healthy").if_lost(leader));
@@ -184,14 +191,14 @@ pub(super) fn absent(election: Election<'_>, leader: &str) -> impl Iterator<Item
     } = election.entries;
     let all = known
         .iter()
-        .map(|it| &it.value)
-        .chain(members.iter().map(|it| &it.value));
+        .map(|host| &host.value)
+        .chain(members.iter().map(|member| &member.value));
     let mut hosts = BTreeSet::from_iter(all.chain(drained).chain(election.unfit.keys()));
     hosts.retain(|host| {
         *host != leader
             && !election
                 .live()
-                .any(|it| it.value == **host && is_fit(election, it))
+                .any(|entry| entry.value == **host && is_fit(election, entry))
     });
     let mut hosts = Vec::from_iter(hosts);
     hosts.sort_by_key(|host| !drained.contains(host));
@@ -202,7 +209,7 @@ pub(super) fn absent(election: Election<'_>, leader: &str) -> impl Iterator<Item
                 ("is drained".to_owned(), format!("to end that: vip-elector resume {word}"))
             }
             Some(why) => (format!("cannot lead: {why}"), format!("mend that on {host}")),
-            None if members.iter().any(|it| it.value == *host) => ("cannot lead".to_owned(), "vip-elector status says why".to_owned()),
+            None if members.iter().any(|member| member.value == *host) => ("cannot lead".to_owned(), "vip-elector status says why".to_owned()),
             None => ("is missing".to_owned(), format!("switch on {host}, or start vip-elector there; if it is gone for good: vip-elector retire {word}")),
         };
         Ready.because(code::NO_STANDBY, format!("{host} {what}"), remedy)
@@ -218,9 +225,14 @@ fn add_reports(
     verdict: &mut Verdict,
 ) {
     let mut unreported = Vec::new();
-    for host in BTreeSet::from_iter(election.live().map(|it| it.value.as_str()).chain([leader])) {
+    for host in BTreeSet::from_iter(
+        election
+            .live()
+            .map(|entry| entry.value.as_str())
+            .chain([leader]),
+    ) {
         match reports.get(host) {
-            Some(_) if facts.daemon.is_some_and(|it| it.value == host) => {}
+            Some(_) if facts.daemon.is_some_and(|daemon| daemon.value == host) => {}
             Some(HostReport { at: Some(at), .. })
                 if election.at.saturating_sub(*at) > HostReport::OUTDATED =>
             {
@@ -258,10 +270,11 @@ fn judge_vouching(
 ) {
     let store = wording::store().title;
     // Where that is off, the time allows for the store's election.
-    if election.live().any(|it| it.machine.is_none()) {
+    if election.live().any(|entry| entry.machine.is_none()) {
         return;
     }
-    let (others, deaf): (Vec<_>, Vec<_>) = election.live().partition(|it| it.contact.is_some());
+    let (others, deaf): (Vec<_>, Vec<_>) =
+        election.live().partition(|entry| entry.contact.is_some());
     for host in deaf {
         let what = format!("{} has no port for heartbeats", host.value);
         verdict.reasons.push(AtRisk.because(
@@ -274,7 +287,7 @@ fn judge_vouching(
         && !verdict
             .reasons
             .iter()
-            .any(|it| it.code == code::CLOSED_PORT)
+            .any(|reason| reason.code == code::CLOSED_PORT)
     {
         let what = format!(
             "no other host vouches for {leader}: it gives the address up when {store} falls silent"
@@ -286,7 +299,12 @@ fn judge_vouching(
         ));
     }
     // The only other host stays a voter even while it runs the raft leader, and that may come to it at any time.
-    if let [only] = Vec::from_iter(others.iter().map(|it| &it.value).filter(|it| *it != leader))[..]
+    if let [only] = Vec::from_iter(
+        others
+            .iter()
+            .map(|entry| &entry.value)
+            .filter(|host| *host != leader),
+    )[..]
         && facts.server_on(only, reports).is_some()
     {
         let what = format!(

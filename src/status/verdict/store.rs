@@ -47,7 +47,7 @@ pub(super) fn judge_silent(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) 
     } else if !verdict
         .reasons
         .iter()
-        .any(|it| [code::STORE_SILENT, code::STORE_TROUBLE].contains(&&*it.code))
+        .any(|reason| [code::STORE_SILENT, code::STORE_TROUBLE].contains(&&*reason.code))
     {
         let reason = AtRisk.because(
             code::STORE_SILENT,
@@ -247,5 +247,5 @@ fn not_checked(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) -> bool {
 }
 
 fn names<'a>(servers: impl Iterator<Item = &'a Server>) -> String {
-    Vec::from_iter(servers.map(|it| it.name.as_str())).join(", ")
+    Vec::from_iter(servers.map(|server| server.name.as_str())).join(", ")
 }

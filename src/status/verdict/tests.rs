@@ -122,10 +122,13 @@ fn after<T>(change: impl FnOnce(&mut Site) -> T) -> Verdict {
 
 #[track_caller]
 fn assert_only(verdict: &Verdict, state: State, code: &str, machine: Option<&str>) {
-    let reasons = verdict
-        .reasons
-        .iter()
-        .map(|it| (&*it.code, it.machine.as_deref(), it.remedy.is_empty()));
+    let reasons = verdict.reasons.iter().map(|reason| {
+        (
+            &*reason.code,
+            reason.machine.as_deref(),
+            reason.remedy.is_empty(),
+        )
+    });
     assert_eq!(
         (verdict.state, verdict.within_ms, Vec::from_iter(reasons)),
         (state, None, vec![(code, machine, false)])
@@ -139,32 +142,32 @@ fn the_time_of_a_sound_site_counts_the_stores_election_only_where_one_is_needed(
         (sound.state, sound.within_ms, sound.unchecked.len()),
         (Ready, Some(5000), 0)
     );
-    let beside = after(|it| it.says("a", "beside-raft-leader", json!(true)));
+    let beside = after(|site| site.says("a", "beside-raft-leader", json!(true)));
     assert!(beside.within_ms > Some(6000) && beside.unchecked[0].contains("timers"));
 }
 
 #[test]
 fn the_store_must_keep_its_quorum_without_any_one_machine() {
-    let off = after(|it| it.servers.voters[2].is_up = Some(false));
+    let off = after(|site| site.servers.voters[2].is_up = Some(false));
     assert_only(&off, AtRisk, code::STORE_QUORUM, Some("a"));
     assert!(!off.replaces_leader);
     let shared =
-        after(|it| it.servers.voters[2].addresses = it.servers.voters[1].addresses.clone());
+        after(|site| site.servers.voters[2].addresses = site.servers.voters[1].addresses.clone());
     assert_only(&shared, AtRisk, code::STORE_QUORUM, Some("sb"));
     assert_only(
-        &after(|it| it.servers.voters.pop()),
+        &after(|site| site.servers.voters.pop()),
         AtRisk,
         code::STORE_QUORUM,
         Some("a"),
     );
     assert_only(
-        &after(|it| it.servers.voters[2].is_up = None),
+        &after(|site| site.servers.voters[2].is_up = None),
         Unknown,
         code::STORE_QUORUM,
         None,
     );
     assert_only(
-        &after(|it| it.servers.alarms = Ok(vec!["NOSPACE".to_owned()])),
+        &after(|site| site.servers.alarms = Ok(vec!["NOSPACE".to_owned()])),
         AtRisk,
         code::STORE_FULL,
         Some("a"),
@@ -174,12 +177,12 @@ fn the_store_must_keep_its_quorum_without_any_one_machine() {
 #[test]
 fn a_pair_needs_a_witness_if_its_standby_runs_a_server() {
     assert_only(
-        &after(|it| it.stop("c")),
+        &after(|site| site.stop("c")),
         AtRisk,
         code::NO_WITNESS,
         Some("b"),
     );
-    let apart = after(|it| (it.stop("c"), it.says("b", "server", Value::Null)));
+    let apart = after(|site| (site.stop("c"), site.says("b", "server", Value::Null)));
     assert_eq!(
         (apart.state, &*apart.notes[0].what),
         (Ready, "c is missing")
@@ -196,7 +199,7 @@ fn a_pair_needs_a_witness_if_its_standby_runs_a_server() {
 fn a_report_counts_only_for_the_session_and_the_role_that_it_was_written_in() {
     let reasons =
         json!([{"state": "down", "code": "two-holders", "what": "a\u{1b}[2J\nb", "remedy": "r"}]);
-    let down = after(|it| it.says("a", "reasons", reasons.clone()));
+    let down = after(|site| site.says("a", "reasons", reasons.clone()));
     assert_only(&down, Down, code::TWO_HOLDERS, None);
     assert!(!down.summary().contains(char::is_control));
     for (field, value) in [
@@ -204,10 +207,10 @@ fn a_report_counts_only_for_the_session_and_the_role_that_it_was_written_in() {
         ("leads", json!(false)),
         ("server", json!(7)),
     ] {
-        let old = after(|it| {
+        let old = after(|site| {
             (
-                it.says("a", "reasons", reasons.clone()),
-                it.says("a", field, value),
+                site.says("a", "reasons", reasons.clone()),
+                site.says("a", field, value),
             )
         });
         assert!(
@@ -220,7 +223,7 @@ fn a_report_counts_only_for_the_session_and_the_role_that_it_was_written_in() {
 #[test]
 fn a_leader_that_nobody_vouches_for_is_at_risk() {
     assert_only(
-        &after(|it| it.keys.remove("voters")),
+        &after(|site| site.keys.remove("voters")),
         AtRisk,
         code::CLOSED_PORT,
         None,
@@ -229,9 +232,9 @@ fn a_leader_that_nobody_vouches_for_is_at_risk() {
 
 #[test]
 fn a_host_that_no_longer_writes_is_not_counted_on() {
-    assert_eq!(after(|it| it.says("b", "at", json!(900))).state, Ready);
+    assert_eq!(after(|site| site.says("b", "at", json!(900))).state, Ready);
     assert_only(
-        &after(|it| it.says("b", "at", json!(800))),
+        &after(|site| site.says("b", "at", json!(800))),
         Unknown,
         code::NOT_CHECKED,
         None,
@@ -257,7 +260,7 @@ fn nothing_is_ready_without_facts() {
 fn the_line_of_a_check_is_about_the_worst_group() {
     let all = [
         ("x".to_owned(), Site::sound().verdict()),
-        ("y|z".to_owned(), after(|it| it.stop("c"))),
+        ("y|z".to_owned(), after(|site| site.stop("c"))),
     ];
     assert_eq!(
         check_line(&all[..1]),
@@ -305,7 +308,8 @@ fn a_check_that_only_prefers_must_pass_on_the_leader_and_on_one_standby() {
         assert_eq!(verdict.state, state, "{hosts:?}");
         let said = verdict.reasons.iter().chain(&verdict.notes);
         assert_eq!(
-            said.filter(|it| it.what.ends_with("disk full")).count(),
+            said.filter(|reason| reason.what.ends_with("disk full"))
+                .count(),
             hosts.len()
         );
     }

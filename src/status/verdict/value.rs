@@ -168,7 +168,7 @@ impl Verdict {
     /// Adds why it is not known whether the address is held.
     pub(super) fn doubt(&mut self, code: &str, what: &str, remedy: &str) {
         self.drop_risks();
-        self.reasons.retain(|it| it.code != code);
+        self.reasons.retain(|reason| reason.code != code);
         self.reasons
             .insert(0, State::Unknown.because(code, what, remedy));
     }
@@ -198,20 +198,20 @@ impl Verdict {
             self.drop_risks();
         }
         let mut reasons = distinct(self.reasons.iter().map(Reason::bounded));
-        reasons.sort_by_key(|it| (Reverse(it.state), it.code == code::NO_WITNESS));
+        reasons.sort_by_key(|reason| (Reverse(reason.state), reason.code == code::NO_WITNESS));
         let state = reasons
             .first()
-            .map(|it| it.state)
+            .map(|reason| reason.state)
             .or(takeover.and(Some(State::Ready)))
             .unwrap_or_default();
         Self {
             state,
             within_ms: takeover
                 .filter(|_| state == State::Ready)
-                .and_then(|it| it.as_millis().try_into().ok()),
+                .and_then(|time| time.as_millis().try_into().ok()),
             reasons,
             notes: distinct(self.notes.iter().map(Reason::bounded)),
-            unchecked: distinct(self.unchecked.iter().map(|it| line(it))),
+            unchecked: distinct(self.unchecked.iter().map(|what| line(what))),
             replaces_leader: takeover.is_some() && state != State::Down,
         }
     }
@@ -220,7 +220,7 @@ impl Verdict {
     pub(crate) fn summary(&self) -> String {
         match (
             self.reasons.first(),
-            self.within_ms.map(|it| it.div_ceil(100)),
+            self.within_ms.map(|millis| millis.div_ceil(100)),
         ) {
             (Some(reason), _) => reason.what.clone(),
             (None, Some(tenths)) => format!(
@@ -238,7 +238,7 @@ pub(crate) fn check_line(all: &[(String, Verdict)]) -> (String, u8) {
     let Some((group, worst)) = all
         .iter()
         .rev()
-        .max_by_key(|(_, it)| (it.state, it.within_ms))
+        .max_by_key(|(_, verdict)| (verdict.state, verdict.within_ms))
     else {
         return (
             "UNKNOWN: there is no group".to_owned(),
@@ -246,7 +246,9 @@ pub(crate) fn check_line(all: &[(String, Verdict)]) -> (String, u8) {
         );
     };
     let subject = match (
-        all.iter().filter(|(_, it)| it.state == worst.state).count(),
+        all.iter()
+            .filter(|(_, verdict)| verdict.state == worst.state)
+            .count(),
         all.len(),
     ) {
         (_, 1) if group.is_empty() => String::new(),
@@ -270,9 +272,9 @@ pub(crate) fn check_line(all: &[(String, Verdict)]) -> (String, u8) {
 }
 
 fn distinct<T: PartialEq>(all: impl Iterator<Item = T>) -> Vec<T> {
-    all.fold(Vec::new(), |mut distinct, it| {
-        if !distinct.contains(&it) {
-            distinct.push(it);
+    all.fold(Vec::new(), |mut distinct, item| {
+        if !distinct.contains(&item) {
+            distinct.push(item);
         }
         distinct
     })

@@ -7,7 +7,7 @@ use tokio::time::sleep;
 use super::*;
 
 /// How long a test waits for something that happens at once.
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A kernel in which another program can change nftables, and remove the fence.
 #[derive(Clone, Default)]
@@ -115,7 +115,7 @@ fn address() -> IpAddr {
 async fn other_groups_go_on_while_a_change_waits_and_its_address_does_not() {
     let (kernel, fence) = open();
     kernel.set_busy(true);
-    let end = clock::now() + PATIENCE;
+    let end = clock::now() + WAIT_TIMEOUT;
     let muting = Arc::clone(&fence);
     let muting = tokio::spawn(async move { muting.mute_at(&eth0(), address(), end).await });
     // Another group.
@@ -162,7 +162,7 @@ async fn an_address_is_not_muted_if_the_kernel_has_not_said_so_before_its_lease_
 #[tokio::test]
 async fn a_fence_that_cannot_be_put_back_is_told_until_it_is() {
     let (kernel, fence) = open();
-    let end = clock::now() + PATIENCE;
+    let end = clock::now() + WAIT_TIMEOUT;
     fence.mute_at(&eth0(), address(), end).await.unwrap();
     let mut trouble = fence.trouble();
     assert_eq!(*trouble.borrow(), None);
@@ -170,7 +170,7 @@ async fn a_fence_that_cannot_be_put_back_is_told_until_it_is() {
         |told: &Option<String>| told.as_ref().is_some_and(|told| told.contains("cannot"));
     kernel.0.is_forbidden.store(true, Ordering::Relaxed);
     kernel.0.removed.notify_one();
-    let told = timeout(PATIENCE, trouble.wait_for(is_final)).await;
+    let told = timeout(WAIT_TIMEOUT, trouble.wait_for(is_final)).await;
     let told = told.unwrap().unwrap().clone().unwrap();
     assert!(
         told.ends_with("cannot be put back: another program owns a table of that name"),
@@ -182,7 +182,7 @@ async fn a_fence_that_cannot_be_put_back_is_told_until_it_is() {
     let prolonged = fence.prolong(&eth0(), next, end).await;
     prolonged.expect("a leader that is well keeps its address");
     kernel.0.is_forbidden.store(false, Ordering::Relaxed);
-    let back = timeout(PATIENCE, trouble.wait_for(Option::is_none)).await;
+    let back = timeout(WAIT_TIMEOUT, trouble.wait_for(Option::is_none)).await;
     back.unwrap().unwrap();
     assert_eq!(
         kernel.made(),
@@ -206,7 +206,7 @@ async fn an_address_of_an_earlier_process_is_mute_once_its_fence_was_removed() {
             sleep(Duration::from_millis(1)).await;
         }
     };
-    timeout(PATIENCE, removed).await.unwrap();
+    timeout(WAIT_TIMEOUT, removed).await.unwrap();
     assert_eq!(kernel.made(), ["restore", "mute 192.0.2.9"]);
     fence.release(address()).await;
     assert_eq!(kernel.made()[2..], ["release 192.0.2.9"]);
@@ -215,17 +215,20 @@ async fn an_address_of_an_earlier_process_is_mute_once_its_fence_was_removed() {
 #[tokio::test]
 async fn an_address_that_needs_no_fence_is_taken_out_of_a_saved_ruleset() {
     let (kernel, fence) = open();
-    let [gone, fenced_again] = ["192.0.2.10", "192.0.2.11"].map(|it| it.parse().unwrap());
+    let [gone, fenced_again] = ["192.0.2.10", "192.0.2.11"].map(|address| address.parse().unwrap());
     for address in [address(), gone, fenced_again] {
         fence.exempt(address);
     }
     fence.release(gone).await;
-    let end = clock::now() + PATIENCE;
+    let end = clock::now() + WAIT_TIMEOUT;
     fence.mute_at(&eth0(), fenced_again, end).await.unwrap();
     kernel.0.made.lock().unwrap().clear();
     let mut trouble = fence.trouble();
     kernel.0.removed.notify_one();
-    timeout(PATIENCE, trouble.changed()).await.unwrap().unwrap();
+    timeout(WAIT_TIMEOUT, trouble.changed())
+        .await
+        .unwrap()
+        .unwrap();
     fence.hand_back(&[]).await;
     let expected = ["restore", "hold 192.0.2.11", "release 192.0.2.9"];
     assert_eq!(kernel.made(), expected);
@@ -248,7 +251,7 @@ async fn an_address_that_is_up_waits_for_no_change_and_is_pinned_after_it() {
     let (kernel, fence) = open();
     kernel.set_busy(true);
     fence
-        .prolong(&eth0(), address(), clock::now() + PATIENCE)
+        .prolong(&eth0(), address(), clock::now() + WAIT_TIMEOUT)
         .await
         .unwrap();
     assert!(!fence.is_pinned(address()));
@@ -260,7 +263,7 @@ async fn an_address_that_is_up_waits_for_no_change_and_is_pinned_after_it() {
 #[tokio::test]
 async fn a_late_step_does_not_undo_a_newer_order() {
     let (_, fence) = open();
-    let end = clock::now() + PATIENCE;
+    let end = clock::now() + WAIT_TIMEOUT;
     fence.mute_at(&eth0(), address(), end).await.unwrap();
     fence.order(address(), Timestamp::ZERO);
     let _ = fence.prolong(&eth0(), address(), end).await;

@@ -76,7 +76,7 @@ impl MachineContext {
     /// Returns whether a switchover request names this host.
     pub(super) fn is_named(&self) -> bool {
         let request = self.group.request();
-        request.is_some_and(|it| it.to.as_ref() == Some(&self.params.value))
+        request.is_some_and(|request| request.to.as_ref() == Some(&self.params.value))
             || !self.keeps(FeatureRule::OnlyNamedHostPrepares)
     }
 
@@ -150,7 +150,7 @@ impl MachineContext {
     pub(super) fn probably_unused_at(&self) -> Option<Timestamp> {
         let since = self.first_leader.silent_since;
         self.unused_at()
-            .or(since.map(|it| it + self.needed_silence()))
+            .or(since.map(|since| since + self.needed_silence()))
     }
 
     /// Returns the machine because of which this host waits.
@@ -206,7 +206,7 @@ impl MachineContext {
         // The address has left this host, so the request has missed its occasion. If this fails, the next probe repeats it.
         if !own.is_ahead
             && self.is_named()
-            && let Some(index) = self.group.request().map(|it| it.index)
+            && let Some(index) = self.group.request().map(|request| request.index)
         {
             self.call(
                 now,
