@@ -154,11 +154,13 @@ impl Machine {
         if let State::Holding(tenure) = &self.state {
             self.abilities.was_holder = tenure.is_up;
         }
+        // Before the order is made, so that only the kernel's answer to the removal allows the handover.
+        self.give_way(now);
         if was_up && !self.is_up() {
             self.actions.push(Action::Notify);
         }
         self.update_order();
-        self.hand_over(now);
+        self.hand_over();
         self.peers.update(now, self.own(now));
         self.send_what_is_due(now);
         core::mem::take(&mut self.actions)
@@ -488,7 +490,7 @@ impl Machine {
         }
     }
 
-    fn hand_over(&mut self, now: Timestamp) {
+    fn give_way(&mut self, now: Timestamp) {
         // The asker knows of its lock before this host's Patroni does, and a stopped Patroni never tells. A silent store is
         // no reason: an old question would then cost the address until the store is back.
         let is_patroni_silent = self.terms.source == Source::Patroni && self.late_at() <= now;
@@ -498,6 +500,9 @@ impl Machine {
         {
             self.leave();
         }
+    }
+
+    fn hand_over(&mut self) {
         let is_off = self.is_off || !self.terms.keeps(Rule::HandoverAfterAddressOff);
         if matches!(self.state, State::Leaving(_))
             && is_off
