@@ -20,7 +20,7 @@ pub(super) struct Parts<'a> {
 
 enum Part<'a> {
     Url(UrlProbe),
-    Command(CommandProbe),
+    Command(Box<CommandProbe>),
     Unit(UnitProbe<'a>),
     Port(SocketAddr, Duration),
     LocalPort(u16, Duration),
@@ -51,7 +51,7 @@ impl<'a> Part<'a> {
         Some(match target {
             ProbeTarget::Url(url) => Self::Url(UrlProbe::new(url.clone(), timeout, tls.clone())),
             ProbeTarget::Command(command) => {
-                Self::Command(CommandProbe::new(command.clone(), timeout))
+                Self::Command(Box::new(CommandProbe::new(command.clone(), timeout)))
             }
             ProbeTarget::Unit(name) => Self::Unit(UnitProbe::new(name, timeout)),
             ProbeTarget::Port(address) => Self::Port(*address, timeout),
