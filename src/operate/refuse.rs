@@ -292,3 +292,43 @@ pub(super) fn others(view: &GroupView) -> String {
         unfit => format!(" ({})", unfit.join("; ")),
     }
 }
+
+/// Returns whether a host that has got the lock leads, or has lost it again; `None` while that is open.
+pub(super) fn has_begun(before: &GroupView, now: &GroupView, host: &str) -> Option<bool> {
+    // If the last leader has recorded no move, the newest one may be an old one to this host.
+    let has_sign = !now.voters.is_empty() || now.last_move.is_some() && before.last_move.is_some();
+    match now.leader.as_deref() {
+        Some(leader) if leader == host => has_sign.then_some(true),
+        // On the successor itself, nobody counts as the leader until its daemon has its proof.
+        None if now.session.is_some() => None,
+        Some(_) | None => Some(false),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use vip_core::election::session::SessionId;
+
+    use super::*;
+    use crate::operate::group::alone;
+
+    #[test]
+    fn a_successor_leads_only_once_it_has_given_a_sign() {
+        let before = alone::view("vip/web", "", None);
+        for (is_held, leader, voters, expected) in [
+            (true, None, 0, None),
+            (true, Some("web2"), 0, None),
+            (true, Some("web2"), 1, Some(true)),
+            (true, Some("web1"), 1, Some(false)),
+            (false, None, 0, Some(false)),
+        ] {
+            let now = GroupView {
+                session: is_held.then(|| SessionId::new("next")),
+                leader: leader.map(str::to_owned),
+                voters: vec!["web3".to_owned(); voters],
+                ..before.clone()
+            };
+            assert_eq!(has_begun(&before, &now, "web2"), expected, "{now:?}");
+        }
+    }
+}

@@ -158,17 +158,11 @@ impl<S: Admin> Operator<'_, S> {
         let until = Instant::now() + LIMIT;
         loop {
             let view = self.inspector.look(group).await.ok();
-            let has_lock = view
-                .as_ref()
-                .is_none_or(|view| view.leader.as_deref() == Some(host));
-            // If the last leader has recorded no move, the newest one may be an old one to this host.
-            let has_sign = |view: GroupView| {
-                !view.voters.is_empty() || view.last_move.is_some() && before.last_move.is_some()
-            };
-            if has_lock && view.is_some_and(has_sign) {
+            let outcome = view.and_then(|view| refuse::has_begun(before, &view, host));
+            if outcome == Some(true) {
                 return Ok(());
             }
-            if !has_lock || Instant::now() >= until {
+            if outcome == Some(false) || Instant::now() >= until {
                 return Err(Error::Refused(format!(
                     "{} has got the lock of {}, and was not seen to lead; see its log, and `vip-elector status`",
                     super::text::one_line(host),
