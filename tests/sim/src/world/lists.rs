@@ -73,9 +73,13 @@ impl World<'_> {
         let (host, clock) = (seat.host, self.hosts[seat.host].clock);
         let (from, end) = (clock.when(lease.confirmed_at()), clock.when(lease.end()));
         let (last_from, last_end) = std::mem::replace(&mut self.hosts[seat].lease, (from, end));
+        // A lone leader vouches for itself in the very step in which a new proof brings its lease back.
+        let granted = self.hosts[seat].granted;
+        let is_proven = self.hosts[seat].lone.is_confirmed
+            && granted > last_from
+            && self.now < granted + end.saturating_sub(from);
         // A voter may have sent its takeover when the last lease ended, and vouch all the same.
-        if self.now > last_end + ROUNDING
-            && from > last_from.max(self.hosts[seat].granted) + ROUNDING
+        if self.now > last_end + ROUNDING && from > last_from.max(granted) + ROUNDING && !is_proven
         {
             self.violate(seat.group, Violation::NoLease(host, self.now - last_end));
         }

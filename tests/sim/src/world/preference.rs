@@ -86,10 +86,19 @@ impl World<'_> {
         {
             return None;
         }
-        Some(match self.is_undisturbed() {
-            true => (Promise::FailingHandsOverAtOnce, leader),
-            false => (Promise::FailingHandsOver, leader),
-        })
+        // The leader's wait begins anew after a change, even one that falls between two looks at this promise.
+        let is_steady = |seat: Seat| {
+            self.hosts[seat]
+                .preferred_check
+                .known_to_fail(self.now)
+                .is_some()
+        };
+        Some(
+            match self.is_undisturbed() && self.seats_of(0).all(is_steady) {
+                true => (Promise::FailingHandsOverAtOnce, leader),
+                false => (Promise::FailingHandsOver, leader),
+            },
+        )
     }
 
     fn is_failing(&self, seat: Seat) -> bool {
