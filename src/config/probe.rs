@@ -124,6 +124,11 @@ impl ProbeTarget {
         std::slice::from_ref(self)
     }
 
+    /// Returns the whole name of a unit, if `health-unit` takes it.
+    pub(crate) fn service_name(text: &str) -> Option<String> {
+        unit(text).ok().as_ref().map(Self::text)
+    }
+
     pub(crate) fn has_command(&self) -> bool {
         self.parts().iter().any(|it| matches!(it, Self::Command(_)))
     }

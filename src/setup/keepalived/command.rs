@@ -6,6 +6,7 @@ use super::super::group::is_name;
 use super::directive::{Directive, is_placeholder, is_unreadable};
 use super::notes::Difference;
 use super::parser::{placeholder, word};
+use crate::config::ProbeTarget;
 
 /// Takes a script, and returns the program and the arguments that keepalived passes to execve(2).
 pub(super) fn arguments(line: &Directive) -> Option<Vec<String>> {
@@ -105,22 +106,10 @@ pub(super) fn built_in(line: &Directive, words: &[String]) -> Option<(&'static s
 
 /// Returns the name for `health-unit`, if systemctl takes this one for a service, and not for another unit or a process id.
 fn service(unit: &str) -> Option<String> {
-    let others = [
-        "automount",
-        "device",
-        "mount",
-        "path",
-        "scope",
-        "slice",
-        "socket",
-        "swap",
-        "target",
-        "timer",
-    ];
     match unit.rsplit_once('.') {
         _ if !is_name(&unit.replace('@', "")) || unit.parse::<u32>().is_ok() => None,
-        None | Some((_, "service")) => Some(unit.to_owned()),
-        Some((_, kind)) => (!others.contains(&kind)).then(|| format!("{unit}.service")),
+        None => Some(unit.to_owned()),
+        Some(_) => ProbeTarget::service_name(unit),
     }
 }
 
