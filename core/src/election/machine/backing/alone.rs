@@ -41,12 +41,7 @@ impl MachineContext {
         now: Timestamp,
         index: Option<u64>,
     ) {
-        let last_answer = self
-            .backing
-            .known
-            .iter()
-            .filter_map(|known| known.answered)
-            .max();
+        let last_answer = self.backing.newest_answer();
         let index = index.filter(|_| self.keeps(FeatureRule::WarningIsHeeded));
         let expires = self.keeps(FeatureRule::WarningExpires);
         let warning = &mut self.backing.warning;
