@@ -8,13 +8,13 @@ mod follow;
 mod hooks;
 mod report;
 mod verdict;
+mod why;
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use vip_base::calendar::rfc3339;
 use vip_base::lock::lock;
 use vip_core::election::call::{Answer, Failure, FailureKind};
 use vip_core::election::candidate::GroupRead;
@@ -23,11 +23,10 @@ use vip_core::election::lock::LockState;
 use vip_core::election::machine::Event;
 use vip_core::election::pacing::Pacing;
 use vip_core::election::session::SessionId;
-use vip_core::election::status::{LockDelay, Occupant, Phase, Status, VoterSupport};
+use vip_core::election::status::{Occupant, Phase, Status, VoterSupport};
 use vip_core::election::target::{Blocker, VipReport};
 use vip_core::election::time::Timestamp;
 use vip_core::follow::Seen;
-use vip_store::reason::NotLeadingReason;
 
 pub(crate) use self::follow::Following;
 #[doc(hidden)]
@@ -37,7 +36,6 @@ use crate::history::MoveObserver;
 use crate::status::change::{self, Cause, Change};
 use crate::status::checks::Checks;
 use crate::status::counters::{AddressCounters, Counters, HookRuns, Timed};
-use crate::status::mistakes::CUT_OFF;
 use crate::status::roster::Roster;
 use crate::status::sight::ObservedHosts;
 use crate::status::takeover::{self, Obstacles, Takeover};
@@ -467,77 +465,6 @@ impl Snapshot {
         let trouble = self.status.trouble.as_ref();
         self.lease().is_none()
             && trouble.is_some_and(|trouble| trouble.kind == FailureKind::Unavailable)
-    }
-
-    /// Returns why this host does not lead, as a sentence.
-    pub fn why(&self) -> Option<String> {
-        let reason = || self.reason().map(|why| why.to_string());
-        self.failed
-            .clone()
-            .or_else(|| self.why_not.clone())
-            .or_else(reason)
-    }
-
-    /// Returns why this host could not lead, as a sentence; `None` where another host simply leads.
-    pub(super) fn obstacle(&self) -> Option<String> {
-        let reason = || self.reason().filter(NotLeading::is_an_obstacle);
-        let said = |why: NotLeading<'_>| {
-            why.for_other_hosts()
-                .or_else(|| self.why())
-                .unwrap_or_default()
-        };
-        self.failed.clone().or_else(|| reason().map(said))
-    }
-
-    /// Returns how long this host will still wait for the last leader's lock-delay before it asks
-    /// for the lock; `None` where it is not waiting for that.
-    pub fn lock_delay_left(&self, now: Timestamp) -> Option<Duration> {
-        match self.reason()? {
-            NotLeading::LockDelay(LockDelay::Until(until) | LockDelay::Unlisted(until)) => {
-                Some(until.since(now))
-            }
-            NotLeading::LockDelay(LockDelay::Refused)
-            | NotLeading::Adopting
-            | NotLeading::Clearing
-            | NotLeading::Joining
-            | NotLeading::Resigning(_)
-            | NotLeading::Stopped(_)
-            | NotLeading::NotALock(_)
-            | NotLeading::Drained
-            | NotLeading::Unhealthy(_)
-            | NotLeading::Blocked(_)
-            | NotLeading::WasBlocked(_)
-            | NotLeading::Prepared
-            | NotLeading::Follows(_)
-            | NotLeading::Occupied(_)
-            | NotLeading::StillHeld(_)
-            | NotLeading::HealthUnknown
-            | NotLeading::Trouble(_)
-            | NotLeading::Free(_) => None,
-        }
-    }
-
-    /// Returns what is left of the long wait of a host that is no voter of a lost leader.
-    pub(super) fn unlisted_wait_left(&self, now: Timestamp) -> Option<Duration> {
-        match self.status.lock_delay? {
-            LockDelay::Unlisted(until) => Some(until.since(now)),
-            LockDelay::Until(_) | LockDelay::Refused => None,
-        }
-    }
-
-    /// Returns what the other hosts should know about why this host would not lead.
-    pub fn public_reason(&self) -> Option<NotLeadingReason> {
-        Some(NotLeadingReason {
-            why: self
-                .reason()?
-                .for_other_hosts()
-                .or_else(|| self.status.cut_off.then(|| CUT_OFF.to_owned()))?,
-            since: rfc3339(self.why_since),
-        })
-    }
-
-    fn reason(&self) -> Option<NotLeading<'_>> {
-        NotLeading::of(&self.status)
     }
 
     /// Returns the virtual IPs, and whether this host has them.

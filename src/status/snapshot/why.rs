@@ -1,0 +1,85 @@
+//! Pure: why this host does not lead, and how long it still waits.
+
+use std::time::Duration;
+
+use vip_base::calendar::rfc3339;
+use vip_core::election::status::LockDelay;
+use vip_core::election::time::Timestamp;
+use vip_store::reason::NotLeadingReason;
+
+use super::Snapshot;
+use crate::status::mistakes::CUT_OFF;
+use crate::status::why::NotLeading;
+
+impl Snapshot {
+    /// Returns why this host does not lead, as a sentence.
+    pub fn why(&self) -> Option<String> {
+        let reason = || self.reason().map(|why| why.to_string());
+        self.failed
+            .clone()
+            .or_else(|| self.why_not.clone())
+            .or_else(reason)
+    }
+
+    /// Returns why this host could not lead, as a sentence; `None` where another host simply leads.
+    pub(in crate::status) fn obstacle(&self) -> Option<String> {
+        let reason = || self.reason().filter(NotLeading::is_an_obstacle);
+        let said = |why: NotLeading<'_>| {
+            why.for_other_hosts()
+                .or_else(|| self.why())
+                .unwrap_or_default()
+        };
+        self.failed.clone().or_else(|| reason().map(said))
+    }
+
+    /// Returns how long this host will still wait for the last leader's lock-delay before it asks
+    /// for the lock; `None` where it is not waiting for that.
+    pub fn lock_delay_left(&self, now: Timestamp) -> Option<Duration> {
+        match self.reason()? {
+            NotLeading::LockDelay(LockDelay::Until(until) | LockDelay::Unlisted(until)) => {
+                Some(until.since(now))
+            }
+            NotLeading::LockDelay(LockDelay::Refused)
+            | NotLeading::Adopting
+            | NotLeading::Clearing
+            | NotLeading::Joining
+            | NotLeading::Resigning(_)
+            | NotLeading::Stopped(_)
+            | NotLeading::NotALock(_)
+            | NotLeading::Drained
+            | NotLeading::Unhealthy(_)
+            | NotLeading::Blocked(_)
+            | NotLeading::WasBlocked(_)
+            | NotLeading::Prepared
+            | NotLeading::Follows(_)
+            | NotLeading::Occupied(_)
+            | NotLeading::StillHeld(_)
+            | NotLeading::HealthUnknown
+            | NotLeading::Trouble(_)
+            | NotLeading::Free(_) => None,
+        }
+    }
+
+    /// Returns what is left of the long wait of a host that is no voter of a lost leader.
+    pub(in crate::status) fn unlisted_wait_left(&self, now: Timestamp) -> Option<Duration> {
+        match self.status.lock_delay? {
+            LockDelay::Unlisted(until) => Some(until.since(now)),
+            LockDelay::Until(_) | LockDelay::Refused => None,
+        }
+    }
+
+    /// Returns what the other hosts should know about why this host would not lead.
+    pub fn public_reason(&self) -> Option<NotLeadingReason> {
+        Some(NotLeadingReason {
+            why: self
+                .reason()?
+                .for_other_hosts()
+                .or_else(|| self.status.cut_off.then(|| CUT_OFF.to_owned()))?,
+            since: rfc3339(self.why_since),
+        })
+    }
+
+    pub(super) fn reason(&self) -> Option<NotLeading<'_>> {
+        NotLeading::of(&self.status)
+    }
+}
