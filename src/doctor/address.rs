@@ -306,7 +306,7 @@ fn judge_absent(facts: &Facts, findings: &mut Findings) {
         (Some((leader, true)), _) => findings.problem(
             "address",
             format!("this host leads as {leader}, and has not the address {address}"),
-            "reload the daemon if its configuration has changed; else look at its log",
+            "`vip-elector status` says if another machine has it; else reload the daemon, or look at its log",
         ),
         (Some((leader, false)), _) => findings.ok(
             "address",
