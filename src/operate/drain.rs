@@ -170,7 +170,7 @@ impl<S: Admin> Operator<'_, S> {
                 stands(name, host)
             ))),
             (Ok(Ok(())), Some(passed)) => {
-                let led = self.until_leading(group, &passed.to, &view).await;
+                let led = self.until_leading(&passed.to, &view).await;
                 led.map_err(|error| error.and(&stands(name, host)))?;
                 let new = one_line(&passed.to);
                 self.say(&format!("{name}: {new} leads now, {}", passed.words()));

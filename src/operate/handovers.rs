@@ -1,5 +1,6 @@
 //! Driver: asks the leaders of many groups to hand over, some at a time, and waits until they have.
 
+pub(super) mod successor;
 pub(super) mod timer;
 mod vouched;
 
@@ -12,6 +13,7 @@ use vip_core::election::lock::LockState;
 use vip_core::election::session::SessionId;
 use vip_store::admin::Admin;
 
+use self::successor::{Signs, Successor};
 use super::group::inspect::PATIENCE;
 use super::group::view::GroupView;
 use super::refuse::NoSwitchover;
@@ -48,6 +50,7 @@ pub(super) struct Order {
     pub(super) session: Option<SessionId>,
     /// The next leader; `None` for the best candidate.
     pub(super) to: Option<String>,
+    signs: Signs,
 }
 
 impl Order {
@@ -58,6 +61,7 @@ impl Order {
             from: view.leader.clone().unwrap_or_default(),
             session: view.session.clone(),
             to: to.map(str::to_owned),
+            signs: Signs::of(view),
         }
     }
 }
@@ -88,6 +92,8 @@ pub(super) enum NoHandover {
         "{leader} leads it, and not {to}: the handover was refused, see the log of the last leader"
     )]
     OtherLeader { leader: String, to: String },
+    #[error("{0} has got the lock, and was not seen to lead: see its log")]
+    Unseen(String),
 }
 
 impl Reason for NoHandover {
@@ -95,9 +101,11 @@ impl Reason for NoHandover {
         match self {
             Self::Refused(why) => Self::Refused(why.kind()),
             Self::NotWritten(message) => Self::NotWritten(without_numbers(message)),
-            Self::AskedAlready | Self::Ignored | Self::Late | Self::OtherLeader { .. } => {
-                self.clone()
-            }
+            Self::AskedAlready
+            | Self::Ignored
+            | Self::Late
+            | Self::OtherLeader { .. }
+            | Self::Unseen(_) => self.clone(),
         }
     }
 }
@@ -142,6 +150,7 @@ impl<S: Admin> Operator<'_, S> {
                     .await;
             }
             if progress.open.is_empty() && waiting.len() == 0 {
+                self.confirm(&mut progress.done).await;
                 return Ok(());
             }
             let looked = Instant::now();
@@ -190,6 +199,25 @@ impl<S: Admin> Operator<'_, S> {
             .done
             .extend(late.map(|request| (request.order, Err(NoHandover::Late))));
         Ok(())
+    }
+
+    /// Counts a handover as failed if its successor is not seen to lead.
+    async fn confirm(&self, outcomes: &mut [Outcome]) {
+        let successors = outcomes.iter().filter_map(|(order, outcome)| {
+            Some(Successor {
+                group: &order.group,
+                host: outcome.as_ref().ok()?,
+                signs: order.signs,
+            })
+        });
+        let unseen = self.unseen_leaders(successors.collect()).await;
+        for (order, outcome) in outcomes {
+            if let Ok(host) = outcome
+                && unseen.contains(&order.group)
+            {
+                *outcome = Err(NoHandover::Unseen(host.clone()));
+            }
+        }
     }
 
     async fn withdraw(&self, requests: &[Request]) {
@@ -258,6 +286,7 @@ mod tests {
             from: "web1".to_owned(),
             session: Some(SessionId::new("of web1")),
             to: to.map(str::to_owned),
+            signs: Signs::default(),
         };
         let request = |to| Request {
             order: order(to),

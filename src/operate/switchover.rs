@@ -67,7 +67,7 @@ impl<S: Admin> Operator<'_, S> {
             Ok(()) => error.and("the request was withdrawn"),
             Err(_) => error,
         })?;
-        self.until_leading(group, &passed.to, &view).await?;
+        self.until_leading(&passed.to, &view).await?;
         let (name, new) = (group.name(), super::text::one_line(&passed.to));
         self.say(&format!("{name}: {new} leads now, {}", passed.words()));
         let priority = |name: &str| view.hosts.iter().find(|host| host.host == name)?.priority;
@@ -112,8 +112,8 @@ impl<S: Admin> Operator<'_, S> {
             passed = tokio::time::timeout(LIMIT, passing) => match passed {
                 Ok(passed) => passed,
                 Err(_) => Err(Error::Refused(format!(
-                    "the leader of {} has not handed over within {} s: its log says why, the standby has stopped \
-                     answering its heartbeats, or {} does not answer on its host",
+                    "the leader of {} has not handed over within {} s. The standby may not answer its heartbeats, or {} \
+                     may not answer on its host; see `vip-elector status` and the leader's log",
                     group.name(),
                     LIMIT.as_secs(),
                     wording::store().title
@@ -140,38 +140,6 @@ impl<S: Admin> Operator<'_, S> {
             index = read.index;
             if let Some(passed) = timer.see(began.elapsed(), &read.state) {
                 return Ok(passed);
-            }
-        }
-    }
-
-    /// Waits for a sign of the host that has got the lock, which a dead one gets too: its list of voters, or its move on
-    /// record. None is expected where the last leader had no voters.
-    pub(super) async fn until_leading(
-        &self,
-        group: &Group,
-        host: &str,
-        before: &GroupView,
-    ) -> Result<(), Error> {
-        if before.voters.is_empty() {
-            return Ok(());
-        }
-        let until = Instant::now() + LIMIT;
-        loop {
-            let view = self.inspector.look(group).await.ok();
-            let outcome = view.and_then(|view| refuse::has_begun(before, &view, host));
-            if outcome == Some(true) {
-                return Ok(());
-            }
-            if outcome == Some(false) || Instant::now() >= until {
-                return Err(Error::Refused(format!(
-                    "{} has got the lock of {}, and was not seen to lead; see its log, and `vip-elector status`",
-                    super::text::one_line(host),
-                    group.name()
-                )));
-            }
-            tokio::select! {
-                () = tokio::time::sleep(super::PACE) => {}
-                () = self.interrupted() => return Err(Error::Refused("interrupted".to_owned())),
             }
         }
     }

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
 use serde_json::Value;
-use vip_lab::cluster::{Cluster, Host, Program, SETTLE_LIMIT, Setup};
+use vip_lab::cluster::{Cluster, Fault, Host, Program, SETTLE_LIMIT, Setup};
 use vip_lab::time::until;
 
-use crate::DAEMON;
+use crate::{DAEMON, failover};
 
 type Test = fn(&mut Cluster, &str, [&str; 2]) -> Result<(), Box<dyn Error>>;
 
@@ -61,7 +61,53 @@ pub(crate) fn trials() -> Vec<Trial> {
             Ok(setup.run(|cluster, _| gone(cluster))?)
         },
     ));
+    for (groups, words) in [
+        (1, ["switchover", "web2"]),
+        (3, ["switchover", "web2"]),
+        (3, ["drain", "web1"]),
+    ] {
+        let name = format!(
+            "a_{}_of_{groups}_takes_no_frozen_successor_for_a_leader",
+            words[0]
+        );
+        trials.push(Trial::test(name, move || {
+            let setup = Setup::new().servers(1).groups(groups).daemon(calm());
+            Ok(setup.run(|cluster, _| successor_frozen(cluster, &words))?)
+        }));
+    }
     trials
+}
+
+/// Without heartbeats, the leader cannot know that its successor is frozen, and hands it the lock.
+fn successor_frozen(cluster: &mut Cluster, words: &[&str]) -> Result<(), Box<dyn Error>> {
+    until("every host to stand ready", LIMIT, || cluster.ready())?;
+    // After these moves, web1 leads every group, and has that on record.
+    for host in ["web2", "web1"] {
+        let (is_done, said) = failover::run(cluster, "web1", &["switchover", host])?;
+        assert!(is_done || said.contains("already"), "{said}");
+    }
+    cluster.stop_daemon("web3")?;
+    until("web2 to stand by", LIMIT, || {
+        let (_, said) = failover::run(cluster, "web1", &["status", "--json"])
+            .map_err(|error| error.to_string())?;
+        let shown: Value = serde_json::from_str(&said).map_err(|_| said.clone())?;
+        let is_ready = |group: &Value| {
+            group["last-move"]["to"] == "web1" && group["hosts"][1]["role"] == "candidate"
+        };
+        let groups = shown["groups"].as_array();
+        groups
+            .is_some_and(|groups| groups.iter().all(is_ready))
+            .then_some(())
+            .ok_or(said)
+    })?;
+    cluster.inject(Fault::Freeze, "web2")?;
+    let (is_done, said) = failover::run(cluster, "web1", words)?;
+    cluster.repair(Fault::Freeze, "web2")?;
+    for claim in ["web2 leads now", "-> web2", "web2 has taken over"] {
+        assert!(!said.contains(claim), "{words:?}: {said}");
+    }
+    assert!(!is_done || words[0] == "drain", "{said}");
+    Ok(())
 }
 
 /// As a tool does it that runs the same command on every host.

@@ -14,6 +14,7 @@ use vip_store::admin::{Admin, GroupState, Note};
 use crate::operate::group::inspect::PATIENCE;
 use crate::operate::group::view::{GroupView, HostView};
 use crate::operate::handovers::pause;
+use crate::operate::handovers::successor::Signs;
 use crate::operate::pick::listed;
 use crate::operate::render::reasons::{Quoted, Reasons};
 use crate::operate::text::one_line;
@@ -78,8 +79,11 @@ impl<S: Admin> Operator<'_, S> {
         let led = views
             .iter()
             .filter(|view| view.leader.as_deref() == Some(host));
-        self.say_new_leaders(&led.map(|view| view.group.as_str()).collect::<Vec<_>>())
-            .await
+        let led = Vec::from_iter(led);
+        tokio::select! {
+            said = self.say_new_leaders(&led) => said.map_err(|error| error.and(&stands(host))),
+            () = self.interrupted() => Err(Error::Refused(stands(host))),
+        }
     }
 
     /// Leaves out the groups whose keys belong to other programs, and says so.
@@ -155,40 +159,51 @@ impl<S: Admin> Operator<'_, S> {
             .collect())
     }
 
-    /// Returns the locks of these groups. Waits a moment for those that a candidate is about to take: a host that
-    /// is drained at the same time passes on what it gets.
-    async fn settled_locks(&self, groups: &[&str]) -> Result<Vec<LockState>, Error> {
+    /// Reads these groups when their new leaders have given a sign. Waits a moment for a lock that a candidate is about
+    /// to take: a host that is drained at the same time passes on what it gets.
+    async fn settled_states(&self, before: &[&GroupView]) -> Result<Vec<GroupState>, Error> {
+        let groups = Vec::from_iter(before.iter().map(|view| view.group.as_str()));
         let began = Instant::now();
         loop {
             let looked = Instant::now();
-            let read = self.inspector.states(groups).await?;
-            let is_passing = |state: &GroupState| {
-                state.lock.holder().is_none() && !state.entries.read.candidates.is_empty()
+            let read = self.inspector.states(&groups).await?;
+            let is_open = |(view, state): (&&GroupView, &GroupState)| match state.lock.holder() {
+                Some(_) => Signs::of(view).are_missing(state) && began.elapsed() < DRAIN_TIMEOUT,
+                None => !state.entries.read.candidates.is_empty() && began.elapsed() < UNTIL_QUIET,
             };
-            if !read.iter().any(is_passing) || began.elapsed() > UNTIL_QUIET {
-                return Ok(read.into_iter().map(|state| state.lock).collect());
+            if !before.iter().zip(&read).any(is_open) {
+                return Ok(read);
             }
             pause(looked).await;
         }
     }
 
     /// Prints who leads these groups now.
-    async fn say_new_leaders(&self, groups: &[&str]) -> Result<(), Error> {
-        let mut leaders: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-        for (group, lock) in groups.iter().zip(self.settled_locks(groups).await?) {
-            let leader = match lock {
-                LockState::Held { value, .. } => one_line(&value),
+    async fn say_new_leaders(&self, before: &[&GroupView]) -> Result<(), Error> {
+        let mut outcomes: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+        for (view, state) in before.iter().zip(self.settled_states(before).await?) {
+            let signs = Signs::of(view);
+            let outcome = match &state.lock {
+                LockState::Held { value, .. }
+                    if signs.are_required() && signs.are_missing(&state) =>
+                {
+                    format!(
+                        "{} has got the lock, and was not seen to lead",
+                        one_line(value)
+                    )
+                }
+                LockState::Held { value, .. } => format!("{} has taken over", one_line(value)),
                 LockState::Missing
                 | LockState::Released { .. }
                 | LockState::Abandoned { .. }
-                | LockState::NotALock { .. } => "nobody".to_owned(),
+                | LockState::NotALock { .. } => "nobody has taken over".to_owned(),
             };
-            leaders.entry(leader).or_default().push(group);
+            outcomes.entry(outcome).or_default().push(&view.group);
         }
-        for (leader, groups) in leaders {
+        for (outcome, groups) in outcomes {
             let named = listed(&groups, NAMED);
             let count = text::groups(groups.len());
-            self.say(&format!("  {leader} has taken over {count}: {named}"));
+            self.say(&format!("  {outcome} {count}: {named}"));
         }
         Ok(())
     }
