@@ -2,7 +2,7 @@
 
 use vip_sim::StoreKind::Consul;
 use vip_sim::fault::Target::Host;
-use vip_sim::fault::{Fault, Record, Ways};
+use vip_sim::fault::{Fault, NetworkConditions, Record, Ways};
 use vip_sim::schedule::HostPlan;
 
 use super::{bare_host, cut_agent, kill, shipped, shipped_host};
@@ -71,5 +71,44 @@ fn an_outage_was_not_given_the_life_of_a_session_that_nobody_ends() {
         (10_100, 10_100, Fault::Rename { whom: Host(0) }),
         (15_000, 15_000, Fault::ChangeRaftLeader),
     ];
+    assert_stays_right(&shipped(&hosts, &faults));
+}
+
+/// The warned leader lists only itself, and is frozen beyond its lease. The proof that it gets afterwards is a new one.
+#[test]
+fn a_lone_leaders_new_proof_was_taken_for_a_lease_revived_by_voters() {
+    let hosts = [0, 1, 2].map(|number| HostPlan {
+        lock_delay: ms(2_000),
+        direct: Some(ms(2_000)),
+        ..shipped_host(number)
+    });
+    let slow = NetworkConditions {
+        loss: 0.0,
+        twice: 0.0,
+        late: 1.0,
+        by: ms(20),
+    };
+    let deaf_to = |with| Fault::CutPeers {
+        whom: Host(0),
+        with,
+        ways: Ways::In,
+    };
+    let mut faults = vec![
+        (8_000, 36_000, deaf_to(1)),
+        (8_000, 36_000, deaf_to(2)),
+        (11_400, 11_400, Fault::StrayWarning),
+        (14_000, 36_000, Fault::Weather(slow)),
+    ];
+    let freeze = |at| (at, at + 2_200, Fault::Freeze { whom: Host(0) });
+    faults.extend((14_000..33_000).step_by(3_010).map(freeze));
+    assert_stays_right(&schedule(Consul, &hosts, &faults));
+}
+
+/// The leader's check passes for 50 ms, so its wait for the others' checks rightly begins again.
+#[test]
+fn a_short_recovery_of_a_preferred_check_was_overlooked() {
+    let hosts = [0, 1, 2].map(shipped_host);
+    let failure = Fault::FailPreferredCheck { whom: Host(0) };
+    let faults = [(9_190, 11_180, failure), (11_230, 30_000, failure)];
     assert_stays_right(&shipped(&hosts, &faults));
 }
