@@ -7,6 +7,11 @@
 #[path = "597231f5/surface.rs"]
 mod version_4;
 
+#[rustfmt::skip]
+#[expect(unused, clippy::all, reason = "it is generated, and never runs")]
+#[path = "9960fed5/surface.rs"]
+mod version_5;
+
 /// Compiles only for a reference to just this type. With `&T`, whatever dereferences to it would do.
 const fn exactly<T: ?Sized>(_: *const T) {}
 
