@@ -12,6 +12,7 @@ mod paths;
 mod release;
 mod setup;
 mod stores;
+mod version_5;
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -178,7 +178,7 @@ async fn a_free_lock_says_how_it_was_left() {
 }
 
 /// Returns a host that says nothing but its name.
-fn writer(value: &str) -> Writer<'_> {
+pub(super) fn writer(value: &str) -> Writer<'_> {
     Writer {
         key: KEY,
         value,

@@ -12,9 +12,11 @@ pub(super) struct Release(&'static str);
 pub(super) const V0_2: Release = Release("c22e87ab");
 pub(super) const V0_3: Release = Release("8e77146c");
 pub(super) const V0_4: Release = Release("597231f5");
+/// It has only the samples that differ from those of 0.4.
+pub(super) const V0_5: Release = Release("9960fed5");
 
 impl Release {
-    /// Returns this release and all later ones.
+    /// Returns this release and all later ones that have a full set of samples.
     pub(super) fn onwards(self) -> impl Iterator<Item = Self> {
         [V0_2, V0_3, V0_4]
             .into_iter()

@@ -11,9 +11,11 @@ use openssl::x509::{X509, X509VerifyResult};
 use serde_json::Value;
 
 use super::assert_has;
-use super::release::V0_4;
+use super::release::{Release, V0_4, V0_5};
 use crate::config::Host;
 use crate::init::run;
+
+const MACHINES: &str = "--host lb1=10.77.0.11 --host lb2=10.77.0.12 --witness arb=10.77.0.13";
 
 #[test]
 fn init_writes_the_same_files() {
@@ -25,8 +27,7 @@ fn init_writes_the_same_files() {
             folder.join("keepalived.conf"),
         )
         .unwrap();
-        let machines = "--host lb1=10.77.0.11 --host lb2=10.77.0.12 --witness arb=10.77.0.13";
-        run(folder, &format!("init --from keepalived.conf {machines}")).unwrap();
+        run(folder, &format!("init --from keepalived.conf {MACHINES}")).unwrap();
         PKey::private_key_from_pem(&fs::read(folder.join("ca/ca-key.pem")).unwrap()).unwrap();
         for (name, random) in [
             ("ca/site.json", &["/token", "/ca"][..]),
@@ -50,14 +51,7 @@ fn the_folder_ca_makes_new_files_for_the_same_site() {
     for release in V0_4.onwards() {
         let folder = tempfile::tempdir().unwrap();
         let folder = folder.path();
-        let (mut site, key) = (
-            release.json("setup/ca/site.json"),
-            release.text("setup/ca/ca-key.pem"),
-        );
-        let ca = certificate(&site["ca"]);
-        site["ca"] = valid_today(&ca, &key).into();
-        fs::write(folder.join("site.json"), site.to_string()).unwrap();
-        fs::write(folder.join("ca-key.pem"), key).unwrap();
+        let ca = copy_ca(release, folder);
         run(
             folder,
             "init --update . --ip 10.77.0.102/24 --name db --health-port 5432",
@@ -105,6 +99,80 @@ fn the_daemon_takes_what_join_installed() {
             );
         }
     }
+}
+
+#[test]
+fn init_writes_the_same_import_and_the_same_further_host() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    fs::copy(
+        V0_5.path("setup/keepalived.conf"),
+        folder.join("keepalived.conf"),
+    )
+    .unwrap();
+    let assert_file = |output: &str, name: &str, random: &[&str]| {
+        assert_same(
+            &json(&folder.join(output).join(name)),
+            V0_5.json(&format!("setup/{name}")),
+            random,
+        );
+    };
+    let random = ["/site/token", "/site/ca", "/certificate", "/key"];
+    run(folder, &format!("init --from keepalived.conf {MACHINES}")).unwrap();
+    assert_file(".", "lb1.join", &random);
+    run(
+        folder,
+        "init --update ca --add-host lb3=10.77.0.14 --output later",
+    )
+    .unwrap();
+    assert_file("later", "lb3.join", &random);
+    assert_file("later", "ca/site.json", &["/token", "/ca"]);
+}
+
+#[test]
+fn the_folder_ca_keeps_its_further_host() {
+    let folder = tempfile::tempdir().unwrap();
+    copy_ca(V0_5, folder.path());
+    run(folder.path(), "init --update .").unwrap();
+    let (now, then) = (
+        json(&folder.path().join("lb3.join")),
+        V0_5.json("setup/lb3.join"),
+    );
+    assert_same(&now, then, &["/site/ca", "/certificate", "/key"]);
+}
+
+#[test]
+fn the_daemon_takes_an_import_on_a_member_and_on_a_further_host() {
+    for (machine, file) in [("lb1", "setup/lb1.join"), ("lb3", "setup/lb3.join")] {
+        let (join, text) = (V0_5.json(file), V0_5.text(&format!("setup/{machine}.yml")));
+        let mut host = Host::with_file(text.replace("eth0", "bond0"));
+        for (name, pem) in [
+            ("ca", &join["site"]["ca"]),
+            ("cert", &join["certificate"]),
+            ("key", &join["key"]),
+        ] {
+            host = host.file(
+                &format!("/etc/vip-elector/etcd/{name}.pem"),
+                pem.as_str().unwrap(),
+            );
+        }
+        let config = host.good();
+        assert_eq!(config.groups[0].trigger_value, machine);
+        assert!(config.describe().contains("reclaim-after: 5s"));
+    }
+}
+
+/// Copies the files of a release's folder `ca`, and returns its certificate.
+fn copy_ca(release: Release, folder: &Path) -> X509 {
+    let (mut site, key) = (
+        release.json("setup/ca/site.json"),
+        release.text("setup/ca/ca-key.pem"),
+    );
+    let ca = certificate(&site["ca"]);
+    site["ca"] = valid_today(&ca, &key).into();
+    fs::write(folder.join("site.json"), site.to_string()).unwrap();
+    fs::write(folder.join("ca-key.pem"), key).unwrap();
+    ca
 }
 
 /// Compares two files, except for the texts that each run draws anew.

@@ -50,7 +50,7 @@ impl Keys {
         })
     }
 
-    fn of_etcd(keys: &Value) -> Self {
+    pub(super) fn of_etcd(keys: &Value) -> Self {
         let keys = keys.as_array().unwrap().iter().map(|key| KeyValue {
             key: key["key"].as_str().unwrap().into(),
             value: key["value"].as_str().unwrap().into(),
