@@ -145,9 +145,9 @@ impl AnswerMonitor {
                 .iter_mut()
                 .for_each(|record| record.best = Answerer::Nobody);
         }
-        records
-            .iter()
-            .map(|record| record.answerer(clock::now()))
+        let served = group.served().into_iter();
+        served
+            .map(|number| records[number].answerer(clock::now()))
             .min()
     }
 
@@ -243,6 +243,19 @@ impl GroupState {
         self.vips.iter().take(MOST_ADDRESSES).enumerate()
     }
 
+    /// Returns the numbers of the addresses that the leader should answer for: not those that it leaves to other machines.
+    fn served(&self) -> Vec<usize> {
+        let duplicates = &lock(&self.reported).duplicates;
+        self.asked_vips()
+            .filter(|(_, vip)| {
+                duplicates
+                    .iter()
+                    .all(|(address, _)| *address != vip.address)
+            })
+            .map(|(number, _)| number)
+            .collect()
+    }
+
     /// Returns the leader whose address is asked, and how that has answered.
     fn leader(&self, number: usize) -> Option<(SessionId, AnswerRecord)> {
         let asked = lock(&self.asked);
@@ -266,16 +279,17 @@ impl GroupState {
             return false;
         };
         records[number] = record;
-        let found =
-            AnswerCount::verdict_of(&Vec::from_iter(records.iter().map(|record| record.count)));
+        let served = self.served();
+        let is_first = served.first().is_none_or(|first| *first == number);
+        let counts = Vec::from_iter(served.iter().map(|number| records[*number].count));
+        let found = AnswerCount::verdict_of(&counts).filter(|_| !served.is_empty());
         let finding = Some(Finding { leader, found });
         // An isolation is told in every round, because the election takes it only while it hears the leader.
         let is_news = is_isolated
-            .filter(|_| number == 0)
+            .filter(|_| is_first)
             .is_some_and(|now| self.is_isolated.swap(now, Ordering::Relaxed) || now);
-        let is_news = number == 0
-            && (self.is_missed.swap(is_missed, Ordering::Relaxed) || is_missed)
-            || is_news;
+        let is_news =
+            is_first && (self.is_missed.swap(is_missed, Ordering::Relaxed) || is_missed) || is_news;
         self.findings.send_if_modified(|last| {
             std::mem::replace(last, finding.clone()) != finding || is_news
         });
@@ -368,6 +382,11 @@ impl Shared {
         // While only the service is in question, the leader is spared the frames, but for the one that decides.
         let mut found_on = None;
         while let Some((leader, mut record)) = group.leader(number) {
+            let served = group.served();
+            if !served.contains(&number) {
+                group.record(leader, number, AnswerRecord::default(), Some(false), false);
+                break;
+            }
             let (asked_at, again) = (clock::now(), Instant::now() + ROUND);
             let port = lock(&self.ports).get(&group.name).copied();
             let hosts = lock(&group.reported).macs.clone();
@@ -409,7 +428,7 @@ impl Shared {
                 asked_at,
                 answer.map(|by| (by, asked_at + round + ANSWER_GRACE)),
             );
-            let is_missed = number == 0
+            let is_missed = served.first() == Some(&number)
                 && answer == Err(Outcome::Missed)
                 && record.count.verdict() == Some(Reachability::Answers)
                 && matches!(self.neighbours(&group).await, Some(Neighbours::Others(_)));

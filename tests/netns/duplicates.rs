@@ -16,6 +16,8 @@ trigger-value: {host}
 dcs-type: consul
 vip-elector:
   manage-vip: true
+  listen: 0.0.0.0:8548
+  service-port: 8548
   addresses: [10.77.0.201, 10.77.0.202, 10.77.0.203, 10.77.0.204, 10.77.0.205, 10.77.0.206, 10.77.0.207, 10.77.0.208]
 ";
 
@@ -47,6 +49,13 @@ fn beside_printer(cluster: &mut Cluster, first: &str) -> Outcome {
         until_says(cluster, host, "--check", &named)?;
     }
     until_says(cluster, first, "--json", "\"lock-delay-ms\": 850")?;
+    // The printer has no such service, which the standby must not hold against the leader.
+    until(|| {
+        let key = format!("service/demo/leader/reports/{second}");
+        let report = cluster.host(first)?.store_client().key(&key)?;
+        let report = report.and_then(|report| report.value).unwrap_or_default();
+        Ok((report.contains("\"answered-by\":\"host\""), report))
+    })?;
 
     // A handover, and then the restart of a leader.
     cluster.stop_daemon(first)?;
