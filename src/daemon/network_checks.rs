@@ -3,6 +3,7 @@
 mod firewall;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -137,6 +138,7 @@ impl NetworkChecks {
                         .values()
                         .flat_map(|other| other.macs.clone())
                         .collect(),
+                    duplicates: duplicates(snapshot),
                     ..NetworkReport::default()
                 },
             };
@@ -158,10 +160,7 @@ impl NetworkChecks {
             let answered_by = monitor.and_then(|monitor| monitor.answerer(group.name(), &leader));
             pass_on_reports(snapshot, &others);
             let own = NetworkReport {
-                duplicates: lock(&snapshot.about.address_counters.duplicates)
-                    .to_report()
-                    .take(MOST_MACS)
-                    .collect(),
+                duplicates: duplicates(snapshot),
                 answered_by: answered_by.unwrap_or_default(),
                 service_port: group.service_port.or(health_port),
                 ..place.clone().unwrap_or_default()
@@ -209,6 +208,12 @@ impl NetworkChecks {
         }
         found
     }
+}
+
+/// Returns the addresses that other machines have, as this host has found or its last leader has reported.
+fn duplicates(snapshot: &Snapshot) -> Vec<(IpAddr, [u8; 6])> {
+    let known = lock(&snapshot.about.address_counters.duplicates);
+    known.to_report().take(MOST_MACS).collect()
 }
 
 /// Tells the question before a takeover what the other hosts have reported. Their reports go when they do.

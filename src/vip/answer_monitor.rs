@@ -70,9 +70,9 @@ struct GroupState {
     asked: Mutex<Option<(SessionId, Vec<AnswerRecord>)>>,
     /// What that leader has reported.
     reported: Mutex<NetworkReport>,
-    /// Whether nobody answers this host on the network of the first address, although somebody should.
+    /// Whether nobody answers this host on the network of the first served address, although somebody should.
     is_isolated: AtomicBool,
-    /// Whether the first address, which counts as answering, has missed its last question while another machine answers.
+    /// Whether that address, which counts as answering, has missed its last question while another machine answers.
     is_missed: AtomicBool,
     /// Whether that leader still leads, as far as this host knows.
     is_followed: AtomicBool,
@@ -445,10 +445,10 @@ impl Shared {
         group.is_busy[number].store(false, Ordering::Relaxed);
     }
 
-    /// Returns whether any other machine answers on the network of the group's address. Without one, this
-    /// host may be the one that is cut off.
+    /// Returns whether any other machine answers on the network of the first served address. Without one,
+    /// this host may be the one that is cut off.
     async fn neighbours(&self, group: &GroupState) -> Option<Neighbours> {
-        let vip = group.vips.first()?;
+        let vip = &group.vips[*group.served().first()?];
         let mut connected = self.connected.lock().await;
         if let Some((_, found)) = connected
             .get(&vip.interface)
