@@ -143,7 +143,7 @@ pub(super) struct Arguments {
         conflicts_with = "rest"
     )]
     rows: Vec<init::Row>,
-    /// With --init: how many sites of each program run at the same time
+    /// With --init: how many sites of each program run at the same time. Three need a whole core, and too many stall the machine
     #[arg(long, value_name = "N", default_value_t = 3, requires = "init", conflicts_with = "rest", value_parser = clap::value_parser!(u8).range(1..=32))]
     sites: u8,
     /// With --init: let nothing happen for this long, and fail if the address moves
@@ -187,8 +187,8 @@ How fast a thousand connections follow a planned move (5 minutes):
   cargo lab bench --clients 1000 --faults stop,switchover --stacks ours
 `vip-elector follow` and vip-manager with Patroni (20 minutes):
   cargo lab bench --patroni
-The set-up of `vip-elector init` and keepalived (12 minutes):
-  cargo lab bench --init --sites 6
+The set-up of `vip-elector init` and keepalived (25 minutes):
+  cargo lab bench --init --runs 10
 Memory, processor time and requests:
   cargo lab bench --runs 0 --weight --peers
 Many groups and hosts (half an hour; with --peers an hour), into groups.json and groups.md:
