@@ -279,6 +279,21 @@ mod tests {
 
     use super::*;
 
+    pub(super) fn below(index: Option<u64>) -> GroupRead {
+        GroupRead {
+            index: 9,
+            candidates: Vec::new(),
+            witnesses: Vec::new(),
+            reports: Vec::new(),
+            known: Vec::new(),
+            members: Vec::new(),
+            vips: Default::default(),
+            request: index.map(|index| candidate::Request { index, to: None }),
+            drained: Vec::new(),
+            voters: None,
+        }
+    }
+
     #[test]
     fn a_handover_is_judged_by_who_has_the_lock_and_whether_the_request_is_there() {
         let order = |to: Option<&str>| Order {
@@ -292,18 +307,6 @@ mod tests {
             order: order(to),
             index: 7,
             asked: Instant::now(),
-        };
-        let below = |index: Option<u64>| GroupRead {
-            index: 9,
-            candidates: Vec::new(),
-            witnesses: Vec::new(),
-            reports: Vec::new(),
-            known: Vec::new(),
-            members: Vec::new(),
-            vips: Default::default(),
-            request: index.map(|index| candidate::Request { index, to: None }),
-            drained: Vec::new(),
-            voters: None,
         };
         let held = |value: &str| LockState::Held {
             by: SessionId::new(format!("of {value}")),

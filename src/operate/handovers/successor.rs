@@ -109,3 +109,64 @@ impl<S: Admin> Operator<'_, S> {
 fn holds(host: &str, state: &GroupState) -> bool {
     matches!(&state.lock, LockState::Held { value, .. } if one_line(value) == host)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::num::NonZero;
+
+    use vip_core::election::session::SessionId;
+    use vip_core::election::voters::ListNumber;
+    use vip_store::admin::GroupEntries;
+    use vip_store::history::Move;
+
+    use super::*;
+    use crate::operate::handovers::tests::below;
+
+    fn held_by_web2(has_list: bool, moved_to: Option<&str>) -> GroupState {
+        GroupState {
+            lock: LockState::Held {
+                by: SessionId::new("next"),
+                value: "web2".to_owned(),
+                index: 8,
+                is_marked: true,
+                list: has_list.then_some(ListNumber(NonZero::<u32>::MIN)),
+            },
+            entries: GroupEntries {
+                read: below(None),
+                registered: Vec::new(),
+                since: Default::default(),
+                led_since: None,
+                notes: Default::default(),
+                last_move: moved_to.map(|to| Move {
+                    at: String::new(),
+                    from: None,
+                    to: to.to_owned(),
+                    cause: None,
+                }),
+            },
+        }
+    }
+
+    #[test]
+    fn a_successor_leads_only_once_it_has_given_a_sign() {
+        for (lists_voters, records_move, has_list, moved_to, is_open) in [
+            (true, false, false, None, true),
+            (true, false, true, None, false),
+            (true, false, false, Some("web2"), true),
+            (true, true, false, Some("web2"), false),
+            (false, true, false, Some("web1"), true),
+            (false, false, false, None, false),
+        ] {
+            let signs = Signs {
+                lists_voters,
+                records_move,
+            };
+            let now = held_by_web2(has_list, moved_to);
+            assert_eq!(signs.are_missing(&now), is_open, "{signs:?}, {now:?}");
+        }
+        let mut now = held_by_web2(true, None);
+        assert!(holds("web2", &now) && !holds("web1", &now));
+        now.lock = LockState::Missing;
+        assert!(!holds("web2", &now));
+    }
+}
