@@ -12,7 +12,7 @@ service {
     name     = "VIP health"
     http     = "http://127.0.0.1:9000/healthz"
     interval = "2s"
-    timeout  = "1s"
+    timeout  = "1s"      # raise it if this host pauses for longer, as for snapshots
     status   = "passing" # until its first run after a start of the agent
   }
 }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
 use nix::sys::signal::Signal;
+use serde_json::json;
 use vip_lab::cluster::{Cluster, Host, Program, SETTLE_LIMIT, Setup};
 use vip_lab::time::until;
 
@@ -27,11 +28,18 @@ pub(crate) fn trials() -> Vec<Trial> {
         let program = Program::manager(DAEMON).args(arguments.iter().copied());
         Setup::new().servers(1).daemon(program)
     };
-    let tests: [(&str, Setup, Test); 6] = [
+    let tests: [(&str, Setup, Test); 7] = [
         (
             "a_longer_lock_delay_rides_out_the_same_pause_of_a_voter_and_the_store",
             with(&["--lock-delay=3s"]).hosts(2),
             voter_and_store,
+        ),
+        (
+            "an_agent_that_pauses_beyond_the_timeout_of_its_check_costs_the_lead",
+            with(&["--lock-delay=3s"])
+                .hosts(2)
+                .consul(json!({ "service": { "check": { "timeout": "1s" } } })),
+            check_times_out,
         ),
         (
             "a_pause_moves_nothing_and_a_death_costs_one_lock_delay",
@@ -138,20 +146,37 @@ fn early_death(cluster: &mut Cluster, _: &str) -> Result<(), Box<dyn Error>> {
     Err(format!("each takeover has waited for the long lock-delay: {slow:?}").into())
 }
 
+/// Suspends the voter and every agent at the worst moment: while the leader's agent runs its check.
+fn pause_during_check(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
+    let voter = cluster.others(leader).next().ok_or("no voter")?;
+    let voter = voter.name().to_owned();
+    let check = cluster.host(leader)?.delay_check(LIMIT);
+    let _unanswered = check.ok_or("Consul does not run its check")?;
+    cluster.freeze_daemon(&voter)?;
+    cluster.signal_every_store(Signal::SIGSTOP)?;
+    sleep(Duration::from_millis(1900));
+    cluster.signal_every_store(Signal::SIGCONT)?;
+    cluster.thaw_daemon(&voter)?;
+    // The agent sees its timers before the answer.
+    cluster.host(leader)?.agent().key(cluster.key())?;
+    Ok(())
+}
+
+/// Consul counts its own pause against the service, and no lock-delay keeps an unhealthy leader.
+fn check_times_out(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
+    let log = cluster.host(leader)?.log().clone();
+    let (mark, start) = (log.len(), Instant::now());
+    pause_during_check(cluster, leader)?;
+    log.wait_for("*** LOCK LOST ***", mark, LIMIT)?;
+    cluster.settle(SETTLE_LIMIT)?;
+    assert_eq!(cluster.breach(start..Instant::now())?, Duration::ZERO);
+    Ok(())
+}
+
 fn voter_and_store(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
-    let voter = cluster
-        .others(leader)
-        .next()
-        .ok_or("no voter")?
-        .name()
-        .to_owned();
     let start = Instant::now();
     for _ in 0..2 {
-        cluster.freeze_daemon(&voter)?;
-        cluster.signal_every_store(Signal::SIGSTOP)?;
-        sleep(Duration::from_millis(1900));
-        cluster.signal_every_store(Signal::SIGCONT)?;
-        cluster.thaw_daemon(&voter)?;
+        pause_during_check(cluster, leader)?;
         sleep(LONG);
     }
     assert!(!cluster.has_lost_an_address(start..Instant::now())?);

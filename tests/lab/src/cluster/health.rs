@@ -6,6 +6,7 @@ use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
 use crate::netns::{self, Namespace};
@@ -23,7 +24,22 @@ pub const LOCAL_URL: &str = "http://127.0.0.1:9001/healthz";
 #[derive(Debug)]
 pub(super) struct Endpoint {
     healthy: Arc<AtomicBool>,
+    interceptors: Sender<Sender<Request>>,
     _worker: Worker,
+}
+
+/// A request of a check. It is answered when this is dropped.
+#[derive(Debug)]
+pub(super) struct Request {
+    client: TcpStream,
+    healthy: bool,
+}
+
+impl Drop for Request {
+    fn drop(&mut self) {
+        // A client that disconnects early will ask again.
+        let _ = answer(&self.client, self.healthy);
+    }
 }
 
 impl Endpoint {
@@ -39,10 +55,13 @@ impl Endpoint {
             let healthy = Arc::new(AtomicBool::new(true));
             let also = also.map(|also| &also.healthy);
             let state: Vec<_> = also.into_iter().chain([&healthy]).cloned().collect();
-            let worker =
-                Worker::start("health", move |stop| serve_until(&stop, &listener, &state))?;
+            let (interceptors, waiting) = channel();
+            let worker = Worker::start("health", move |stop| {
+                serve_until(&stop, &listener, &state, &waiting)
+            })?;
             Ok(Self {
                 healthy,
+                interceptors,
                 _worker: worker,
             })
         }))
@@ -52,19 +71,34 @@ impl Endpoint {
     pub(super) fn set(&self, healthy: bool) {
         self.healthy.store(healthy, Ordering::Relaxed);
     }
+
+    /// Waits for the next request, and returns it unanswered.
+    pub(super) fn intercept(&self, limit: Duration) -> Option<Request> {
+        let (interceptor, request) = channel();
+        self.interceptors.send(interceptor).ok()?;
+        request.recv_timeout(limit).ok()
+    }
 }
 
-fn serve_until(stop: &Stop, listener: &TcpListener, state: &[Arc<AtomicBool>]) {
+fn serve_until(
+    stop: &Stop,
+    listener: &TcpListener,
+    state: &[Arc<AtomicBool>],
+    interceptors: &Receiver<Sender<Request>>,
+) {
     while stop.wait(listener, None) == Wake::Readable {
         if let Ok((client, _)) = listener.accept() {
             let healthy = state.iter().all(|one| one.load(Ordering::Relaxed));
-            // A client that disconnects early will ask again.
-            let _ = answer(client, healthy);
+            let request = Request { client, healthy };
+            match interceptors.try_recv() {
+                Ok(interceptor) => drop(interceptor.send(request)),
+                Err(_) => drop(request),
+            }
         }
     }
 }
 
-fn answer(mut client: TcpStream, healthy: bool) -> io::Result<()> {
+fn answer(mut client: &TcpStream, healthy: bool) -> io::Result<()> {
     client.set_nonblocking(false)?;
     client.set_read_timeout(Some(Duration::from_millis(500)))?;
     let (mut request, mut block) = (Vec::new(), [0; 1024]);

@@ -148,6 +148,11 @@ impl Host {
         self.health.set(healthy);
     }
 
+    /// Waits until Consul runs its check, and delays the answer until the result is dropped.
+    pub fn delay_check(&self, limit: Duration) -> Option<impl Sized + use<>> {
+        self.health.intercept(limit)
+    }
+
     pub(super) fn set_locally_healthy(&self, healthy: bool) {
         self.local_health.set(healthy);
     }

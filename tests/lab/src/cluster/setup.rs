@@ -352,7 +352,9 @@ impl Setup {
                     "name": CHECK_ID,
                     "http": format!("http://127.0.0.1:{}/healthz", health::PORT),
                     "interval": "1s",
-                    "timeout": "1s"
+                    // Consul's default. An agent that is suspended during a check for longer than this
+                    // calls the service critical.
+                    "timeout": "10s"
                 }
             }
         });
