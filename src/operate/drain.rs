@@ -1,6 +1,7 @@
 //! Driver: keeps a host from leading until an operator lets it lead again.
 
 mod everywhere;
+mod successors;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
@@ -11,10 +12,11 @@ use vip_core::election::candidate::GroupRead;
 use vip_store::admin::{Admin, Note};
 use vip_store::entries;
 
+use self::successors::Successor;
 use super::consent::Consent;
 use super::group::inspect::PATIENCE;
 use super::group::view::{GroupView, HostRole};
-use super::handovers::timer::HandoverTimer;
+use super::handovers::timer::{Handover, HandoverTimer};
 use super::text::one_line;
 use super::{Error, Operator, refuse};
 use crate::config::Group;
@@ -160,29 +162,47 @@ impl<S: Admin> Operator<'_, S> {
             both = async { tokio::join!(limit, next) } => both,
             () = self.interrupted() => return Err(Error::Refused(stands(name, host))),
         };
-        match (heeded, passed) {
-            (Ok(Err(error)), _) => Err(error.and(&stands(name, host))),
-            (Err(_), _) => Err(Error::Refused(format!(
+        match heeded {
+            Ok(Err(error)) => Err(error.and(&stands(name, host))),
+            Err(_) => Err(Error::Refused(format!(
                 "{host} has not followed within {} s: is its vip-elector of this version, and may its {} read \
                  below {name}? {}",
                 DRAIN_TIMEOUT.as_secs(),
                 wording::store().account,
                 stands(name, host)
             ))),
-            (Ok(Ok(())), Some(passed)) => {
-                let led = self.until_leading(&passed.to, &view).await;
-                led.map_err(|error| error.and(&stands(name, host)))?;
-                let new = one_line(&passed.to);
-                self.say(&format!("{name}: {new} leads now, {}", passed.words()));
-                Ok(())
-            }
-            (Ok(Ok(())), None) if led => {
-                let view = self.inspector.look(group).await?;
-                self.say(&format!("{name}: {}", refuse::who_leads(&view)));
-                Ok(())
-            }
-            (Ok(Ok(())), None) => Ok(()),
+            Ok(Ok(())) if led => tokio::select! {
+                said = self.say_new_leader(group, host, &view, passed) => {
+                    said.map_err(|error| error.and(&stands(name, host)))
+                }
+                () = self.interrupted() => Err(Error::Refused(stands(name, host))),
+            },
+            Ok(Ok(())) => Ok(()),
         }
+    }
+
+    /// Prints who leads the group instead of `host`.
+    async fn say_new_leader(
+        &self,
+        group: &Group,
+        host: &str,
+        before: &GroupView,
+        passed: Option<Handover>,
+    ) -> Result<(), Error> {
+        let successors = self.successors(&[before]).await?;
+        let words = match (successors.as_slice(), passed) {
+            ([Successor::Leads(new)], Some(passed)) if *new == one_line(&passed.to) => {
+                format!("{new} leads now, {}", passed.words())
+            }
+            ([Successor::Leads(new)], _) => format!("{new} leads now"),
+            ([unseen @ Successor::Unseen(_)], _) => unseen.words(),
+            _ => format!(
+                "nobody leads now{}",
+                refuse::others(&self.inspector.look(group).await?)
+            ),
+        };
+        self.say(&format!("{}: {words}", group.name()));
+        self.expect_leaders(host, &[before], &successors).await
     }
 
     /// Ends the drain of a host, and waits until the host is a candidate again, if it can be one.

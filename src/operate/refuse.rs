@@ -229,7 +229,7 @@ pub(super) fn stand_in<'a>(view: &'a GroupView, host: &str) -> Option<&'a str> {
 }
 
 /// Returns the hosts that lead or could. One that has just been drained may not have followed yet.
-fn able(view: &GroupView) -> impl Iterator<Item = &str> {
+pub(super) fn able(view: &GroupView) -> impl Iterator<Item = &str> {
     let ready = view.candidates().filter(|host| host.fit);
     let hosts = view.leader.iter().chain(ready.map(|host| &host.host));
     hosts
@@ -245,14 +245,6 @@ pub(super) fn may_get_ready(views: &[GroupView], instead_of: &str) -> bool {
             && !host.drained
             && !matches!(host.role, HostRole::Witness | HostRole::Missing)
     })
-}
-
-/// Returns who leads after a drain, as text, for the case that no new leader was seen to take over.
-pub(super) fn who_leads(view: &GroupView) -> String {
-    match &view.leader {
-        Some(leader) => format!("{leader} leads now"),
-        None => format!("nobody leads now{}", others(view)),
-    }
 }
 
 fn unknown(view: &GroupView, host: &str) -> String {

@@ -64,6 +64,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     for (groups, words) in [
         (1, ["switchover", "web2"]),
         (3, ["switchover", "web2"]),
+        (1, ["drain", "web1"]),
         (3, ["drain", "web1"]),
     ] {
         let name = format!(
@@ -75,7 +76,55 @@ pub(crate) fn trials() -> Vec<Trial> {
             Ok(setup.run(|cluster, _| successor_frozen(cluster, &words))?)
         }));
     }
+    trials.push(Trial::test(
+        "a_drain_succeeds_if_the_second_successor_leads",
+        move || run(calm(), second_successor),
+    ));
     trials
+}
+
+/// Waits until `status --json` on web1 shows every group as wanted.
+fn until_all_groups(
+    cluster: &Cluster,
+    what: &str,
+    is_wanted: impl Fn(&Value) -> bool,
+) -> Result<(), Box<dyn Error>> {
+    Ok(until(what, LIMIT, || {
+        let (_, said) = failover::run(cluster, "web1", &["status", "--json"])
+            .map_err(|error| error.to_string())?;
+        let shown: Value = serde_json::from_str(&said).map_err(|_| said.clone())?;
+        let groups = shown["groups"].as_array();
+        groups
+            .is_some_and(|groups| groups.iter().all(&is_wanted))
+            .then_some(())
+            .ok_or(said)
+    })?)
+}
+
+fn second_successor(
+    cluster: &mut Cluster,
+    leader: &str,
+    [first, second]: [&str; 2],
+) -> Result<(), Box<dyn Error>> {
+    // After these moves, `first` is the newest standby, and so is handed the lock.
+    for host in [first, leader] {
+        until("every host to stand ready", LIMIT, || cluster.ready())?;
+        let (is_done, said) = failover::run(cluster, leader, &["switchover", host])?;
+        assert!(is_done, "{said}");
+        // Without heartbeats, only the history tells a leader from a host that was handed the lock.
+        until_all_groups(cluster, "the move to be on record", |group| {
+            group["last-move"]["to"] == host
+        })?;
+    }
+    until("every host to stand ready", LIMIT, || cluster.ready())?;
+    cluster.inject(Fault::Freeze, first)?;
+    let (is_done, said) = failover::run(cluster, leader, &["drain"])?;
+    cluster.repair(Fault::Freeze, first)?;
+    assert!(
+        is_done && said.contains(&format!("{second} leads now")),
+        "{said}"
+    );
+    Ok(())
 }
 
 /// Without heartbeats, the leader cannot know that its successor is frozen, and hands it the lock.
@@ -87,18 +136,8 @@ fn successor_frozen(cluster: &mut Cluster, words: &[&str]) -> Result<(), Box<dyn
         assert!(is_done || said.contains("already"), "{said}");
     }
     cluster.stop_daemon("web3")?;
-    until("web2 to stand by", LIMIT, || {
-        let (_, said) = failover::run(cluster, "web1", &["status", "--json"])
-            .map_err(|error| error.to_string())?;
-        let shown: Value = serde_json::from_str(&said).map_err(|_| said.clone())?;
-        let is_ready = |group: &Value| {
-            group["last-move"]["to"] == "web1" && group["hosts"][1]["role"] == "candidate"
-        };
-        let groups = shown["groups"].as_array();
-        groups
-            .is_some_and(|groups| groups.iter().all(is_ready))
-            .then_some(())
-            .ok_or(said)
+    until_all_groups(cluster, "web2 to stand by", |group| {
+        group["last-move"]["to"] == "web1" && group["hosts"][1]["role"] == "candidate"
     })?;
     cluster.inject(Fault::Freeze, "web2")?;
     let (is_done, said) = failover::run(cluster, "web1", words)?;
@@ -106,7 +145,7 @@ fn successor_frozen(cluster: &mut Cluster, words: &[&str]) -> Result<(), Box<dyn
     for claim in ["web2 leads now", "-> web2", "web2 has taken over"] {
         assert!(!said.contains(claim), "{words:?}: {said}");
     }
-    assert!(!is_done || words[0] == "drain", "{said}");
+    assert!(!is_done, "{said}");
     Ok(())
 }
 
@@ -134,6 +173,8 @@ fn drained_at_once(cluster: &Cluster) -> Result<(), Box<dyn Error>> {
         cluster.settle(LIMIT)?;
         assert_eq!(successes(&["resume"])?, 3);
     }
+    until("every host to stand ready", LIMIT, || cluster.ready())?;
+    assert_eq!(successes(&["drain"])?, 3, "no leader is wanted");
     Ok(())
 }
 

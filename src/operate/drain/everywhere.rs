@@ -11,22 +11,18 @@ use vip_core::election::call::FailureKind;
 use vip_core::election::lock::LockState;
 use vip_store::admin::{Admin, GroupState, Note};
 
+use super::DRAIN_TIMEOUT;
 use crate::operate::group::inspect::PATIENCE;
 use crate::operate::group::view::{GroupView, HostView};
 use crate::operate::handovers::pause;
-use crate::operate::handovers::successor::Signs;
 use crate::operate::pick::listed;
 use crate::operate::render::reasons::{Quoted, Reasons};
-use crate::operate::text::one_line;
 use crate::operate::{Error, NAMED, Operator, refuse, text};
 use crate::wording;
 
 /// How long no daemon has to follow the key that drains a host in all groups, before each group gets a key
 /// of its own, which every version knows.
 const UNTIL_IGNORED: Duration = Duration::from_secs(1);
-
-/// How long it may take until a running host has followed the request, and until the next hosts lead.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long to wait for the next change before what is there is the result.
 const UNTIL_QUIET: Duration = Duration::from_secs(3);
@@ -81,7 +77,7 @@ impl<S: Admin> Operator<'_, S> {
             .filter(|view| view.leader.as_deref() == Some(host));
         let led = Vec::from_iter(led);
         tokio::select! {
-            said = self.say_new_leaders(&led) => said.map_err(|error| error.and(&stands(host))),
+            said = self.say_new_leaders(host, &led) => said.map_err(|error| error.and(&stands(host))),
             () = self.interrupted() => Err(Error::Refused(stands(host))),
         }
     }
@@ -159,53 +155,22 @@ impl<S: Admin> Operator<'_, S> {
             .collect())
     }
 
-    /// Reads these groups when their new leaders have given a sign. Waits a moment for a lock that a candidate is about
-    /// to take: a host that is drained at the same time passes on what it gets.
-    async fn settled_states(&self, before: &[&GroupView]) -> Result<Vec<GroupState>, Error> {
-        let groups = Vec::from_iter(before.iter().map(|view| view.group.as_str()));
-        let began = Instant::now();
-        loop {
-            let looked = Instant::now();
-            let read = self.inspector.states(&groups).await?;
-            let is_open = |(view, state): (&&GroupView, &GroupState)| match state.lock.holder() {
-                Some(_) => Signs::of(view).are_missing(state) && began.elapsed() < DRAIN_TIMEOUT,
-                None => !state.entries.read.candidates.is_empty() && began.elapsed() < UNTIL_QUIET,
-            };
-            if !before.iter().zip(&read).any(is_open) {
-                return Ok(read);
-            }
-            pause(looked).await;
-        }
-    }
-
-    /// Prints who leads these groups now.
-    async fn say_new_leaders(&self, before: &[&GroupView]) -> Result<(), Error> {
+    /// Prints who leads these groups instead of `host`.
+    async fn say_new_leaders(&self, host: &str, before: &[&GroupView]) -> Result<(), Error> {
+        let successors = self.successors(before).await?;
         let mut outcomes: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-        for (view, state) in before.iter().zip(self.settled_states(before).await?) {
-            let signs = Signs::of(view);
-            let outcome = match &state.lock {
-                LockState::Held { value, .. }
-                    if signs.are_required() && signs.are_missing(&state) =>
-                {
-                    format!(
-                        "{} has got the lock, and was not seen to lead",
-                        one_line(value)
-                    )
-                }
-                LockState::Held { value, .. } => format!("{} has taken over", one_line(value)),
-                LockState::Missing
-                | LockState::Released { .. }
-                | LockState::Abandoned { .. }
-                | LockState::NotALock { .. } => "nobody has taken over".to_owned(),
-            };
-            outcomes.entry(outcome).or_default().push(&view.group);
+        for (view, successor) in before.iter().zip(&successors) {
+            outcomes
+                .entry(successor.words())
+                .or_default()
+                .push(&view.group);
         }
         for (outcome, groups) in outcomes {
             let named = listed(&groups, NAMED);
             let count = text::groups(groups.len());
             self.say(&format!("  {outcome} {count}: {named}"));
         }
-        Ok(())
+        self.expect_leaders(host, before, &successors).await
     }
 
     /// Ends all drains of a host, and waits until it is a candidate again, where it can be one.
