@@ -63,11 +63,13 @@ impl<S: Admin> Operator<'_, S> {
     ) -> Result<Vec<&'a str>, Error> {
         let mut hosts = BTreeSet::from_iter(self.stand_ins(host, views));
         if self.place.consent == Consent::Refused {
-            let refusal = |why| {
-                Error::Refused(format!(
-                    "{why}; {host} was not drained: leave --unless-last out to drain it all the same"
-                ))
+            let state = match views.iter().all(|view| refuse::is_drained(view, host)) {
+                true => format!("was drained before; to end that: vip-elector resume {host}"),
+                false => {
+                    "was not drained: leave --unless-last out to drain it all the same".to_owned()
+                }
             };
+            let refusal = |why| Error::Refused(format!("{why}; {host} {state}"));
             // Such a standby would take the address, and serve nobody.
             let led = views
                 .iter()
@@ -189,7 +191,7 @@ impl<S: Admin> Operator<'_, S> {
         before: &GroupView,
         passed: Option<Handover>,
     ) -> Result<(), Error> {
-        let successors = self.successors(&[before]).await?;
+        let successors = self.successors(host, &[before]).await?;
         let words = match (successors.as_slice(), passed) {
             ([Successor::Leads(new)], Some(passed)) if *new == one_line(&passed.to) => {
                 format!("{new} leads now, {}", passed.words())

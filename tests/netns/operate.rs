@@ -72,7 +72,9 @@ pub(crate) fn trials() -> Vec<Trial> {
             words[0]
         );
         trials.push(Trial::test(name, move || {
-            let setup = Setup::new().servers(1).groups(groups).daemon(calm());
+            // The frozen host must still be a standby when the command looks.
+            let program = calm().args(["--liveness-ttl=6s"]);
+            let setup = Setup::new().servers(1).groups(groups).daemon(program);
             Ok(setup.run(|cluster, _| successor_frozen(cluster, &words))?)
         }));
     }
@@ -175,6 +177,12 @@ fn drained_at_once(cluster: &Cluster) -> Result<(), Box<dyn Error>> {
     }
     until("every host to stand ready", LIMIT, || cluster.ready())?;
     assert_eq!(successes(&["drain"])?, 3, "no leader is wanted");
+    // It runs the only server.
+    let (is_done, said) = failover::run(cluster, "web1", &["drain", "--unless-last"])?;
+    assert!(
+        !is_done && said.contains("web1 was drained before"),
+        "{said}"
+    );
     Ok(())
 }
 

@@ -157,8 +157,8 @@ fn pause_during_check(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn
     sleep(Duration::from_millis(1900));
     cluster.signal_every_store(Signal::SIGCONT)?;
     cluster.thaw_daemon(&voter)?;
-    // The agent sees its timers before the answer.
-    cluster.host(leader)?.agent().key(cluster.key())?;
+    // An agent that replies, even with an error, has seen its timers before the check gets its answer.
+    let _ = cluster.host(leader)?.agent().key(cluster.key());
     Ok(())
 }
 
@@ -167,7 +167,11 @@ fn check_times_out(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Er
     let log = cluster.host(leader)?.log().clone();
     let (mark, start) = (log.len(), Instant::now());
     pause_during_check(cluster, leader)?;
-    log.wait_for("*** LOCK LOST ***", mark, LIMIT)?;
+    // A busy agent may need longer than one interval to report the failure.
+    let _unanswered = cluster.host(leader)?.delay_check(LIMIT);
+    for words in ["*** LOCK LOST ***", "critical"] {
+        log.wait_for(words, mark, LIMIT)?;
+    }
     cluster.settle(SETTLE_LIMIT)?;
     assert_eq!(cluster.breach(start..Instant::now())?, Duration::ZERO);
     Ok(())

@@ -157,7 +157,7 @@ impl<S: Admin> Operator<'_, S> {
 
     /// Prints who leads these groups instead of `host`.
     async fn say_new_leaders(&self, host: &str, before: &[&GroupView]) -> Result<(), Error> {
-        let successors = self.successors(before).await?;
+        let successors = self.successors(host, before).await?;
         let mut outcomes: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         for (view, successor) in before.iter().zip(&successors) {
             outcomes

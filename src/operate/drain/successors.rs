@@ -2,6 +2,7 @@
 
 use tokio::time::Instant;
 use vip_core::election::lock::LockState;
+use vip_core::election::session::SessionId;
 use vip_store::admin::{Admin, GroupState};
 
 use super::DRAIN_TIMEOUT;
@@ -21,12 +22,13 @@ pub(super) enum Successor {
 }
 
 impl Successor {
-    fn of(before: &GroupView, now: &GroupState) -> Self {
-        let LockState::Held { value, .. } = &now.lock else {
+    /// Only the `first` holder can have outlasted the wait, which is a sign too.
+    fn of(before: &GroupView, now: &GroupState, first: Option<&SessionId>) -> Self {
+        let LockState::Held { value, by, .. } = &now.lock else {
             return Self::Nobody;
         };
         let signs = Signs::of(before);
-        match signs.are_required() && signs.are_missing(now) {
+        match signs.are_missing(now) && (signs.are_required() || first != Some(by)) {
             true => Self::Unseen(one_line(value)),
             false => Self::Leads(one_line(value)),
         }
@@ -44,21 +46,38 @@ impl Successor {
 impl<S: Admin> Operator<'_, S> {
     /// Waits until each group has a leader that has given a sign, or no candidate. Any leader will do: a host that is
     /// drained at the same time passes on what it gets.
-    pub(super) async fn successors(&self, before: &[&GroupView]) -> Result<Vec<Successor>, Error> {
+    pub(super) async fn successors(
+        &self,
+        host: &str,
+        before: &[&GroupView],
+    ) -> Result<Vec<Successor>, Error> {
         let groups = Vec::from_iter(before.iter().map(|view| view.group.as_str()));
-        let is_open = |(view, state): (&&GroupView, &GroupState)| match state.lock.holder() {
-            Some(_) => Signs::of(view).are_missing(state),
-            None => !state.entries.read.candidates.is_empty(),
+        let is_open = |(view, now): &(&&GroupView, &GroupState)| match now.lock.holder() {
+            Some(_) => Signs::of(view).are_missing(now),
+            None => {
+                refuse::stand_in(view, host).is_some() && !now.entries.read.candidates.is_empty()
+            }
         };
-        let began = Instant::now();
+        let mut first_holders = vec![None; before.len()];
+        let (mut fewest_open, mut progressed) = (before.len(), Instant::now());
         loop {
             let looked = Instant::now();
             // The store may be electing a leader of its own, so a failed read is repeated.
             let read = self.inspector.states(&groups).await;
-            let is_settled = matches!(&read, Ok(read) if !before.iter().zip(read).any(is_open));
-            if is_settled || began.elapsed() >= DRAIN_TIMEOUT {
-                let both = before.iter().zip(read?);
-                return Ok(both.map(|(view, now)| Successor::of(view, &now)).collect());
+            if let Ok(read) = &read {
+                for (first, now) in first_holders.iter_mut().zip(read) {
+                    *first = first.take().or_else(|| now.lock.holder().cloned());
+                }
+                let open = before.iter().zip(read).filter(is_open).count();
+                if open < fewest_open {
+                    (fewest_open, progressed) = (open, Instant::now());
+                }
+            }
+            if fewest_open == 0 || progressed.elapsed() >= DRAIN_TIMEOUT {
+                let all = before.iter().zip(read?).zip(first_holders);
+                return Ok(all
+                    .map(|((view, now), first)| Successor::of(view, &now, first.as_ref()))
+                    .collect());
             }
             pause(looked).await;
         }
@@ -87,7 +106,7 @@ impl<S: Admin> Operator<'_, S> {
         match Vec::from_iter(unled.iter().map(|view| view.group.as_str())).as_slice() {
             [] => Ok(()),
             groups => Err(Error::Refused(format!(
-                "{host} has given up {}, and no other host was seen to lead: see `vip-elector status`",
+                "{host} has given up {}, and no other host was seen to lead: do not switch {host} off, and see `vip-elector status`",
                 listed(groups, NAMED)
             ))),
         }
