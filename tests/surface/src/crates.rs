@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rustdoc_types::{Crate, Id, Item, ItemEnum};
 
+/// The module of a crate that is not offered to other programs.
+const INTERNAL: &str = "internal";
+
 /// An item, as one of the crates knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Key {
@@ -71,7 +74,11 @@ impl<'a> Crates<'a> {
     }
 
     fn walk(&mut self, module: Key, module_path: &str) {
+        let is_root = !module_path.contains("::");
         for (name, key) in self.exports(module) {
+            if is_root && name == INTERNAL {
+                continue;
+            }
             let names = self.modules.entry(module_path.to_owned()).or_default();
             names.insert(name);
             if let Some(key) = key {

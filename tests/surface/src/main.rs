@@ -3,8 +3,12 @@
 //! It runs once for each release. From then on the compiler is the check: the program matches every enum without a
 //! wildcard, names every field, calls every function and implements every trait. A tool that compares two lists of
 //! items would take a hidden re-export for a removal, and that is how a moved item keeps its path here.
+//!
+//! The compiler cannot see what was added. For that, `--names SOURCE` prints a list, and `--check` fails if this
+//! source offers a name that is on no list. All three leave out the module `internal` of each crate.
 
 mod crates;
+mod names;
 mod syntax;
 mod uses;
 
@@ -12,8 +16,10 @@ use std::io::Write;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use rustdoc_types::{Crate, FORMAT_VERSION};
+
+use crate::crates::Crates;
 
 /// The crates of the product, each after those that it uses.
 const PRODUCT: [&str; 5] = [
@@ -24,19 +30,48 @@ const PRODUCT: [&str; 5] = [
     "vip-elector",
 ];
 
+/// What the last release offers, and what was added on purpose since.
+const LISTS: [&str; 2] = ["tests/released/names.txt", "tests/surface/added.txt"];
+
 fn main() -> anyhow::Result<()> {
-    let source = std::env::args_os()
-        .nth(1)
-        .context("name the folder with the source of the release: cargo surface SOURCE")?;
-    let documented = document(Path::new(&source))?;
-    let program = uses::program(&crates::Crates::new(&documented));
-    Ok(std::io::stdout().write_all(program.as_bytes())?)
+    let arguments = Vec::from_iter(std::env::args().skip(1));
+    let text = match Vec::from_iter(arguments.iter().map(String::as_str))[..] {
+        ["--check"] => return check(),
+        ["--names", source] => {
+            let names = names::offered(&Crates::new(&document(Path::new(source))?));
+            syntax::join(names, "", |name| name + "\n")
+        }
+        [source] if !source.starts_with('-') => {
+            uses::program(&Crates::new(&document(Path::new(source))?))
+        }
+        _ => bail!("usage: cargo surface SOURCE | --names SOURCE | --check"),
+    };
+    Ok(std::io::stdout().write_all(text.as_bytes())?)
+}
+
+fn check() -> anyhow::Result<()> {
+    let source = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
+    let mut new = names::offered(&Crates::new(&document(source)?));
+    for list in LISTS {
+        let text = std::fs::read_to_string(source.join(list))
+            .with_context(|| format!("cannot read {list}"))?;
+        for name in text.lines() {
+            new.remove(name);
+        }
+    }
+    ensure!(
+        new.is_empty(),
+        "the next release would freeze these names:\n{}\
+         make them private, or pass them through the module `internal`: CONTRIBUTING.md says how",
+        syntax::join(&new, "", |name| format!("  {name}\n")),
+    );
+    Ok(())
 }
 
 fn document(source: &Path) -> anyhow::Result<Vec<Crate>> {
     let status = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
         .current_dir(source)
-        .args(["doc", "--locked", "--no-deps", "--lib"])
+        .args(["doc", "--locked", "--quiet", "--no-deps", "--lib"])
         .arg("--target-dir=target/surface")
         .args(PRODUCT.map(|package| format!("--package={package}")))
         // Rustdoc's JSON is not stable yet.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rustdoc_types::{
     Attribute, Function, GenericParamDef, GenericParamDefKind, Generics, Id, Impl, Item, ItemEnum,
-    Static, StructKind, Trait, Type, VariantKind,
+    Path, Static, StructKind, Trait, Type, VariantKind,
 };
 
 use crate::crates::{Crates, name};
@@ -51,8 +51,25 @@ pub(crate) fn program(crates: &Crates) -> String {
 }
 
 impl<'a> Scope<'a> {
-    fn member(self, id: &Id) -> &'a Item {
+    pub(crate) fn member(self, id: &Id) -> &'a Item {
         self.crates.item(self.item.to(*id))
+    }
+
+    /// Returns the `impl` blocks that another program can rely on: it can name the type and the trait.
+    pub(crate) fn offered_impls(self, ids: &[Id]) -> impl Iterator<Item = &'a Impl> {
+        let is_named = move |path: &Path| {
+            !UNSTABLE_TRAITS.contains(&path.path.as_str()) && !has_unnamed(&self.path(path))
+        };
+        ids.iter().filter_map(move |id| {
+            let ItemEnum::Impl(block) = &self.member(id).inner else {
+                return None;
+            };
+            let is_offered = block.blanket_impl.is_none()
+                && !block.is_negative
+                && !has_unnamed(&self.type_(&block.for_))
+                && block.trait_.as_ref().is_none_or(is_named);
+            is_offered.then_some(block)
+        })
     }
 
     #[expect(
@@ -156,24 +173,12 @@ impl<'a> Scope<'a> {
     /// Uses the methods and constants of a type, and asks for the traits that it implements.
     fn impls(self, ids: &[Id], declared: &Generics) -> Vec<String> {
         let (mut uses, mut traits) = (Vec::new(), BTreeMap::<_, BTreeSet<_>>::new());
-        for id in ids {
-            let ItemEnum::Impl(
-                block @ Impl {
-                    blanket_impl: None,
-                    is_negative: false,
-                    ..
-                },
-            ) = &self.member(id).inner
-            else {
-                continue;
-            };
+        for block in self.offered_impls(ids) {
             let named = Scope {
                 elided: "'x",
                 ..self
             };
             match &block.trait_ {
-                Some(trait_) if UNSTABLE_TRAITS.contains(&trait_.path.as_str()) => {}
-                Some(trait_) if self.crates.path(self.item.to(trait_.id)) == "_" => {}
                 Some(trait_) => {
                     let mut generics = block.generics.clone();
                     if block.is_synthetic {
@@ -318,6 +323,12 @@ impl<'a> Scope<'a> {
             _ => String::new(),
         }
     }
+}
+
+/// Tells whether code has a `_` in place of an item that no program can name.
+fn has_unnamed(code: &str) -> bool {
+    code.split(|c: char| !c.is_alphanumeric() && c != '_' && c != '\'')
+        .any(|word| word == "_")
 }
 
 fn may_grow(item: &Item) -> bool {
