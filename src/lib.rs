@@ -12,6 +12,7 @@ pub mod config;
 pub mod daemon;
 pub mod doctor;
 pub mod driver;
+mod etcd_version;
 mod follow;
 pub mod health;
 mod history;

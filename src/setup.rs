@@ -17,6 +17,7 @@ mod member;
 mod membership;
 mod repair;
 mod retry;
+mod series;
 mod site;
 mod system;
 

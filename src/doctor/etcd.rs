@@ -10,6 +10,7 @@ use vip_store::text::shell_word;
 
 use super::acl::etcd::Need;
 use super::report::Findings;
+use crate::etcd_version::{Series, Version};
 
 const GIVE_USER: &str =
     "give the daemon and doctor a user that etcd knows: check etcd-user and etcd-password-file";
@@ -138,7 +139,7 @@ fn judge_endpoint(
                 "{label} gives its status to root only, and serves no /metrics: if it is etcd's leader, the loss of its host \
                  can take the address from another host for some seconds"
             ),
-            "let that port serve HTTP, too (no --listen-client-http-urls), or upgrade to 3.5.32, 3.6.12 or later",
+            "let that port serve HTTP, too (no --listen-client-http-urls), or upgrade etcd: 3.5 to 3.5.32, 3.6 to 3.6.12, and 3.4 to 3.5.32 on all members",
         ),
         Ok(Status { version, .. }) => {
             findings.ok("etcd", format!("{label} answers within {} ms, version {version}", took + 1));
@@ -148,14 +149,14 @@ fn judge_endpoint(
 
 fn judge_versions(statuses: &[&Status], findings: &mut Findings) {
     let versions = BTreeSet::from_iter(statuses.iter().map(|status| &status.version));
-    for version in versions
-        .into_iter()
-        .filter(|version| revokes_after_stall(version))
-    {
+    for version in versions {
+        let Some(upgrade) = Version::read(version).and_then(cure_for_stalls) else {
+            continue;
+        };
         findings.warning(
             "members",
             format!("a leader of etcd {version} that was stalled may end sessions that are alive, which can move an address"),
-            "upgrade to 3.4.31, 3.5.13 or later",
+            upgrade,
         );
     }
 }
@@ -172,14 +173,14 @@ fn judge_members(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-fn revokes_after_stall(version: &str) -> bool {
-    let numbers = version
-        .split(['.', '-'])
-        .map_while(|part| part.parse::<u32>().ok());
-    matches!(
-        Vec::from_iter(numbers)[..],
-        [3, ..4, _] | [3, 4, ..31] | [3, 5, ..13]
-    )
+/// The advice stays within the series, because a member that skips one crashes the others.
+const fn cure_for_stalls(Version { series, patch }: Version) -> Option<&'static str> {
+    match (series, patch) {
+        (Series(3, ..4), _) => Some("upgrade all members one series at a time, up to 3.4.31"),
+        (Series(3, 4), ..31) => Some("upgrade to 3.4.31 or a later 3.4.x"),
+        (Series(3, 5), ..13) => Some("upgrade to 3.5.13 or a later 3.5.x"),
+        _ => None,
+    }
 }
 
 fn judge_rights(Facts { user, rights, .. }: &Facts, findings: &mut Findings) {

@@ -7,6 +7,7 @@ use vip_store::validity::Validity;
 
 use super::last_words::LastWords;
 use super::{DATA, ETCD};
+use crate::etcd_version::Version;
 
 const MEGABYTE: u128 = 1_000_000;
 
@@ -54,6 +55,8 @@ pub(super) struct Facts {
 pub(super) struct Member {
     pub(super) unit: Unit,
     pub(super) has_program: bool,
+    /// The program is only asked after a crash that its version explains.
+    pub(super) version: Option<Version>,
     pub(super) data: Data,
     pub(super) free_bytes: Option<u128>,
     pub(super) is_read_only: bool,
@@ -211,7 +214,7 @@ fn of_member(member: &Member) -> Vec<Trouble> {
     let program = (!member.has_program).then(|| {
         effect.because(
             "the program etcd is missing on this machine",
-            format!("install it (on Debian: sudo apt install --reinstall etcd-server){then}"),
+            format!("install the series that `etcd --version` prints on the other machines (from Debian: sudo apt install --reinstall etcd-server){then}"),
         )
     });
     let data = match member.data {
@@ -258,6 +261,13 @@ fn of_crash(member: &Member) -> Trouble {
         Some(LastWords::TooOld { own, needed }) => down.because(
             format!("this machine has version {own} of etcd, and the others accept nothing older than {needed}"),
             format!("install etcd {needed} here, as on the other machines, then run: {RESTART}"),
+        ),
+        Some(LastWords::UnknownEntry) => down.because(
+            "etcd on this machine is too old for what a newer etcd on another machine has written, and panics with \"not implemented\"",
+            format!(
+                "keep the data, and on each machine that says this, {}, then run: {RESTART}",
+                member.version.map_or_else(|| "install the next series of etcd".to_owned(), |own| own.series.next().how_to_install())
+            ),
         ),
         Some(LastWords::PortTaken(said)) => down.because(
             format!("another program has a port of etcd on this machine ({said})"),

@@ -14,7 +14,9 @@ use vip_store::access::Tls;
 use vip_store::validity::Validity;
 
 use super::diagnosis::{Data, Facts, Member, Run, Unit};
-use super::{CA, CERTIFICATE, DATA, ETCD, PATH, SETTINGS, last_words};
+use super::last_words::{self, LastWords};
+use super::{CA, CERTIFICATE, DATA, ETCD, PATH, SETTINGS};
+use crate::etcd_version::Version;
 
 const LOG: &str = "member/wal";
 
@@ -59,14 +61,20 @@ fn member() -> Option<Member> {
         "--unit",
         ETCD,
     ];
+    let last_words = (unit.run == Run::Crashing)
+        .then(|| last_words::find(&ask(&journal)))
+        .flatten();
+    let program = PATH
+        .split(':')
+        .map(|folder| format!("{folder}/etcd"))
+        .find(|path| Path::new(path).exists());
     Some(Member {
-        last_words: (unit.run == Run::Crashing)
-            .then(|| last_words::find(&ask(&journal)))
-            .flatten(),
+        has_program: program.is_some(),
+        version: program
+            .filter(|_| last_words == Some(LastWords::UnknownEntry))
+            .and_then(|program| Version::of_program(&ask(&[&program, "--version"]))),
+        last_words,
         unit,
-        has_program: PATH
-            .split(':')
-            .any(|folder| Path::new(folder).join("etcd").exists()),
         data: data(),
         free_bytes: disk.map(free_bytes),
         // A monitoring agent's sandbox looks the same, so this only explains a crash.

@@ -30,7 +30,12 @@ pub(super) enum LastWords {
     RolledBack,
     Removed,
     DiskFull,
-    TooOld { own: String, needed: String },
+    TooOld {
+        own: String,
+        needed: String,
+    },
+    /// A newer member has written an entry into the log that this one cannot apply.
+    UnknownEntry,
     PortTaken(String),
     Other(String),
 }
@@ -118,6 +123,12 @@ fn classify(said: &str) -> LastWords {
         LastWords::DiskFull
     } else if has(&["tocommit("]) {
         LastWords::RolledBack
+    } else if said
+        .trim_start_matches("panic: ")
+        .starts_with("not implemented")
+    {
+        // 3.4 says only that, and 3.5 adds "apply". The kernel's "function not implemented" is something else.
+        LastWords::UnknownEntry
     } else if has(&["address already in use"]) {
         LastWords::PortTaken(quote(said))
     } else if has(&DAMAGE) && !has(&["permission denied", "input/output error"]) {

@@ -4,6 +4,7 @@ use vip_store::validity::Validity;
 
 use super::diagnosis::{Data, Effect, Facts, Member, Run, Unit, troubles};
 use super::last_words::{LastWords, find};
+use crate::etcd_version::Version;
 use crate::status::verdict::{State, Verdict, code};
 
 const RUNNING: &str = "LoadState=loaded\nActiveState=active\nSubState=running\nUnitFileState=enabled\nNRestarts=0\nMainPID=7\nExecMainStartTimestampMonotonic=0";
@@ -23,6 +24,7 @@ fn machine(today: u64, change: impl FnOnce(&mut Member)) -> Facts {
     let mut member = Member {
         unit: unit("", 0),
         has_program: true,
+        version: None,
         data: Data::Present,
         free_bytes: Some(1 << 30),
         is_read_only: false,
@@ -89,6 +91,22 @@ fn the_latest_ending_counts_with_the_error_before_its_panic() {
     let killed = "etcd.service: Failed with result 'signal'.\nStarting etcd.service";
     assert_eq!(find(&format!("{killed}\n{log}")), None);
     assert_eq!(find(r#"{"level":"warn","msg":"wal: slow"}"#), None);
+}
+
+#[test]
+fn a_member_that_cannot_apply_a_newer_entry_needs_the_next_series() {
+    let remedy = |own, log| {
+        let found = troubles(&machine(15, |member| {
+            member.unit = unit("NRestarts=1", 1);
+            (member.version, member.last_words) = (Version::read(own), find(log));
+        }));
+        found[0].remedy.clone()
+    };
+    assert!(remedy("3.4.23", "panic: not implemented").contains("release 3.5.x"));
+    let logged = r#"panic: not implemented apply
+{"level":"panic","msg":"not implemented apply","raft-request":"header:<ID:1 > "}"#;
+    assert!(remedy("3.5.16", logged).contains("release 3.6.x"));
+    assert!(!remedy("3.4.23", "panic: function not implemented").contains("release"));
 }
 
 #[test]

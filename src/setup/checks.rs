@@ -110,9 +110,9 @@ fn vips(join: &JoinFile, group: &Group) -> Result<Vec<Vip>, Vec<String>> {
         .collect())
 }
 
-/// Checks the programs, and that nothing that belongs to something else would be replaced.
+/// Checks systemd, and that nothing that belongs to something else would be replaced.
 pub(super) fn installation(join: &JoinFile, new: &[(usize, Group)]) -> Vec<String> {
-    let mut problems = Vec::from_iter(join.is_member().then(etcd_program).flatten());
+    let mut problems = Vec::new();
     if !nix::unistd::geteuid().is_root() {
         problems.push("join installs services, so run it with sudo".to_owned());
     }
@@ -209,44 +209,6 @@ fn missing_units(group: &Group) -> impl Iterator<Item = String> {
     units.filter(is_missing).map(|unit| format!("there is no unit {unit} for the health check; install it, or run init again with the right name"))
 }
 
-/// Says why the installed etcd is of no use.
-pub(super) fn etcd_program() -> Option<String> {
-    let release = system::read(Path::new("/etc/os-release")).unwrap_or_default();
-    unfit_etcd(system::run("etcd", &["--version"]), &release)
-}
-
-/// Judges what `etcd --version` has printed, on the system of this os-release(5).
-fn unfit_etcd(printed: anyhow::Result<String>, release: &str) -> Option<String> {
-    let numbers =
-        |text: &str| Vec::from_iter(text.split('.').map_while(|part| part.parse::<u32>().ok()));
-    let field = |name| {
-        release
-            .lines()
-            .find_map(|line| line.strip_prefix(name))
-            .unwrap_or_default()
-            .trim_matches('"')
-    };
-    let why = match printed {
-        Ok(text) => match text
-            .lines()
-            .find_map(|line| line.strip_prefix("etcd Version: "))
-        {
-            Some(version) if numbers(version) >= vec![3, 4] => return None,
-            version => format!("this one is {}", version.unwrap_or("of an unknown version")),
-        },
-        Err(error) => format!("{error:#}"),
-    };
-    let how = match (field("ID="), numbers(field("VERSION_ID=")).first()) {
-        ("debian", None | Some(12..)) | ("ubuntu", Some(24..)) => {
-            "run `apt install etcd-server`; that also starts an etcd.service, which you may disable"
-        }
-        ("fedora", _) => "run `dnf install etcd`",
-        ("opensuse-leap" | "opensuse-tumbleweed", _) => "run `zypper install etcd`",
-        _ => "copy the program etcd from a release of the etcd project to /usr/local/bin",
-    };
-    Some(format!("etcd 3.4 or later is needed ({why}); {how}"))
-}
-
 /// Returns the groups whose addresses keepalived holds here. As a backup, it would take them when its master stops, and so would
 /// our first leader: that is a problem.
 pub(super) async fn keepalived<'a>(
@@ -296,31 +258,4 @@ fn addresses_of_keepalived() -> Vec<IpAddr> {
     };
     let words = text.split(|letter: char| !letter.is_ascii_hexdigit() && !".:".contains(letter));
     words.filter_map(|word| word.parse().ok()).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_old_etcd_is_refused_with_the_advice_for_that_system() {
-        let judge = |version, release| {
-            unfit_etcd(
-                Ok(format!("etcd Version: {version}\nGit SHA: x\n")),
-                release,
-            )
-        };
-        for version in ["3.4.0", "3.6.0-rc.1", "3.10.1"] {
-            assert_eq!(judge(version, ""), None);
-        }
-        for (release, advice) in [
-            ("VERSION_ID=\"12\"\nID=debian", "apt install"),
-            ("VERSION_ID=\"22.04\"\nID=ubuntu", "/usr/local/bin"),
-            ("ID=fedora", "dnf install"),
-            ("ID=\"rocky\"", "/usr/local/bin"),
-        ] {
-            let said = judge("3.3.25", release).unwrap();
-            assert!(said.contains("3.3.25") && said.contains(advice), "{said}");
-        }
-    }
 }

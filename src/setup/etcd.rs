@@ -7,7 +7,6 @@ use std::time::Duration;
 use anyhow::{anyhow, bail, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::future::join_all;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use vip_store::access::{Identity, Tls};
@@ -17,19 +16,12 @@ use vip_store::tls::{Certificates, Server};
 
 use super::membership::{Answer, Member};
 use super::retry::WAIT_LIMIT;
+use super::series::Running;
 use super::site::{JoinFile, Machine};
+use crate::etcd_version::Version;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 const MAX_BODY: usize = 4 << 20;
-
-/// What a member says about its program, and about the oldest one that its cluster accepts.
-#[derive(Deserialize)]
-pub(super) struct Versions {
-    #[serde(rename = "etcdserver")]
-    pub(super) server: String,
-    #[serde(rename = "etcdcluster")]
-    pub(super) cluster: String,
-}
 
 pub(super) struct Etcd<'a> {
     join: &'a JoinFile,
@@ -84,13 +76,18 @@ impl<'a> Etcd<'a> {
         send(self.client.get(format!("{peer_url}/members"))).await
     }
 
-    /// Returns the versions of the other members that answer.
-    pub(super) async fn versions(&self) -> Vec<Versions> {
-        let urls = self
-            .join
-            .others()
-            .map(|machine| self.join.site.peer_url(machine));
-        let answers = join_all(urls.map(|url| send(self.client.get(format!("{url}/version")))));
+    /// Returns the versions of the members that answer. A member does that without a quorum, too.
+    pub(super) async fn versions(&self, machines: &[&Machine]) -> Vec<Running> {
+        let answers = join_all(machines.iter().map(async |machine| {
+            let url = format!("{}/version", self.join.site.peer_url(machine));
+            let answer: Value = send(self.client.get(url)).await.ok()?;
+            let version = |field: &str| Version::read(answer[field].as_str()?);
+            Some(Running {
+                machine: machine.name.clone(),
+                version: version("etcdserver")?,
+                cluster: version("etcdcluster").map(|version| version.series),
+            })
+        }));
         answers.await.into_iter().flatten().collect()
     }
 

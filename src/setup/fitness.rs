@@ -1,12 +1,13 @@
-//! Applier: finds out whether a new member could start on this machine, before an old one is removed for it.
+//! Applier: finds out whether a member could start on this machine and harm no other, before anything is changed for it.
 
 use std::path::Path;
 
 use nix::sys::statvfs::{FsFlags, statvfs};
 
-use super::etcd::{Etcd, Versions};
+use super::etcd::Etcd;
 use super::files::{DATA, SET_ASIDE};
-use super::system;
+use super::site::JoinFile;
+use super::{series, system};
 
 /// etcd reserves two logs of 64 MB at its start. The rest is for its database.
 const NEEDED_MB: u128 = 140;
@@ -32,26 +33,17 @@ pub(super) fn disk() -> Option<String> {
     })
 }
 
-/// Says why the others would not accept this machine's etcd. `is_added` is false for a member that stays on their list.
-pub(super) async fn version(etcd: &Etcd<'_>, is_added: bool) -> Option<String> {
-    let printed = system::run("etcd", &["--version"]).ok()?;
-    let own = printed
-        .lines()
-        .find_map(|line| line.strip_prefix("etcd Version: "))?;
-    let (major, minor) = oldest_accepted(&etcd.versions().await, is_added)?;
-    (series(own)? < (major, minor)).then(|| {
-        format!("this machine has etcd {own}, a version that the others would not accept; install etcd {major}.{minor} here")
-    })
-}
-
-/// A cluster moves up to the version of its oldest member, and never back. So it may do that as soon as this one is removed.
-fn oldest_accepted(others: &[Versions], is_added: bool) -> Option<(u32, u32)> {
-    let now = others.iter().filter_map(|other| series(&other.cluster));
-    let then = others.iter().filter_map(|other| series(&other.server));
-    now.chain(then.min().filter(|_| is_added)).max()
-}
-
-fn series(version: &str) -> Option<(u32, u32)> {
-    let mut numbers = version.split('.').map_while(|number| number.parse().ok());
-    numbers.next().zip(numbers.next())
+/// Says why this machine's program etcd does not fit the site. `is_added` is false for a member that stays on the others' list.
+pub(super) async fn version(join: &JoinFile, etcd: &Etcd<'_>, is_added: bool) -> Option<String> {
+    let keeps_data = !is_added && system::has_data();
+    // This machine's member may still run an earlier program.
+    let asked = Vec::from_iter(join.others().chain(keeps_data.then_some(&join.machine)));
+    let running = etcd.versions(&asked).await;
+    let site = series::Site {
+        may_hide_older: keeps_data || running.len() < asked.len(),
+        running,
+        is_added,
+    };
+    let release = system::read(Path::new("/etc/os-release")).unwrap_or_default();
+    series::misfit(system::run("etcd", &["--version"]), &site, &release)
 }

@@ -278,7 +278,7 @@ fn next_steps(site: &Site, flags: &Init) -> String {
     format!(
         "Wrote a file for each machine into {folder}/. Next:
 
-1. Each machine needs vip-elector, and etcd 3.4 or later (Debian: apt install etcd-server).
+1. Each machine needs vip-elector, and etcd of the same series, at least 3.4 (Debian: apt install etcd-server).
 2. Open TCP {}, {} and UDP {udp} between the machines.
 3. Copy each file to its machine and join. Delete it afterwards: it holds a private key.
 {}{order}

@@ -12,7 +12,7 @@ use super::membership::{self, Answer};
 use super::retry::{retry, retry_briefly};
 use super::site::JoinFile;
 use super::system::{self, systemctl};
-use super::{certificates, checks, member, refuse, say, try_again};
+use super::{certificates, checks, fitness, member, refuse, say, try_again};
 use crate::cli::setup::Join;
 
 pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
@@ -37,11 +37,14 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
         warn_of(&new);
         return write_below(root, &join, &new);
     }
+    let etcd = Etcd::new(&join)?;
+    if join.is_member() {
+        problems.extend(fitness::version(&join, &etcd, false).await);
+    }
     problems.extend(checks::installation(&join, &new));
     let of_keepalived = checks::keepalived(&join, &mut problems).await?;
     refuse(&problems)?;
     let _lock = system::lock()?;
-    let etcd = Etcd::new(&join)?;
     if !join.is_member() {
         retry_briefly(async || etcd.check_quorum().await).await.map_err(|why| {
             anyhow!("nothing has changed: the site's etcd does not serve this host ({why}); open TCP port {} to it, and ask `sudo vip-elector status` on the others", join.site.etcd_port)

@@ -48,7 +48,7 @@ pub(super) async fn check_cluster(
         }
     }
     let is_added = !matches!(step, Step::Start(_));
-    if let Some(problem) = fitness::version(etcd, is_added).await {
+    if let Some(problem) = fitness::version(join, etcd, is_added).await {
         bail!(problem);
     }
     if is_added && let Err(why) = etcd.check_quorum().await {
@@ -90,7 +90,9 @@ pub(super) async fn resume(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<(
         Ok(())
     });
     if let Err(why) = works.await {
-        let cause = fitness::version(etcd, false).await.or_else(local_trouble);
+        let cause = fitness::version(join, etcd, false)
+            .await
+            .or_else(local_trouble);
         bail!(cause.unwrap_or_else(|| format!(
             "{}\nif its data is damaged or was rolled back, run: sudo vip-elector join --repair",
             silence(&why)

@@ -26,7 +26,7 @@ use super::membership::{Answer, Member};
 use super::retry::{retry, retry_briefly};
 use super::site::JoinFile;
 use super::system::{self, systemctl};
-use super::{checks, fitness, join, member, refuse, say, try_again};
+use super::{fitness, join, member, refuse, say, try_again};
 
 pub(super) async fn run() -> anyhow::Result<()> {
     ensure!(
@@ -36,7 +36,7 @@ pub(super) async fn run() -> anyhow::Result<()> {
     let _lock = system::lock()?;
     let (join, members) = installed::read().await.context("nothing has changed")?;
     let etcd = Etcd::new(&join)?;
-    refuse(checks::etcd_program().as_slice())?;
+    refuse(fitness::version(&join, &etcd, false).await.as_slice())?;
     // It may only be stopped, also by a repair that was interrupted.
     if system::has_data() {
         member::try_to_start()?;
@@ -57,7 +57,7 @@ pub(super) async fn run() -> anyhow::Result<()> {
     {
         say("etcd works on this machine, and keeps its data");
     } else {
-        let problems = [fitness::disk(), fitness::version(&etcd, true).await];
+        let problems = [fitness::disk(), fitness::version(&join, &etcd, true).await];
         refuse(&Vec::from_iter(problems.into_iter().flatten()))?;
         if is_corrupt {
             alarms::end_corruption(&etcd, &alarms).await?;

@@ -1,0 +1,60 @@
+//! Pure: reads a version of etcd, wherever it was printed.
+
+use std::fmt;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Version {
+    pub(crate) series: Series,
+    pub(crate) patch: u32,
+}
+
+/// The first two numbers of a version. etcd only works beside, and upgrades to, a neighbouring series.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Series(pub(crate) u32, pub(crate) u32);
+
+impl Version {
+    /// Reads `3.5.16` or `3.6.0-rc.1`.
+    pub(crate) fn read(text: &str) -> Option<Self> {
+        let mut numbers = text.split(['.', '-']).map_while(|part| part.parse().ok());
+        Some(Self {
+            series: Series(numbers.next()?, numbers.next()?),
+            patch: numbers.next().unwrap_or_default(),
+        })
+    }
+
+    /// Reads what `etcd --version` has printed.
+    pub(crate) fn of_program(printed: &str) -> Option<Self> {
+        printed
+            .lines()
+            .find_map(|line| Self::read(line.strip_prefix("etcd Version: ")?))
+    }
+}
+
+impl Series {
+    pub(crate) const fn next(self) -> Self {
+        Self(self.0, self.1.saturating_add(1))
+    }
+
+    pub(crate) const fn previous(self) -> Self {
+        Self(self.0, self.1.saturating_sub(1))
+    }
+
+    /// Says how to get this series on any system. systemd prefers that folder to the distribution's.
+    pub(crate) fn how_to_install(self) -> String {
+        format!(
+            "copy the program etcd from the etcd project's newest release {self}.x to /usr/local/bin"
+        )
+    }
+}
+
+impl fmt::Display for Version {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}.{}", self.series, self.patch)
+    }
+}
+
+impl fmt::Display for Series {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}.{}", self.0, self.1)
+    }
+}

@@ -1,0 +1,191 @@
+//! Pure: which series of etcd fit a site, and how to get one.
+//!
+//! etcd itself only refuses a member that is older than its cluster. It admits one that is two series ahead, whose first entry in
+//! the log then makes the older members panic at every start.
+
+use crate::etcd_version::{Series, Version};
+
+const OLDEST: Series = Series(3, 4);
+
+/// The advice while no member answers. It works beside 3.4 and beside 3.6.
+const DEFAULT: Series = Series(3, 5);
+
+/// What a member has answered.
+pub(super) struct Running {
+    pub(super) machine: String,
+    pub(super) version: Version,
+    /// The series of the cluster's oldest member, which may be off. A new cluster says 3.0, or nothing, until it has heard all.
+    pub(super) cluster: Option<Series>,
+}
+
+pub(super) struct Site {
+    pub(super) running: Vec<Running>,
+    /// Whether this machine is added as a new member. The cluster may move up to the oldest of the others before that, and never back.
+    pub(super) is_added: bool,
+    /// Whether the cluster's series may be that of a member that is off, or of this machine's data.
+    pub(super) may_hide_older: bool,
+}
+
+/// Says why the program that has `printed` its version does not fit, on the system of this os-release(5).
+pub(super) fn misfit(
+    printed: anyhow::Result<String>,
+    site: &Site,
+    release: &str,
+) -> Option<String> {
+    let servers = || site.running.iter().map(|member| member.version.series);
+    let clusters = || {
+        let all = site.running.iter().filter_map(|member| member.cluster);
+        all.filter(|series| *series >= OLDEST)
+    };
+    let lowest = clusters()
+        .chain(servers().max().map(Series::previous))
+        .chain(servers().min().filter(|_| site.is_added))
+        .fold(OLDEST, Series::max);
+    let highest = servers()
+        .chain(clusters().filter(|_| site.may_hide_older))
+        .min()
+        .map(Series::next);
+    let is_too_new = |series| highest.is_some_and(|highest| series > highest);
+    let usual = servers().min().unwrap_or(DEFAULT).max(lowest);
+    let usual = highest.map_or(usual, |highest| usual.min(highest));
+
+    let own = printed.and_then(|printed| {
+        Version::of_program(&printed)
+            .ok_or_else(|| anyhow::anyhow!("`etcd --version` prints no version"))
+    });
+    let (what, fitting) = match &own {
+        Err(why) => (format!("etcd is needed on this machine ({why:#})"), usual),
+        Ok(own) if own.series < OLDEST => (
+            format!("this machine has etcd {own}, and vip-elector needs at least {OLDEST}"),
+            usual,
+        ),
+        // Its data may not skip a series either, so the smallest step is the right one.
+        Ok(own) if own.series < lowest => (
+            format!("this machine has etcd {own}, a version that the others would not accept"),
+            lowest,
+        ),
+        Ok(own) if is_too_new(own.series) => (
+            format!(
+                "this machine has etcd {own}, which is more than one series ahead of the site's etcd and would crash it"
+            ),
+            usual,
+        ),
+        Ok(_) => return None,
+    };
+    let running = site
+        .running
+        .iter()
+        .map(|member| format!("{} runs {}", member.machine, member.version));
+    let running = match Vec::from_iter(running).join(", ") {
+        list if list.is_empty() => "all machines need the same series".to_owned(),
+        list => list,
+    };
+    let how = if is_too_new(lowest) {
+        "no series fits all members, so first upgrade the oldest one by one series".to_owned()
+    } else if let (Err(_), Some(command)) = (&own, package_command(release)) {
+        let copy = fitting.how_to_install();
+        match site.running.is_empty() {
+            true => command.to_owned(),
+            false => format!("{command}; if that is not etcd {fitting}, {copy}"),
+        }
+    } else {
+        format!("install etcd {fitting} here: {}", fitting.how_to_install())
+    };
+    Some(format!("{what}; {running}; {how}"))
+}
+
+/// Says how to install the distribution's etcd, where that is new enough.
+fn package_command(release: &str) -> Option<&'static str> {
+    let field = |name| {
+        release
+            .lines()
+            .find_map(|line| line.strip_prefix(name))
+            .unwrap_or_default()
+            .trim_matches('"')
+    };
+    let number = field("VERSION_ID=").split('.').next();
+    match (field("ID="), number.and_then(|it| it.parse::<u32>().ok())) {
+        ("debian", None | Some(12..)) | ("ubuntu", Some(24..)) => Some(
+            "run `apt install etcd-server` (that also starts an etcd.service, which you may disable)",
+        ),
+        ("fedora", _) => Some("run `dnf install etcd`"),
+        ("opensuse-leap" | "opensuse-tumbleweed", _) => Some("run `zypper install etcd`"),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// All members answer, and this machine has no data.
+    fn site(versions: &[&str], cluster: &str) -> Site {
+        let running = versions.iter().map(|version| Running {
+            machine: "lb".to_owned(),
+            version: Version::read(version).unwrap(),
+            cluster: Version::read(cluster).map(|version| version.series),
+        });
+        Site {
+            running: running.collect(),
+            is_added: false,
+            may_hide_older: false,
+        }
+    }
+
+    fn judge(own: &str, site: &Site) -> Option<String> {
+        misfit(Ok(format!("etcd Version: {own}\nGit SHA: x\n")), site, "")
+    }
+
+    #[track_caller]
+    fn advises(own: &str, site: &Site, series: &str) {
+        let said = judge(own, site).unwrap();
+        assert!(said.contains(&format!("release {series}.x")), "{said}");
+        assert_eq!(judge(&format!("{series}.0"), site), None);
+    }
+
+    #[test]
+    fn a_program_is_at_most_one_series_away_from_each_member() {
+        for own in ["3.4.0", "3.6.0-rc.1", "3.10.1"] {
+            assert_eq!(judge(own, &site(&[], "")), None);
+        }
+        for cluster in ["not_decided", "3.0.0", "3.4.0"] {
+            let old = site(&["3.4.23", "3.5.16"], cluster);
+            assert_eq!(judge("3.5.16", &old), None);
+            advises("3.6.13", &old, "3.4");
+            advises("4.0.0", &old, "3.4");
+            advises("3.4.23", &site(&["3.6.13"], cluster), "3.5");
+            advises("3.6.13", &site(&["3.4.23", "3.6.13"], cluster), "3.5");
+        }
+        advises("3.3.25", &site(&[], ""), "3.5");
+        advises("3.3.25", &site(&["3.4.23"], "3.4.0"), "3.4");
+        let said = judge("3.5.16", &site(&["3.4.23", "3.7.0"], "")).unwrap();
+        assert!(said.contains("no series fits"), "{said}");
+    }
+
+    #[test]
+    fn the_series_of_the_cluster_counts_too() {
+        advises("3.4.23", &site(&["3.5.16"], "3.5.0"), "3.5");
+        let mut upgrading = site(&["3.5.16"], "3.4.0");
+        for own in ["3.4.23", "3.6.13"] {
+            assert_eq!(judge(own, &upgrading), None);
+        }
+        (upgrading.is_added, upgrading.may_hide_older) = (true, true);
+        for own in ["3.4.23", "3.6.13"] {
+            advises(own, &upgrading, "3.5");
+        }
+    }
+
+    #[test]
+    fn a_missing_program_is_refused_with_the_advice_for_that_system_and_site() {
+        for (release, advice) in [
+            ("VERSION_ID=\"12\"\nID=debian", "apt install"),
+            ("VERSION_ID=\"22.04\"\nID=ubuntu", "here: copy"),
+            ("ID=fedora", "dnf install"),
+            ("ID=\"rocky\"", "here: copy"),
+        ] {
+            let missing = Err(anyhow::anyhow!("not found"));
+            let said = misfit(missing, &site(&["3.4.23"], "3.4.0"), release).unwrap();
+            assert!(said.contains("3.4.x") && said.contains(advice), "{said}");
+        }
+    }
+}
