@@ -18,6 +18,7 @@ mod membership;
 mod repair;
 mod retry;
 mod series;
+mod services;
 mod site;
 mod system;
 

@@ -165,7 +165,10 @@ pub(super) fn installation(join: &JoinFile, new: &[(usize, Group)]) -> Vec<Strin
             problems.push(format!("{path} is for another store; stop its service and move it away, or give init another --name"));
         }
         problems.extend(missing_units(group));
-        ports.push(("UDP", socket.port(), UdpSocket::bind(socket).err()));
+        // A daemon outlives its file, and keeps its port.
+        if !system::is_active(&files::unit(&group.name)) {
+            ports.push(("UDP", socket.port(), UdpSocket::bind(socket).err()));
+        }
     }
     for (protocol, port, error) in ports {
         if error.is_some_and(|error| error.kind() == std::io::ErrorKind::AddrInUse) {
@@ -202,21 +205,20 @@ fn missing_units(group: &Group) -> impl Iterator<Item = String> {
         .filter_map(|value| value.as_str())
         .flat_map(|list| list.split(','))
         .map(str::trim);
-    let is_missing = |unit: &&str| {
-        system::run("systemctl", &["show", "--property=LoadState", "--", unit])
-            .is_ok_and(|printed| printed.trim() == "LoadState=not-found")
-    };
+    let is_missing =
+        |unit: &&str| system::load_state(unit).is_some_and(|state| state == "not-found");
     units.filter(is_missing).map(|unit| format!("there is no unit {unit} for the health check; install it, or run init again with the right name"))
 }
 
 /// Returns the groups whose addresses keepalived holds here. As a backup, it would take them when its master stops, and so would
 /// our first leader: that is a problem.
 pub(super) async fn keepalived<'a>(
-    join: &'a JoinFile,
+    join: &JoinFile,
+    groups: impl Iterator<Item = &'a Group>,
     problems: &mut Vec<String>,
 ) -> anyhow::Result<Vec<&'a Group>> {
     let (theirs, mut held) = (addresses_of_keepalived(), Vec::new());
-    for group in &join.machine.groups {
+    for group in groups {
         let ours = vips(join, group)
             .into_iter()
             .flatten()

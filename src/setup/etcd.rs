@@ -23,6 +23,9 @@ use crate::etcd_version::Version;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 const MAX_BODY: usize = 4 << 20;
 
+/// The names of hosts, by the name of their group.
+type Hosts = BTreeMap<String, BTreeSet<String>>;
+
 pub(super) struct Etcd<'a> {
     join: &'a JoinFile,
     client: reqwest::Client,
@@ -118,17 +121,26 @@ impl<'a> Etcd<'a> {
             .map(drop)
     }
 
-    /// Returns the hosts that have an entry in each group, by the group's name.
-    pub(super) async fn running(&self) -> anyhow::Result<BTreeMap<String, BTreeSet<String>>> {
+    /// Returns the hosts that have an entry in each group.
+    pub(super) async fn running(&self) -> anyhow::Result<Hosts> {
+        self.hosts(&["candidates", "members", "witnesses"]).await
+    }
+
+    /// Returns the hosts that have ever run each group, and were not retired.
+    pub(super) async fn known(&self) -> anyhow::Result<Hosts> {
+        self.hosts(&["hosts"]).await
+    }
+
+    async fn hosts(&self, folders: &[&str]) -> anyhow::Result<Hosts> {
         let [key, end] = ["vip/", "vip0"].map(|key| BASE64_STANDARD.encode(key));
         let range = json!({"key": key, "range_end": end, "keys_only": true});
         let answer = self.post("kv/range", range).await?;
-        let mut groups = BTreeMap::<_, BTreeSet<_>>::new();
+        let mut groups = Hosts::new();
         for entry in answer["kvs"].as_array().into_iter().flatten() {
             let key = BASE64_STANDARD.decode(entry["key"].as_str().unwrap_or_default())?;
             let key = String::from_utf8_lossy(&key);
-            if let [_, group, "candidates" | "members" | "witnesses", host] =
-                Vec::from_iter(key.split('/'))[..]
+            if let [_, group, folder, host] = Vec::from_iter(key.split('/'))[..]
+                && folders.contains(&folder)
             {
                 groups
                     .entry(group.to_owned())

@@ -14,6 +14,8 @@ pub(super) use crate::private_etcd::{CA, CERTIFICATE, DATA, ETCD, SETTINGS};
 
 pub(super) const FOLDER: &str = "/etc/vip-elector/etcd";
 pub(super) const KEY: &str = "/etc/vip-elector/etcd/key.pem";
+/// The groups that `join` has started here, one on each line. It is in [`FOLDER`], so `leave` and a purge delete it.
+pub(super) const STARTED: &str = "/etc/vip-elector/etcd/started";
 /// With a number. It is below [`DATA`], which may be a disk of its own, and which `leave` and a purge delete.
 pub(super) const SET_ASIDE: &str = "/var/lib/vip-elector-etcd/set-aside-";
 pub(super) const USER: &str = "/etc/sysusers.d/vip-elector-etcd.conf";

@@ -10,6 +10,7 @@ use super::files::{self, ETCD, File};
 use super::group::Group;
 use super::membership::{self, Answer};
 use super::retry::{retry, retry_briefly};
+use super::services::{self, Services};
 use super::site::JoinFile;
 use super::system::{self, systemctl};
 use super::{certificates, checks, fitness, member, refuse, say, try_again};
@@ -20,29 +21,25 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
     refuse(&join.problems())?;
     certificates::check(&join)?;
 
-    let installed = system::installed_groups();
-    // That is the last step of a join.
-    join.has_cluster |= installed
-        .keys()
-        .any(|group| systemctl(&["is-enabled", &files::unit(group)]).is_ok());
-    let mut new = Vec::from_iter(join.machine.groups.iter().cloned().enumerate());
-    new.retain(|(_, group)| flags.output.is_some() || !installed.contains_key(&group.name));
-    for (_, group) in &mut new {
-        group.interface = flags.interface.clone().or_else(|| group.interface.take());
-    }
-    let mut problems = checks::network(&join, &mut new).await?;
-    problems.extend(new.iter().flat_map(|(_, group)| checks::scripts(group)));
+    join.has_cluster |= services::has_started_any();
     if let Some(root) = &flags.output {
+        let (all, problems) = prepare(&join, flags, |_| true).await?;
         refuse(&problems)?;
-        warn_of(&new);
-        return write_below(root, &join, &new);
+        warn_of(&all);
+        return write_below(root, &join, &all);
     }
     let etcd = Etcd::new(&join)?;
+    let mut services = Services::find(&join, &etcd).await;
+    let installed = system::installed_groups();
+    let is_new = |name: &str| !installed.contains_key(name) && !services.is_left_off(name);
+    let (new, mut problems) = prepare(&join, flags, is_new).await?;
     if join.is_member() {
         problems.extend(fitness::version(&join, &etcd, false).await);
     }
     problems.extend(checks::installation(&join, &new));
-    let of_keepalived = checks::keepalived(&join, &mut problems).await?;
+    let groups = join.machine.groups.iter();
+    let wanted = groups.filter(|group| !services.is_left_off(&group.name));
+    let of_keepalived = checks::keepalived(&join, wanted, &mut problems).await?;
     refuse(&problems)?;
     let _lock = system::lock()?;
     if !join.is_member() {
@@ -56,6 +53,8 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
     }
 
     warn_of(&new);
+    services.name_those_left_off();
+    services.note().map_err(try_again)?;
     install(&join, &new).map_err(try_again)?;
     if join.is_member() && system::has_data() {
         member::resume(&join, &etcd).await?;
@@ -64,8 +63,24 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
             .await
             .map_err(try_again)?;
     }
-    start_daemons().map_err(try_again)?;
-    report(&join, &etcd, &of_keepalived).await
+    services.start().map_err(try_again)?;
+    report(&join, &etcd, &services, &of_keepalived).await
+}
+
+/// Returns the groups whose files are to be written, each with its position and its interface, and their problems.
+async fn prepare(
+    join: &JoinFile,
+    flags: &Join,
+    is_new: impl Fn(&str) -> bool,
+) -> anyhow::Result<(Vec<(usize, Group)>, Vec<String>)> {
+    let mut new = Vec::from_iter(join.machine.groups.iter().cloned().enumerate());
+    new.retain(|(_, group)| is_new(&group.name));
+    for (_, group) in &mut new {
+        group.interface = flags.interface.clone().or_else(|| group.interface.take());
+    }
+    let mut problems = checks::network(join, &mut new).await?;
+    problems.extend(new.iter().flat_map(|(_, group)| checks::scripts(group)));
+    Ok((new, problems))
 }
 
 fn warn_of(groups: &[(usize, Group)]) {
@@ -144,20 +159,13 @@ fn put((path, text): &File) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn start_daemons() -> anyhow::Result<()> {
-    for unit in system::installed_groups()
-        .keys()
-        .map(|group| files::unit(group))
-    {
-        systemctl(&["enable", &unit])?;
-        systemctl(&["reload-or-restart", &unit])?;
-        say(format!("{unit} runs"));
-    }
-    Ok(())
-}
-
 /// Says what is left to do, or else the verdict. That of half a site would only alarm.
-async fn report(join: &JoinFile, etcd: &Etcd<'_>, of_keepalived: &[&Group]) -> anyhow::Result<()> {
+async fn report(
+    join: &JoinFile,
+    etcd: &Etcd<'_>,
+    services: &Services,
+    of_keepalived: &[&Group],
+) -> anyhow::Result<()> {
     let absent =
         join.others()
             .zip(etcd.survey().await)
@@ -177,9 +185,13 @@ async fn report(join: &JoinFile, etcd: &Etcd<'_>, of_keepalived: &[&Group]) -> a
                 "If keepalived still has the address on another host, force nothing, and repeat `join` there.",
             );
         }
-        say("all machines have joined; waiting for the verdict");
-        say(verdict(join).await);
-        compare_groups(join, etcd).await;
+        if services.can_be_ready() {
+            say("all machines have joined; waiting for the verdict");
+            say(verdict(join).await);
+        } else {
+            say("all machines have joined; an address is left off here, as the note above says");
+        }
+        compare_groups(join, etcd, services).await;
     } else {
         say(format!(
             "This machine is set up, and waits for {} to join.",
@@ -208,9 +220,12 @@ pub(super) async fn verdict(join: &JoinFile) -> String {
 }
 
 /// Says which machine lacks a group that another one runs, because its file is older.
-async fn compare_groups(join: &JoinFile, etcd: &Etcd<'_>) {
+async fn compare_groups(join: &JoinFile, etcd: &Etcd<'_>, services: &Services) {
     let installed = system::installed_groups();
     for (group, hosts) in etcd.running().await.unwrap_or_default() {
+        if services.is_left_off(&group) {
+            continue;
+        }
         let lacking = join
             .neighbours()
             .filter(|machine| !hosts.contains(&machine.name));

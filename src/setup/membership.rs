@@ -42,7 +42,7 @@ pub(super) enum Step {
 
 impl Member {
     /// A member publishes its client URLs through the cluster's log, which needs a quorum.
-    const fn has_served(&self) -> bool {
+    pub(super) const fn has_served(&self) -> bool {
         !self.client_urls.is_empty()
     }
 }

@@ -46,6 +46,12 @@ pub(super) fn is_active(unit: &str) -> bool {
     systemctl(&["is-active", unit]).is_ok()
 }
 
+/// Returns a word such as `loaded`, `masked` or `not-found`.
+pub(super) fn load_state(unit: &str) -> Option<String> {
+    let printed = run("systemctl", &["show", "--property=LoadState", "--", unit]).ok()?;
+    Some(printed.trim().strip_prefix("LoadState=")?.to_owned())
+}
+
 pub(super) fn has_data() -> bool {
     has_log().unwrap_or_default()
 }

@@ -5,6 +5,7 @@
 
 mod companion;
 mod diagnosis;
+mod etcd_series;
 mod etcd_unit;
 mod further_host;
 mod health_unit;
@@ -43,6 +44,7 @@ fn main() -> ExitCode {
         .map(|trial| trial.with_kind(runner::ALONE))
         .chain(setup::trials())
         .chain(service::trials())
+        .chain(etcd_series::trials())
         .chain(etcd_unit::trials())
         .chain(trouble::trials())
         .chain(diagnosis::trials())
@@ -65,6 +67,7 @@ fn main() -> ExitCode {
             Part::Consul,
             Part::Etcd,
             Part::Etcd34,
+            Part::Etcd35,
             Part::VipManager,
             Part::Patroni,
         ],

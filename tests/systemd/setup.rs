@@ -193,12 +193,62 @@ fn whole_life(hosts: &mut Hosts) -> Outcome {
         "vip-elector join lb1.join",
         "...the others also run \"api\"...",
     )?;
+    taken_out(hosts)?;
 
     assert!(hosts.run("lb2", "vip-elector leave").is_err());
     hosts.run("lb2", "systemctl is-active vip-elector-etcd")?;
     hosts.follow("Remove everything")?;
     assert_eq!(hosts.run("lb2", STATE)?, before);
     hosts.everywhere("! pgrep -x 'etcd|vip-elector' && ! ip address | grep 192.168.227.20")
+}
+
+/// lb1 has given `api` up. Each way to take an address out outlasts a `join`, and the advice undoes it.
+fn taken_out(hosts: &Hosts) -> Outcome {
+    hosts.run("client", "scp second/lb1.join lb1:")?;
+    let forget = "rm /etc/vip-elector/etcd/started";
+    for (host, name, change) in [
+        ("lb1", "api", "true".to_owned()),
+        ("lb1", "api", "rm /etc/vip-elector/api.yml".to_owned()),
+        (
+            "lb1",
+            "vip",
+            "systemctl mask --now vip-elector@vip".to_owned(),
+        ),
+        (
+            "lb1",
+            "vip",
+            "systemctl disable --now vip-elector@vip".to_owned(),
+        ),
+        // As on a machine of 0.5, with etcd as the only witness of what has run.
+        (
+            "arb",
+            "api",
+            format!(
+                "{forget}; systemctl disable --now vip-elector@api; rm /etc/vip-elector/api.yml; ln -s /bin/true /usr/local/sbin/journalctl"
+            ),
+        ),
+    ] {
+        let (unit, join) = (
+            format!("vip-elector@{name}"),
+            format!("vip-elector join {host}.join"),
+        );
+        let state =
+            format!("systemctl show -p MainPID -p UnitFileState {unit}; ls /etc/vip-elector");
+        hosts.run(host, &change)?;
+        let before = hosts.run(host, &state)?;
+        let said = hosts.run(host, &join)?;
+        assert_eq!(hosts.run(host, &state)?, before, "{change}: {said}");
+        assert!(
+            said.contains(&format!("does not start the address {name}")),
+            "{said}"
+        );
+        hosts.run(host, said.split('`').nth(1).ok_or("no advice")?)?;
+        if said.contains("repeat this command") {
+            hosts.run(host, &join)?;
+        }
+        hosts.run(host, &format!("systemctl is-enabled {unit}; systemctl is-active {unit}; ls /etc/vip-elector/{name}.yml"))?;
+    }
+    hosts.run("arb", "rm /usr/local/sbin/journalctl").map(drop)
 }
 
 /// Checks that `join` fails with these words, and changes nothing.
