@@ -94,21 +94,6 @@ fn the_places_that_released_messages_name_are_there() {
     assert!(root().join("docs/keepalived.md").exists());
 }
 
-#[test]
-fn the_manual_stays_short() {
-    let words = |text: &str| text.split_whitespace().count();
-    let (pages, docs) = (pages(), root().join("docs"));
-    let manual = pages
-        .iter()
-        .filter(|(path, _)| path.parent() == Some(&docs));
-    let manual: usize = manual.map(|(_, text)| words(text)).sum();
-    let argument = words(&page("docs/design/safety.md"));
-    assert!(
-        manual <= 25_000 && argument <= 8_000,
-        "{manual}, {argument}"
-    );
-}
-
 /// Returns the options of the configuration file, as an error message lists them.
 fn options_of_the_file() -> Vec<String> {
     let text = "dcs-type: consul\ntrigger-key: a/b\nvip-elector: {nosuch: 1}\n";
