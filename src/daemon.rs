@@ -156,6 +156,7 @@ pub enum Error {
 /// When the daemon cannot start, or ends without being asked to.
 pub fn run(mut config: Config, reread: Reread, logging: Logging) -> Result<(), Error> {
     wording::choose(config.wording());
+    wording::aim_at(&config.access.endpoints);
     let runtime = threads::runtime().map_err(Error::Threads)?;
     if std::process::id() == 1 {
         orphans::collect().map_err(Error::Threads)?;

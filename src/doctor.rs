@@ -292,7 +292,19 @@ fn verdicts(config: &Config) -> BTreeMap<String, Verdict> {
 pub(crate) fn judge_failed_starts(failures: &[String]) -> Vec<report::Finding> {
     let mut findings = Findings::of(None);
     for failure in failures {
-        let remedy = "correct that, and it starts by itself; to let it read a password or a key, install the drop-in secrets.conf";
+        let starts = "correct that, and it starts by itself";
+        let remedy = if failure.contains(crate::private_etcd::KEY) {
+            format!(
+                "{starts}; to let it read that key, {}",
+                service::open_private_key()
+            )
+        } else if crate::wording::store().is_private {
+            starts.to_owned()
+        } else {
+            format!(
+                "{starts}; to let it read a password or a key, install the drop-in secrets.conf"
+            )
+        };
         findings.problem("service", failure, remedy);
     }
     findings.done()

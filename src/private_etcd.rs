@@ -21,6 +21,7 @@ pub(crate) use self::gather::has_log;
 pub(crate) const ETCD: &str = "vip-elector-etcd";
 pub(crate) const CA: &str = "/etc/vip-elector/etcd/ca.pem";
 pub(crate) const CERTIFICATE: &str = "/etc/vip-elector/etcd/cert.pem";
+pub(crate) const KEY: &str = "/etc/vip-elector/etcd/key.pem";
 pub(crate) const SETTINGS: &str = "/etc/vip-elector/etcd/etcd.env";
 pub(crate) const DATA: &str = "/var/lib/vip-elector-etcd";
 

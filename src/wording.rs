@@ -8,7 +8,11 @@ use std::time::Duration;
 
 use vip_base::lock::lock;
 use vip_core::election::words::{Sentence, StoreWords};
+use vip_store::access::Endpoint;
 use vip_store::admin::READ_SESSIONS;
+use vip_store::text::shell_word;
+
+use crate::private_etcd::{CA, CERTIFICATE, KEY};
 
 /// The parts of messages that differ between the stores.
 #[derive(Debug)]
@@ -157,9 +161,26 @@ pub(crate) const NEUTRAL: Wording = Wording {
 
 static CHOSEN: Mutex<&Wording> = Mutex::new(&CONSUL);
 
+/// The endpoints of the store, with commas between them.
+static ENDPOINTS: Mutex<String> = Mutex::new(String::new());
+
 /// Sets the words of all later messages.
 pub(crate) fn choose(wording: &'static Wording) {
     *lock(&CHOSEN) = wording;
+}
+
+/// Sets the endpoints that the commands in later messages ask.
+pub(crate) fn aim_at(endpoints: &[Endpoint]) {
+    let urls = endpoints.iter().filter_map(|endpoint| match endpoint {
+        Endpoint::Http(url) => Some(url.origin().ascii_serialization()),
+        Endpoint::Unix(_) => None,
+    });
+    *lock(&ENDPOINTS) = Vec::from_iter(urls).join(",");
+}
+
+/// Returns advice of [`vip_store`] with a command that deletes a key in the store of this process, and not in another one.
+pub(crate) fn aimed(advice: &str) -> String {
+    store().aim(advice, &lock(&ENDPOINTS))
 }
 
 /// Returns the words for the store of this process.
@@ -182,6 +203,18 @@ impl Wording {
     /// Does the same for the command that deletes a key.
     pub(crate) fn delete(&self, intro: &str, key: &str) -> String {
         self.with_own_client(format!("{intro}: {} {key}", self.delete))
+    }
+
+    /// Without flags, etcdctl asks port 2379, where the package of etcd has started another one.
+    fn aim(&self, advice: &str, endpoints: &str) -> String {
+        if !self.is_private {
+            return advice.to_owned();
+        }
+        let endpoints = shell_word(endpoints);
+        let command = format!(
+            "sudo etcdctl --endpoints={endpoints} --cacert={CA} --cert={CERTIFICATE} --key={KEY} del"
+        );
+        advice.replacen(self.delete, &command, 1)
     }
 
     fn with_own_client(&self, advice: String) -> String {
@@ -225,6 +258,17 @@ mod tests {
         );
         let not_allowed = ETCD.say(&NoVotersReason::NotAllowed);
         assert!(not_allowed.starts_with("the user may not"), "{not_allowed}");
+    }
+
+    #[test]
+    fn only_on_the_private_etcd_does_etcdctl_get_flags() {
+        let (advice, at) = ("delete it with `etcdctl del a/b`", "https://[::1]:8579");
+        assert_eq!(ETCD.aim(advice, at), advice);
+        assert_eq!(
+            PRIVATE_ETCD.aim(advice, at),
+            "delete it with `sudo etcdctl --endpoints='https://[::1]:8579' --cacert=/etc/vip-elector/etcd/ca.pem \
+             --cert=/etc/vip-elector/etcd/cert.pem --key=/etc/vip-elector/etcd/key.pem del a/b`"
+        );
     }
 
     #[test]

@@ -18,7 +18,7 @@ Examples:
   Beside vip-manager, which moves the address:
     vip-elector --vip-manager-config=/etc/vip-manager.yml --check-id=vip-http
 
-  All in one, on the host where HAProxy runs:
+  All in one, in the foreground, on a host where HAProxy runs and the service vip-elector@vip does not:
     vip-elector --config=/etc/vip-elector/vip.yml --manage-vip --health-unit=haproxy
 
   On etcd, without a file:
@@ -28,12 +28,12 @@ Examples:
     vip-elector follow --config=/etc/default/vip-manager.yml
 
   Check this host and the store:
-    vip-elector doctor --config=/etc/vip-elector/vip.yml
+    sudo vip-elector doctor --config=/etc/vip-elector/vip.yml
 
   Check the configuration, and show where each value comes from:
-    vip-elector check-config --config=/etc/vip-elector/vip.yml
+    sudo vip-elector check-config --config=/etc/vip-elector/vip.yml
 
-  Show who leads, on a host with a daemon, and from any other host that reaches the store:
+  Show who leads, on a host with a daemon, and from any other host with a Consul agent:
     sudo vip-elector status
     vip-elector status --trigger-key=service/web/leader
 

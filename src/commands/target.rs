@@ -62,6 +62,9 @@ pub(super) fn find(
     }
     let known = loaded.as_ref().map(|(config, _)| config.wording());
     wording::choose(known.unwrap_or(&wording::NEUTRAL));
+    if let Ok((config, _)) = &loaded {
+        wording::aim_at(&config.access.endpoints);
+    }
     Ok(loaded.map(|(config, mistakes)| Target {
         store: store::client(&config),
         config,

@@ -147,7 +147,7 @@ impl GroupRuntime {
                 );
                 Ok(())
             }
-            Outcome::NotALock(found) => Err(Error::NotALock(found.message.clone())),
+            Outcome::NotALock(found) => Err(Error::NotALock(wording::aimed(&found.message))),
         })
     }
 }

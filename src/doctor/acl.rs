@@ -22,7 +22,12 @@ pub fn policy(config: &Config) -> String {
         return follow::rights(config.store, follow.terms.source, &group.trigger_key);
     }
     if config.store == StoreKind::Etcd {
-        return etcd::role(config);
+        let note = if config.wording().is_private {
+            NOT_FOR_PRIVATE
+        } else {
+            ""
+        };
+        return format!("{note}{}", etcd::role(config));
     }
     let mut text = String::from(HEADER);
     for Need { rule, about } in needs(config) {
@@ -46,6 +51,14 @@ const HEADER: &str = "\
 # What the token of vip-elector needs for this configuration, on every host:
 #
 #   vip-elector acl-policy ... | consul acl policy create -name vip-elector -rules -
+";
+
+/// A shell that reads the commands stops here, unless its user has said which etcd they are for.
+const NOT_FOR_PRIVATE: &str = "\
+# This configuration uses the private etcd of `vip-elector join`, which has no users and needs no role.
+# The commands below are for an etcd of your own.
+: \"${ETCDCTL_ENDPOINTS:?the private etcd needs no role, so nothing was changed; for another etcd, set this variable}\"
+
 ";
 
 /// <https://github.com/hashicorp/consul/pull/16097>

@@ -189,7 +189,8 @@ fn judge_lock(facts: &Facts, findings: &mut Findings) {
                         .to_owned()
                 }
                 None => format!(
-                    "{delete}, unless another program has it, and never make it with {}",
+                    "{}, unless another program has it, and never make it with {}",
+                    wording::aimed(delete),
                     store.put.0
                 ),
             },

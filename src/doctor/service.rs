@@ -4,6 +4,7 @@ use vip_store::text::shell_word;
 
 use super::AS_ROOT;
 use super::report::Findings;
+use crate::private_etcd::{ETCD, KEY};
 
 /// What is known about the service that uses this configuration.
 pub(super) struct Facts {
@@ -17,6 +18,14 @@ pub(super) struct Facts {
 pub(super) enum Obstacle {
     Permissions,
     Sandbox,
+}
+
+/// Returns how to let the daemon read the key of the private etcd. Under any other group, etcd itself could not read it.
+pub(super) fn open_private_key() -> String {
+    format!(
+        "run `sudo chgrp {ETCD} {KEY} && sudo chmod 640 {KEY}`; the unit also needs SupplementaryGroups={ETCD}, which `join` \
+         writes into the drop-in private-etcd.conf"
+    )
 }
 
 /// Adds the findings that follow from the facts.
@@ -47,6 +56,7 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
             "service",
             format!("the service's user cannot read {file} ({option}): a reload fails, and so does its next start"),
             match obstacle {
+                Obstacle::Permissions if file == KEY => open_private_key(),
                 Obstacle::Permissions => format!(
                     "see `namei -l {}`; let it read a secret by a group, with the drop-in secrets.conf, or by LoadCredential=",
                     shell_word(file)

@@ -85,7 +85,7 @@ pub(super) fn log(group: &str, now: Timestamp, before: &Status, after: &Status) 
         tracing::debug!(group, holder = now_holds.value, session = %now_holds.session, "standing by");
     }
     if let (None, Some(found)) = (&before.not_a_lock, &after.not_a_lock) {
-        let (mark, delete) = (&found.mark, &found.delete);
+        let (mark, delete) = (&found.mark, wording::aimed(&found.delete));
         warn!(
             group,
             mark,

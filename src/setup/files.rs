@@ -10,10 +10,9 @@ use super::group::{self, Group, heartbeat_port};
 use super::site::JoinFile;
 use crate::cli;
 use crate::config::{self, Config, Sources};
-pub(super) use crate::private_etcd::{CA, CERTIFICATE, DATA, ETCD, SETTINGS};
+pub(super) use crate::private_etcd::{CA, CERTIFICATE, DATA, ETCD, KEY, SETTINGS};
 
 pub(super) const FOLDER: &str = "/etc/vip-elector/etcd";
-pub(super) const KEY: &str = "/etc/vip-elector/etcd/key.pem";
 /// The groups that `join` has started here, one on each line. It is in [`FOLDER`], so `leave` and a purge delete it.
 pub(super) const STARTED: &str = "/etc/vip-elector/etcd/started";
 /// With a number. It is below [`DATA`], which may be a disk of its own, and which `leave` and a purge delete.

@@ -140,8 +140,9 @@ impl fmt::Display for NotLeading<'_> {
             Self::Stopped(outcome) => f.write_str(&stopped(outcome)),
             Self::NotALock(NotALock { mark, delete, .. }) => write!(
                 f,
-                "the trigger key is not a lock any more ({mark}); delete it with `{delete}`, unless \
-                 another program elects by it, as Patroni does"
+                "the trigger key is not a lock any more ({mark}); delete it with `{}`, unless \
+                 another program elects by it, as Patroni does",
+                wording::aimed(delete)
             ),
             Self::Drained => {
                 f.write_str("this host is drained, until `vip-elector resume` ends that")

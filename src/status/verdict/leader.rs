@@ -60,7 +60,7 @@ pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
         LockState::NotALock { found, .. } => {
             return down(
                 "nobody leads: the trigger key cannot be used",
-                &found.message,
+                &wording::aimed(&found.message),
             );
         }
         LockState::Released { .. } => "the last leader has given the lock up",

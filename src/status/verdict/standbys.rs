@@ -82,10 +82,14 @@ pub(super) fn judge(
         (Some(_), _) => verdict.notes.extend(absent),
         (None, first) => {
             let why = String::from_iter(absent.iter().map(|reason| format!("; {}", reason.what)));
-            let remedy = first.map_or(
-                "start vip-elector on a second host, with the same file",
-                |reason| &reason.remedy,
-            );
+            // A file of `join` has the name and the address of its own machine.
+            let second_host = match wording::store().is_private {
+                true => {
+                    "start vip-elector on a second host that has joined, or add one with `init --update --add-host`"
+                }
+                false => "start vip-elector on a second host, with the same file",
+            };
+            let remedy = first.map_or(second_host, |reason| &reason.remedy);
             let what = format!("there is no standby to take over from {leader}{why}");
             verdict.reasons.push(
                 AtRisk
