@@ -190,7 +190,7 @@ tests:
           - exp_labels: { severity: warning, instance: web2, group: vip }
             exp_annotations:
               summary: "vip-elector on web2 often gets no answer from Consul"
-              description: "Its agent is down or overloaded, or the cluster has no raft leader: `consul operator raft list-peers`."
+              description: "The store is down or overloaded, or has no raft leader: `sudo vip-elector doctor` on that host says which."
 
   # A leader that moves and moves, and one that moved once.
   - interval: 1m

@@ -142,7 +142,7 @@ groups:
           severity: warning
         annotations:
           summary: "vip-elector on {{ $labels.instance }} often gets no answer from Consul"
-          description: "Its agent is down or overloaded, or the cluster has no raft leader: `consul operator raft list-peers`."
+          description: "The store is down or overloaded, or has no raft leader: `sudo vip-elector doctor` on that host says which."
 
       - alert: VipElectorFlapping
         expr: sum by (group) (increase(vip_elector_transitions_total{to="leader",group!=""}[15m])) > 4

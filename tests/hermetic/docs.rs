@@ -342,3 +342,40 @@ fn every_command_of_systemd_names_a_unit_that_its_reader_has() {
     }
     assert!(seen > 40 && wrong.is_empty(), "of {seen}: {wrong:#?}");
 }
+
+/// Returns whether a line of a script would destroy what a file of the owner's has.
+fn replaces_a_file(line: &str) -> bool {
+    // What follows a test for the file runs only where there is none of the owner's.
+    let is_guarded = line.contains("[ -e ") || line.contains("grep '^trigger-key:'");
+    let has = |words: &[&str]| words.iter().any(|it| line.contains(it));
+    let writes = has(&["tee /", "tee $", "> /etc", ">/etc", "sudo rm "]) && !has(&[">>"]);
+    let copies = has(&["install -", "ln -s", "sudo mv ", "sudo cp "]) && !has(&["--backup"]);
+    // An installation without the package replaces our own files, and a token is given to replace the one before.
+    let is_meant = has(&[
+        "cargo install",
+        "systemd/vip-elector-renew",
+        "systemd/*.service",
+        "consul-token",
+    ]);
+    (writes && !is_guarded) || (copies && !is_meant)
+}
+
+#[test]
+fn no_command_of_the_manual_replaces_a_file_of_the_owner() {
+    let docs = root().join("docs");
+    let mut scripts = Vec::new();
+    for (path, text) in pages() {
+        if path.parent() == Some(&docs) || path == root().join("README.md") {
+            let blocks = text.split("```").skip(1).step_by(2);
+            scripts.push((path, blocks.collect::<String>()));
+        }
+    }
+    scripts.extend(texts_below(root().join("systemd/vip-elector.service.d")));
+    let mut harmful = Vec::new();
+    for (path, script) in scripts {
+        let script = script.replace("||\n", "||");
+        let lines = script.lines().filter(|line| replaces_a_file(line));
+        harmful.extend(lines.map(|line| format!("{}: {line}", path.display())));
+    }
+    assert!(harmful.is_empty(), "{harmful:#?}");
+}

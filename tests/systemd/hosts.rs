@@ -227,7 +227,7 @@ fn install(machine: &Machine, name: &str, address: Ipv4Addr) -> Outcome {
 const FURNISH: &str = "mkdir -p /usr/share/doc/vip-elector /etc/sysctl.d /etc/vip-elector/follow
 ln -s /opt/systemd /usr/share/doc/vip-elector/examples
 [ ! -d /etc/bird ] || chown -R bird: /etc/bird
-mkdir -p /var/lib/haproxy/dev /var/lib/nginx /var/log/nginx
+mkdir -p /run/haproxy /var/lib/haproxy/dev /var/lib/nginx /var/log/nginx
 mount --bind /proc/sys/net /proc/sys/net
 mount -o remount,bind,rw /proc/sys/net";
 

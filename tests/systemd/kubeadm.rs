@@ -21,13 +21,13 @@ rm /etc/systemd/system/consul.service
 install /opt/kubeadm /opt/systemd/vip-elector-renew /usr/local/sbin";
 
 const IS_RENEWED: &str = "cmp /etc/kubernetes/pki/etcd/healthcheck-client.crt \
-                          /run/credentials/vip-elector@vip.service/etcd-cert.pem";
+                          /run/credentials/vip-elector@kubernetes.service/etcd-cert.pem";
 
 const WHO: &str = "curl --silent --max-time 2 --cacert /etc/kubernetes/pki/ca.crt \
                    https://192.168.227.200:6443/name";
 
 /// Writes and reads the key of a Secret with the daemon's certificate.
-const SECRET: &str = r#"cd /run/credentials/vip-elector@vip.service
+const SECRET: &str = r#"cd /run/credentials/vip-elector@kubernetes.service
 key=$(printf /registry/secrets/default/test | base64)
 kv() { curl -sSf -m 5 --cacert etcd-ca.pem --cert etcd-cert.pem --key etcd-key.pem https://127.0.0.1:2379/v3/kv/$1 -d "$2"; }
 kv put "{\"key\": \"$key\", \"value\": \"c2VjcmV0\"}"

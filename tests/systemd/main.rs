@@ -3,6 +3,7 @@
 //!
 //! The assertions rely on what systemd, the journal, Consul and the kernel report.
 
+mod advice;
 mod companion;
 mod diagnosis;
 mod etcd_series;
@@ -55,6 +56,7 @@ fn main() -> ExitCode {
         .chain(template::trials())
         .chain(companion::trials())
         .chain(recipes::trials())
+        .chain(advice::trials())
         .chain(kubeadm::trials())
         .chain(renewal::trials())
         .chain(keepalived::trials())
@@ -68,6 +70,7 @@ fn main() -> ExitCode {
             Part::Etcd,
             Part::Etcd34,
             Part::Etcd35,
+            Part::Etcdctl,
             Part::VipManager,
             Part::Patroni,
         ],

@@ -27,9 +27,12 @@ pub(crate) fn trials() -> Vec<Trial> {
             Some("/usr/sbin/bird"),
             |hosts| {
                 hosts.run("client", ROUTER)?;
+                let files = "/etc/bird/bird.conf /etc/vip-elector/vip.yml";
+                hosts.run("web1", &format!("echo '# Ours.' | tee -a {files}"))?;
                 hosts.follow("Beyond one network, with BGP")?;
+                hosts.shows("web1", &format!("cat {files} | grep -c Ours"), "2")?;
                 // The kernel removes a frozen leader's address, and with it the route.
-                hosts.run("web2", "systemctl kill --signal=STOP vip-elector@vip")?;
+                hosts.run("web2", "systemctl kill --signal=STOP vip-elector@bgp")?;
                 hosts.shows(
                     "client",
                     "ip route show 203.0.113.10",
@@ -206,7 +209,7 @@ impl Hosts {
 
     /// Opens a cloud's API on the loopback of each host. It knows the host that the address belongs
     /// to, and refuses two of three changes.
-    fn open_cloud(&self) -> Outcome {
+    pub(crate) fn open_cloud(&self) -> Outcome {
         let owner = Arc::new(Mutex::new((0, String::new())));
         for machine in &self.machines {
             let listener = machine
@@ -283,7 +286,11 @@ impl Hosts {
 
     fn script(&self, script: &str) -> Outcome {
         match script.lines().next() {
-            Some("# on both hosts") => self.everywhere(script),
+            Some("# on both hosts") => self
+                .names
+                .iter()
+                .take(2)
+                .try_for_each(|it| self.run(it, script).map(drop)),
             Some("# on each host" | "# on each machine") => self
                 .names
                 .iter()

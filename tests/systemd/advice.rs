@@ -1,0 +1,159 @@
+//! Follows the manual and the program's messages on a site that `init` has made, and on which the owner has files and rules.
+
+use std::fs;
+
+use libtest_mimic::Trial;
+use vip_lab::parts::Part;
+
+use crate::hosts::Hosts;
+use crate::setup;
+use crate::site::Outcome;
+
+pub(crate) fn trials() -> Vec<Trial> {
+    vec![setup::trial(
+        "advice_works_after_init_and_keeps_what_the_owner_has",
+        ("recipes.md", ["web1", "web2", "arb"]),
+        Part::Etcd,
+        "/usr/sbin/nft",
+        |hosts| {
+            set_up(hosts)?;
+            firewall(hosts)?;
+            recipes(hosts)?;
+            hosts.everywhere("systemctl stop vip-elector@vip")?;
+            let outcomes = [key_that_is_no_lock, role, closed_key].map(|step| step(hosts));
+            let failures = outcomes.iter().filter_map(|it| it.as_ref().err());
+            let failures = Vec::from_iter(failures.map(ToString::to_string));
+            assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+            Ok(())
+        },
+    )]
+}
+
+const INIT: &str = "vip-elector init --ip 192.168.227.200/24 --health-unit haproxy \
+                    --host web1=192.168.227.11 --host web2=192.168.227.12 --witness arb=192.168.227.13
+for machine in web1 web2 arb; do scp $machine.join $machine:; done";
+
+/// What the owner has written. `/root/own` keeps a copy.
+const OWN: &str = r#"mkdir -p /etc/sysctl.d /etc/keepalived /etc/systemd/system/vip-elector@vip.service.d /root/own
+mount --bind /proc/sys/net /proc/sys/net; mount -o remount,bind,rw /proc/sys/net
+echo 127.0.0.1 cloud.example >>/etc/hosts
+cd /etc
+echo 'table ip own { chain out { ip saddr 172.16.0.0/24 counter; }; }' >own.nft
+printf '# Ours.\nflush ruleset\ninclude "/etc/own.nft"\ntable inet own { chain in { tcp dport 23 drop; }; }\n' >nftables.conf
+nft -f nftables.conf
+printf 'frontend shop\n mode http\n timeout client 5s\n bind :8080\n http-request return status 200\n' >haproxy/haproxy.cfg
+echo 'net.ipv4.conf.all.arp_announce = 2' >sysctl.d/60-vip.conf
+printf '[Service]\nEnvironment=OWN=1\n' >systemd/system/vip-elector@vip.service.d/order.conf
+printf 'vrrp_instance old {\ninterface eth0\nvirtual_router_id 7\nvirtual_ipaddress {\n192.168.227.7\n}\n}\n' >keepalived/keepalived.conf
+echo '  listen: 0.0.0.0:8548' >>vip-elector/vip.yml
+systemctl daemon-reload; systemctl reload vip-elector@vip
+cp --parents nftables.conf haproxy/haproxy.cfg sysctl.d/60-vip.conf vip-elector/vip.yml systemd/system/*/order.conf /root/own"#;
+
+/// Fails unless each of those files still begins with what it had.
+const IS_KEPT: &str = "cd /root/own; for file in $(find . -type f); do cmp --bytes=$(wc -c <$file) $file /etc/$file; done";
+
+fn set_up(hosts: &Hosts) -> Outcome {
+    hosts.run("client", INIT)?;
+    hosts.everywhere("vip-elector join $(hostname).join")?;
+    hosts.everywhere(OWN)?;
+    web1_leads(hosts)
+}
+
+fn web1_leads(hosts: &Hosts) -> Outcome {
+    let lead = "vip-elector switchover web1 || true; ip -brief address; vip-elector status --check";
+    hosts.shows("web1", lead, "...192.168.227.200/32...READY: ...")
+}
+
+/// Runs the first block of a section of any page on web1, and returns what it prints.
+fn first_block(
+    hosts: &mut Hosts,
+    page: &'static str,
+    section: &str,
+) -> Result<String, Box<dyn std::error::Error>> {
+    let usual = std::mem::replace(&mut hosts.page, page);
+    let blocks = hosts.blocks(section);
+    hosts.page = usual;
+    let script = blocks?.into_iter().find(|it| it.starts_with("sh\n"));
+    let said = hosts.run("web1", &script.ok_or("no script")?["sh".len()..])?;
+    hosts.run("web1", IS_KEPT)?;
+    Ok(said)
+}
+
+fn firewall(hosts: &mut Hosts) -> Outcome {
+    hosts.run("web1", "nft list table ip vip-elector")?;
+    let rules = first_block(hosts, "install.md", "Open the firewall between the hosts")?;
+    assert!(!rules.contains("vip-elector"), "{rules}");
+    hosts.machine("arb")?.write("/root/saved.nft", &rules)?;
+    let load = "nft flush ruleset; nft -f /root/saved.nft; nft list ruleset | grep -c '172.16.0.0\\|dport 23'";
+    hosts.shows("arb", load, "2")
+}
+
+fn recipes(hosts: &mut Hosts) -> Outcome {
+    first_block(hosts, "keepalived.md", "Write the file")?;
+    hosts.open_cloud()?;
+    for recipe in [
+        "Before you begin",
+        "An address that a cloud's API moves",
+        "HAProxy on both hosts",
+        "Stop a service after the address has left",
+    ] {
+        hosts.follow(recipe)?;
+        hosts.everywhere(IS_KEPT)?;
+        web1_leads(hosts)?;
+    }
+    hosts.shows("web1", "vip-elector doctor --verbose", "...8404/health...")?;
+    let socket = first_block(hosts, "monitoring.md", "HTTP endpoints")?;
+    assert!(socket.contains("vip/vip"), "{socket}");
+    Ok(())
+}
+
+/// Under any other group, etcd could not read its key at its next start.
+fn closed_key(hosts: &mut Hosts) -> Outcome {
+    let key = "/etc/vip-elector/etcd/key.pem";
+    let close = format!("chown root: {key}; chmod 600 {key}; ! systemctl start vip-elector@vip");
+    hosts.run("web2", &close)?;
+    let said = hosts.run("web2", "! vip-elector doctor")?;
+    if said.contains("secrets.conf") {
+        return Err(format!("doctor gives the key another group:\n{said}").into());
+    }
+    let command = said.split('`').find(|it| it.contains("chgrp"));
+    hosts.run("web2", command.ok_or(&*said)?)?;
+    hosts.shows(
+        "web2",
+        &format!("stat -c '%G %a' {key}"),
+        "vip-elector-etcd 640",
+    )
+}
+
+/// The commands would change whichever etcd has port 2379.
+fn role(hosts: &mut Hosts) -> Outcome {
+    let ask = "vip-elector acl-policy --config=/etc/vip-elector/vip.yml >/root/role
+echo 'etcdctl() { echo changed; }' | cat - /root/role | sh || true";
+    let said = hosts.run("web1", ask)?;
+    if said.lines().any(|line| line == "changed") {
+        return Err("the commands of acl-policy ask another etcd".into());
+    }
+    Ok(())
+}
+
+/// Nothing listens on port 2379 here, so an `etcdctl` that asks there fails.
+fn key_that_is_no_lock(hosts: &mut Hosts) -> Outcome {
+    let etcdctl = hosts.machine("web1")?.path("/opt/etcdctl");
+    fs::copy(Part::Etcdctl.path()?, etcdctl)?;
+    hosts.run("web1", "install -D /opt/etcdctl /usr/local/sbin/etcdctl")?;
+    let keys = first_block(hosts, "stores.md", "The keys")?;
+    assert!(keys.contains("vip/vip/hosts/web1"), "{keys}");
+
+    let put = "cd /etc/vip-elector/etcd
+etcdctl --endpoints=192.168.227.11:8579 --cacert=ca.pem --cert=cert.pem --key=key.pem put vip/vip mistake";
+    let logged = "timeout 20 vip-elector --config=/etc/vip-elector/vip.yml";
+    for ask in [logged, "vip-elector status", "vip-elector doctor"] {
+        hosts.run("web1", put)?;
+        let said = hosts.run("web1", &format!("! {ask}"))?;
+        let command = said.split(['`', '>', '\n']).find(|it| it.contains(" del "));
+        let command = command.and_then(|it| it.split(", ").next());
+        let deleted = hosts.run("web1", command.ok_or(&*said)?)?;
+        assert_eq!(deleted.trim(), "1", "{said}");
+    }
+    Ok(())
+}
