@@ -9,7 +9,7 @@ mod version_4;
 
 #[rustfmt::skip]
 #[expect(unused, clippy::all, reason = "it is generated, and never runs")]
-#[path = "9960fed5/surface.rs"]
+#[path = "280bdfea/surface.rs"]
 mod version_5;
 
 /// Compiles only for a reference to just this type. With `&T`, whatever dereferences to it would do.

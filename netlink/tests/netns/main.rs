@@ -185,6 +185,10 @@ fn main() -> ExitCode {
             fence::leftover::beside_earlier,
         )),
         with_nft(trial(
+            "the_fence_of_0_5_is_taken_over",
+            fence::leftover::of_version_5,
+        )),
+        with_nft(trial(
             "a_saved_fence_without_a_daemon_ends_or_is_listed",
             fence::leftover::saved,
         )),

@@ -29,6 +29,21 @@ fn a_released_file_installs_what_it_did() {
 }
 
 #[test]
+fn a_file_of_0_5_installs_what_it_did_on_a_member_and_on_a_further_host() {
+    let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/280bdfea/setup");
+    for machine in ["lb1", "lb3"] {
+        let join: JoinFile = system::read_json(&samples.join(format!("{machine}.join"))).unwrap();
+        refuse(&join.problems()).unwrap();
+        let groups = Vec::from_iter(join.machine.groups.iter().cloned().enumerate());
+        let root = tempfile::tempdir().unwrap();
+        write_below(root.path(), &join, &groups).unwrap();
+        assert_installed(root.path(), &samples.join(machine));
+        let runs_a_member = root.path().join(&files::SETTINGS[1..]).exists();
+        assert_eq!(runs_a_member, machine == "lb1");
+    }
+}
+
+#[test]
 fn a_released_installation_is_recognised_by_the_next_join() {
     let installed = |path: &str| fs::read_to_string(format!("{SAMPLES}/lb1{path}")).unwrap();
     let (mut join, settings) = (released("lb1"), installed(files::SETTINGS));

@@ -49,3 +49,13 @@ pub(super) async fn give_back(join: &JoinFile, etcd: &Etcd<'_>) {
     });
     let _ = etcd.post("kv/txn", transaction).await;
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_released_repair_takes_its_turn_by_the_same_key() {
+        let sample = include_str!("../../../tests/released/280bdfea/etcd-repair.json");
+        let sample: serde_json::Value = sample.parse().unwrap();
+        assert_eq!(sample[0]["key"], super::KEY);
+    }
+}

@@ -358,3 +358,20 @@ fn a_host_that_runs_is_the_first_remedy_for_the_lack_of_a_standby() {
         "{verdict:?}"
     );
 }
+
+#[test]
+fn the_codes_that_came_with_0_5_stay() {
+    for (name, codes) in [
+        ("defects", &[code::FIREWALL, code::HOOK][..]),
+        ("disk-full", &[code::DISK_FULL]),
+        ("by-hand", &[code::BY_HAND]),
+    ] {
+        let root = env!("CARGO_MANIFEST_DIR");
+        let path = format!("{root}/tests/released/280bdfea/command-{name}.json");
+        let sample: Value = std::fs::read_to_string(path).unwrap().parse().unwrap();
+        let reasons = &sample["groups"][0]["verdict"]["reasons"];
+        for (place, code) in codes.iter().enumerate() {
+            assert_eq!(reasons[place]["code"], *code);
+        }
+    }
+}

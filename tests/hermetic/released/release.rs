@@ -13,7 +13,7 @@ pub(super) const V0_2: Release = Release("c22e87ab");
 pub(super) const V0_3: Release = Release("8e77146c");
 pub(super) const V0_4: Release = Release("597231f5");
 /// It has only the samples that differ from those of 0.4.
-pub(super) const V0_5: Release = Release("9960fed5");
+pub(super) const V0_5: Release = Release("280bdfea");
 
 impl Release {
     /// Returns this release and all later ones that have a full set of samples.

@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use vip_core::election::call::Change;
 use vip_core::election::candidate::QUORUM_ENDS;
 use vip_core::election::lock::LockState;
-use vip_elector::status::verdict::HostReport;
-use vip_elector::status::{Report, Role};
+use vip_elector::status::verdict::{HostReport, Verdict};
+use vip_elector::status::{GroupReport, Report, Role};
 use vip_store::etcd::changes::Writer;
 
 use super::keys::writer;
@@ -84,4 +84,28 @@ fn what_a_daemon_says_of_itself_is_read_and_written() {
     assert_eq!((lb1.role, lb2.role), (Role::Leader, Role::Standby));
     assert!(lb1.addresses[0].held && !lb1.addresses[1].held);
     assert!(lb2.drained);
+}
+
+#[test]
+fn reports_in_consul_tell_of_a_firewall_and_of_a_gateway_that_answers() {
+    let [defects, anybody] = ["consul-defects.json", "consul-anybody.json"].map(|file| {
+        let group = Keys::Consul(V0_5.json(file).as_array().unwrap().clone()).group();
+        let reports = group.reports.iter().map(|(_, report)| {
+            let report: HostReport = assert_read_whole(&serde_json::from_slice(report).unwrap());
+            serde_json::to_value(report).unwrap()["network"].take()
+        });
+        <[Value; 2]>::try_from(Vec::from_iter(reports)).unwrap()
+    });
+    assert_eq!(defects[0]["passes"], json!({"web2": false}));
+    assert_eq!(defects[1]["is-closed"], true);
+    assert_eq!(anybody[1]["answered-by"], "anybody");
+}
+
+#[test]
+fn what_the_status_command_says_of_new_defects_is_read_and_written() {
+    for name in ["defects", "disk-full", "by-hand"] {
+        let group = &V0_5.json(&format!("command-{name}.json"))["groups"][0];
+        assert_read_whole::<Verdict>(&group["verdict"]);
+        assert_read_whole::<GroupReport>(&group["daemon"]);
+    }
 }

@@ -133,6 +133,35 @@ pub(crate) async fn beside_earlier(world: World) -> Outcome {
     Ok(())
 }
 
+/// What a killed leader of 0.5 has left is taken over, and that version would find its sets and chains in ours.
+pub(crate) async fn of_version_5(_: World) -> Outcome {
+    let sample = include_str!("../../../../tests/released/280bdfea/fence.nft");
+    Fence::open()?;
+    let names = |ruleset: &str| {
+        let (mut names, mut table) = (BTreeSet::new(), "");
+        for line in ruleset.lines().map(str::trim) {
+            match line.split(' ').next() {
+                Some("table") => table = line,
+                Some("set" | "chain") => _ = names.insert(format!("{table} {line}")),
+                _ => {}
+            }
+        }
+        names
+    };
+    let (then, now) = (names(sample), names(&nft("list ruleset")?));
+    assert!(!then.is_empty() && then.is_subset(&now), "{now:#?}");
+
+    // Its elements had no timeout, which nft can neither show nor load.
+    let lasting = sample.replace("{ 10.77.0.100 }", "{ 10.77.0.100 timeout 1h }");
+    nft(&format!("flush ruleset\n{lasting}"))?;
+    let address: IpAddr = "10.77.0.100".parse()?;
+    let fence = Fence::open()?;
+    assert!(fence.mutes(address)?);
+    fence.release(address)?;
+    assert!(!nft("list ruleset")?.contains("10.77.0.100"));
+    Ok(())
+}
+
 pub(crate) async fn saved(world: World) -> Outcome {
     take_and_die(15_000).await?;
     let saved = nft("list ruleset")?;
