@@ -30,10 +30,13 @@ const SOONER_THAN_TTL: Duration = Duration::from_secs(12);
 const FREEZE: Duration = Duration::from_secs(25);
 
 pub(crate) fn trials() -> Vec<Trial> {
+    let beating = |interval| Program::manager(DAEMON).args(["--log-level=debug", interval]);
     // With this interval the other hosts wait three times as long for a restart as by default,
-    // because processes start slowly on a busy machine.
-    let program = || Program::manager(DAEMON).args(["--log-level=debug", "--peer-interval=300ms"]);
+    // because processes start slowly on a busy machine. It rules out the short lease.
+    let program = || beating("--peer-interval=300ms");
     let plain = || Setup::new().daemon(program());
+    // The longest interval that allows the short lease, of which it is a fifth.
+    let short = Setup::new().daemon(beating("--peer-interval=170ms"));
     // With this lock-delay the kernel keeps the address for at least 3 s without a daemon.
     let patient = Setup::new().daemon(program().args(["--lock-delay=6s"]));
     let tests: [(&str, Setup, Test); 5] = [
@@ -44,7 +47,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         ),
         (
             "a_restarted_daemon_does_not_take_off_an_address_with_a_short_lease",
-            plain().supervised(Duration::ZERO),
+            short.supervised(Duration::ZERO),
             restarted_with_a_short_lease,
         ),
         (
@@ -88,12 +91,16 @@ pub(crate) fn restarted(cluster: &mut Cluster, leader: &str) -> Result<(), Box<d
     Ok(())
 }
 
-/// The kernel keeps such an address for half a second, in which a busy machine may not start a process.
+/// Such a lease may end before a busy machine has started a process.
 /// So the address may go, but only by the kernel or because a lease has run out.
 fn restarted_with_a_short_lease(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     let log = cluster.host(leader)?.log().clone();
     for _ in 0..2 {
         cluster.wait_for_answers(Instant::now(), LIMIT)?;
+        until("the short lease", LIMIT, || match cluster.direct_lists() {
+            Ok(1) => Ok(()),
+            other => Err(format!("{other:?}")),
+        })?;
         std::thread::sleep(Duration::from_secs(1));
         let (mark, events) = (log.len(), cluster.addresses().events()?.len());
         let took = restart(cluster, leader, Duration::from_secs(1) + KERNEL_LATENESS)?;
