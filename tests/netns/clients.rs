@@ -143,6 +143,7 @@ fn follow(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
 fn stay(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     let vip = cluster.vip().to_string();
     let host = cluster.host(leader)?.namespace().clone();
+    cluster.provoke_overlap(leader);
     host.ip(&["address", "add", &vip, "dev", "lo"])?;
     let clients = cluster.connect_clients(30, leader)?;
     let next = cluster.others(leader).next().ok_or("one host")?;

@@ -41,7 +41,6 @@ fn run(test: Test) -> Result<(), Failed> {
     setup.run(test).map_err(Failed::from)
 }
 
-/// Asserts nothing about overlap, because vip-manager makes no promise about it.
 fn follows(cluster: &mut Cluster, leader: &str, fault: Fault) -> Result<(), Box<dyn Error>> {
     let outcome = drill::run(cluster, fault, leader, |_| {})?;
     if outcome.after.is_some() {
@@ -108,6 +107,8 @@ fn touches_nothing(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Er
     let log = cluster.host(&successor)?.log();
     log.wait_for("LOCK ACQUIRED", 0, Duration::from_secs(10))?;
     assert_eq!(cluster.addresses().events()?[mark..], []);
+    // The old address is still there, and its vip-manager races with the successor's.
+    cluster.provoke_overlap(leader);
     for name in &names {
         cluster.thaw_companion(name)?;
     }

@@ -6,7 +6,7 @@ use std::net::UdpSocket;
 
 use libtest_mimic::Trial;
 use ring::hmac;
-use vip_lab::cluster::{Host, Setup};
+use vip_lab::cluster::{Cluster, Host, Setup};
 use vip_lab::process::{Log, Process};
 use vip_lab::time::until;
 
@@ -37,8 +37,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 }
 
 fn trial(name: &str, test: fn(&Host, &Host, &Log) -> Tried) -> Trial {
-    Trial::test(name, move || {
-        let cluster = Setup::new().hosts(2).servers(1).start()?;
+    let beside_follower = move |cluster: &mut Cluster| -> Tried {
         let (replica, primary) = (cluster.host("web1")?, cluster.host("web2")?);
         for host in [replica, primary] {
             let member = format!(r#"{{"api_url": "http://{}:8008/patroni"}}"#, host.address());
@@ -54,7 +53,9 @@ fn trial(name: &str, test: fn(&Host, &Host, &Log) -> Tried) -> Trial {
         command.args(["follow", "--config"]).arg(file);
         let _process = Process::start(command, &log, &replica.directory().join("daemon.log"))?;
         test(replica, primary, &log).map_err(|error| format!("{error}\n{}", log.tail(20)).into())
-    })
+    };
+    let setup = Setup::new().hosts(2).servers(1);
+    Trial::test(name, move || Ok(setup.run_unsettled(beside_follower)?))
 }
 
 fn answers(replica: &Host, primary: &Host, log: &Log) -> Tried {

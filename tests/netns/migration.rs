@@ -72,13 +72,14 @@ fn give_way(cluster: &mut Cluster) -> Outcome {
     start(cluster, "web1", "--priority=0")?;
     start(cluster, "web2", "--priority=0")?;
     run(cluster, "web1", &["switchover", "web1"])?;
-    let backup = cluster.host("web3")?.namespace();
+    let backup = cluster.host("web3")?.namespace().clone();
     backup.enter(|| std::fs::write("/proc/sys/net/ipv4/icmp_echo_ignore_all", "1"))??;
     backup.enter(|| std::fs::write("/proc/sys/net/ipv4/conf/eth0/arp_notify", "1"))??;
 
     set_address(cluster, "web1", "del")?;
-    let log = cluster.host("web1")?.log();
+    let log = cluster.host("web1")?.log().clone();
     log.wait_for("address added", 0, LIMIT)?;
+    cluster.provoke_overlap("web3");
     set_address(cluster, "web3", "add")?;
     // This makes the kernel announce its addresses.
     backup.ip(&["link", "set", "eth0", "address", "02:00:00:00:99:99"])?;

@@ -5,7 +5,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use libtest_mimic::Trial;
-use vip_lab::cluster::{Cluster, Program, Setup};
+use vip_lab::cluster::{Cluster, Network, Program, Setup};
 use vip_lab::time::until;
 
 use crate::DAEMON;
@@ -169,10 +169,10 @@ fn forced(cluster: &mut Cluster, [leader, wrong, right]: [&str; 3]) -> Outcome {
     wait_until_added(cluster, wrong, began)
 }
 
-/// Spares the Consul server that may run on the host.
+/// Spares the Consul server that may run on the host. The carrier stays, or the lab could not see the address fall mute.
 fn die(cluster: &mut Cluster, host: &str) -> Outcome {
     cluster.kill_daemon(host)?;
-    Ok(cluster.take_carrier(host)?)
+    Ok(cluster.cut_off(host, Network::Clients)?)
 }
 
 fn start_with_key(cluster: &mut Cluster, host: &str, key: &str) -> Outcome<Instant> {

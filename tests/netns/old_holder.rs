@@ -96,6 +96,7 @@ fn left_behind(cluster: &mut Cluster, [leader, standby, _]: [&str; 3]) -> Outcom
 }
 
 fn stranger(cluster: &mut Cluster, [leader, standby, stranger]: [&str; 3]) -> Outcome {
+    cluster.provoke_overlap(stranger);
     add_address(cluster, stranger, "eth0")?;
     fails_over(cluster, leader, standby)?;
     cluster.stop_daemon(standby)?;
@@ -109,6 +110,7 @@ fn on_loopback(cluster: &mut Cluster, [leader, standby, _]: [&str; 3]) -> Outcom
         .host(leader)?
         .namespace()
         .sysctl("net/ipv4/conf/all/arp_ignore", "1")?;
+    cluster.provoke_overlap(leader);
     add_address(cluster, leader, "lo")?;
     // After a kill, the fence would mute the copy as well.
     cluster.stop_daemon(standby)?;

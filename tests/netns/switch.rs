@@ -10,7 +10,7 @@ use libtest_mimic::{Failed, Trial};
 use nix::sys::socket::{
     AddressFamily, LinkAddr, SockFlag, SockProtocol, SockType, recvfrom, socket,
 };
-use vip_lab::cluster::{Cluster, Program, Setup};
+use vip_lab::cluster::{Cluster, Network, Program, Setup};
 use vip_lab::runner::ALONE;
 
 use crate::alone::LIMIT;
@@ -146,7 +146,7 @@ fn proxy_arp(cluster: &mut Cluster, leader: &str) -> Tried<()> {
         proxy.sysctl(&format!("net/ipv4/conf/eth0/{setting}"), "1")?;
     }
     cluster.kill_daemon(leader)?;
-    cluster.take_carrier(leader)?;
+    cluster.cut_off(leader, Network::Clients)?;
     cluster.host(&others[0])?.log().wait_for(SILENT, 0, LIMIT)?;
     Ok(())
 }

@@ -131,6 +131,16 @@ pub enum Error {
         /// The status and the body, or why there are none.
         answer: String,
     },
+    /// More than one host has answered for an address.
+    #[error("two hosts answered for {address} for {time:?}; it was on{tenures}")]
+    TwoHolders {
+        /// The virtual IP.
+        address: IpAddr,
+        /// For how long, in all.
+        time: Duration,
+        /// A line for each time that a host had it.
+        tenures: String,
+    },
     /// There is no host with this name.
     #[error("there is no host {0}")]
     NoHost(String),
@@ -158,6 +168,8 @@ pub struct Cluster {
     probes: Vec<GroupClient>,
     roll_call: RollCall,
     dead: Vec<Span>,
+    /// Since when a host has an address from the test itself.
+    provoked: Vec<(IpAddr, Span)>,
     groups: Vec<Group>,
     /// An index into `probes`. It selects the group that methods about a single group refer to.
     selected_probe: usize,

@@ -9,6 +9,7 @@ mod site;
 use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::fs;
+use std::net::Ipv4Addr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
@@ -137,6 +138,11 @@ fn names_weight(printed: &str, group: &Group) -> bool {
             .any(|file| file.contains(&address) && file.contains("\n  health-mode: prefer"))
 }
 
+/// Returns the addresses that both hosts of vip-elector have.
+fn doubled(view: &View) -> BTreeSet<Ipv4Addr> {
+    &view.ours[0].addresses & &view.ours[1].addresses
+}
+
 struct Story<'a> {
     judge: Judge<'a>,
     theirs: Site<'a>,
@@ -209,6 +215,10 @@ impl Story<'_> {
                 theirs: self.theirs.look()?,
                 ours: self.ours.look()?,
             };
+            // The hosts are read one after the other, so a single look may catch an address on its way.
+            if let Some(address) = doubled(&view).intersection(&doubled(&last)).next() {
+                anyhow::bail!("both hosts of vip-elector have {address}");
+            }
             if view != last {
                 (last, changed) = (view, Instant::now());
             }

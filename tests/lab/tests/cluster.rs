@@ -71,7 +71,60 @@ fn main() -> ExitCode {
         "etcd_is_asked_changed_and_missed_as_consul_is",
         || on_etcd().map_err(|error| chain(error.as_ref()).into()),
     ));
+    trials.push(Trial::test(
+        "a_test_that_returns_ok_fails_after_an_overlap_that_it_has_not_announced",
+        unannounced_overlap,
+    ));
+    trials.push(Trial::test(
+        "a_pause_that_only_a_daemon_has_logged_earns_no_second_run",
+        logged_pause,
+    ));
     runner::main(&[Part::Consul, Part::Etcd], trials)
+}
+
+fn unannounced_overlap() -> Result<(), Failed> {
+    let run = |announced: &[&str], holders: &[&str]| {
+        Setup::new().servers(1).run_unsettled(|cluster| {
+            for host in announced {
+                cluster.provoke_overlap(host);
+            }
+            let (start, vip) = (Instant::now(), cluster.vip().to_string());
+            for verb in ["add", "delete"] {
+                for host in holders {
+                    let host = cluster.host(host)?.namespace();
+                    host.ip(&["address", verb, &format!("{vip}/32"), "dev", "eth0"])?;
+                }
+                until("two hosts to answer", LIMIT, || {
+                    match cluster.answering_overlap(start..Instant::now()) {
+                        Duration::ZERO => Err("one answers".to_owned()),
+                        _ => Ok(()),
+                    }
+                })?;
+            }
+            Ok(())
+        })
+    };
+    let is_told = |result: Result<(), String>| {
+        result.is_err_and(|said| said.starts_with("two hosts answered for 10.77.0.200"))
+    };
+    assert!(is_told(run(&[], &["web1", "web2"])));
+    assert!(is_told(run(&["web3"], &["web1", "web2", "web3"])));
+    Ok(run(&["web2"], &["web1", "web2"])?)
+}
+
+/// A real stall of the machine still earns one, and is then shorter than what this daemon claims.
+fn logged_pause() -> Result<(), Failed> {
+    let script = "echo the lease ran out late_ms=987654; exec sleep 1000";
+    let setup = Setup::new().hosts(1);
+    let setup = setup.daemon(Program::new("sh").args(["-c", script]));
+    let result = setup.run_unsettled(|cluster| {
+        cluster.host("web1")?.log().wait_for("late_ms", 0, LIMIT)?;
+        Err("it moved".into())
+    });
+    let said = result.err().ok_or("it passed")?;
+    assert!(said.starts_with("it moved"), "{said}");
+    assert!(!said.contains("stood still for 987654 ms"), "{said}");
+    Ok(())
 }
 
 fn on_etcd() -> Result<(), Box<dyn Error>> {

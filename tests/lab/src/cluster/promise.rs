@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use super::{Cluster, Error, Group, GroupClient, Host};
 use crate::observer::RollCall;
 use crate::observer::measure::{self, Span};
+use crate::time::since_start;
 
 /// How many questions in each round are about groups without a client. More would disturb what is measured.
 const QUESTIONS: usize = 48;
@@ -66,11 +67,47 @@ impl Cluster {
     /// Returns that time for each virtual IP for which the promise was broken.
     pub fn breaches(&self, window: Range<Instant>) -> Result<Vec<(IpAddr, Duration)>, Error> {
         self.for_each_group(|address, tenures| {
-            let mut silent = self.roll_call.mute(address, tenures);
-            silent.extend_from_slice(&self.dead);
-            let had = measure::overlap(tenures, &silent, window.clone());
+            let provoked = self.provoked.iter().filter(|(its, _)| *its == address);
+            let mut left_out = self.dead.clone();
+            left_out.extend(provoked.map(|(_, span)| span.clone()));
+            let answering = self.roll_call.answering(address);
+            let answered = measure::overlap(&answering, &left_out, window.clone());
+            left_out.extend(self.roll_call.mute(address, tenures));
             // The two times are not added up, because most of the time both observers see the same.
-            had.max(self.answered(address, window.clone()))
+            answered.max(measure::overlap(tenures, &left_out, window.clone()))
+        })
+    }
+
+    /// Says that the test itself gives or leaves `host` the address of [the selected group](Self::group), beside
+    /// its leader. From now on, that host is no [breach](Self::breach) for that address. Any other two still are.
+    pub fn provoke_overlap(&mut self, host: &str) {
+        let span = Span {
+            host: host.into(),
+            from: Instant::now(),
+            until: None,
+        };
+        self.provoked.push((self.vip(), span));
+    }
+
+    /// Fails if there was a [breach](Self::breach) within `window`, or if an observer cannot tell.
+    pub(super) fn check_promise(&self, window: Range<Instant>) -> Result<(), Error> {
+        let Some(&(address, time)) = self.breaches(window)?.first() else {
+            return Ok(());
+        };
+        let seconds = |at| format!("{:.3}", since_start(at).as_secs_f64());
+        let line = |tenure: &Span| {
+            let until = tenure.until.map_or_else(|| "the end".to_owned(), seconds);
+            format!(
+                "\n  {} from {} to {until}",
+                tenure.host,
+                seconds(tenure.from)
+            )
+        };
+        let tenures = measure::tenures(&self.addresses.events()?, address);
+        Err(Error::TwoHolders {
+            address,
+            time,
+            tenures: tenures.iter().map(line).collect(),
         })
     }
 
@@ -79,7 +116,13 @@ impl Cluster {
     /// all groups whose address the hosts are asked for, the longest time counts.
     pub fn answering_overlap(&self, window: Range<Instant>) -> Duration {
         let addresses = self.groups.iter().map(Group::address);
-        let overlaps = addresses.map(|address| self.answered(address, window.clone()));
+        let overlaps = addresses.map(|address| {
+            measure::overlap(
+                &self.roll_call.answering(address),
+                &self.dead,
+                window.clone(),
+            )
+        });
         overlaps.max().unwrap_or_default()
     }
 
@@ -97,10 +140,6 @@ impl Cluster {
         Ok(self
             .overlap(window.clone())?
             .max(self.answering_overlap(window)))
-    }
-
-    fn answered(&self, address: IpAddr, window: Range<Instant>) -> Duration {
-        measure::overlap(&self.roll_call.answering(address), &self.dead, window)
     }
 
     /// Calls `judge` for each virtual IP, with the times during which each host had it. Returns the

@@ -227,6 +227,7 @@ impl Setup {
             probes,
             roll_call,
             dead: Vec::new(),
+            provoked: Vec::new(),
             groups: self.groups.clone(),
             selected_probe: 0,
             elects: self.daemon.is_some() && self.locks,

@@ -1,7 +1,10 @@
 //! Driver: runs a test on a cluster, and says what went wrong.
 //!
+//! Whatever the test itself says, it fails if two hosts have answered for one address.
+//!
 //! A leader rightly loses its address if the machine stands still for longer than its lease lasts. So a
 //! failure beside such a stall says nothing about the daemon, and the test runs again on a new cluster.
+//! Only the lab's own observer can tell of a stall: a daemon whose thread is blocked logs a pause, too.
 //! No stall excuses two hosts that answer for one address.
 
 use std::any::Any;
@@ -9,10 +12,9 @@ use std::error::Error;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
-use super::{Cluster, Host, SETTLE_LIMIT, Setup};
+use super::{Cluster, SETTLE_LIMIT, Setup};
 use crate::chain;
 use crate::observer::Stalls;
-use crate::process::Line;
 
 /// How the line begins that says that a test runs again.
 pub(crate) const AGAIN: &str = "runs again: ";
@@ -29,6 +31,7 @@ struct Failure {
 
 impl Setup {
     /// Builds the cluster, waits until it is settled, and runs `test` on it with the leader's name.
+    /// Fails if the promise was broken meanwhile, unless the test has [provoked](Cluster::provoke_overlap) that.
     /// An error message includes the last lines of every daemon's log, also after a failed assertion.
     pub fn run(
         &self,
@@ -57,34 +60,21 @@ impl Setup {
         let mut cluster = self.start().map_err(|error| Failure::at_start(&error))?;
         let stalls = Stalls::watch().map_err(|error| Failure::at_start(&error))?;
         let result = catch_unwind(AssertUnwindSafe(|| test(&mut cluster)));
-        let message = match result {
-            Ok(Ok(())) => return Ok(()),
-            Ok(Err(error)) => chain(error.as_ref()),
-            Err(panic) => message_of(panic.as_ref()).to_owned(),
+        let failed = match result {
+            Ok(result) => result.err().map(|error| chain(error.as_ref())),
+            Err(panic) => Some(message_of(panic.as_ref()).to_owned()),
         };
-        let breaches = cluster.breaches(start..Instant::now());
+        let broken = cluster.check_promise(start..Instant::now()).err();
+        let has_kept_promise = broken.is_none();
+        let messages = Vec::from_iter(broken.map(|error| chain(&error)).into_iter().chain(failed));
+        if messages.is_empty() {
+            return Ok(());
+        }
         Err(Failure {
-            message: format!("{message}\n{}", cluster.logs()),
-            stall: stalls.longest().max(cluster.longest_pause()),
-            has_kept_promise: breaches.is_ok_and(|breaches| breaches.is_empty()),
+            message: format!("{}\n{}", messages.join("\n"), cluster.logs()),
+            stall: stalls.longest(),
+            has_kept_promise,
         })
-    }
-}
-
-impl Cluster {
-    /// Returns the longest pause that has cost a daemon a lease. One process may wait for a processor or
-    /// for the disk while the machine runs.
-    fn longest_pause(&self) -> Option<Duration> {
-        let pause = |line: &Line| {
-            let (_, rest) = line.text.split_once(" late_ms=")?;
-            let milliseconds = rest.split(' ').next()?.parse().ok()?;
-            Some(Duration::from_millis(milliseconds))
-        };
-        let of_host = |host: &Host| {
-            host.log()
-                .read(|lines| lines.iter().filter_map(pause).max())
-        };
-        self.hosts.iter().filter_map(of_host).max()
     }
 }
 
@@ -106,10 +96,7 @@ fn repeat_if_stalled(mut run: impl FnMut() -> Result<(), Failure>) -> Result<(),
         let Some(stall) = failure.stall else {
             return Err(failure.message);
         };
-        let stall = format!(
-            "the machine or a daemon stood still for {} ms",
-            stall.as_millis()
-        );
+        let stall = format!("the machine stood still for {} ms", stall.as_millis());
         if runs_left == 0 || !failure.has_kept_promise {
             return Err(format!("{}\n{stall}", failure.message));
         }
@@ -160,7 +147,7 @@ mod tests {
 
     #[test]
     fn a_stall_excuses_neither_two_holders_nor_a_test_that_never_passes() {
-        let failed = Err("it moved\nthe machine or a daemon stood still for 450 ms".to_owned());
+        let failed = Err("it moved\nthe machine stood still for 450 ms".to_owned());
         assert_eq!(
             result_after([failure(Some(450), false)]),
             (failed.clone(), 1)
