@@ -21,7 +21,7 @@
 
 #[doc(hidden)]
 pub mod heartbeat;
-mod machine;
+pub(crate) mod machine;
 pub mod patroni;
 mod rules;
 mod terms;

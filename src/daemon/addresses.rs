@@ -116,7 +116,8 @@ impl GroupAddresses {
             let turns = shared.add_turns.clone();
             let (fence, addresses) = (shared.fence.clone(), group.addresses());
             let task = async move {
-                task::run_beside_duplicates(&name, kernels, turns, clock, ends, duplicates).await;
+                let own = LinkKernel::own_address;
+                task::run_on_host(&name, kernels, turns, clock, ends, duplicates, own).await;
                 if let Some(fence) = fence {
                     fence.hand_back(&addresses).await;
                 }

@@ -372,7 +372,10 @@ fn judge_rivals(facts: &Facts, findings: &mut Findings) {
         ),
         Some(program) => findings.ok(
             "rivals",
-            format!("{program} manages {interface}; it leaves addresses of others alone"),
+            format!(
+                "{program} manages {interface}; its nmcli device reapply takes the address off, and the daemon puts it back; \
+                 taking the connection down moves the address, so drain this host first"
+            ),
         ),
         None => {}
     }

@@ -156,7 +156,7 @@ fn log_takeover(group: &str, before: &Status, after: &Status) {
     if after.is_address_left {
         warn!(
             group,
-            "vip-manager has not taken the address off this host, handing over all the same; see that it runs, and \
+            "vip-manager has not taken the address off this host, releasing the lock all the same; see that it runs, and \
              remove the address if it is still here"
         );
     }

@@ -16,6 +16,7 @@ use vip_core::election::health::Health;
 use vip_core::election::target::VipTarget;
 use vip_core::election::time::Timestamp;
 use vip_core::follow::{Action, Event, Machine, Position, Seen};
+use vip_core::internal::BypassNotes;
 
 use super::answers::Answers;
 use super::cluster::Cluster;
@@ -127,6 +128,7 @@ impl Driver {
             }
             report = next_report(world.link.as_mut()) => {
                 let (version, held) = (report.version, report.held);
+                machine.note_bypass(report.is_bypassed);
                 reporter.address = Some(report);
                 return Some(Event::Vip { version, held });
             }

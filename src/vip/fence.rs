@@ -346,6 +346,15 @@ impl<K: KernelFence> AddressFence<K> {
         }
     }
 
+    /// Does the same, but returns only when the kernel has taken the address out, so that a copy of it answers again.
+    pub(super) async fn unmute(&self, address: IpAddr) {
+        let is_exempt = self.leases().exempt.contains(&address);
+        self.exempt(address);
+        if !is_exempt {
+            self.until_made().await;
+        }
+    }
+
     /// Forgets an address that is off.
     pub async fn release(&self, address: IpAddr) {
         let lease = self.leases().fenced.remove(&address);
@@ -363,6 +372,11 @@ impl<K: KernelFence> AddressFence<K> {
             leases.ordered.remove(address);
             leases.fenced.remove(address);
         }
+        self.until_made().await;
+    }
+
+    /// Waits until all changes that were asked for are made.
+    async fn until_made(&self) {
         let (done_tx, done) = oneshot::channel();
         let _ = self.changes.send(Change::Tell(done_tx));
         let _ = done.await;

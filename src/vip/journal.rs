@@ -19,6 +19,8 @@ pub(super) struct Journal {
     up: bool,
     /// The prefix length of a copy that somebody else has added beside ours.
     copy: Option<u8>,
+    /// Whether there is such a copy only on another interface.
+    has_copy_elsewhere: bool,
     /// The last failure; `None` after a step that succeeded.
     failure: Option<String>,
     /// Why the last look at the interface failed, as it was logged.
@@ -34,6 +36,7 @@ impl Journal {
             blocker: None,
             up: false,
             copy: None,
+            has_copy_elsewhere: false,
             failure: None,
             look_failure: None,
         }
@@ -44,6 +47,7 @@ impl Journal {
     pub(super) fn looked(&mut self, seen: &Observed) {
         self.look_failure = None;
         self.found_copy(seen);
+        self.found_copy_elsewhere(seen);
         if self.up && !seen.is_held() {
             self.up = false;
             let Self { group, address, .. } = self;
@@ -70,11 +74,28 @@ impl Journal {
                 group,
                 %address,
                 prefix,
-                "somebody else has put the address here as well, and it will stay when another host gets it, so that two \
-                 have it: take it off with `ip address del {address}/{prefix}` and the interface"
+                "somebody else has put the address here as well, and it will stay when this host stops leading, so that no \
+                 other host can take over or two have it: take it off with `ip address del {address}/{prefix}` and the interface"
             );
         }
         self.copy = copy;
+    }
+
+    /// Logs a copy on another interface, which is no blocker. Nothing else would say why this host does not hand over.
+    fn found_copy_elsewhere(&mut self, seen: &Observed) {
+        let is_beside = seen.vips.iter().any(|vip| !vip.ours);
+        let other = seen.bypass.as_deref().filter(|_| !is_beside);
+        let is_known = std::mem::replace(&mut self.has_copy_elsewhere, other.is_some());
+        if let (Some(interface), false) = (other, is_known) {
+            warn!(
+                target: TRANSITION,
+                group = self.group,
+                address = %self.address,
+                interface,
+                "somebody else has put the address on another interface, so this host hands nothing over, and the next \
+                 leader waits if the address answers; remove it there"
+            );
+        }
     }
 
     pub(super) fn blind(&mut self, error: &String) {

@@ -2,6 +2,7 @@
 
 mod lifetime;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use vip_base::error_chain::Chain;
 use vip_base::lock::lock;
 use vip_core::election::lease::KernelLifetime;
 use vip_core::election::time::Timestamp;
+use vip_core::internal::OwnAddress;
 use vip_core::vip::announce::is_routine;
 use vip_core::vip::carrier::Carrier;
 use vip_core::vip::reconcile::{Observed, ObservedLink, ObservedVip, Step, VipState};
@@ -51,6 +53,8 @@ pub struct LinkKernel {
     urgency: Urgency,
     announced_at: Timestamp,
     carrier: Carrier,
+    /// Whether the interface had an address of the host itself at the last look.
+    has_own_address: bool,
     /// Whether the address was on this host when that was last known.
     is_here: bool,
     /// Whether the kernel was last given the address for a limited time.
@@ -94,6 +98,7 @@ impl LinkKernel {
             urgency: Urgency::News,
             announced_at: Timestamp::ZERO,
             carrier,
+            has_own_address: false,
             is_here: false,
             is_lent: true,
             kept: None,
@@ -116,6 +121,41 @@ impl LinkKernel {
     pub(crate) fn with_lifetime(mut self, lifetime: Option<Duration>) -> Self {
         self.chosen_lifetime = lifetime;
         self
+    }
+
+    /// Returns what the last look has shown of the host's own address.
+    pub(crate) fn own_address(&self) -> OwnAddress {
+        OwnAddress {
+            is_there: self.has_own_address,
+            carrier_delay: self.shared.options.carrier_delay,
+        }
+    }
+
+    /// Whether the interface has an address of the host itself in the family of ours. Old kernels do not mark those of
+    /// other daemons, so the lifetime counts, too.
+    fn finds_own_address(&self, tables: &Tables) -> bool {
+        let vip = self.vip.address;
+        let link = tables.link(&self.vip.interface);
+        let mut all = link
+            .into_iter()
+            .flat_map(|link| tables.addresses(link.index));
+        all.any(|own| {
+            let is_beside = own.address != vip && own.address.is_ipv4() == vip.is_ipv4();
+            is_beside && !own.is_ours() && own.outlasts_leases()
+        })
+    }
+
+    /// Returns an interface on which somebody else's copy of the address answers the neighbours. Linux answers on one
+    /// interface for the addresses of another. But a copy on lo or on a dummy, as for a balancer, is on every host.
+    fn bypass(&self, tables: &Tables) -> Option<Arc<str>> {
+        let address = self.vip.address;
+        let named = tables.link(&self.vip.interface).map(|link| link.index);
+        let is_local = matches!(address, IpAddr::V6(v6) if v6.is_unicast_link_local());
+        let answers =
+            |link: &&Link| Some(link.index) == named || link.arp && link.name != "lo" && !is_local;
+        let has_copy = |link: &&Link| tables.at(link.index, address).any(|it| !self.is_ours(it));
+        let link = tables.links().filter(answers).find(has_copy)?;
+        Some(link.name.as_str().into())
     }
 
     /// Whether this process or an earlier one has added this address.
@@ -188,7 +228,10 @@ impl LinkKernel {
             }
         }
         let observed = match named {
-            None => Observed::default(),
+            None => Observed {
+                bypass: self.bypass(tables),
+                ..Observed::default()
+            },
             Some(link) => Observed {
                 link: Some(ObservedLink {
                     up: link.up,
@@ -204,7 +247,7 @@ impl LinkKernel {
                     && ipv6_disabled(&link.name) == Some(true),
                 duplicates: tables.duplicates(address),
                 lacks_fence: self.no_fence.borrow().is_some(),
-                bypass: None,
+                bypass: self.bypass(tables),
             },
         };
         KernelView {
@@ -235,6 +278,7 @@ impl Kernel for LinkKernel {
             if let Some(unmarked) = &mut self.unmarked {
                 unmarked.look(tables, &self.vip, self.placed);
             }
+            self.has_own_address = self.finds_own_address(tables);
             (
                 self.read(tables),
                 leftovers::is_gone(tables, self.vip.address),
@@ -252,6 +296,10 @@ impl Kernel for LinkKernel {
         if let Some(fence) = &self.shared.fence {
             match (observed.is_held(), &link) {
                 (true, Some(link)) if !self.is_here => fence.inherit(link, self.vip.address),
+                // The lock may be released as soon as this look is reported, and the next leader's ping must find the copy.
+                (false, _) if is_gone && observed.bypass.is_some() => {
+                    fence.unmute(self.vip.address).await
+                }
                 (false, _) if is_gone => fence.exempt(self.vip.address),
                 (_, _) => {}
             }

@@ -18,6 +18,7 @@ use vip_base::clock::Clock;
 use vip_base::lock::lock;
 use vip_core::election::target::{VipOrder, VipReport, VipTarget};
 use vip_core::election::time::Timestamp;
+use vip_core::internal::{OwnAddress, OwnAddressLooks};
 use vip_core::vip::aggregate;
 use vip_core::vip::announce::Announcing;
 use vip_core::vip::duplicates::Reply;
@@ -72,23 +73,27 @@ pub async fn run<K: Kernel, C: Clock>(
     clock: C,
     link: Link,
 ) {
-    run_beside_duplicates(group, kernels, turns, clock, link, None).await;
+    let unknown = |_: &K| OwnAddress::default();
+    run_on_host(group, kernels, turns, clock, link, None, unknown).await;
 }
 
-/// Does the same, and leaves out the addresses that other machines have.
-pub(crate) async fn run_beside_duplicates<K: Kernel, C: Clock>(
+/// Does the same, and leaves out the addresses that other machines have. `own_address` adds to a kernel's last look what
+/// [`Observed`] has no field for.
+pub(crate) async fn run_on_host<K: Kernel, C: Clock>(
     group: &str,
     kernels: Vec<(IpAddr, Announcing, K)>,
     turns: AddPermits,
     mut clock: C,
     mut link: Link,
     duplicates: Option<Box<DuplicateWatch>>,
+    own_address: fn(&K) -> OwnAddress,
 ) {
     let hands = kernels
         .into_iter()
         .map(|(address, announcing, kernel)| ManagedAddress {
             address,
             kernel,
+            own_address,
             reconciler: Reconciler::new(announcing),
             journal: Journal::of(group, address),
             failed_looks: 0,
@@ -278,6 +283,7 @@ async fn changed<K: Kernel>(addresses: &mut [ManagedAddress<K>]) {
 struct ManagedAddress<K> {
     address: IpAddr,
     kernel: K,
+    own_address: fn(&K) -> OwnAddress,
     reconciler: Reconciler,
     journal: Journal,
     /// How many looks at the kernel have failed in a row.
@@ -307,7 +313,8 @@ impl<K: Kernel> ManagedAddress<K> {
                     Ok(seen) => {
                         self.failed_looks = 0;
                         self.journal.looked(&seen);
-                        self.reconciler.looked(seen);
+                        let own = (self.own_address)(&self.kernel);
+                        self.reconciler.looked_with(clock.now(), seen, own);
                     }
                     Err(error) => {
                         self.failed_looks += 1;

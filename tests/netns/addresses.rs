@@ -91,7 +91,7 @@ fn configured_anew(cluster: &Cluster, host: &Host) -> Tried<()> {
         let delete = ["address", "delete", vip, "dev", "eth9"];
         host.namespace().ip(&delete)?;
     }
-    // Wait until the virtual IPs are back before the host's own addresses are.
+    // The only host adds the virtual IPs again after some seconds, before its own addresses are back.
     cable.until_has(V4)?;
     cable.until_has(V6)?;
     own(host, "add")?;

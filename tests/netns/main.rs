@@ -34,6 +34,7 @@ mod hidden_defects;
 mod history;
 mod hooks;
 mod imported;
+mod interference;
 mod managed;
 mod many;
 mod members;
@@ -109,6 +110,7 @@ fn main() -> ExitCode {
         .chain(mistakes::trials())
         .chain(duplicates::trials())
         .chain(old_holder::trials())
+        .chain(interference::trials())
         .chain(stopping::trials())
         .chain(stops::trials())
         .chain(follower_peers::trials())

@@ -48,7 +48,7 @@ pub struct VipReport {
     pub held: bool,
     /// Whether the kernel mutes the address when the lease of that order ends.
     pub is_fenced: bool,
-    /// Unused: the fence covers every interface.
+    /// Whether somebody else has put the address on this host, where it answers whatever our lease says.
     #[doc(hidden)]
     pub is_bypassed: bool,
     /// Why the address cannot be held here, if something prevents it.

@@ -62,6 +62,8 @@ pub struct Machine {
     order: VipOrder,
     /// Whether the kernel has said, in answer to this order, that the address is off.
     is_off: bool,
+    /// Whether somebody else has put the address on this host.
+    is_bypassed: bool,
     /// Whether the last process may have left its address, and with it a lease.
     inherits: bool,
     /// From when that lease would count, while the kernel is asked.
@@ -80,6 +82,18 @@ pub struct Machine {
     actions: Vec<Action>,
 }
 
+/// Tells a follower what [`Event::Vip`] does not.
+pub trait BypassNotes {
+    /// Adds to the coming [`Event::Vip`] whether somebody else has put the address on this host.
+    fn note_bypass(&mut self, is_bypassed: bool);
+}
+
+impl BypassNotes for Machine {
+    fn note_bypass(&mut self, is_bypassed: bool) {
+        self.is_bypassed = is_bypassed;
+    }
+}
+
 impl Machine {
     /// Returns a follower that knows nothing. Nobody must be able to guess `random`.
     pub fn new(terms: Terms, random: u128) -> Self {
@@ -95,6 +109,7 @@ impl Machine {
             has_run_out: false,
             order: VipOrder::first(VipTarget::Kept),
             is_off: false,
+            is_bypassed: false,
             inherits: true,
             inherits_from: None,
             asker: None,
@@ -511,8 +526,10 @@ impl Machine {
             if self.terms.keeps(Rule::HandoverToOneQuestion) {
                 self.state = State::Standby;
             }
-            (self.given_to, self.abilities.was_holder) = (Some(asker), false);
-            self.actions.push(Action::Give(asker));
+            self.abilities.was_holder = false;
+            // The asker pings the address before it ends its wait, but not after a handover.
+            self.given_to = Some(asker).filter(|_| !self.is_bypassed);
+            self.actions.extend(self.given_to.map(Action::Give));
         }
     }
 

@@ -180,6 +180,18 @@ fn a_leader_gives_nothing_and_one_that_was_replaced_gives_once() {
 }
 
 #[test]
+fn a_holder_with_a_foreign_copy_of_the_address_gives_nothing() {
+    let mut bench = Bench::holder(Source::Key);
+    machine::BypassNotes::note_bypass(&mut bench.machine, true);
+    bench.run(250, Some(Seen::Other(None)), says(503, false));
+    for question in [2, 2] {
+        bench.step(Event::Asked(asker(question)));
+    }
+    assert!(!bench.holds());
+    assert_eq!(bench.given(), []);
+}
+
+#[test]
 fn a_holder_gives_way_when_its_patroni_is_silent_and_not_when_its_store_is() {
     for (source, gives) in [(Source::Patroni, true), (Source::Key, false)] {
         let mut bench = Bench::holder(source);

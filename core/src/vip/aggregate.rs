@@ -8,6 +8,7 @@
 //!
 //! - *Held* is true if any address is up. A leader gives the lock away only after a report that
 //!   nothing is held, which means that the kernel has confirmed for each address that it is off.
+//! - *Bypassed* is true if somebody else has put any address on this host.
 //! - *Fenced* is true if every address has a fence.
 //! - A *blocker* of any address blocks the group. It ends a leader's tenure, and keeps a standby
 //!   from starting one.
@@ -35,7 +36,7 @@ pub fn report(last: &[Option<VipReport>]) -> Option<VipReport> {
         version: known.clone().map(|report| report.version).min()?,
         held: known.clone().any(|report| report.held),
         is_fenced: known.clone().all(|report| report.is_fenced),
-        is_bypassed: false,
+        is_bypassed: known.clone().any(|report| report.is_bypassed),
         blocker: known.clone().find_map(|report| report.blocker.clone()),
     })
 }
@@ -70,14 +71,14 @@ mod tests {
     use crate::election::target::Blocker;
     use crate::election::time::Timestamp;
 
-    /// Parses a report: its version, `+` if held, and `!` if the interface is down.
+    /// Parses a report: its version, `+` if held, `*` if bypassed, and `!` if the interface is down.
     fn said(text: &str) -> Option<VipReport> {
-        let version = text.trim_end_matches(['+', '!']).parse().ok()?;
+        let version = text.trim_end_matches(['+', '*', '!']).parse().ok()?;
         Some(VipReport {
             version,
             held: text.contains('+'),
             is_fenced: false,
-            is_bypassed: false,
+            is_bypassed: text.contains('*'),
             blocker: text.contains('!').then_some(Blocker::InterfaceDown),
         })
     }
@@ -99,6 +100,7 @@ mod tests {
             ("2 1 3", "1"),
             ("1+ 1!", "1+!"),
             ("1! 1", "1!"),
+            ("1! 1*", "1*!"),
             ("1+! 1+", "1+!"),
         ] {
             let each: Vec<_> = each.split_whitespace().map(said).collect();

@@ -13,7 +13,7 @@
 //! another prefix length, the result is the same as if they had done so a moment after us.
 //!
 //! Every other step needs a look at the kernel since the last wait, or a step since then that the
-//! kernel has acknowledged. So does an add after the address was refused. Asking the neighbours
+//! kernel has acknowledged. So does an add after the address was refused or removed. Asking the neighbours
 //! counts as a wait. The address is never reported as *off* without a look that follows its
 //! removal.
 //!
@@ -23,6 +23,7 @@
 //! leaves no whole second.
 
 mod observed;
+pub(crate) mod put_back;
 #[cfg(test)]
 mod tests;
 
@@ -32,6 +33,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 pub use self::observed::{Observed, ObservedLink, ObservedVip, VipState};
+use self::put_back::{EMPTIED, PutBack, Wait};
 use crate::election::lease::{KernelLifetime, Lease};
 use crate::election::target::{Blocker, VipOrder, VipReport, VipTarget};
 use crate::election::time::Timestamp;
@@ -56,9 +58,8 @@ const ADD_TRIES: u32 = 3;
 /// For how long a host that cannot hold the address is reported as unable.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
 
-/// How often to check whether an interface accepts IPv6 addresses again. The kernel does not notify
-/// us of that.
-const IPV6_LOOKS: Duration = Duration::from_secs(1);
+/// How often to look for what the kernel does not notify us of, such as that an interface accepts IPv6 addresses again.
+const BLIND_LOOKS: Duration = Duration::from_secs(1);
 
 /// For how long the result counts that no other machine has answered for the address.
 const ASKED_LASTS: Duration = Duration::from_secs(1);
@@ -69,7 +70,7 @@ const DUPLICATE: &str = "another machine has the address (IPv6 duplicate address
 
 /// The rate limit for putting the address back, or in its place, after others have interfered: they
 /// may be a program that never stops.
-const PUT_BACK: RateLimit = RateLimit::new(5, Duration::from_millis(500));
+const PUT_BACK_PACE: RateLimit = RateLimit::new(5, Duration::from_millis(500));
 
 /// The rate limit for giving the address a limited lifetime again after others have made the kernel
 /// keep it for longer. Until that is done, the kernel would not remove the address by itself.
@@ -139,7 +140,8 @@ pub struct Reconciler {
     not_before: Timestamp,
     failed_adds: u32,
     refused: Option<(String, Timestamp)>,
-    put_back: RateLimit,
+    put_back: PutBack,
+    put_back_pace: RateLimit,
     lent_again: RateLimit,
 }
 
@@ -179,7 +181,8 @@ impl Reconciler {
             not_before: Timestamp::ZERO,
             failed_adds: 0,
             refused: None,
-            put_back: PUT_BACK,
+            put_back: PutBack::default(),
+            put_back_pace: PUT_BACK_PACE,
             lent_again: RESTORE_LIFETIME_PACE,
         }
     }
@@ -195,15 +198,14 @@ impl Reconciler {
             return Next::Look;
         };
         let lasts = self.cannot_have_expired(now);
+        let is_first_add = self.refused.is_none() && self.given_lifetime.is_none();
         match (self.fresh, self.plan(now, order, &seen)) {
             (true, Some(step)) => Next::Do(step),
             (true, None) => Next::Rest {
                 report: self.report(now, order, &seen),
                 wake_at: self.wake_at(now, order, &seen),
             },
-            (false, Some(step @ (Step::Add { .. } | Step::Ask))) if self.refused.is_none() => {
-                Next::Do(step)
-            }
+            (false, Some(step @ (Step::Add { .. } | Step::Ask))) if is_first_add => Next::Do(step),
             (false, Some(step @ Step::Remove { .. })) if lasts => Next::Do(step),
             (false, _) => Next::Look,
         }
@@ -259,14 +261,14 @@ impl Reconciler {
                 .map(|vip| Step::Remove { prefix: vip.prefix });
         };
         let Some(vip) = ours else {
-            if !seen.vips.is_empty() {
+            if !seen.vips.is_empty() || self.put_back.wait(now).is_some() {
                 return None;
             }
             let lifetime = lease.kernel_lifetime(now).filter(|_| self.may_act(now))?;
             if seen.asks && self.given_lifetime.is_none() && !self.has_asked(now) {
                 return Some(Step::Ask);
             }
-            if self.given_lifetime.is_some() && self.put_back.next(now) > now {
+            if self.given_lifetime.is_some() && self.put_back_pace.next(now) > now {
                 return None;
             }
             return Some(Step::Add {
@@ -300,7 +302,7 @@ impl Reconciler {
             VipState::Tentative | VipState::Duplicate => None,
             // The next step adds it again, behind the addresses of others.
             VipState::Misplaced
-                if self.may_replace(now, lease, seen) && self.put_back.next(now) <= now =>
+                if self.may_replace(now, lease, seen) && self.put_back_pace.next(now) <= now =>
             {
                 Some(Step::Remove { prefix })
             }
@@ -339,6 +341,7 @@ impl Reconciler {
                     });
                 }
                 if matches!(step, Step::Add { .. }) {
+                    self.put_back.is_up = true;
                     self.announce = Some(Schedule::start(self.announcing, now));
                 }
                 self.failed_adds = 0;
@@ -347,7 +350,7 @@ impl Reconciler {
             }
             (Step::Ask, Ok(())) => self.asked = Some(now),
             (Step::Ask, Err(message)) => self.refused = Some((message, now + REFUSED_PAUSE)),
-            (Step::Remove { .. }, Ok(())) => self.not_before = now,
+            (Step::Remove { .. }, Ok(())) => (self.not_before, self.put_back.is_up) = (now, false),
             (Step::Add { .. }, Err(message)) => {
                 self.failed_adds += 1;
                 self.not_before = now + RETRY_PAUSE;
@@ -369,7 +372,7 @@ impl Reconciler {
             vips.any(|vip| vip.ours && vip.state == state)
         };
         match step {
-            Step::Add { .. } if self.given_lifetime.is_some() => self.put_back.sent(now),
+            Step::Add { .. } if self.given_lifetime.is_some() => self.put_back_pace.sent(now),
             Step::Refresh { .. } if was(VipState::Changed) => self.lent_again.sent(now),
             Step::Add { .. }
             | Step::Remove { .. }
@@ -389,7 +392,7 @@ impl Reconciler {
                 }
                 (_, _) => false,
             },
-            is_bypassed: false,
+            is_bypassed: seen.bypass.is_some(),
             blocker: self.blocker(now, seen),
         }
     }
@@ -397,14 +400,15 @@ impl Reconciler {
     fn wake_at(&self, now: Timestamp, order: &VipOrder, seen: &Observed) -> Option<Timestamp> {
         let mut at: Vec<Timestamp> = Vec::new();
         at.extend(self.refused.as_ref().map(|(_, until)| *until));
-        at.extend(seen.lacks_ipv6.then(|| now + IPV6_LOOKS));
+        at.extend(seen.lacks_ipv6.then(|| now + BLIND_LOOKS));
+        at.extend(self.put_back.look_at(now));
         if self.not_before > now {
             at.push(self.not_before);
         }
         if let VipTarget::HeldUntil(lease) = &order.target {
             at.push(lease.end());
             at.extend(self.fence_at(lease, seen));
-            at.extend([&self.put_back, &self.lent_again].map(|pace| pace.next(now)));
+            at.extend([&self.put_back_pace, &self.lent_again].map(|pace| pace.next(now)));
             at.extend(self.announce.as_ref().and_then(Schedule::next));
             if seen.is_held() && lease.kernel_lifetime(self.refresh_at(lease)).is_some() {
                 at.push(self.refresh_at(lease));
@@ -483,6 +487,9 @@ impl Reconciler {
     fn blocker(&self, now: Timestamp, seen: &Observed) -> Option<Blocker> {
         if let Some(blocker) = seen.blocker(self.given_lifetime.is_some()) {
             return Some(blocker);
+        }
+        if self.put_back.wait(now) == Some(Wait::Blocked) {
+            return Some(Blocker::Refused(EMPTIED.to_owned()));
         }
         let (message, until) = self.refused.as_ref()?;
         (now < *until).then(|| Blocker::Refused(message.clone()))

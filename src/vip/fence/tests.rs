@@ -148,6 +148,20 @@ async fn other_groups_go_on_while_a_change_waits_and_its_address_does_not() {
 }
 
 #[tokio::test]
+async fn unmuting_ends_only_when_the_kernel_has_released_the_address() {
+    let (kernel, fence) = open();
+    let end = clock::now() + WAIT_TIMEOUT;
+    fence.mute_at(&eth0(), address(), end).await.unwrap();
+    kernel.set_busy(true);
+    let mut unmuting = std::pin::pin!(fence.unmute(address()));
+    let early = timeout(Duration::from_millis(20), &mut unmuting).await;
+    kernel.set_busy(false);
+    assert!(early.is_err(), "a ping would not find the copy yet");
+    unmuting.await;
+    assert_eq!(kernel.made(), ["hold 192.0.2.9", "release 192.0.2.9"]);
+}
+
+#[tokio::test]
 async fn an_address_is_not_muted_if_the_kernel_has_not_said_so_before_its_lease_ends() {
     let (kernel, fence) = open();
     kernel.set_busy(true);

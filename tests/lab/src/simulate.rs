@@ -67,10 +67,10 @@ pub(crate) struct Arguments {
 /// Runs the simulations and prints the results. Returns whether the safety guarantee held.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     let broken_internal = internal_rule(arguments);
-    if let Some(InternalRule::Feature(rule)) = broken_internal
+    if let Some(rule) = broken_internal.filter(|rule| rule.of_kernel().is_none())
         && (arguments.follow || arguments.many)
     {
-        bail!("{rule:?} is a rule of one group's election: leave --follow and --many out");
+        bail!("{rule} is a rule of one group's election: leave --follow and --many out");
     }
     if arguments.follow {
         let broken = broken(arguments, &vip_core::follow::Rule::ALL)?;

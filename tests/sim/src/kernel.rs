@@ -73,6 +73,8 @@ pub struct Setup {
     pub address_lifetime: u64,
     /// The broken rule, if any.
     pub broken: Option<KernelRule>,
+    /// Whether its reports leave out that another program has the address, too.
+    pub hides_copy: bool,
 }
 
 /// A change of the address, which needs rtnl.
@@ -216,6 +218,7 @@ impl Kernel {
             vips: self.address.iter().map(|_| vip).chain(foreign).collect(),
             prefix: PREFIX,
             lacks_fence: self.fence.is_lost,
+            bypass: (self.has_foreign_address && !self.setup.hides_copy).then(|| "eth0".into()),
             ..Observed::default()
         }
     }

@@ -13,6 +13,8 @@ pub enum InternalRule {
     Kernel(KernelRule),
     /// One that the shipped machine breaks.
     Feature(FeatureRule),
+    /// A host hands over only if no other program has the address on it. Broken, its kernel does not report that, as in 0.5.0.
+    NoHandoverBesideCopy,
 }
 
 impl InternalRule {
@@ -23,13 +25,14 @@ impl InternalRule {
             .map(Self::Kernel)
             .into_iter()
             .chain(features)
+            .chain([Self::NoHandoverBesideCopy])
     }
 
     /// Returns the rule if it is about a busy kernel.
     pub const fn of_kernel(self) -> Option<KernelRule> {
         match self {
             Self::Kernel(rule) => Some(rule),
-            Self::Feature(_) => None,
+            Self::Feature(_) | Self::NoHandoverBesideCopy => None,
         }
     }
 }
@@ -39,6 +42,7 @@ impl fmt::Display for InternalRule {
         f.pad(&match self {
             Self::Kernel(rule) => format!("{rule:?}"),
             Self::Feature(rule) => format!("{rule:?}"),
+            Self::NoHandoverBesideCopy => format!("{self:?}"),
         })
     }
 }

@@ -357,10 +357,10 @@ impl Resigning {
             return Step::Retract(None, Attempt::Due(now));
         }
         let to = self.plan.to.as_deref();
-        // A successor does not ask the network, so a host that has not had the address does not hand over.
+        // A successor does not ask the network, so only a host hands over that has had the address, and now has no copy of it.
         let was_refused = matches!(core.ending, Some(Ending::Blocked(Blocker::Refused(_))));
-        let may_hand_over =
-            !was_refused && (self.led_since.is_some() || !core.asks_for_old_holder());
+        let has_had_it = !was_refused && (self.led_since.is_some() || !core.asks_for_old_holder());
+        let may_hand_over = has_had_it && !core.has_foreign_address();
         let successor =
             (core.has_candidates() && may_hand_over).then(|| core.successor(&self.session, to));
         match successor.flatten() {

@@ -291,6 +291,12 @@ impl MachineContext {
                 .is_some_and(|report| report.version >= vip.order.version && !report.held)
     }
 
+    /// Returns whether the address is on this host although ours is off: somebody else has added it.
+    pub(super) fn has_foreign_address(&self) -> bool {
+        let report = self.vip.as_ref().and_then(|vip| vip.report.as_ref());
+        self.is_address_left || report.is_some_and(|report| report.is_bypassed)
+    }
+
     /// Returns whether the kernel mutes our address when a lease by these terms ends.
     pub(super) fn vip_is_fenced(&self, terms: &LeaseTerms) -> bool {
         let Some(vip) = &self.vip else { return false };

@@ -25,7 +25,7 @@ pub struct Observed {
     pub duplicates: u32,
     /// Whether somebody has removed the fence, so that nothing mutes the address.
     pub lacks_fence: bool,
-    /// Not used: the fence covers every interface.
+    /// An interface of this host on which somebody else has put the address. It answers there whatever our lease says.
     #[doc(hidden)]
     pub bypass: Option<Arc<str>>,
 }

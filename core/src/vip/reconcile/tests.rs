@@ -1,6 +1,7 @@
 //! The edge cases of the reconciler, on a small simulated kernel.
 
 mod properties;
+mod put_back;
 mod world;
 
 use self::world::{UP, World};

@@ -54,6 +54,8 @@ pub enum Violation {
     LostToBusyKernel(usize),
     /// This host has sent a release or a handover while its address may be up.
     EarlyRelease(usize),
+    /// This host has sent a handover although another program has the address on it.
+    HandoverBesideCopy(usize),
     /// This host asks for the lock as a first leader, with so much of its wait left.
     FirstWaitCutShort(usize, Duration),
     /// This host has added the address although another program has had it for a while.
@@ -89,6 +91,7 @@ impl Violation {
             Self::EndsAnother(_) => "another group's tenure ended",
             Self::LostToBusyKernel(_) => "address lost to a busy kernel",
             Self::EarlyRelease(_) => "a release beside the address",
+            Self::HandoverBesideCopy(_) => "a handover beside a foreign address",
             Self::FirstWaitCutShort(..) => "a first wait cut short",
             Self::BesideStranger(_) => "address added beside a stranger",
             Self::LostToStranger(_) => "address lost to a stranger",
@@ -175,6 +178,7 @@ impl fmt::Display for Violation {
             ),
             Self::LostToBusyKernel(host)
             | Self::EarlyRelease(host)
+            | Self::HandoverBesideCopy(host)
             | Self::BesideStranger(host)
             | Self::LostToStranger(host)
             | Self::SlowMigration(host)

@@ -24,6 +24,7 @@ fn order(at: u64) -> VipOrder {
 
 fn leased(address_lifetime: u64) -> Kernel {
     let setup = Setup {
+        hides_copy: false,
         has_fence: true,
         address_lifetime,
         broken: None,

@@ -1,12 +1,13 @@
 //! Pure: the one schedule in 32 that plays a scenario of the manual with the shipped defaults: a check that only prefers, a
-//! new key beside another group, a migration from keepalived, or a restart without a note. Half of them have other faults too.
+//! new key beside another group, a migration from keepalived, an address that is added by hand on the leader, or a restart
+//! without a note. Half of them have other faults too.
 
 use std::time::Duration;
 
 use fastrand::Rng;
 
 use super::{CALM, HostPlan, Schedule, Timed, millis, plan, shipped, spread};
-use crate::fault::{Fault, Record, Target};
+use crate::fault::{Fault, Record, Target, Ways};
 
 /// Returns whether the schedule of this seed plays such a scenario, if each process has one group.
 pub const fn has_scenario(seed: u64) -> bool {
@@ -21,7 +22,8 @@ pub(super) fn draw(seed: u64) -> Schedule {
         0..2 => (vec![restart_without_note(draw)], false),
         2..6 => (failing_checks(draw, &mut hosts), false),
         6..9 => (other_group(draw), true),
-        _ => (migration(draw, &mut hosts), true),
+        9..14 => (migration(draw, &mut hosts), true),
+        _ => (by_hand(draw, &hosts), false),
     };
     if draw.bool() {
         let others = (0..draw.usize(1..=3)).map(|_| disturbance(draw, &hosts, &faults));
@@ -128,6 +130,39 @@ fn migration(draw: &mut Rng, hosts: &mut [HostPlan]) -> Vec<Timed> {
         rival,
     ));
     faults
+}
+
+/// Draws an address that somebody adds on the leader, and a reason for that host to resign meanwhile.
+fn by_hand(draw: &mut Rng, hosts: &[HostPlan]) -> Vec<Timed> {
+    let (whom, at) = (Target::Leader, CALM + millis(draw, 0, 3_000));
+    let copy = lasting(
+        at,
+        millis(draw, 8_000, 25_000),
+        Fault::ForeignAddress { whom },
+    );
+    let to = draw.bool().then(|| draw.usize(..hosts.len()));
+    let reasons = [
+        Fault::Switchover { to },
+        Fault::Stop { whom },
+        Fault::Drain { whom },
+        Fault::Unfit { whom },
+        Fault::FailPreferredCheck { whom },
+        Fault::LinkDown {
+            whom,
+            flushes: false,
+        },
+        // Its lease ends, and it finds the lock still its own.
+        Fault::Isolate {
+            whom,
+            ways: Ways::Both,
+        },
+        Fault::Freeze { whom },
+    ];
+    let (reason, after) = (reasons[draw.usize(..reasons.len())], millis(draw, 1, 3_000));
+    vec![
+        copy,
+        lasting(at + after, millis(draw, 1_000, 8_000), reason),
+    ]
 }
 
 /// Draws an ordinary fault at about the time of a step of the scenario.

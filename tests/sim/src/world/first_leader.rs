@@ -6,6 +6,7 @@ use vip_core::election::call::Answer;
 use vip_store::entries;
 
 use super::World;
+use super::questions::Hidden;
 use crate::fault::Fault;
 use crate::group::Seat;
 use crate::invariants::{FirstWait, Promise, Violation, is_unused};
@@ -168,7 +169,11 @@ impl World<'_> {
 
     /// Counts a host that answers beside another program's address, which is hazard H7. It needs a reason.
     pub(super) fn look_at_foreign_overlap(&mut self) {
-        let holder = self.holder(0).map(Seat::first);
+        let holder = self
+            .foreign
+            .first()
+            .and_then(|_| self.holder(0))
+            .map(Seat::first);
         let overlap = holder.and_then(|seat| Some((seat, self.rival_of(seat)?)));
         let is_counted =
             std::mem::replace(&mut self.first_tenure.is_overlapping, overlap.is_some());
@@ -179,6 +184,8 @@ impl World<'_> {
             "a later cause"
         } else if self.first_tenure.has_missed_request {
             "an unseen request"
+        } else if !self.schedule.has_probes && self.drops_questions() {
+            Hidden::Lost.name()
         } else if !self.is_undisturbed() {
             "another fault"
         } else {

@@ -134,6 +134,7 @@ impl World<'_> {
             has_fence: plan.has_fence,
             address_lifetime: plan.address_lifetime,
             broken: self.game.broken_kernel_rule(),
+            hides_copy: self.game.broken_internal == Some(InternalRule::NoHandoverBesideCopy),
         };
         it.election = Some(election);
         self.follow_order(seat);

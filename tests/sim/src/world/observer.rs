@@ -22,8 +22,8 @@ impl World<'_> {
         self.look_at_who_stays();
         if self.schedule.has_probes {
             self.look_at_migration();
-            self.look_at_foreign_overlap();
         }
+        self.look_at_foreign_overlap();
         for group in 0..self.groups.len() {
             if let Err(violation) = self.look_at_group(group) {
                 self.violate(group, violation);

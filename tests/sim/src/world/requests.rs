@@ -75,6 +75,8 @@ impl World<'_> {
             {
                 self.groups[part.seat.group].spent.push(session.clone());
                 self.look_at_release(part.seat);
+                let is_handover = matches!(part.call, Call::Change(Change::HandOver { .. }));
+                self.look_at_copy(part.seat, is_handover);
             }
         }
         self.travel(request);

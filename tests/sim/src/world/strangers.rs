@@ -10,6 +10,7 @@ use super::groups::ADDRESS;
 use super::{Event, World};
 use crate::election::Probe;
 use crate::group::Seat;
+use crate::invariants::Violation;
 use crate::network::NODES;
 use crate::trace::Who;
 
@@ -121,6 +122,18 @@ impl World<'_> {
     pub(super) fn rival_of(&self, seat: Seat) -> Option<ForeignAddress> {
         let mut addresses = self.foreign.iter().copied();
         addresses.find(|address| self.is_neighbour(seat, address.machine))
+    }
+
+    /// Checks that a host which gives the lock up makes its successor ask, if another program had the address there
+    /// before its tenure ended.
+    pub(super) fn look_at_copy(&mut self, seat: Seat, is_handover: bool) {
+        let led_until = self.hosts[seat].led_until;
+        let is_here = |copy: &ForeignAddress| copy.machine == seat.host && copy.since < led_until;
+        match (self.foreign.iter().any(is_here), is_handover) {
+            (true, true) => self.violation = Some(Violation::HandoverBesideCopy(seat.host)),
+            (true, false) => self.tally.saw("releases beside a foreign address"),
+            (false, _) => {}
+        }
     }
 
     fn foreign_machines(&self) -> impl Iterator<Item = usize> {

@@ -1,4 +1,4 @@
-//! Tests of a check that only prefers, a first leader, a migration from keepalived and a restart without a note.
+//! Tests of a check that only prefers, a first leader, a migration from keepalived, an address by hand and a restart without a note.
 //!
 //! The sweeps of the other modules run these schedules too.
 
@@ -15,7 +15,7 @@ use crate::{assert_seen, reboots};
 
 const STORES: [StoreKind; 2] = [StoreKind::Consul, StoreKind::Etcd];
 
-const MUST_BE_SEEN: [(&str, u64); 12] = [
+const MUST_BE_SEEN: [(&str, u64); 13] = [
     ("handovers to a passing host", 20),
     ("checks that fail on all hosts", 5),
     ("switchovers between failing hosts", 1),
@@ -28,6 +28,7 @@ const MUST_BE_SEEN: [(&str, u64); 12] = [
     ("first leaders that gave way", 5),
     ("tenures taken back", 5),
     ("sessions of a predecessor ended", 3),
+    ("releases beside a foreign address", 10),
 ];
 
 /// The violation by which each broken rule shows.
@@ -76,10 +77,15 @@ fn the_scenarios_occur_and_go_as_the_manual_says() {
 #[test]
 fn every_rule_of_a_feature_is_missed_where_it_is_broken() {
     for store in STORES {
-        for (rule, kind) in NOTICED_AS {
+        let features = NOTICED_AS.map(|(rule, kind)| (InternalRule::Feature(rule), kind));
+        let copy = (
+            InternalRule::NoHandoverBesideCopy,
+            "a handover beside a foreign address",
+        );
+        for (rule, kind) in features.into_iter().chain([copy]) {
             let options = RunOptions {
                 store,
-                broken_internal: Some(InternalRule::Feature(rule)),
+                broken_internal: Some(rule),
                 ..RunOptions::default()
             };
             let is_noticed = seeds()

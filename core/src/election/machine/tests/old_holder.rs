@@ -2,9 +2,10 @@
 
 use std::net::Ipv4Addr;
 
-use super::takeover::{options, others};
+use super::takeover::{confirmed_for, options, others};
 use super::vouching::{NUMBER, guarded, left};
 use super::*;
+use crate::election::candidate::Request;
 use crate::election::lock::FORCED;
 use crate::election::status::Occupant;
 
@@ -176,6 +177,51 @@ fn a_leader_whose_own_probe_has_found_a_machine_hands_the_lock_to_nobody() {
     );
     bench.off();
     assert!(bench.asks("Release"));
+}
+
+#[test]
+fn beside_a_foreign_address_every_reason_to_resign_ends_in_a_release() {
+    type Reason = fn(&mut Bench);
+    let reasons: [(&str, Reason); 7] = [
+        ("stop", |bench| bench.step(Event::Stop)),
+        ("illness", |bench| {
+            bench.step(Event::Health(Health::Bad("dead".into())));
+        }),
+        ("drain", |bench| {
+            bench.answer_drained(12, others(), &["web1"])
+        }),
+        ("switchover", |bench| {
+            let (index, to) = (12, Some("web2".into()));
+            bench.answer_group(12, others(), Some(Request { index, to }));
+        }),
+        ("preemption", |bench| confirmed_for(bench, 610)),
+        ("no carrier", Bench::blocked),
+        ("the address itself", |bench| {
+            bench.report(false, Some(Blocker::Foreign));
+        }),
+    ];
+    for (name, resign) in reasons {
+        for (is_bypassed, request) in [(false, "HandOver"), (true, "Release")] {
+            let preempt_after = Some(ms(300));
+            let mut bench = Bench::leading(
+                Options {
+                    preempt_after,
+                    ..options()
+                },
+                others(),
+            );
+            confirmed_for(&mut bench, 400);
+            resign(&mut bench);
+            bench.step(Event::Vip(VipReport {
+                version: bench.machine.vip_order().unwrap().version,
+                held: false,
+                is_fenced: false,
+                is_bypassed,
+                blocker: None,
+            }));
+            assert!(bench.asks(request), "{name}: no {request}");
+        }
+    }
 }
 
 #[test]

@@ -52,7 +52,7 @@ fn the_session_is_kept_alive_until_vip_manager_has_had_its_time() {
     bench.answer("Vacate", Ok(Answer::Done));
     let mut passed = 0;
     for _ in 0..400 {
-        assert!(!bench.asks("HandOver"));
+        assert!(!bench.asks("HandOver") && !bench.asks("Release"));
         passed += u32::from(bench.asks("PassLivenessCheck"));
         for call in ["PassLivenessCheck", "RegisterLivenessCheck", "RenewSession"] {
             if bench.asks(call) {
@@ -61,7 +61,7 @@ fn the_session_is_kept_alive_until_vip_manager_has_had_its_time() {
         }
         look(&mut bench, true);
     }
-    assert!(bench.asks("HandOver"));
+    assert!(bench.asks("Release"));
     assert!(bench.machine.status().is_address_left);
     assert!(
         passed >= 8 && bench.sent.len() >= 200,

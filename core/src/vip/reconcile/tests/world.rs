@@ -1,6 +1,7 @@
 //! A small simulated kernel: one interface with one address, and a reconciler that works on it.
 
 use super::*;
+use crate::vip::reconcile::put_back::{OwnAddress, OwnAddressLooks};
 
 const ADDRESS: &str = "192.0.2.1";
 const FOR_EVER: Timestamp = Timestamp::from_boot(Duration::MAX);
@@ -22,6 +23,7 @@ pub(super) struct World {
     pub(super) ours_until: Option<Timestamp>,
     /// The prefix length of somebody else's copy of the address, if there is one.
     pub(super) foreign: Option<u8>,
+    pub(super) has_own_address: bool,
     pub(super) refuses: bool,
     /// Whether the kernel runs duplicate address detection.
     pub(super) detects: bool,
@@ -56,6 +58,7 @@ impl World {
             link: UP,
             ours_until: None,
             foreign: None,
+            has_own_address: false,
             refuses: false,
             detects: false,
             lacks_ipv6: false,
@@ -113,7 +116,7 @@ impl World {
             lacks_ipv6: self.lacks_ipv6,
             duplicates: self.duplicates,
             lacks_fence: self.lacks_fence,
-            bypass: None,
+            bypass: foreign.map(|_| "eth0".into()),
         }
     }
 
@@ -125,7 +128,11 @@ impl World {
                 Next::Look => {
                     let seen = self.seen();
                     self.looks += 1;
-                    self.reconciler.looked(seen);
+                    let own = OwnAddress {
+                        is_there: self.has_own_address,
+                        carrier_delay: ms(300),
+                    };
+                    self.reconciler.looked_with(self.now, seen, own);
                 }
                 Next::Do(step) => {
                     self.steps.push(step);

@@ -1,0 +1,4 @@
+//! What the other crates of vip-elector need. It is not offered to other programs, and may change in any version.
+
+pub use crate::follow::machine::BypassNotes;
+pub use crate::vip::reconcile::put_back::{OwnAddress, OwnAddressLooks};

@@ -1,0 +1,85 @@
+//! Pure: when an address that somebody else has removed is put back.
+//!
+//! A network manager that takes a connection down empties the interface. If an address appears there, NetworkManager
+//! makes a second profile of it, and the host comes up without its own address. So ours waits for the host's own.
+//!
+//! This only delays an add. It removes no address, and extends no lease.
+
+use core::time::Duration;
+
+use super::{BLIND_LOOKS, Observed, REFUSED_PAUSE, RETRY_PAUSE, Reconciler};
+use crate::election::time::Timestamp;
+
+/// Why the host is reported as unable while it waits.
+pub(super) const EMPTIED: &str = "the interface has just lost this host's own address, as when its connection is taken \
+    down; bring the connection up again";
+
+/// What a look at the kernel shows of the host's own addresses, and how long it may be without one.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct OwnAddress {
+    /// Whether the interface has one in the family of the virtual IP.
+    pub is_there: bool,
+    /// The option `carrier-delay`: a leader keeps the lock for as long as without a carrier.
+    pub carrier_delay: Duration,
+}
+
+/// Tells a reconciler of the host's own address.
+pub trait OwnAddressLooks {
+    /// Does what [`Reconciler::looked`] does, for a look that has ended at `now`.
+    fn looked_with(&mut self, now: Timestamp, seen: Observed, own: OwnAddress);
+}
+
+/// How far the wait for the host's own address has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Wait {
+    /// The leader keeps the lock.
+    Tolerated,
+    /// Another host should lead.
+    Blocked,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct PutBack {
+    own: OwnAddress,
+    /// When the own address went, if that was while ours was meant to be up.
+    lost_at: Option<Timestamp>,
+    /// Whether our address is up, unless somebody else has removed it since the last look or step.
+    pub(super) is_up: bool,
+}
+
+impl OwnAddressLooks for Reconciler {
+    fn looked_with(&mut self, now: Timestamp, seen: Observed, own: OwnAddress) {
+        let (is_lent, state) = (self.given_lifetime.is_some(), &mut self.put_back);
+        if own.is_there {
+            state.lost_at = None;
+        } else if state.own.is_there && is_lent {
+            state.lost_at = Some(now);
+        }
+        if own.is_there && is_lent && state.is_up && !seen.is_held() {
+            // NetworkManager removes our address first, and the host's own some milliseconds later.
+            self.not_before = now + RETRY_PAUSE;
+        }
+        (state.own, state.is_up) = (own, seen.is_held());
+        self.looked(seen);
+    }
+}
+
+impl PutBack {
+    /// Returns whether the address is off and has to wait. The wait ends by itself: the interface may be meant to
+    /// stay without an address of its own, and no other host may be able to lead.
+    pub(super) fn wait(&self, now: Timestamp) -> Option<Wait> {
+        let since = now.since(self.lost_at.filter(|_| !self.is_up)?);
+        match since.checked_sub(self.own.carrier_delay) {
+            None => Some(Wait::Tolerated),
+            Some(blocked) => (blocked < REFUSED_PAUSE).then_some(Wait::Blocked),
+        }
+    }
+
+    /// Returns when to look again. The kernel wakes the task only for an address in the network of ours.
+    pub(super) fn look_at(&self, now: Timestamp) -> Option<Timestamp> {
+        Some(match self.wait(now)? {
+            Wait::Tolerated => now + RETRY_PAUSE,
+            Wait::Blocked => now + BLIND_LOOKS,
+        })
+    }
+}

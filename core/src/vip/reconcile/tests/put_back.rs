@@ -1,0 +1,92 @@
+//! When an address that somebody else has removed is put back, on an interface with an address of the host's own.
+
+use super::*;
+
+fn leader() -> World {
+    let mut world = World::new();
+    world.has_own_address = true;
+    world.hold(LeaseTerms::managed(ms(30_000), ms(30_000)));
+    world
+}
+
+/// A leader whose interface was emptied as NetworkManager does it: our address first.
+fn emptied() -> World {
+    let mut world = leader();
+    world.ours_until = None;
+    world.settle();
+    world.pass(ms(5));
+    world.has_own_address = false;
+    world.settle();
+    world
+}
+
+/// Returns whether the address is up, and whether the host is reported as unable.
+fn state(world: &mut World) -> (bool, bool) {
+    let report = world.report();
+    (report.held, report.blocker.is_some())
+}
+
+#[test]
+fn beside_the_own_address_ours_is_back_after_one_pause() {
+    let mut world = leader();
+    world.ours_until = None;
+    world.settle();
+    world.pass(RETRY_PAUSE);
+    assert_eq!(state(&mut world), (true, false));
+}
+
+#[test]
+fn the_address_returns_with_the_own_one_and_the_leader_stays() {
+    let mut world = emptied();
+    world.pass(ms(290));
+    assert_eq!(state(&mut world), (false, false));
+    world.has_own_address = true;
+    assert_eq!(state(&mut world), (true, false));
+}
+
+#[test]
+fn an_interface_that_stays_empty_blocks_the_host_for_some_seconds() {
+    let mut world = emptied();
+    world.pass(ms(300));
+    assert_eq!(state(&mut world), (false, true));
+    world.let_go();
+    world.pass(REFUSED_PAUSE - ms(100));
+    assert_eq!(state(&mut world), (false, true));
+    world.pass(ms(100));
+    world.hold(strict());
+    assert_eq!(state(&mut world), (true, false));
+}
+
+#[test]
+fn an_own_address_that_nobody_notifies_us_of_is_looked_for() {
+    for (after, within) in [(ms(100), RETRY_PAUSE), (ms(1_000), BLIND_LOOKS)] {
+        let mut world = emptied();
+        world.pass(after);
+        let (_, wake_at) = world.rest.clone().unwrap();
+        assert!(wake_at.is_some_and(|at| at <= world.now + within));
+    }
+}
+
+#[test]
+fn an_address_that_is_still_there_stays() {
+    let mut world = leader();
+    world.has_own_address = false;
+    for _ in 0..12 {
+        assert_eq!(state(&mut world), (true, false));
+        world.pass(ms(500));
+    }
+    world.ours_until = None;
+    assert_eq!(state(&mut world), (true, false), "the loss is long ago");
+}
+
+/// What looks like the host's own address may be another one of the keepalived that is being replaced.
+#[test]
+fn a_first_add_does_not_wait() {
+    let mut world = World::new();
+    world.has_own_address = true;
+    world.settle();
+    world.has_own_address = false;
+    world.settle();
+    world.hold(strict());
+    assert_eq!(state(&mut world), (true, false));
+}

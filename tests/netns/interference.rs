@@ -1,0 +1,108 @@
+//! Tests of a leader whose interface another program changes: it adds a copy of the address, or empties the interface.
+
+use std::time::Instant;
+
+use libtest_mimic::Trial;
+use vip_lab::cluster::{Cluster, Program, Setup};
+
+use crate::DAEMON;
+use crate::failover::{LIMIT, Outcome};
+use crate::takeover::until_voter;
+
+/// A test gets the leader and the standby.
+type Test = fn(&mut Cluster, [&str; 2]) -> Outcome;
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let tests: [(&str, Test); 3] = [
+        (
+            "a_leader_with_a_foreign_copy_of_the_address_hands_nothing_over",
+            |cluster, hosts| beside_copy(cluster, hosts, "eth0"),
+        ),
+        (
+            "a_leader_with_a_copy_on_another_interface_hands_nothing_over",
+            |cluster, hosts| {
+                ip(cluster, hosts[0], "link add eth7 type veth peer name eth8")?;
+                ip(cluster, hosts[0], "link set eth7 up")?;
+                beside_copy(cluster, hosts, "eth7")
+            },
+        ),
+        (
+            "an_emptied_interface_gets_the_address_only_with_its_own",
+            emptied,
+        ),
+    ];
+    let trial = |(name, test): (&str, Test)| {
+        Trial::test(name, move || {
+            // This leaves the test the time to give the host its own address back.
+            let daemon = Program::manager(DAEMON).args(["--carrier-delay=3s"]);
+            let setup = Setup::new()
+                .hosts(2)
+                .servers(1)
+                .store_apart()
+                .daemon(daemon);
+            Ok(setup.run(|cluster, leader| {
+                let standby = cluster
+                    .others(leader)
+                    .next()
+                    .ok_or("no standby")?
+                    .name()
+                    .to_owned();
+                until_voter(cluster, &standby)?;
+                test(cluster, [leader, &standby])
+            })?)
+        })
+    };
+    tests.map(trial).into()
+}
+
+fn beside_copy(cluster: &mut Cluster, [leader, standby]: [&str; 2], interface: &str) -> Outcome {
+    let copy = format!("{}/31 dev {interface} noprefixroute", cluster.vip());
+    let (began, from) = (Instant::now(), cluster.host(standby)?.log().len());
+    ip(cluster, leader, &format!("address add {copy}"))?;
+    cluster.stop_daemon(leader)?;
+    let log = cluster.host(standby)?.log();
+    log.wait_for("the address is still in use", from, LIMIT)?;
+    assert!(!has_address(cluster, standby)?);
+    ip(cluster, leader, &format!("address delete {copy}"))?;
+    cluster.wait_for_successor(began, leader, LIMIT)?;
+    Ok(())
+}
+
+fn emptied(cluster: &mut Cluster, [leader, standby]: [&str; 2]) -> Outcome {
+    let host = cluster.host(leader)?;
+    let (log, own) = (
+        host.log(),
+        format!("address add {}/24 dev eth0", host.address()),
+    );
+    let empty = || -> Outcome<usize> {
+        let from = log.len();
+        ip(cluster, leader, "-4 address flush dev eth0")?;
+        log.wait_for("the address is gone", from, LIMIT)?;
+        assert!(!has_address(cluster, leader)?);
+        Ok(from)
+    };
+
+    let from = empty()?;
+    ip(cluster, leader, &own)?;
+    log.wait_for("address added", from, LIMIT)?;
+    assert!(!log.tail(200).contains("LOCK LOST"));
+
+    let from = empty()?;
+    log.wait_for("has just lost this host's own address", from, LIMIT)?;
+    assert!(!has_address(cluster, leader)?);
+    cluster
+        .host(standby)?
+        .log()
+        .wait_for("address added", 0, LIMIT)?;
+    Ok(())
+}
+
+fn has_address(cluster: &Cluster, host: &str) -> Outcome<bool> {
+    let shown = ip(cluster, host, "-brief address show eth0")?;
+    Ok(shown.contains(&format!("{}/", cluster.vip())))
+}
+
+pub(crate) fn ip(cluster: &Cluster, host: &str, words: &str) -> Outcome<String> {
+    let words = Vec::from_iter(words.split(' '));
+    Ok(cluster.host(host)?.namespace().ip(&words)?)
+}
