@@ -11,9 +11,10 @@ use tracing::warn;
 use vip_base::lock::lock;
 use vip_core::vip::duplicates::{REPEATS, Reply};
 
-use crate::config::Group;
+use crate::config::{Group, Vip};
 use crate::status::counters::AddressCounters;
 use crate::status::mistakes::{IF_WITHHELD, withheld};
+use crate::vip::answer_monitor::MOST_ADDRESSES;
 use crate::vip::old_holder::HolderSearch;
 
 pub(crate) struct DuplicateWatch {
@@ -24,6 +25,8 @@ pub(crate) struct DuplicateWatch {
     /// That of the elections. On the thread of the VIP tasks, a wait for the kernel would pass for silence.
     runtime: Handle,
     question: JoinSet<Vec<(IpAddr, Reply)>>,
+    /// How many batches of the group's addresses have had their first question in this tenure, or needed none.
+    passed: usize,
 }
 
 impl DuplicateWatch {
@@ -41,29 +44,42 @@ impl DuplicateWatch {
             lock_delay,
             runtime: Handle::current(),
             question: JoinSet::new(),
+            passed: 0,
         }
     }
 
-    /// Keeps a question under way for as long as this host leads and may not add every address.
+    /// Keeps a question under way for as long as this host leads and may not add every address. The first question for
+    /// an address goes out at once, because its clients wait for it. Only repetitions are slow.
     pub(super) fn follow(&mut self, leads: bool) {
         let mut duplicates = lock(&self.counters.duplicates);
         if !leads {
             duplicates.end_tenure();
-            self.question = JoinSet::new();
+            (self.question, self.passed) = (JoinSet::new(), 0);
+            return;
+        }
+        if !self.question.is_empty() {
             return;
         }
         let is_first = !duplicates.has_asked();
-        let vips = self.group.vips.iter();
-        let open = vips.filter(|vip| is_first || duplicates.withholds(vip.address).is_some());
-        let open = Vec::from_iter(open.cloned());
-        if open.is_empty() || !self.question.is_empty() {
+        let open_among = |vips: &[Vip]| {
+            let is_open = |vip: &&Vip| is_first || duplicates.withholds(vip.address).is_some();
+            Vec::from_iter(vips.iter().filter(is_open).cloned())
+        };
+        let unasked = self.group.vips.chunks(MOST_ADDRESSES).skip(self.passed);
+        let next = unasked
+            .inspect(|_| self.passed += 1)
+            .map(open_among)
+            .find(|open| !open.is_empty());
+        let is_repetition = next.is_none();
+        let open = next.unwrap_or_else(|| open_among(&self.group.vips));
+        if open.is_empty() {
             return;
         }
         let (search, pause) = (Arc::clone(&self.search), self.lock_delay / REPEATS);
         let asking = async move {
-            match is_first {
-                true => search.survey(&open, &[], None).await.1,
-                false => search.survey_slowly(&open, pause).await,
+            match is_repetition {
+                false => search.survey(&open, &[], None).await.1,
+                true => search.survey_slowly(&open, pause).await,
             }
         };
         self.question.spawn_on(asking, &self.runtime);

@@ -1,4 +1,4 @@
-//! Tests of a group of nine addresses, one more than a question covers, of which another machine has some.
+//! Tests of a group of more addresses than a question covers, of which another machine has some.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -8,6 +8,7 @@ use vip_lab::cluster::{Cluster, Program, Setup};
 
 use crate::DAEMON;
 use crate::failover::{LIMIT, Outcome, run};
+use crate::interference::ip;
 
 const FILE: &str = "ip: 10.77.0.200/24
 interface: eth0
@@ -22,12 +23,21 @@ vip-elector:
 ";
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let name = "every_leader_leaves_out_a_duplicate_until_it_is_gone";
-    vec![Trial::test(name, || {
-        let daemon = Program::new(DAEMON).args(["--config={directory}/nine.yml"]);
+    let setup = |file: String| {
+        let daemon = Program::new(DAEMON).args(["--config={directory}/group.yml"]);
         let setup = Setup::new().servers(1).store_apart().daemon(daemon);
-        Ok(setup.file("nine.yml", FILE).run(beside_printer)?)
-    })]
+        setup.file("group.yml", file)
+    };
+    vec![
+        Trial::test(
+            "every_leader_leaves_out_a_duplicate_until_it_is_gone",
+            move || Ok(setup(FILE.to_owned()).run(beside_printer)?),
+        ),
+        Trial::test("a_duplicate_holds_up_none_of_many_addresses", move || {
+            let more = Vec::from_iter((160..200).map(|last| format!(", 10.77.0.{last}")));
+            Ok(setup(FILE.replace(']', &(more.concat() + "]"))).run(among_many)?)
+        }),
+    ]
 }
 
 fn beside_printer(cluster: &mut Cluster, first: &str) -> Outcome {
@@ -89,9 +99,28 @@ fn beside_printer(cluster: &mut Cluster, first: &str) -> Outcome {
     until_has(cluster, second, "")
 }
 
-fn ip(cluster: &Cluster, host: &str, words: &str) -> Outcome<String> {
-    let words = Vec::from_iter(words.split(' '));
-    Ok(cluster.host(host)?.namespace().ip(&words)?)
+/// Asked at the pace of a withheld address, the last one would take over 20 s.
+fn among_many(cluster: &mut Cluster, first: &str) -> Outcome {
+    let others = Vec::from_iter(cluster.others(first).map(|host| host.name().to_owned()));
+    let (second, printer) = (&others[0], &others[1]);
+    cluster.stop_daemon(printer)?;
+    cluster.renumber(printer, [10, 77, 0, 77].into())?;
+    cluster.stop_daemon(second)?;
+    cluster.stop_daemon(first)?;
+    set(cluster, printer, "add", "1")?;
+    cluster.start_daemon(second)?;
+    let until_up = |address: &str| {
+        until(|| {
+            let shown = ip(cluster, second, "-brief address show eth0")?;
+            assert!(!shown.contains("10.77.0.201/"), "{shown}");
+            Ok((shown.contains(address), shown))
+        })
+    };
+    until_up("10.77.0.200/")?;
+    let began = Instant::now();
+    until_up("10.77.0.199/")?;
+    assert!(began.elapsed() < Duration::from_secs(10));
+    Ok(())
 }
 
 /// Adds or deletes the addresses with these last digits.
