@@ -27,6 +27,8 @@ pub(crate) struct DuplicateWatch {
     question: JoinSet<Vec<(IpAddr, Reply)>>,
     /// How many batches of the group's addresses have had their first question in this tenure, or needed none.
     passed: usize,
+    /// The addresses whose first question is under way.
+    new: Vec<IpAddr>,
 }
 
 impl DuplicateWatch {
@@ -45,6 +47,7 @@ impl DuplicateWatch {
             runtime: Handle::current(),
             question: JoinSet::new(),
             passed: 0,
+            new: Vec::new(),
         }
     }
 
@@ -71,6 +74,7 @@ impl DuplicateWatch {
             .map(open_among)
             .find(|open| !open.is_empty());
         let is_repetition = next.is_none();
+        self.new = Vec::from_iter(next.iter().flatten().map(|vip| vip.address));
         let open = next.unwrap_or_else(|| open_among(&self.group.vips));
         if open.is_empty() {
             return;
@@ -90,13 +94,12 @@ impl DuplicateWatch {
         Some(self.question.join_next().await?.unwrap_or_default())
     }
 
-    /// Records the replies, and logs what is withheld from now on.
+    /// Records the replies, and logs what is still withheld after its first question.
     pub(super) fn record(&self, replies: &[(IpAddr, Reply)], lacking: &[IpAddr]) {
         let mut duplicates = lock(&self.counters.duplicates);
-        let before = Vec::from_iter(lacking.iter().map(|address| duplicates.withholds(*address)));
         duplicates.while_leading(replies, lacking);
-        for (address, before) in lacking.iter().zip(before) {
-            if let (None, Some(occupant)) = (before, duplicates.withholds(*address)) {
+        for address in &self.new {
+            if let Some(occupant) = duplicates.withholds(*address) {
                 let what = withheld(*address, occupant);
                 warn!(group = self.group.name(), "{what}; {IF_WITHHELD}");
             }

@@ -120,6 +120,8 @@ fn among_many(cluster: &mut Cluster, first: &str) -> Outcome {
     let began = Instant::now();
     until_up("10.77.0.199/")?;
     assert!(began.elapsed() < Duration::from_secs(10));
+    let log = cluster.host(second)?.log().tail(1000);
+    assert_eq!(log.matches("is not added").count(), 1, "{log}");
     Ok(())
 }
 
