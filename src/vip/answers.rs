@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use tracing::debug;
 use vip_base::error_chain::Chain;
 use vip_base::lock::lock;
-use vip_netlink::{Error, Interest, Listener, Mac};
+use vip_netlink::{Claim, Error, Interest, Listener, Mac};
 
 /// The pause after a failed read.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 type Place = (u32, IpAddr);
 
 /// Who waits for an answer.
-type Waiting = Mutex<BTreeMap<Place, Vec<UnboundedSender<Mac>>>>;
+type Waiting = Mutex<BTreeMap<Place, Vec<UnboundedSender<Claim>>>>;
 
 /// The addresses that were last claimed on each interface although nobody here had asked, the newest first.
 type Overheard = Mutex<BTreeMap<u32, VecDeque<IpAddr>>>;
@@ -46,7 +46,7 @@ pub(super) struct Answers {
 /// The answers to one question.
 pub(super) struct ExpectedAnswers {
     place: Place,
-    answers: UnboundedReceiver<Mac>,
+    answers: UnboundedReceiver<Claim>,
     waiting: Arc<Waiting>,
 }
 
@@ -102,13 +102,23 @@ impl Answers {
 impl ExpectedAnswers {
     /// Returns the machines that have answered by now.
     pub(super) fn so_far(mut self) -> Vec<Mac> {
-        std::iter::from_fn(|| self.answers.try_recv().ok()).collect()
+        std::iter::from_fn(|| Some(self.answers.try_recv().ok()?.mac)).collect()
     }
 
     /// Waits for the next machine that answers. Cancel safe.
     pub(super) async fn next(&mut self) -> Mac {
+        self.next_claim().await.mac
+    }
+
+    /// Waits for an answer to a probe, and passes over late ones to ordinary requests. By ARP, it is the reply to no address;
+    /// by NDP, it is the one that goes to all nodes, unsolicited (RFC 4861 section 7.2.4). Cancel safe.
+    pub(super) async fn next_to_probe(&mut self) {
+        while self.next_claim().await.is_answer != self.place.1.is_ipv4() {}
+    }
+
+    async fn next_claim(&mut self) -> Claim {
         match self.answers.recv().await {
-            Some(mac) => mac,
+            Some(claim) => claim,
             None => std::future::pending().await,
         }
     }
@@ -137,7 +147,7 @@ async fn read(listener: Listener, waiting: Weak<Waiting>, overheard: Arc<Overhea
             Ok((interface, claim)) => {
                 if let Some(senders) = lock(&waiting).get(&(interface, claim.address)) {
                     for sender in senders {
-                        let _ = sender.send(claim.mac);
+                        let _ = sender.send(claim);
                     }
                     continue;
                 }

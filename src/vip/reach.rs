@@ -7,6 +7,9 @@
 //! shows that the leader's host is alive, and perhaps only the heartbeats do not get through.
 //!
 //! Some switches drop probes, which come from no address. So this host asks in its own name where it can.
+//!
+//! A probe also says that its sender wants the address (RFC 5227 section 2.1.1, RFC 4862 section 5.4.3). A host that is
+//! just configuring that address gives it up. So the leader's host is probed only once somebody has answered for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -15,7 +18,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::debug;
 use vip_base::clock;
 use vip_base::lock::lock;
@@ -74,7 +77,8 @@ impl Reach {
     /// Asks which machines answer on an interface's network, and whether the host at `leader` does.
     /// The `vips` are not asked.
     ///
-    /// Returns `None` if nobody can be asked there. Takes no longer than `within`.
+    /// Returns `None` if nobody can be asked there. Waits `within` for answers, and less than that again to
+    /// tell a proxy.
     pub async fn ask(
         &self,
         interface: &str,
@@ -128,12 +132,7 @@ impl Reach {
         others.extend(overheard);
         others.truncate(ASKED);
         let others = self.any_answers(&link, others, vips, within);
-        let leader = async {
-            let leader = leader?;
-            let own = self.source(&link, leader, vips).await.map(|(own, _)| own);
-            self.answer(&link, leader, &[None, None, own, own], within)
-                .await
-        };
+        let leader = async { self.answer_of_leader(&link, leader?, vips, within).await };
         // The leader's host gets the whole time, because only then is it known not to answer.
         let (others, leader) = tokio::join!(others, leader);
         // Any other neighbour with the leader's MAC may be a second address of its host.
@@ -157,6 +156,33 @@ impl Reach {
             (None, Some(other)) => Some(Neighbours::Others(other.at)),
             (None, None) => nobody,
         }
+    }
+
+    /// Returns the reply for the own address of the leader's host.
+    async fn answer_of_leader(
+        &self,
+        link: &Link,
+        leader: IpAddr,
+        vips: &BTreeSet<IpAddr>,
+        within: Duration,
+    ) -> Option<Reply> {
+        let source = self.source(link, leader, vips).await;
+        let own = source.map(|(own, _)| own);
+        if !matches!(source, Some((_, true))) {
+            // Its address belongs to another network, and it may ignore a request in our name.
+            return self
+                .answer(link, leader, &[None, None, own, own], within)
+                .await;
+        }
+        let mut reply = self.answer(link, leader, &[own; 4], within).await?;
+        for _ in 0..2 {
+            if !reply.to_probe
+                && let Ok(mut answers) = self.announcements.ask_all(link, None, leader)
+            {
+                reply.to_probe = timeout(within / 4, answers.next_to_probe()).await.is_ok();
+            }
+        }
+        Some(reply)
     }
 
     /// Returns the first reply of any of these machines.

@@ -1,9 +1,13 @@
 //! Tests of a leader whose interface another program changes: it adds a copy of the address, or empties the interface.
 
-use std::time::Instant;
+use std::os::fd::AsRawFd;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
 
 use libtest_mimic::Trial;
-use vip_lab::cluster::{Cluster, Program, Setup};
+use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, recv, socket};
+use vip_lab::cluster::{Cluster, Host, Program, Setup};
 
 use crate::DAEMON;
 use crate::failover::{LIMIT, Outcome};
@@ -13,7 +17,7 @@ use crate::takeover::until_voter;
 type Test = fn(&mut Cluster, [&str; 2]) -> Outcome;
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let tests: [(&str, Test); 3] = [
+    let tests: [(&str, Test); 4] = [
         (
             "a_leader_with_a_foreign_copy_of_the_address_hands_nothing_over",
             |cluster, hosts| beside_copy(cluster, hosts, "eth0"),
@@ -29,6 +33,10 @@ pub(crate) fn trials() -> Vec<Trial> {
         (
             "an_emptied_interface_gets_the_address_only_with_its_own",
             emptied,
+        ),
+        (
+            "nobody_claims_the_own_address_of_a_leader_that_has_lost_it",
+            unprobed,
         ),
     ];
     let trial = |(name, test): (&str, Test)| {
@@ -95,6 +103,58 @@ fn emptied(cluster: &mut Cluster, [leader, standby]: [&str; 2]) -> Outcome {
         .log()
         .wait_for("address added", 0, LIMIT)?;
     Ok(())
+}
+
+/// NetworkManager looks for conflicts before it adds the host's address again, and takes another machine's probe for one.
+fn unprobed(cluster: &mut Cluster, [leader, standby]: [&str; 2]) -> Outcome {
+    let host = cluster.host(leader)?;
+    let senders = arp_requests_for(host, || {
+        ip(cluster, leader, "-4 address flush dev eth0")?;
+        cluster
+            .host(standby)?
+            .log()
+            .wait_for("address added", 0, LIMIT)?;
+        Ok(())
+    })?;
+    assert!(
+        !senders.is_empty(),
+        "nobody has asked for the leader's host"
+    );
+    assert!(!senders.contains(&[0; 4]), "{senders:?}");
+    Ok(())
+}
+
+/// Returns in whose names a host's own address is asked for while `act` runs.
+fn arp_requests_for(host: &Host, act: impl FnOnce() -> Outcome) -> Outcome<Vec<[u8; 4]>> {
+    let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
+    let open = || {
+        socket(
+            AddressFamily::Packet,
+            SockType::Raw,
+            flags,
+            SockProtocol::EthAll,
+        )
+    };
+    let port = host.namespace().enter(open)??;
+    let (own, end) = (host.address().octets(), Instant::now() + LIMIT * 2);
+    let is_done = AtomicBool::new(false);
+    let listen = || {
+        let (mut frame, mut senders) = ([0; 42], Vec::new());
+        while !is_done.load(Ordering::Relaxed) && Instant::now() < end {
+            if recv(port.as_raw_fd(), &mut frame, MsgFlags::empty()).is_err() {
+                sleep(Duration::from_millis(2));
+            } else if frame[12..14] == [8, 6] && frame[21] == 1 && frame[38..] == own {
+                senders.push([frame[28], frame[29], frame[30], frame[31]]);
+            }
+        }
+        senders
+    };
+    std::thread::scope(|scope| {
+        let listening = scope.spawn(listen);
+        let result = act();
+        is_done.store(true, Ordering::Relaxed);
+        result.map(|()| listening.join().unwrap_or_default())
+    })
 }
 
 fn has_address(cluster: &Cluster, host: &str) -> Outcome<bool> {
