@@ -240,10 +240,13 @@ pub(crate) fn run_with(
                 .map(|view| &view.verdict);
             let judged = judged.or_else(|| retried.as_ref()?.get(&group.key));
             let rest = machine::rest_of(judged.unwrap_or(&unjudged), &troubles);
-            serves_by_hand = rest
-                .reasons
-                .iter()
-                .any(|reason| reason.code == code::BY_HAND);
+            // A leader reports a copy beside its own address under the same code.
+            let is_led = group
+                .view
+                .as_ref()
+                .is_some_and(|view| view.leader.is_some());
+            let mut reasons = rest.reasons.iter();
+            serves_by_hand = !is_led && reasons.any(|reason| reason.code == code::BY_HAND);
             // Their advice to switch the other machines on would make two holders.
             if serves_by_hand {
                 findings.retain(|finding| finding.about != "etcd");

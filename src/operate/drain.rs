@@ -70,13 +70,13 @@ impl<S: Admin> Operator<'_, S> {
                 }
             };
             let refusal = |why| Error::Refused(format!("{why}; {host} {state}"));
-            // Such a standby would take the address, and serve nobody.
+            // Such a standby would take the address and serve nobody, and none takes it from beside a foreign copy.
             let led = views
                 .iter()
                 .filter(|view| view.leader.as_deref() == Some(host));
             let defect = led.flat_map(|view| &view.verdict.reasons).find(|reason| {
                 reason.state == State::AtRisk
-                    && [code::FIREWALL, code::HOOK].contains(&&*reason.code)
+                    && [code::FIREWALL, code::HOOK, code::BY_HAND].contains(&&*reason.code)
             });
             if let Some(defect) = defect {
                 return Err(refusal(defect.to_string()));

@@ -8,6 +8,7 @@ use vip_store::text::shell_word;
 use super::group::remarks::TAKES_NO_PART;
 use super::group::view::{GroupView, HostRole, HostView, Lock};
 use super::render::reasons::without_numbers;
+use crate::status::verdict::code;
 use crate::wording;
 
 /// Why a leader could not follow the request for a switchover.
@@ -16,6 +17,7 @@ pub(super) enum NoSwitchover {
     NoLeader { remark: String },
     SessionEnded { leader: String },
     ForeignLeader { leader: String },
+    ForeignCopy { reason: String },
     NoCandidate { unfit: String },
     LeadsAlready { to: String },
     Drained { to: String },
@@ -37,6 +39,9 @@ impl NoSwitchover {
             Self::ForeignLeader { leader } => format!(
                 "{leader}, which leads {group}, is no vip-elector that can be seen from here, and would not follow"
             ),
+            Self::ForeignCopy { reason } => {
+                format!("{group} would be left without a leader: {reason}")
+            }
             Self::NoCandidate { unfit } => {
                 format!("there is no standby that could lead {group}{unfit}")
             }
@@ -54,6 +59,7 @@ impl NoSwitchover {
         let mut kind = self.clone();
         match &mut kind {
             Self::NoLeader { remark: quoted }
+            | Self::ForeignCopy { reason: quoted }
             | Self::NoCandidate { unfit: quoted }
             | Self::NotFit { health: quoted, .. } => *quoted = without_numbers(quoted),
             Self::SessionEnded { .. }
@@ -82,6 +88,11 @@ pub(super) fn switchover(view: &GroupView, to: Option<&str>) -> Result<(), NoSwi
     let led_by = view.host(&leader);
     if led_by.is_none_or(|host| host.priority.is_none() && host.node.is_none()) {
         return Err(NoSwitchover::ForeignLeader { leader });
+    }
+    let mut reasons = view.verdict.reasons.iter();
+    if let Some(copy) = reasons.find(|reason| reason.code == code::BY_HAND) {
+        let reason = copy.to_string();
+        return Err(NoSwitchover::ForeignCopy { reason });
     }
     // A host whose check fails would hand the lock straight back.
     let would_stay = |host: &HostView| {

@@ -99,6 +99,8 @@ pub struct AddressCounters {
     pub(crate) host_addresses: Mutex<BTreeSet<IpAddr>>,
     /// For each address, one of its routes that is missing, as a sentence.
     pub(crate) refused_routes: Mutex<BTreeMap<IpAddr, String>>,
+    /// The prefix length of each copy that somebody else has added beside an address of ours.
+    pub(crate) copies: Mutex<BTreeMap<IpAddr, u8>>,
 }
 
 impl AddressCounters {
@@ -126,6 +128,7 @@ impl AddressCounters {
             host_addresses: _,
             routes: _,
             refused_routes: _,
+            copies: _,
         } = self;
         [
             announcements,

@@ -324,6 +324,12 @@ impl Kernel for LinkKernel {
         self.needs_route = needs_route;
         self.keep_routes(observed.is_held());
         self.set_here(observed.is_held());
+        let copy = observed.vips.iter().find(|vip| !vip.ours && self.is_here);
+        let copies = &self.group.counters.copies;
+        match copy {
+            Some(copy) => lock(copies).insert(self.vip.address, copy.prefix),
+            None => lock(copies).remove(&self.vip.address),
+        };
         let is_altered = |vip: &ObservedVip| vip.state == VipState::Changed;
         if !observed.is_held() || observed.vips.iter().any(is_altered) {
             self.kept = None;

@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 use libtest_mimic::Trial;
 use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, recv, socket};
 use vip_lab::cluster::{Cluster, Host, Program, Setup};
+use vip_lab::time::until;
 
 use crate::DAEMON;
-use crate::failover::{LIMIT, Outcome};
+use crate::failover::{LIMIT, Outcome, run};
 use crate::takeover::until_voter;
 
 /// A test gets the leader and the standby.
@@ -67,12 +68,30 @@ fn beside_copy(cluster: &mut Cluster, [leader, standby]: [&str; 2], interface: &
     let copy = format!("{}/31 dev {interface} noprefixroute", cluster.vip());
     let (began, from) = (Instant::now(), cluster.host(standby)?.log().len());
     ip(cluster, leader, &format!("address add {copy}"))?;
+    if interface == "eth0" {
+        refuses_to_move(cluster, [leader, standby])?;
+    }
     cluster.stop_daemon(leader)?;
     let log = cluster.host(standby)?.log();
     log.wait_for("the address is still in use", from, LIMIT)?;
     assert!(!has_address(cluster, standby)?);
     ip(cluster, leader, &format!("address delete {copy}"))?;
     cluster.wait_for_successor(began, leader, LIMIT)?;
+    Ok(())
+}
+
+fn refuses_to_move(cluster: &Cluster, [leader, standby]: [&str; 2]) -> Outcome {
+    let cure = format!("ip address del {}/31 dev eth0", cluster.vip());
+    until("the verdict to name the copy", LIMIT, || {
+        let (_, said) =
+            run(cluster, standby, &["status", "--check"]).map_err(|error| error.to_string())?;
+        said.contains(&cure).then_some(()).ok_or(said)
+    })?;
+    for words in [&["switchover"][..], &["drain", "--unless-last", leader]] {
+        let (is_done, said) = run(cluster, standby, words)?;
+        assert!(!is_done && said.contains(&cure), "{said}");
+    }
+    assert!(!cluster.host(leader)?.log().tail(200).contains("LOCK LOST"));
     Ok(())
 }
 

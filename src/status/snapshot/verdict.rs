@@ -10,6 +10,7 @@ use vip_core::election::time::Timestamp;
 use vip_core::election::voters::UNLISTED_WAIT;
 use vip_core::follow::Seen;
 use vip_store::entries::MAX_REPORT;
+use vip_store::text::shell_word;
 
 use super::Snapshot;
 use crate::status::checks::Checks;
@@ -178,6 +179,15 @@ impl Snapshot {
         reasons.extend(self.about.vips.iter().filter(|_| leads).filter_map(|vip| {
             let what = withheld(vip.address, self.withholds(vip.address)?);
             Some(Down.because(code::NO_ADDRESS, what, IF_WITHHELD))
+        }));
+        reasons.extend(self.about.vips.iter().filter(|_| leads).filter_map(|vip| {
+            let (address, interface) = (vip.address, shell_word(&vip.interface));
+            let prefix = *lock(&self.about.address_counters.copies).get(&address)?;
+            Some(AtRisk.because(
+                code::BY_HAND,
+                format!("somebody else has added {address} on this leader, too, so no other host can take over"),
+                format!("run there: sudo ip address del {address}/{prefix} dev {interface}"),
+            ))
         }));
         let mut unchecked = checks.unchecked.clone();
         self.judge_hooks(checks, &mut reasons, &mut unchecked);
