@@ -38,7 +38,8 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial(
             "a_repair_ends_alarms_and_two_at_once_keep_the_quorum",
             page,
-            Part::Etcd,
+            // The machine's own etcd may be 3.4, beside which that series is not refused.
+            Part::Etcd35,
             HAPROXY,
             at_once,
         ),
