@@ -238,6 +238,9 @@ fn is_in_fence(host: &Host) -> Tried<bool> {
 
 fn nft(host: &Host, commands: &str) -> Tried<String> {
     let output = host.command("nft").arg(commands).output()?;
-    assert!(output.status.success(), "{output:?}");
+    if !output.status.success() {
+        // A listing may fail while the daemon changes its tables, and a wait tries again.
+        return Err(format!("{output:?}").into());
+    }
     Ok(String::from_utf8(output.stdout)?)
 }
