@@ -17,7 +17,7 @@
 //! - [`netlink`], `orders`, `request`, `mirror`, `neighbours` and [`changes`] talk to the kernel
 //!   over netlink, [`announce`] and [`listen`] use packet sockets, [`resets`] uses a raw socket,
 //!   [`connections`] and `forwarded` use netlink again, [`fence`] uses nftables and a packet socket, and [`sysctl`]
-//!   reads `/proc`. `stamp` reads a clock, and [`heap`] sets up the allocator.
+//!   reads `/proc`. `stamp` reads a clock, [`heap`] sets up the allocator, and `memory` locks pages.
 
 pub mod address;
 pub mod announce;
@@ -29,8 +29,11 @@ pub mod fence;
 mod flags;
 mod forwarded;
 pub mod heap;
+#[doc(hidden)]
+pub mod internal;
 pub mod link;
 pub mod listen;
+mod memory;
 pub mod message;
 mod mirror;
 mod neighbours;

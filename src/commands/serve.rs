@@ -8,7 +8,7 @@ use anyhow::Context;
 use super::typed::{self, load};
 use crate::cli::{Cli, EXIT_USAGE};
 use crate::config::{Config, Disk, list_directory};
-use crate::process::{privileges, reader};
+use crate::process::{memory, privileges, reader};
 use crate::systemd::Systemd;
 use crate::{daemon, logging};
 
@@ -27,6 +27,7 @@ pub(super) fn run(cli: &Cli, host_name: String) -> anyhow::Result<ExitCode> {
         // vip-manager's file names keys that belong to Patroni's user.
         reader::start().context("starting the thread that reads the configuration")?;
     }
+    let locked = config.manage_vip.then(memory::lock_program);
     match config.keeps_privileges {
         true => privileges::keep(config.manage_vip)?,
         false => privileges::restrict(config.manage_vip)?,
@@ -35,6 +36,9 @@ pub(super) fn run(cli: &Cli, host_name: String) -> anyhow::Result<ExitCode> {
     let logging = logging::init(&config.log).context(
         "starting the thread that writes the log; let this process have more tasks (TasksMax=, ulimit -u)",
     )?;
+    if let Some(Err(error)) = locked {
+        tracing::debug!(%error, "cannot lock the program in memory; the units allow that with LimitMEMLOCK=");
+    }
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }

@@ -16,7 +16,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::process::orphans::OwnCommand;
-use crate::process::{privileges, shell};
+use crate::process::{memory, privileges, shell};
 
 pub(crate) const SCRIPTS_DROP_IN: &str = "if it works by hand, the unit's sandbox is in its way: install the drop-in \
      /usr/share/doc/vip-elector/examples/vip-elector.service.d/scripts.conf, as its first lines say";
@@ -164,6 +164,9 @@ pub(crate) fn sandbox_advice() -> Option<&'static str> {
 
 fn new_shell(user: Option<(u32, u32)>) -> Command {
     let mut shell = Command::new(shell::PATH);
+    if memory::is_spared() {
+        shell.args(shell::EXPOSE);
+    }
     if let Some((user, group)) = user {
         shell.uid(user).gid(group);
     }

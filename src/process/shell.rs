@@ -7,6 +7,14 @@ use std::process::Command;
 
 pub(super) const PATH: &str = "/bin/sh";
 
+/// The first arguments of a shell that gives up the daemon's protection from the OOM killer: a command may start anything.
+/// A second shell replaces it, and gets the arguments that follow.
+pub(super) const EXPOSE: [&str; 3] = [
+    "-c",
+    r#"echo 0 2>/dev/null >/proc/self/oom_score_adj; exec "$0" "$@""#,
+    PATH,
+];
+
 /// Holds the command until the shell has read it. The name is in the list of processes, so it has no word that a check looks for.
 const VARIABLE: &str = "_0";
 
@@ -54,6 +62,23 @@ mod tests {
         let mut shell = Command::new(path);
         pass(&mut shell, command);
         shell.output().unwrap()
+    }
+
+    /// Only a privileged process could start with a score below 0.
+    #[test]
+    fn a_command_starts_with_the_usual_score_for_the_oom_killer() {
+        let mut shell = Command::new(PATH);
+        shell.args([
+            "-c",
+            r#"echo 900 >/proc/self/oom_score_adj; exec "$0" "$@""#,
+            PATH,
+        ]);
+        pass(
+            shell.args(EXPOSE),
+            "cat /proc/self/oom_score_adj; echo \"$0\" $# 'a  b'",
+        );
+        let said = shell.output().unwrap().stdout;
+        assert_eq!(String::from_utf8_lossy(&said), "0\n/bin/sh 0 a  b\n");
     }
 
     #[test]

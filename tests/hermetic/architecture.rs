@@ -288,6 +288,7 @@ fn every_library_has_one_home() {
         "vip_netlink",
         &[
             "src/clients",
+            "src/process/memory.rs",
             "src/vip/shared_kernel.rs",
             "src/vip/announcement_queue.rs",
             "src/vip/answers.rs",

@@ -41,6 +41,10 @@ pub(crate) fn trials() -> Vec<Trial> {
 fn little_from_the_start(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let elector = Asking::start(host, &[])?;
     elector.has(0)?;
+    assert_eq!(
+        elector.process.status_field("VmLck")?.as_deref(),
+        Some("0 kB")
+    );
     let pid = elector.process.id();
     assert!(
         !others_see(pid)?,
@@ -71,11 +75,20 @@ fn little_from_the_start(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>>
     for set in ["CapInh", "CapPrm", "CapEff", "CapAmb"] {
         assert_eq!(bits(&inherited, set)?, 0, "{set} of a health command");
     }
+    assert_ne!(
+        manager.process.status_field("VmLck")?.as_deref(),
+        Some("0 kB")
+    );
+    assert_eq!(locked(&inherited), Some("0"), "{inherited}");
     assert!(inherited.contains("KEPT=kept"), "{inherited}");
     for secret in SECRETS {
         assert!(!inherited.contains(secret), "{inherited}");
     }
     Ok(())
+}
+
+fn locked(status: &str) -> Option<&str> {
+    status.split_once("VmLck:")?.1.split_whitespace().next()
 }
 
 /// A daemon that is waiting for Consul's first answer.

@@ -1,0 +1,19 @@
+//! Applier: keeps pages of this process in memory (mlock(2)). It is here because the daemon has no unsafe code.
+
+use std::io;
+use std::ops::Range;
+
+/// Reads the pages at these addresses, and keeps them in memory. A child process inherits no such lock.
+///
+/// # Errors
+///
+/// When nothing is mapped there, or `RLIMIT_MEMLOCK` does not allow it.
+#[expect(unsafe_code, reason = "every binding of mlock takes a pointer")]
+pub fn lock_in_memory(addresses: Range<usize>) -> io::Result<()> {
+    let start = std::ptr::without_provenance(addresses.start);
+    // SAFETY: the kernel checks the range, and changes neither its content nor its mapping.
+    match unsafe { libc::mlock(start, addresses.len()) } {
+        0 => Ok(()),
+        _ => Err(io::Error::last_os_error()),
+    }
+}

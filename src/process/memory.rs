@@ -1,0 +1,64 @@
+//! Applier: keeps the daemon running on a host that is short of memory.
+//!
+//! Such a host drops code that is rarely used, and the lease then waits until a busy disk has read it again. So the program
+//! and its libraries are locked in memory. `mlockall` would also lock the heap and the stack of each thread, which reserve
+//! a gigabyte, and would end a process whose stack grows beyond its limit.
+
+use std::ops::Range;
+use std::sync::LazyLock;
+use std::{fs, io};
+
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use vip_netlink::internal::lock_in_memory;
+
+/// Locks the files that this process has mapped. Call it before `CAP_IPC_LOCK` is given up.
+///
+/// The units raise only the hard limit, and the soft one is put back, so that commands run with the usual one.
+pub(crate) fn lock_program() -> io::Result<()> {
+    let (soft, hard) = getrlimit(Resource::RLIMIT_MEMLOCK)?;
+    setrlimit(Resource::RLIMIT_MEMLOCK, hard, hard)?;
+    // Under a low limit, what fits is locked.
+    let lock_all = |maps: String| {
+        mapped_files(&maps)
+            .map(lock_in_memory)
+            .fold(Ok(()), Result::and)
+    };
+    let locked = fs::read_to_string("/proc/self/maps").and_then(lock_all);
+    setrlimit(Resource::RLIMIT_MEMLOCK, soft, hard)?;
+    locked
+}
+
+/// Returns the readable parts of files in the text of proc_pid_maps(5).
+fn mapped_files(maps: &str) -> impl Iterator<Item = Range<usize>> {
+    maps.lines().filter_map(|line| {
+        let mut fields = line.split_whitespace();
+        let (start, end) = fields.next()?.split_once('-')?;
+        let is_wanted = fields.next()?.starts_with('r') && fields.nth(3)?.starts_with('/');
+        let address = |text| usize::from_str_radix(text, 16).ok();
+        is_wanted.then_some(address(start)?..address(end)?)
+    })
+}
+
+/// Returns whether the OOM killer spares this process, as the units ask. A child inherits that. The first call reads `/proc`.
+pub(super) fn is_spared() -> bool {
+    static IS_SPARED: LazyLock<bool> = LazyLock::new(|| {
+        fs::read_to_string("/proc/self/oom_score_adj").is_ok_and(|score| score.starts_with('-'))
+    });
+    *IS_SPARED
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_readable_parts_of_files_are_locked() {
+        let maps = "1000-2000 r-xp 00000000 fe:00 7   /usr/local/bin/vip elector (deleted)
+2000-3000 ---p 00001000 fe:00 8   /usr/lib/libc.so.6
+3000-5000 rw-p 00002000 fe:00 8   /usr/lib/libc.so.6
+5000-6000 rw-p 00000000 00:00 0
+6000-7000 rw-p 00000000 00:00 0   [stack]";
+        let found = Vec::from_iter(mapped_files(maps));
+        assert_eq!(found, [0x1000..0x2000, 0x3000..0x5000]);
+    }
+}
