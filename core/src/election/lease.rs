@@ -24,7 +24,8 @@
 //! With a shorter lock-delay, with a lifetime that an operator has chosen, or while something holds rtnl, the kernel removes
 //! the address too late. It *mutes* the address in time instead, if it can: a fence drops the packets of an address whose
 //! lease is over. Two hosts may then have the address, but only one answers. The fence also keeps the address up for the end
-//! of a long lease, if no confirm comes in time: otherwise that would ride out less than a short one.
+//! of a long lease, if no confirm comes in time: otherwise that would ride out less than a short one. In the same way, it lets a
+//! lease be used whose grant has taken long.
 //!
 //! Only after a release does nobody have to wait: a leader releases the lock when its address is
 //! off.
@@ -378,8 +379,18 @@ impl LeaseTerms {
     pub fn longest_answer(&self) -> Duration {
         match self.is_removed_in_time() {
             true => self.longest_lending_answer(),
-            false => self.usable_span().saturating_sub(self.confirm_interval()),
+            false => self.time_beyond_confirm(),
         }
+    }
+
+    pub(super) fn time_beyond_confirm(&self) -> Duration {
+        self.usable_span().saturating_sub(self.confirm_interval())
+    }
+
+    /// Returns whether a fence can keep the address up for the end of a long lease, which leaves no whole second for
+    /// the kernel's lifetime.
+    pub(crate) fn may_end_fenced(&self) -> bool {
+        self.has_fence && self.is_removed_in_time()
     }
 
     fn longest_lending_answer(&self) -> Duration {
@@ -498,10 +509,16 @@ impl Lease {
         self.terms.kernel_lifetime(self.left(now))
     }
 
-    /// Returns whether a fence can keep the address up for the end of a long lease, which leaves no whole second for
-    /// the kernel's lifetime.
-    pub(crate) fn may_end_fenced(&self) -> bool {
-        self.terms.has_fence && self.terms.is_removed_in_time()
+    /// Returns the lifetime with which the address may be added at `now`. If the lease leaves no whole second, that
+    /// needs a fence that works.
+    pub(crate) fn lifetime_to_add(
+        &self,
+        now: Timestamp,
+        fence_works: bool,
+    ) -> Option<KernelLifetime> {
+        let is_muted = fence_works && self.terms.may_end_fenced() && self.is_live(now);
+        let muted = is_muted.then(|| KernelLifetime::MutedAt(self.end()));
+        self.kernel_lifetime(now).or(muted)
     }
 
     /// Returns when to prolong the address for the last time: just before the lifetime would be

@@ -45,8 +45,9 @@ mod reachability;
 mod report;
 mod resigning;
 mod session;
-mod setback;
+pub(crate) mod setback;
 mod shared;
+pub(crate) mod slow_store;
 mod standby;
 mod tenure;
 #[cfg(test)]

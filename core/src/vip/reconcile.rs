@@ -264,7 +264,8 @@ impl Reconciler {
             if !seen.vips.is_empty() || self.put_back.wait(now).is_some() {
                 return None;
             }
-            let lifetime = lease.kernel_lifetime(now).filter(|_| self.may_act(now))?;
+            let lifetime = lease.lifetime_to_add(now, !seen.lacks_fence);
+            let lifetime = lifetime.filter(|_| self.may_act(now))?;
             if seen.asks && self.given_lifetime.is_none() && !self.has_asked(now) {
                 return Some(Step::Ask);
             }
@@ -446,7 +447,7 @@ impl Reconciler {
     /// Returns when to put the address behind the fence for the rest of a long lease: just before the kernel would end it
     /// early. Until then the address does not depend on the fence, and it never does if that is known not to work.
     fn fence_at(&self, lease: &Lease, seen: &Observed) -> Option<Timestamp> {
-        let works = lease.may_end_fenced() && !seen.lacks_fence;
+        let works = lease.terms().may_end_fenced() && !seen.lacks_fence;
         let ends = self.given_lifetime?.ends?;
         (works && ends < lease.end()).then(|| ends.before(REFRESH_AHEAD))
     }

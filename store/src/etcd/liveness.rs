@@ -114,12 +114,12 @@ impl Liveness {
     ) -> Result<(), Failure> {
         let last_lease = lock(&self.written).as_ref().map(|(lease, _)| *lease);
         if let Some(lease) = last_lease {
-            match client.keep_alive(lease, deadline.left()).await {
+            // Side by side: a slow etcd has no time for two answers in a row.
+            let kept = client.keep_alive(lease, deadline.left());
+            let (kept, written) = join(kept, self.write(client, lease, leads, deadline)).await;
+            match kept.and(written) {
                 Err(failure) if failure.kind == FailureKind::SessionGone && leads.is_some() => {}
-                kept => {
-                    kept?;
-                    return self.write(client, lease, leads, deadline).await;
-                }
+                done => return done,
             }
         }
         let lease = client.grant_new(self.ttl, deadline.left()).await?;

@@ -217,11 +217,18 @@ pub enum Fault {
     Reboot { whom: Target },
     /// Somebody warns the leader that the store is about to lose its quorum, and stops nothing.
     StrayWarning,
+    /// Every request takes up to `there` until the store carries it out, and its answer up to `back`. With `is_steady`, they
+    /// always take that long.
+    SlowStore {
+        there: Duration,
+        back: Duration,
+        is_steady: bool,
+    },
 }
 
 impl Fault {
     /// The names of all kinds, as returned by [`kind`](Self::kind).
-    const KINDS: [&str; 54] = [
+    const KINDS: [&str; 55] = [
         "kill",
         "freeze",
         "freeze daemon and server",
@@ -276,6 +283,7 @@ impl Fault {
         "address on a stranger",
         "reboot",
         "stray warning",
+        "slow store",
     ];
 
     /// Returns the names of the kinds that the schedules of one group have on a store.
@@ -353,6 +361,7 @@ impl Fault {
             Self::Stranger { .. } => 51,
             Self::Reboot { .. } => 52,
             Self::StrayWarning => 53,
+            Self::SlowStore { .. } => 54,
         }]
     }
 
@@ -422,6 +431,7 @@ impl Fault {
             | Self::CopyKeys
             | Self::Silence
             | Self::StrayWarning
+            | Self::SlowStore { .. }
             | Self::Stranger { .. }
             | Self::Replay => None,
         }

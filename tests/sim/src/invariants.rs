@@ -34,6 +34,7 @@
 //! - If nothing else goes wrong, no host adds the address beside another program's, a prepared host replaces that program at
 //!   once, and only a leader that has skipped its wait gives way to it. Any other overlap with such a program is counted.
 //! - If nothing else goes wrong, a host whose preferred check fails is handed the lock only by a switchover from another such.
+//! - While the store answers within a second, one host with a fence leads within 20 s of a death or a pause, and stays.
 //! - What happens to one of several groups costs no other its leader. In the end, a group uses each live session, and each
 //!   key is locked by a session that its group uses.
 //!

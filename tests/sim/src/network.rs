@@ -1,5 +1,6 @@
 //! Pure: which nodes can reach each other, and how fast.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use fastrand::Rng;
@@ -36,6 +37,8 @@ pub struct Network {
     pub replays: u32,
     /// How many active faults lose or delay transactions.
     pub slow_writes: u32,
+    /// How long each request to the store and each answer takes, if a fault slows the store down.
+    pub slow_store: Option<[RangeInclusive<Duration>; 2]>,
     /// How many active faults stop the messages from a daemon to its agent, and those back.
     local: [[u32; 2]; NODES],
     weather: Vec<(usize, NetworkConditions)>,
@@ -59,7 +62,15 @@ impl Network {
 
     /// Returns whether no fault loses or delays messages, except on links that are cut.
     pub fn is_calm(&self) -> bool {
-        self.weather.is_empty() && self.slow_writes == 0
+        self.weather.is_empty() && self.slow_writes == 0 && self.slow_store.is_none()
+    }
+
+    /// Draws how long a slow store holds a request back, or with `is_answer` its answer.
+    pub fn store_delay(&self, is_answer: bool, draw: &mut Rng) -> Duration {
+        self.slow_store.as_ref().map_or(Duration::ZERO, |ways| {
+            let (least, most) = ways[usize::from(is_answer)].clone().into_inner();
+            least + (most - least).mul_f64(draw.f64())
+        })
     }
 
     /// Returns whether a node and the clients reach each other.

@@ -15,6 +15,8 @@ pub enum InternalRule {
     Feature(FeatureRule),
     /// A host hands over only if no other program has the address on it. Broken, its kernel does not report that, as in 0.5.0.
     NoHandoverBesideCopy,
+    /// A late answer of the store counts while the fence works. Broken, the machine never learns that it does, as in 0.5.0.
+    SlowGrantCounts,
 }
 
 impl InternalRule {
@@ -25,14 +27,14 @@ impl InternalRule {
             .map(Self::Kernel)
             .into_iter()
             .chain(features)
-            .chain([Self::NoHandoverBesideCopy])
+            .chain([Self::NoHandoverBesideCopy, Self::SlowGrantCounts])
     }
 
     /// Returns the rule if it is about a busy kernel.
     pub const fn of_kernel(self) -> Option<KernelRule> {
         match self {
             Self::Kernel(rule) => Some(rule),
-            Self::Feature(_) | Self::NoHandoverBesideCopy => None,
+            Self::Feature(_) | Self::NoHandoverBesideCopy | Self::SlowGrantCounts => None,
         }
     }
 }
@@ -42,7 +44,7 @@ impl fmt::Display for InternalRule {
         f.pad(&match self {
             Self::Kernel(rule) => format!("{rule:?}"),
             Self::Feature(rule) => format!("{rule:?}"),
-            Self::NoHandoverBesideCopy => format!("{self:?}"),
+            Self::NoHandoverBesideCopy | Self::SlowGrantCounts => format!("{self:?}"),
         })
     }
 }

@@ -13,6 +13,7 @@ mod reboots;
 mod scenarios;
 mod several;
 mod shipped;
+mod slow;
 
 use std::fmt;
 use std::time::Duration;
@@ -29,6 +30,7 @@ use vip_store::access::StoreKind;
 pub use self::busy::has_busy_kernel;
 pub use self::reboots::{has_reboot, has_stray_warnings};
 pub use self::scenarios::has_scenario;
+pub use self::slow::has_slow_store;
 use crate::fault::{Fault, Record, Target};
 use crate::group::Identity;
 use crate::request::{KEYS, MOVED_KEY};
@@ -149,6 +151,9 @@ impl Schedule {
         }
         if has_scenario(seed) {
             return scenarios::draw(seed);
+        }
+        if has_slow_store(seed) {
+            return slow::draw(seed);
         }
         if has_reboot(seed) {
             return reboots::draw(seed);

@@ -30,6 +30,7 @@ mod replies;
 mod requests;
 mod restore;
 mod shutdown;
+mod slow_store;
 mod state;
 mod strangers;
 mod strikes;

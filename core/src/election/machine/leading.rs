@@ -35,6 +35,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct Leading {
     pub(super) tenure: Tenure,
+    /// How many proofs in a row were too late to be followed up, including the one with which this host has begun to lead.
+    pub(super) late: u32,
     confirm: Series,
     /// Since when the store has confirmed the lock without a break.
     confirmed_since: Timestamp,
@@ -67,6 +69,7 @@ impl Leading {
         Self {
             confirm: Series::due(tenure.proven_at + interval),
             confirmed_since: tenure.proven_at,
+            late: 0,
             relaxed: false,
             may_be_deaf: false,
             tenure,
@@ -279,7 +282,7 @@ impl Leading {
         // Beside the answers of the voters, a proof is of use however late it comes.
         let counts = match backed {
             Some(_) => CALL_TIMEOUT,
-            None => terms.longest_answer(),
+            None => core.longest_answer(&terms),
         };
         let confirm = || match by_read {
             true => Call::Read,
@@ -473,6 +476,7 @@ impl Leading {
         again: bool,
         gives_lease: bool,
     ) {
+        self.late = 0;
         if self.is_proof_old(now) {
             self.confirmed_since = now;
         }

@@ -106,7 +106,12 @@ impl MachineContext {
             Call::PassLivenessCheck
         };
         self.liveness.fed_at = Some(now);
-        let pending = self.call(now, interval.min(CALL_TIMEOUT / 2), call);
+        // The check is passed more often for the sake of a takeover. That leaves a slow store no less time to answer.
+        let timeout = match self.params.terms.may_be_direct() {
+            true => ttl / 3,
+            false => interval,
+        };
+        let pending = self.call(now, timeout.min(CALL_TIMEOUT / 2), call);
         self.liveness.under_way = Some((pending, wrong.then_some(leads)));
     }
 

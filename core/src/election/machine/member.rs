@@ -207,7 +207,7 @@ impl Member {
                 // The lock may well still be ours. If a proof shows that, this host leads again.
                 core.ending = Some(Ending::LeaseExpired);
                 core.peers.hold_off(now);
-                self.position = Position::Standby(Standby::lapsed(core, now));
+                self.position = Position::Standby(Standby::lapsed(core, now, leading.late));
                 self.next_state(core, now, session)
             }
             Position::Leading(leading) if core.stopping => {

@@ -66,6 +66,8 @@ pub(super) struct Peers {
     needs_voters: bool,
     /// The session of the last leader that was listened to.
     followed: Option<SessionId>,
+    /// Whether the last heartbeat has asked for no vouch. If its sender has voters, its lease has ended.
+    pub(super) heard_no_question: bool,
     /// The last heartbeat of a leader that was not yet seen in the key. It may be the only one.
     early: Option<((Timestamp, SocketAddr), Datagram)>,
     /// When the machine wanted to be called. A process that was not running then has heard nobody.
@@ -104,6 +106,7 @@ impl Peers {
             hearing: None,
             needs_voters: false,
             followed: None,
+            heard_no_question: false,
             early: None,
             due: None,
             not_before: now,
@@ -375,7 +378,8 @@ impl MachineContext {
         let Some(interval) = self.peer_interval() else {
             return;
         };
-        if let Message::Heartbeat { .. } = said.message {
+        if let Message::Heartbeat { question, .. } = said.message {
+            self.peers.heard_no_question = question == 0;
             self.old_holder.meet(came.1.ip());
             if self.last_followed() == Some(&said.leader) {
                 self.old_holder.hear_leader();

@@ -141,7 +141,7 @@ impl Session {
         let terms = core.params.terms;
         let pace = (terms.ttl() / 5).min(core.renewal_interval());
         let renewal = || Call::RenewSession(self.id.clone());
-        let counts = terms.longest_answer();
+        let counts = core.longest_answer(&terms);
         if self.renewal.send_if_due(core, now, pace, counts, renewal) {
             self.handle_late_renewal(core, now);
         }

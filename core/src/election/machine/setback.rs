@@ -12,9 +12,10 @@ use crate::election::candidate::GroupRead;
 use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
 
-/// For how long the host is not a candidate, at first and at most.
-const SHORTEST: Duration = Duration::from_secs(10);
-const LONGEST: Duration = Duration::from_secs(600);
+/// For how long the host is not a candidate, at first.
+pub const FIRST_REST: Duration = Duration::from_secs(10);
+/// The longest such time. A setback that has been over for as long is forgotten.
+pub const LONGEST_REST: Duration = Duration::from_secs(600);
 
 /// A host that has led for so long is able to hold the address.
 const HOLDS: Duration = Duration::from_secs(60);
@@ -44,13 +45,13 @@ impl MachineContext {
         let FlapDamping { count, last, .. } = &mut self.setbacks;
         let long_ago = last
             .as_ref()
-            .is_none_or(|(_, until)| now >= *until + LONGEST);
+            .is_none_or(|(_, until)| now >= *until + LONGEST_REST);
         if long_ago || now.since(led_since) >= HOLDS {
             *count = 0;
         }
         let pause = match *count {
             0 => Duration::ZERO,
-            again => (SHORTEST * (1 << (again - 1).min(6))).min(LONGEST),
+            again => (FIRST_REST * (1 << (again - 1).min(6))).min(LONGEST_REST),
         };
         *count = count.saturating_add(1);
         *last = Some((blocker, now + pause));

@@ -74,6 +74,8 @@ pub(super) struct MachineContext {
     pub(super) has_turn: bool,
     /// `None` if this daemon does not manage the address.
     pub(super) vip: Option<Vip>,
+    /// Whether the kernel can mute an address at present.
+    pub(super) fence_works: bool,
     /// The lock is not acquired before this instant. A host that could not hold the address lets
     /// others go first.
     pub(super) campaign_after: Timestamp,
@@ -161,6 +163,7 @@ impl MachineContext {
             receipt_to: None,
             has_turn: false,
             vip,
+            fence_works: false,
             campaign_after: now,
             setbacks: FlapDamping::default(),
             others_lock_delay: Duration::ZERO,

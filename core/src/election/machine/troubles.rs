@@ -16,7 +16,7 @@ impl MachineContext {
             "{store} answers after {} ms, and with this lock-delay the address can be held on answers that take {} ms at \
              most; find out why {store} is slow, or raise --lock-delay",
             took.as_millis(),
-            self.params.terms.longest_answer().as_millis()
+            self.longest_answer(&self.params.terms).as_millis()
         );
         let trouble = StoreProblem {
             doing,

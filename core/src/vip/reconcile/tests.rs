@@ -642,3 +642,22 @@ fn an_address_is_fenced_only_while_the_fence_is_there() {
     world.settle();
     assert!(world.report().is_fenced);
 }
+
+#[test]
+fn a_lease_without_a_whole_second_adds_the_address_only_behind_a_fence_that_works() {
+    for (terms, lacks_fence, is_added) in [
+        (strict().with_fence(), false, true),
+        (strict().with_fence(), true, false),
+        (strict(), false, false),
+    ] {
+        let mut world = World::new();
+        let lease = Lease::new(terms, world.now.before(ms(1000)));
+        world.lacks_fence = lacks_fence;
+        world.settle();
+        (world.order.version, world.order.target) = (1, VipTarget::HeldUntil(lease));
+        world.settle();
+        let (prefix, lifetime) = (32, KernelLifetime::MutedAt(lease.end()));
+        let add = Step::Add { prefix, lifetime };
+        assert_eq!(world.steps.first(), is_added.then_some(&add));
+    }
+}

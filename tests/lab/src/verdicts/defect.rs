@@ -4,7 +4,6 @@ use std::fs::{self, Permissions};
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -76,7 +75,7 @@ impl Sabotage {
                 }
             }
             Defect::Disk { under, flush_ms } => {
-                self.tracer = Some(delay_flushes(host(under), flush_ms, &site.logs)?)
+                self.tracer = Some(host(under).delay_flushes(flush_ms, &site.logs)?)
             }
             Defect::HookFailed => fail_takeover(host(Role::Leader), daemon)?,
             Defect::HookMissing => fs::remove_file(standbys_program()?)?,
@@ -116,25 +115,6 @@ fn confirm_unreachable(site: &Site, host: &Host) -> anyhow::Result<()> {
         "the client still reaches {service}"
     );
     Ok(())
-}
-
-fn delay_flushes(host: &Host, milliseconds: u32, logs: &Path) -> anyhow::Result<Process> {
-    let etcd = host.etcd_id().context("its etcd does not run")?;
-    let mut strace = Command::new("strace");
-    strace
-        .args([
-            "-fqq",
-            "-e",
-            "signal=none",
-            "-e",
-            "trace=fdatasync,fsync",
-            "-e",
-        ])
-        .arg(format!(
-            "inject=fdatasync,fsync:delay_enter={milliseconds}000"
-        ))
-        .args(["-p", &etcd.to_string()]);
-    host.start(strace, logs, "strace")
 }
 
 /// Moves the address to a host whose `on-leader` fails.

@@ -37,6 +37,8 @@ pub enum Promise {
     RebootIsFree,
     /// A leader that reaches the store does not list only itself after its warning is over.
     LoneListGoes,
+    /// While the store answers within a second, a host with a fence leads soon after a death or a pause, and stays.
+    SlowStoreHasLeader,
 }
 
 impl Promise {
@@ -45,7 +47,7 @@ impl Promise {
         match self {
             Self::IllLetsGo => Duration::from_secs(5),
             Self::StaleGivesWay => Duration::from_secs(20),
-            Self::RestartIsFree | Self::RebootIsFree => Duration::ZERO,
+            Self::RestartIsFree | Self::RebootIsFree | Self::SlowStoreHasLeader => Duration::ZERO,
             Self::PredecessorGoes | Self::TenureIsTakenBack => Duration::from_secs(1),
             Self::PreparedGivesWay => Duration::from_secs(2),
             Self::FailingHandsOverAtOnce => Duration::from_secs(3),
@@ -65,6 +67,7 @@ impl Promise {
             Self::StaleGivesWay => "a leader without its agent",
             Self::RestartIsFree => "address lost to a restart",
             Self::RebootIsFree => "address lost to a reboot",
+            Self::SlowStoreHasLeader => "no steady leader beside a slow store",
             Self::LoneListGoes => "a lone list stays",
             Self::SomebodyLeads => "a fit host waits in vain",
             Self::LongWaitShows => "a long wait without a word",

@@ -19,16 +19,29 @@ pub(super) fn draw(seed: u64) -> Schedule {
     let shortest = Duration::from_millis(250);
     let direct = [shortest, DIRECT_LOCK_DELAY, LONGEST_DIRECT_LOCK_DELAY][draw.usize(..3)];
     let count = [2, 3, 3, 3][draw.usize(..4)];
-    let with_direct = |host| HostPlan {
+    // With `lock-delay: 2s`, 0.5.0 has no other lock-delay. Each host may run that version, by a bit of the seed.
+    let is_released = |number: usize| (seed >> (6 + number)) & 1 == 1;
+    let with_direct = |(number, host)| HostPlan {
         direct: Some(direct),
-        lock_delay: match direct == LONGEST_DIRECT_LOCK_DELAY {
+        lock_delay: match direct == LONGEST_DIRECT_LOCK_DELAY && is_released(number) {
             true => direct,
             false => Duration::from_secs(3),
         },
         has_check_id: false,
         ..host
     };
-    let hosts = plan::shipped_hosts(draw, count).into_iter();
+    let is_new_site = direct == LONGEST_DIRECT_LOCK_DELAY && (seed >> 10) & 1 == 1;
+    let times = |host| {
+        if is_new_site {
+            plan::of_new_site(host)
+        } else {
+            host
+        }
+    };
+    let hosts = plan::shipped_hosts(draw, count)
+        .into_iter()
+        .map(times)
+        .enumerate();
     let faults = match draw.u8(..4) {
         0 => vec![pause(draw, direct)],
         _ => races(draw, count, direct),

@@ -70,6 +70,15 @@ pub(super) fn shipped_hosts(draw: &mut Rng, count: usize) -> Vec<HostPlan> {
     (0..count).map(shipped).collect()
 }
 
+/// Gives a host the heartbeats and renewals that `init` writes beside `lock-delay: 2s`.
+pub(super) const fn of_new_site(host: HostPlan) -> HostPlan {
+    HostPlan {
+        peer_interval: Some(Duration::from_millis(150)),
+        liveness_ttl: Some(Duration::from_secs(4)),
+        ..host
+    }
+}
+
 fn common(draw: &mut Rng) -> Common {
     let lock_delay = lock_delay(draw);
     let mixed = draw.u8(..4) == 0;

@@ -9,12 +9,14 @@ use vip_core::election::peer::VoterAnswer;
 use vip_core::election::status::{Outcome, Phase};
 use vip_core::election::target::{VipOrder, VipTarget};
 use vip_core::election::time::Timestamp;
+use vip_core::internal::FenceNotes;
 
 use super::peers::is_heartbeat;
 use super::{Event, World};
 use crate::election::Stop;
 use crate::group::{self, Seat};
 use crate::invariants::Violation;
+use crate::rules::InternalRule;
 use crate::trace::Who;
 
 /// A limit on the calls into a machine at one instant. No legitimate chain of events needs as many.
@@ -55,6 +57,8 @@ impl World<'_> {
     fn run_driver(&mut self, seat: Seat, local: Timestamp) -> Option<Timestamp> {
         loop {
             let input = self.next_input(seat, local);
+            let fence_works = !self.hosts[seat].kernel.fence.is_lost
+                && self.game.broken_internal != Some(InternalRule::SlowGrantCounts);
             let it = &mut self.hosts[seat.host];
             let election = it.seats[seat.group]
                 .election
@@ -91,6 +95,7 @@ impl World<'_> {
                 local
             };
             let is_answer = matches!(input, Input::Completed { .. });
+            election.machine.note_fence(fence_works);
             let actions = election.machine.step(at, input);
             election.deadline = election.machine.deadline().map(|(at, _)| at);
             if is_answer {

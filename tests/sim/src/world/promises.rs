@@ -40,6 +40,7 @@ impl World<'_> {
         open.extend(self.owed_by_first_leader());
         open.extend(self.owed_after_lost_note());
         open.extend(self.owed_after_reboot());
+        open.extend(self.owed_beside_slow_store());
         self.overdue.retain(|owed, _| open.contains(owed));
         for (promise, host) in open {
             let since = *self.overdue.entry((promise, host)).or_insert(self.now);

@@ -115,7 +115,8 @@ impl World<'_> {
             }
             return;
         }
-        let transit = self.network.transit(&mut self.draw);
+        let delay = self.network.store_delay(false, &mut self.draw);
+        let transit = self.network.transit(&mut self.draw).map(|it| it + delay);
         if transit.is_none_or(|transit| self.now + transit > request.times_out) {
             self.schedule_timeout(&request);
         }

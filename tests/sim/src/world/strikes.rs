@@ -86,6 +86,14 @@ impl World<'_> {
             Fault::FlapCheck { .. } => self.fail_check(host, Symptom::Loud),
             Fault::ServiceDown { symptom, .. } => self.fail_check(host, symptom),
             Fault::SlowWrites => self.network.slow_writes += 1,
+            Fault::SlowStore {
+                there,
+                back,
+                is_steady,
+            } => {
+                let way = |most| if is_steady { most } else { Duration::ZERO }..=most;
+                self.network.slow_store = Some([there, back].map(way));
+            }
             Fault::Lag { .. } => {
                 if let Some(server) = self.cluster.servers.get_mut(host) {
                     server.lags += 1;
@@ -249,6 +257,7 @@ impl World<'_> {
             Fault::FlapCheck { .. } => self.mend_check(host, Symptom::Loud),
             Fault::ServiceDown { symptom, .. } => self.mend_check(host, symptom),
             Fault::SlowWrites => self.network.slow_writes -= 1,
+            Fault::SlowStore { .. } => self.network.slow_store = None,
             Fault::NoSpace => self.cluster.no_space -= 1,
             Fault::Lag { .. } => {
                 if let Some(server) = self.cluster.servers.get_mut(host) {

@@ -21,9 +21,10 @@ mod regressions;
 mod scenarios;
 mod sharing;
 mod simulation;
+mod slow_store;
 
 /// The kinds of fault that few schedules have.
-const RARE_FAULTS: [&str; 10] = [
+const RARE_FAULTS: [&str; 11] = [
     "address on a stranger",
     "foreign address",
     "host moved",
@@ -33,6 +34,7 @@ const RARE_FAULTS: [&str; 10] = [
     "reboot",
     "restart",
     "restored as a new cluster",
+    "slow store",
     "store silent",
 ];
 

@@ -67,6 +67,16 @@ fn schedule(store: StoreKind, hosts: &[HostPlan], faults: &[(u64, u64, Fault)]) 
     }
 }
 
+/// Returns a schedule whose network loses and delays nothing by itself.
+fn calm(store: StoreKind, hosts: &[HostPlan], faults: &[(u64, u64, Fault)]) -> Schedule {
+    let calm = Schedule {
+        only_group: Some(0),
+        ..schedule(store, hosts, faults)
+    };
+    assert!(calm.has_calm_network());
+    calm
+}
+
 /// Plays a schedule with every seed, and returns the counts of each play. The first that fails is printed.
 fn assert_stays_right(schedule: &Schedule) -> Vec<Tally> {
     let options = RunOptions {

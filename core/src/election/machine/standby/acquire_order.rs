@@ -2,11 +2,13 @@
 
 use core::time::Duration;
 
+use crate::election::candidate::is_demoted;
 use crate::election::machine::agreement::GIVES_WAY_FOR;
 use crate::election::machine::times::DELAY_AFTER_SETBACK;
 use crate::election::machine::{MachineContext, Params};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
+use crate::election::voters::ListNumber;
 
 /// How much longer a candidate waits before it acquires an abandoned lock, for each better
 /// candidate. So the better ones go first.
@@ -27,6 +29,29 @@ const MAX_RANK: u32 = 10;
 pub(super) const AFTER_ALL_RANKS: Duration = RANK_PAUSE.saturating_mul(MAX_RANK + 1);
 
 impl MachineContext {
+    /// Returns when to ask for a lock that `left_by` has abandoned, and that may be taken from `free_at` on.
+    ///
+    /// If that host is a candidate again and its checks pass, it goes first, because its clients are still connected to it. If it was also heard
+    /// after its lease had ended, it has only paused. It may have woken later than this host, so it gets its whole wait.
+    pub(super) fn after_last_leader(
+        &self,
+        left_by: &str,
+        list: Option<ListNumber>,
+        free_at: Timestamp,
+    ) -> Timestamp {
+        // The entry of the session that has ended may be seen for a moment longer than its lock.
+        let tenure = &self.vouching.tenure;
+        let mut anew = self.group.fit().filter(|it| !tenure.contains(&it.session));
+        let back = anew.find(|it| it.value == left_by && !is_demoted(it.priority));
+        let Some(back) = back.filter(|_| left_by != self.params.value) else {
+            return free_at;
+        };
+        let has_paused = list.is_some() && self.peers.heard_no_question;
+        let since = self.group.since_of(&back.session).filter(|_| has_paused);
+        let its_turn = since.map(|since| since.min(free_at) + self.wait_for(list));
+        free_at.max(its_turn.unwrap_or(free_at)) + AFTER_ALL_RANKS / 2
+    }
+
     /// Returns when it is this host's turn to ask for a lock that may be taken from `free_at` on.
     pub(super) fn turn_at(
         &self,

@@ -242,12 +242,17 @@ impl Standby {
         }
         core.forget_mode();
         let lease = Lease::from_confirm(core.tenure_terms(), sent.issued_at, now);
-        if lease.kernel_lifetime(now).is_some() {
+        if core.can_add(now, &lease) {
             if self.has_to_ask(core) && self.cleared != Some(sent.op) {
                 (self.view, self.not_before) = (View::Ours(Claim::Proof), now);
                 return None;
             }
-            return Some(Next::Lead(Leading::new(Tenure::new(lease, taken_at))));
+            let mut leading = Leading::new(Tenure::new(lease, taken_at));
+            if lease.left(now) <= now.since(sent.issued_at) {
+                // The next answer has to be faster, or the lease ends before it.
+                leading.late = self.late.saturating_add(1);
+            }
+            return Some(Next::Lead(leading));
         }
         self.late = self.late.saturating_add(1);
         (self.held, self.lapse) = (None, None);

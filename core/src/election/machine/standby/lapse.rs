@@ -16,13 +16,18 @@ pub(super) struct Lapse {
 
 impl Standby {
     /// Returns the standby that a leader becomes when its lease runs out.
-    pub(in crate::election::machine) fn lapsed(core: &MachineContext, now: Timestamp) -> Self {
+    pub(in crate::election::machine) fn lapsed(
+        core: &MachineContext,
+        now: Timestamp,
+        late: u32,
+    ) -> Self {
         let lapse = Lapse {
             since: now,
             beat_at: now,
         };
         Self {
             lapse: core.may_have_direct_list().then_some(lapse),
+            late,
             ..Self::in_doubt(now)
         }
     }

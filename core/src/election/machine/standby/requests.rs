@@ -278,17 +278,19 @@ impl Standby {
                 if can_hold && !(core.is_outvoted() && core.voters_of(*list).is_some()) =>
             {
                 let free_at = self.waited_out(core, *list).max(core.unused_at()?);
+                let free_at = core.after_last_leader(value, *list, free_at);
                 let turn_at = core.turn_at(own?, free_at, value == VACANT);
                 let at = at.max(core.campaign_after).max(turn_at);
                 let voters = core.voters_when_taken(list.is_some(), false);
                 acquire(at, DeadlineReason::WaitedOut, index, voters)
             }
             // This host may have been the last leader itself.
-            View::Known(LockState::Abandoned { index, list, .. })
+            View::Known(LockState::Abandoned { index, list, value })
                 if core.voters_of(*list).is_some() && core.vip_is_off() =>
             {
                 // The voters that can lead go first.
-                let at = self.waited_out(core, *list) + AFTER_ALL_RANKS;
+                let free_at = core.after_last_leader(value, *list, self.waited_out(core, *list));
+                let at = free_at + AFTER_ALL_RANKS;
                 let free = Request::Free { index: *index };
                 Some((at.max(self.not_before), DeadlineReason::WaitedOut, free))
             }

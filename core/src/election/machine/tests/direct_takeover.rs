@@ -1,6 +1,7 @@
 //! Tests of a voter that takes the lock from a leader that still holds it.
 
-use super::vouching::{NUMBER, all, guarded, heartbeat, listing, vouching};
+use super::takeover::ours;
+use super::vouching::{NUMBER, all, guarded, heartbeat, left, listing, vouching};
 use super::*;
 use crate::election::peer::Neighbours;
 
@@ -124,5 +125,38 @@ fn after_a_silence_of_everybody_a_leader_that_is_heard_has_a_lock_delay_to_write
             bench.step(Event::Heard { at, from, said });
         }
         assert_eq!(takes_over_after(&mut bench, 7), Some(expected));
+    }
+}
+
+/// All sessions have ended in a pause of everybody, and the last leader has a new one after half a second.
+#[test]
+fn a_last_leader_that_is_back_goes_first_and_one_that_is_dead_holds_up_nobody() {
+    for (is_heard, is_back, expected) in [
+        (false, false, 860),
+        (true, false, 860),
+        (false, true, 1030),
+        (true, true, 1530),
+    ] {
+        let mut bench = voter(true);
+        let group = |index, candidates| {
+            let mut read = listing(index, NUMBER, &[("web2", 2), ("web1", 1)], DELAY);
+            read.voters.as_mut().unwrap().voters.is_direct = true;
+            read.candidates = candidates;
+            Ok(Answer::Group(read))
+        };
+        bench.answer("WatchGroup", group(8, vec![ours()]));
+        bench.answer("Watch {", Ok(Answer::Lock(left(8, "web2", Some(NUMBER)))));
+        bench.answer_read(left(8, "web2", Some(NUMBER)));
+        if is_heard {
+            bench.step(heartbeat(0));
+        }
+        let asks_after = (1..300).map(|step| step * 10).find(|passed| {
+            bench.pass(ms(10));
+            if is_back && *passed == 500 {
+                bench.answer("WatchGroup", group(9, all()));
+            }
+            bench.asks("Acquire")
+        });
+        assert_eq!(asks_after, Some(expected), "{is_heard}, {is_back}");
     }
 }

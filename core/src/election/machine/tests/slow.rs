@@ -2,6 +2,7 @@
 
 use super::takeover::{self, options};
 use super::*;
+use crate::election::machine::slow_store::FenceNotes;
 
 /// A machine whose requests are answered after `late`, unless their timeout is over before. Watches
 /// are not answered.
@@ -182,4 +183,45 @@ fn who_hears_too_late_for_its_lease_gives_the_lock_to_somebody_else() {
             assert!(slow.bench.leads());
         }
     }
+}
+
+#[test]
+fn a_late_grant_counts_only_behind_a_fence_that_works() {
+    let plain = LeaseTerms::managed(D, T);
+    for (terms, works, leads) in [
+        (plain.with_fence(), true, true),
+        (plain.with_fence(), false, false),
+        (plain, true, false),
+    ] {
+        let mut bench = Bench::standby(terms);
+        bench.machine.note_fence(works);
+        bench.answer_read(released(6));
+        let asked_at = bench.now;
+        bench.pass(ms(1000));
+        bench.answer("Acquire", Ok(Answer::Done));
+        assert_eq!(bench.leads(), leads, "{terms:?}, {works}");
+        if leads {
+            assert_eq!(bench.lease().confirmed_at(), asked_at);
+            let mut slow = Slow::new(bench, ms(1000));
+            for _ in 0..100 {
+                slow.pass(ms(100));
+                assert!(slow.bench.leads());
+            }
+        }
+    }
+}
+
+/// Each lease ends before the next answer, so the address would come and go for ever.
+#[test]
+fn who_cannot_follow_a_late_grant_up_gives_the_lock_to_somebody_else() {
+    let terms = LeaseTerms::managed(D, T).with_fence();
+    let mut bench = Bench::leading_by(terms, options(), takeover::others());
+    bench.machine.note_fence(true);
+    // The first lease ends without an answer.
+    let mut slow = Slow::new(bench, D);
+    slow.pass(D);
+    slow.late = ms(1800);
+    slow.pass(ms(20_000));
+    let ending = slow.bench.machine.status().ending;
+    assert_eq!(ending, Some(Ending::Blocked(Blocker::SlowConsul)));
 }

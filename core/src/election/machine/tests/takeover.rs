@@ -403,7 +403,8 @@ fn after_an_unclean_ending_the_better_ones_go_first() {
         }
         bench.now.since(since)
     };
-    let (first, second) = (acquires_after(vec![]), acquires_after(others()));
+    let without_the_dead = vec![ours(), candidate("web3", 5)];
+    let (first, second) = (acquires_after(vec![]), acquires_after(without_the_dead));
     assert!(
         first >= D && second >= first + ms(20),
         "{first:?} {second:?}"

@@ -385,9 +385,12 @@ pub(super) fn listing(
         lock_delay,
         hosts: hosts.iter().map(host).collect(),
     };
+    // The entry of web2 is that of the session with which it leads.
+    let mut candidates = all();
+    candidates[1].session = SessionId::new("theirs");
     GroupRead {
         index,
-        candidates: all(),
+        candidates,
         request: None,
         drained: Vec::new(),
         voters: Some(VotersRead {

@@ -42,16 +42,6 @@ fn shipped(hosts: &[HostPlan], faults: &[(u64, u64, Fault)]) -> Schedule {
     }
 }
 
-/// Returns a schedule whose network loses and delays nothing by itself.
-fn calm(hosts: &[HostPlan], faults: &[(u64, u64, Fault)]) -> Schedule {
-    let calm = Schedule {
-        only_group: Some(0),
-        ..schedule(Consul, hosts, faults)
-    };
-    assert!(calm.has_calm_network());
-    calm
-}
-
 const fn kill(whom: Target, record: Record) -> Fault {
     Fault::Kill { whom, record }
 }

@@ -8,7 +8,7 @@ use vip_sim::fault::Target::Host;
 use vip_sim::fault::{Fault, Keys, LockKey, NetworkConditions, Record, Ways};
 use vip_sim::schedule::{HostPlan, Schedule};
 
-use super::{assert_stays_right, host, ms, schedule};
+use super::{assert_stays_right, calm, host, ms, schedule};
 
 mod false_alarms;
 mod restores;

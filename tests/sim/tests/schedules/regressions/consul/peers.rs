@@ -5,8 +5,8 @@ use vip_sim::fault::Target::{Host, Leader};
 use vip_sim::fault::{Fault, Record, Ways};
 use vip_sim::schedule::HostPlan;
 
-use super::{assert_each_play, calm, cut_agent, shipped, shipped_host};
-use crate::regressions::{assert_stays_right, host, ms, schedule};
+use super::{assert_each_play, cut_agent, shipped, shipped_host};
+use crate::regressions::{assert_stays_right, calm, host, ms, schedule};
 
 /// Its renewals reach the store, so it neither hands over nor loses its session. It kept the address with
 /// unknown health beside a well host.
@@ -99,7 +99,7 @@ fn a_moved_host_took_a_heartbeat_from_the_first_store_for_its_group() {
         (15_000, 15_000, Fault::Switchover { to: Some(2) }),
         (25_000, 25_000, moves(0)),
     ];
-    assert_each_play(&calm(&hosts, &faults), |tally| {
+    assert_each_play(&calm(Consul, &hosts, &faults), |tally| {
         tally
             .excused
             .keys()

@@ -6,8 +6,8 @@ use vip_sim::fault::{Fault, Record, Ways};
 use vip_sim::group::Identity;
 use vip_sim::schedule::HostPlan;
 
-use super::{assert_each_play, bare_host, calm, cut_agent, cut_peers, kill, shipped, shipped_host};
-use crate::regressions::{assert_stays_right, host, ms, schedule};
+use super::{assert_each_play, bare_host, cut_agent, cut_peers, kill, shipped, shipped_host};
+use crate::regressions::{assert_stays_right, calm, host, ms, schedule};
 
 /// Host 0 has lost its lock, and kept its session. The restore gives the lock back, and the write gives it a
 /// new index, so host 0 led at once.
@@ -90,7 +90,9 @@ fn a_second_restore_made_an_unlisted_host_a_voter() {
         (16_100, 16_100, Fault::DestroySession),
         (17_500, 17_600, Fault::FreezeServer { whom: Host(2) }),
     ];
-    assert_each_play(&calm(&hosts, &faults), |tally| tally.excused.is_empty());
+    assert_each_play(&calm(Consul, &hosts, &faults), |tally| {
+        tally.excused.is_empty()
+    });
 }
 
 /// The snapshot has the direct list of host 0. Host 2 went by its short lock-delay, although host 1 had led
@@ -127,7 +129,9 @@ fn a_late_acquire_succeeded_on_a_restored_key() {
         (12_500, 14_100, Fault::FreezeServer { whom: Host(1) }),
         (14_000, 20_000, kill(Host(0), Record::Kept)),
     ];
-    assert_each_play(&calm(&hosts, &faults), |tally| tally.excused.is_empty());
+    assert_each_play(&calm(Consul, &hosts, &faults), |tally| {
+        tally.excused.is_empty()
+    });
 }
 
 /// The first acquire of host 2 is lost, so the handover looks like a restore under a list that it is not on.
@@ -171,7 +175,7 @@ fn clones_ended_each_others_sessions() {
     ];
     let faults = [(8_000, 8_000, Fault::LoseData)];
     // Once before the loss, and once after it.
-    assert_each_play(&calm(&hosts, &faults), |tally| {
+    assert_each_play(&calm(Consul, &hosts, &faults), |tally| {
         tally.count("candidates registered") == 2
     });
 }

@@ -1,0 +1,51 @@
+//! Pure: what the hosts owe while every answer of the store takes up to a second.
+
+use std::time::Duration;
+
+use vip_core::election::lease::STRICT_LOCK_DELAY;
+
+use super::World;
+use crate::fault::Fault;
+use crate::invariants::Promise;
+use crate::schedule::{HostPlan, Timed};
+
+/// How soon after a death, a pause or a start one host must have the address for good. The raft leader may have died too,
+/// and a new session, its proof and its acquire take two lock-delays and about ten answers.
+const SETTLES: Duration = Duration::from_secs(20);
+
+impl World<'_> {
+    /// If at most one thing has happened beside the slow store, the same host has the address until the store is fast again.
+    /// That needs hosts with a fence and the long lock-delay, which 0.5.0 does not have with `lock-delay: 2s`.
+    pub(super) fn owed_beside_slow_store(&mut self) -> Option<(Promise, usize)> {
+        self.network.slow_store.as_ref()?;
+        let is_slow = |timed: &&Timed| matches!(timed.fault, Fault::SlowStore { .. });
+        let (slow, others): (Vec<&Timed>, Vec<&Timed>) =
+            self.schedule.faults.iter().partition(is_slow);
+        let settled = match (slow.first()?.at, others.as_slice()) {
+            (Duration::ZERO, []) => SETTLES,
+            (slow_at, []) => slow_at,
+            (_, [other]) if is_ordinary(other.fault) => other.at + SETTLES,
+            (_, _) => return None,
+        };
+        let bears_it = |host: &HostPlan| host.has_fence && host.lock_delay >= STRICT_LOCK_DELAY;
+        if self.now < settled || !self.schedule.hosts.iter().all(bears_it) {
+            return None;
+        }
+        self.tally.saw("looks at a leader beside a slow store");
+        let stays = self.leader_since(0).is_some_and(|since| since <= settled);
+        let last = self.groups[0].last_holder.unwrap_or_default();
+        (!stays).then_some((Promise::SlowStoreHasLeader, last))
+    }
+}
+
+const fn is_ordinary(fault: Fault) -> bool {
+    matches!(
+        fault,
+        Fault::Crash { .. }
+            | Fault::Kill { .. }
+            | Fault::Stop { .. }
+            | Fault::Freeze { .. }
+            | Fault::Unfit { .. }
+            | Fault::Switchover { .. }
+    )
+}
