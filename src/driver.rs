@@ -28,6 +28,7 @@ use vip_core::election::session::SessionId;
 use vip_core::election::status::{Occupant, Outcome, Phase, Status};
 use vip_core::election::target::{VipOrder, VipReport, VipTarget};
 use vip_core::election::time::Timestamp;
+use vip_core::internal::FenceNotes;
 use vip_store::Store;
 
 pub(crate) use self::actions::Probes;
@@ -260,9 +261,20 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
     /// Waits for an event, but not longer than until the deadline or the next pulse. Returns `None`
     /// if there is no event by then.
     async fn next_event(&mut self, deadline: Option<Timestamp>) -> Option<Event> {
-        let pulse = self.clock.now() + self.pacing.loop_interval;
+        let now = self.clock.now();
+        let pulse = now + self.pacing.loop_interval;
         let wake_at = [deadline, self.notice_ends].into_iter().flatten();
-        let wake_at = wake_at.fold(pulse, Timestamp::min);
+        // A deadline may be long past when the machine names it, which is no pause.
+        let wake_at = wake_at.fold(pulse, Timestamp::min).max(now);
+        let event = self.event_before(wake_at).await;
+        self.snapshot_tx.send_if_modified(|snapshot| {
+            snapshot.pauses.record(wake_at, self.clock.now());
+            false
+        });
+        event
+    }
+
+    async fn event_before(&mut self, wake_at: Timestamp) -> Option<Event> {
         let listens_to = self.machine.listens_to().cloned();
         tokio::select! {
             // The order matters: an answer that has arrived together with the deadline counts.
@@ -421,6 +433,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
     /// Passes an event to the machine, and carries out what it wants, also of the address. It also gets the
     /// results of calls that need no request.
     fn step(&mut self, now: Timestamp, event: Event) -> Effect {
+        self.machine.note_fence(self.fence_works());
         let actions = self.machine.step(now, event);
         let mut is_quiet = actions
             .iter()
@@ -458,6 +471,11 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             true => Effect::OnlyDatagrams,
             false => Effect::More,
         }
+    }
+
+    fn fence_works(&self) -> bool {
+        let snapshot = self.snapshot_tx.borrow();
+        snapshot.about.obstacles.no_fence.borrow().is_none()
     }
 
     fn listen_for_claims(&mut self) {

@@ -14,6 +14,7 @@ mod metrics;
 pub(crate) mod mistakes;
 pub mod overview;
 mod page;
+mod pauses;
 pub mod problems;
 mod readiness;
 pub(crate) mod reported;

@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 use vip_core::election::candidate::{DEMOTION, is_demoted};
 use vip_core::election::status::Ending;
+use vip_core::internal::{FIRST_REST, LONGEST_REST};
 use vip_store::connection::Connection;
 
 use super::spread::{CALL_TIMEOUT, PACE};
@@ -49,7 +50,31 @@ pub(super) async fn run(
 
 /// When to ask for each group in which this host outranks the leader.
 #[derive(Default)]
-struct Claims(BTreeMap<String, Instant>);
+struct Claims {
+    due_at: BTreeMap<String, Instant>,
+    rests: BTreeMap<String, Rest>,
+}
+
+/// The time in which a host does not ask, because its lease has run out. Whatever has paused it may do so again, and each
+/// move ends the connections of all clients.
+struct Rest {
+    expired_leases: u32,
+    length: Duration,
+    until: Instant,
+}
+
+impl Rest {
+    /// Returns the rest after the lease has run out once more. It doubles, unless the last one is long over.
+    fn after(last: Option<&Self>, now: Instant, expired_leases: u32) -> Self {
+        let last = last.filter(|last| now < last.until + LONGEST_REST);
+        let length = last.map_or(FIRST_REST, |last| (last.length * 2).min(LONGEST_REST));
+        Self {
+            expired_leases,
+            length,
+            until: now + length,
+        }
+    }
+}
 
 impl Claims {
     /// Returns the groups to ask for now. One look is never enough, so that whoever has moved a group sees it arrive.
@@ -59,8 +84,11 @@ impl Claims {
         after: Duration,
         groups: &'a [Snapshot],
     ) -> Vec<&'a Snapshot> {
-        let (known, mut due) = (std::mem::take(&mut self.0), Vec::new());
-        for group in groups.iter().filter(|group| outranks_leader(group)) {
+        let (known, mut due) = (std::mem::take(&mut self.due_at), Vec::new());
+        for group in groups {
+            if self.rests(now, group) || !outranks_leader(group) {
+                continue;
+            }
             let at = match known.get(&group.about.group) {
                 None => now + after,
                 Some(at) if now < *at => *at,
@@ -71,9 +99,19 @@ impl Claims {
                     now + PACE
                 }
             };
-            self.0.insert(group.about.group.clone(), at);
+            self.due_at.insert(group.about.group.clone(), at);
         }
         due
+    }
+
+    fn rests(&mut self, now: Instant, group: &Snapshot) -> bool {
+        let last = self.rests.get(&group.about.group);
+        if last.map_or(0, |last| last.expired_leases) == group.expired_leases {
+            return last.is_some_and(|last| now < last.until);
+        }
+        let rest = Rest::after(last, now, group.expired_leases);
+        self.rests.insert(group.about.group.clone(), rest);
+        true
     }
 }
 
@@ -144,6 +182,18 @@ mod tests {
             !claims.due(now, Duration::from_secs(5), &groups).is_empty()
         });
         assert_eq!(Vec::from_iter(asked), [9, 19]);
+    }
+
+    #[test]
+    fn each_lease_that_runs_out_puts_the_request_off_for_longer() {
+        let (start, mut claims, mut groups) =
+            (Instant::now(), Claims::default(), [led_by_other(0, -1)]);
+        let waits = [0_u64, 100, 200, 1000].map(|expired_at| {
+            groups[0].expired_leases += 1;
+            let at = |wait: u64| start + Duration::from_secs(expired_at + wait);
+            (0..100).find(|wait| !claims.due(at(*wait), Duration::ZERO, &groups).is_empty())
+        });
+        assert_eq!(waits, [11, 21, 41, 11].map(Some));
     }
 
     #[test]

@@ -91,7 +91,13 @@ pub(crate) async fn run(machine: Machine, world: Environment) {
     while driver.turn(event) != Position::Stopped {
         tokio::task::consume_budget().await;
         event = loop {
-            if let Some(event) = driver.next_event().await {
+            let wake_at = driver.wake_at();
+            let event = driver.next_event(wake_at).await;
+            driver.world.snapshot_tx.send_if_modified(|snapshot| {
+                snapshot.pauses.record(wake_at, driver.world.clock.now());
+                false
+            });
+            if let Some(event) = event {
                 break event;
             }
         };
@@ -99,8 +105,15 @@ pub(crate) async fn run(machine: Machine, world: Environment) {
 }
 
 impl Driver {
+    fn wake_at(&self) -> Timestamp {
+        let now = self.world.clock.now();
+        let deadline = self.machine.deadline(now);
+        let at = deadline.map_or(self.greet_at, |at| at.min(self.greet_at));
+        at.max(now)
+    }
+
     /// Returns `None` for a datagram that means nothing to the machine.
-    async fn next_event(&mut self) -> Option<Event> {
+    async fn next_event(&mut self, wake_at: Timestamp) -> Option<Event> {
         let Self {
             machine,
             world,
@@ -108,10 +121,6 @@ impl Driver {
             requests,
             ..
         } = self;
-        let now = world.clock.now();
-        let wake_at = machine
-            .deadline(now)
-            .map_or(self.greet_at, |at| at.min(self.greet_at));
         let mut buffer = [0; list::LONGEST + 1];
         let receiving = async {
             match &world.peers {

@@ -23,12 +23,13 @@ use vip_core::election::lock::LockState;
 use vip_core::election::machine::Event;
 use vip_core::election::pacing::Pacing;
 use vip_core::election::session::SessionId;
-use vip_core::election::status::{Occupant, Phase, Status, VoterSupport};
+use vip_core::election::status::{Ending, Occupant, Phase, Status, VoterSupport};
 use vip_core::election::target::{Blocker, VipReport};
 use vip_core::election::time::Timestamp;
 use vip_core::follow::Seen;
 
 pub(crate) use self::follow::Following;
+use super::pauses::Pauses;
 #[doc(hidden)]
 pub use crate::compat::renamed::status_snapshot::*;
 use crate::config::Vip;
@@ -103,6 +104,10 @@ pub struct Snapshot {
     pub loop_ran_at: Timestamp,
     /// The longest time that the loop waits.
     pub loop_interval: Duration,
+    /// How late that loop has been.
+    pub(crate) pauses: Pauses,
+    /// How often a lease of this host has run out.
+    pub(crate) expired_leases: u32,
     /// What the health checks say. The status hides that while this host is drained, or cannot read whether it is.
     pub(crate) passes_checks: bool,
     /// The highest term that this host has had. A later term is always higher.
@@ -169,6 +174,8 @@ impl Snapshot {
             counters: Counters::default(),
             loop_ran_at: now,
             loop_interval: MAX_LOOP_INTERVAL,
+            pauses: Pauses::default(),
+            expired_leases: 0,
             passes_checks: false,
             highest_term: 0,
             on_voters_since: at,
@@ -331,6 +338,9 @@ impl Snapshot {
         self.counters.overwrites += overwrites;
         let mut news = said.is_news || differ(&before, &self.status);
         if role != self.role {
+            let has_expired =
+                self.role == Role::Leader && self.status.ending == Some(Ending::LeaseExpired);
+            self.expired_leases = self.expired_leases.wrapping_add(has_expired.into());
             self.change(at, role, change::why(&before, &self.status));
         }
         if self.stands_on_voters() && !stands_on_voters(&before) {

@@ -108,6 +108,19 @@ fn pause_and_death(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Er
     assert!(!cluster.has_lost_an_address(start..Instant::now())?);
     assert_eq!(clients.contacts(), contacts, "a connection has ended");
 
+    let file = cluster.host(&leader)?.directory().join("vip-manager.yml");
+    let mut doctor = cluster.host(&leader)?.command(DAEMON);
+    let said = doctor
+        .args(["doctor", "--manage-vip", "--config"])
+        .arg(file)
+        .output()?
+        .stdout;
+    let said = String::from_utf8_lossy(&said);
+    assert!(
+        said.contains("write lock-delay: "),
+        "the pause is too long for the default: {said}"
+    );
+
     until_direct(cluster)?;
     let died = Instant::now();
     cluster.crash(&leader)?;

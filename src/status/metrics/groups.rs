@@ -54,6 +54,14 @@ fn election(page: &mut Page, groups: &[Snapshot], rows: &[Row<'_>], now: Timesta
     for group in groups {
         page.sample(name, [of(group)], group.whole_lease().as_secs_f64());
     }
+    let name = "vip_elector_longest_pause_seconds";
+    page.gauge(
+        name,
+        "The longest time for which the daemon has not run when it had to, in the last 24 to 48 hours.",
+    );
+    for group in groups {
+        page.sample(name, [of(group)], group.pauses.longest().as_secs_f64());
+    }
     let name = "vip_elector_term";
     page.gauge(
         name,

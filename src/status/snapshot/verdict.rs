@@ -140,6 +140,7 @@ impl Snapshot {
         let mut reasons = verdict::of_host(&daemon);
         let mut report = daemon.host_report?;
         (report.server_faults, report.passes_checks) = (None, false);
+        report.longest_pause_ms = None;
         // The leader hears from all standbys whether its address answers, and alone says that it is down. A silent store is over
         // once this is written.
         reasons.retain(|reason| {
@@ -239,6 +240,9 @@ impl Snapshot {
                         network.answered_by == Answerer::Host
                     }),
             passes_checks: self.passes_checks && report.healthy != Some(true),
+            longest_pause_ms: u64::try_from(self.pauses.longest().as_millis())
+                .ok()
+                .filter(|ms| *ms > 0),
             network,
         });
         report

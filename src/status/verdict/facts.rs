@@ -91,6 +91,9 @@ pub struct HostReport {
     /// Whether its checks pass although it does not count as healthy, because it is or may be drained. Nor is that kept.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) passes_checks: bool,
+    /// The daemon's longest recent pause, if it has had one. Nor is that kept.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) longest_pause_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) network: Option<NetworkReport>,
 }
