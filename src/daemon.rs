@@ -52,7 +52,7 @@ use self::host::HostLocks;
 pub(crate) use self::host::claimed_by;
 use self::peer_network::PeerNetwork;
 use self::plan::Scale;
-pub(crate) use self::plan::terms;
+pub(crate) use self::plan::{direct_terms, terms};
 pub use self::reload::Reread;
 use self::reservations::AddressReservations;
 use self::services::Services;

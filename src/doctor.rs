@@ -21,6 +21,7 @@ pub mod host;
 mod machine;
 mod open_store;
 mod owner;
+mod pauses;
 mod repeats;
 pub mod report;
 mod service;
@@ -30,6 +31,7 @@ mod witness;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, SystemTime};
 
@@ -44,10 +46,10 @@ use self::report::{Findings, Report};
 use crate::cli::style::Style;
 #[doc(hidden)]
 pub use crate::compat::doctor_group as group;
-use crate::config::{Config, FenceNeed, ProbeTarget, Problems};
+use crate::config::{Config, FenceNeed, Group, ProbeTarget, Problems};
 use crate::daemon::certificates::Reach;
 use crate::daemon::store::{self, AccessError, AdminClient};
-use crate::daemon::{OpenFiles, checks, terms};
+use crate::daemon::{OpenFiles, checks, direct_terms, terms};
 use crate::follow::Source;
 use crate::operate::{self, CommandContext, Consent};
 use crate::private_etcd::Look;
@@ -176,12 +178,13 @@ pub(crate) fn run_with(
         .map_err(Error::Runtime)?;
     let groups = config.groups.iter();
     let ttls: BTreeSet<_> = groups.clone().map(|group| group.session.ttl).collect();
-    let strictest = groups
-        .map(|group| terms(config, group))
-        .min_by_key(LeaseTerms::longest_answer);
+    let terms_of = |group: &Arc<Group>| expected_terms(config, group, facts.host.takeover.as_ref());
+    let strictest = groups.map(terms_of).min_by_key(speed::longest_answer);
+    let shortest_terms = config.groups.iter().map(|group| terms_of(group).direct());
+    let shortest_terms = shortest_terms.min_by_key(LeaseTerms::lock_delay);
     let wanted = Wanted {
         ttls: ttls.into_iter().collect(),
-        longest_answer: strictest.map_or(Duration::MAX, |terms| terms.longest_answer()),
+        longest_answer: strictest.map_or(Duration::MAX, |terms| speed::longest_answer(&terms)),
     };
     let mut shared = Findings::of(None);
     judge_configuration(config, mistakes, &mut shared);
@@ -194,6 +197,13 @@ pub(crate) fn run_with(
     }
     if let Some((took, terms)) = facts.proof_took.zip(strictest) {
         speed::judge(config.store.name(), took, terms, &mut shared);
+    }
+    // The groups of a process pause together.
+    if let Some((daemon, terms)) = daemon.zip(shortest_terms)
+        && terms.is_managed()
+        && !config.address_options.is_witness
+    {
+        pauses::judge(daemon, terms, &mut shared);
     }
     judge_endpoints(config, &mut shared);
     health::judge(&health, &mut shared);
@@ -394,6 +404,17 @@ fn see_that_names_can_be_looked_up(config: &Config) -> Result<(), Error> {
         let _ = thread.join();
     }
     Ok(())
+}
+
+/// Returns the terms that a daemon on this host has for a group.
+fn expected_terms(config: &Config, group: &Group, takeover: Option<&host::Takeover>) -> LeaseTerms {
+    match takeover {
+        // Most kernels have a fence, also where this user may not look.
+        Some(host::Takeover::Quick | host::Takeover::Forbidden) if config.vouches() => {
+            direct_terms(group)
+        }
+        Some(_) | None => terms(config, group),
+    }
 }
 
 fn judge_configuration(config: &Config, mistakes: Option<&Problems>, findings: &mut Findings) {

@@ -54,6 +54,11 @@ const DEFAULT_PREEMPT_DELAY: Duration = Duration::from_secs(60);
 pub(super) const MAX_PREEMPT_DELAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 impl Session {
+    /// Returns the lock-delay without a direct list, on a host that can write one. The chosen delay is only that list's.
+    pub(crate) fn long_lock_delay(&self) -> Duration {
+        self.lock_delay.max(LOCK_DELAY_MANAGED)
+    }
+
     /// Returns the lock-delay as one would write it: the chosen one, or the default.
     pub(super) fn shown_lock_delay(&self) -> Duration {
         match self.chose_lock_delay || self.lock_delay == LOCK_DELAY_MANAGED {

@@ -100,7 +100,7 @@ impl GroupPlan {
             key: group.trigger_key.clone(),
             value: group.trigger_value.clone(),
             ttl: group.session.ttl,
-            lock_delay: group.session.lock_delay,
+            lock_delay: self.terms.lock_delay(),
             session_lock_delay: self.terms.session_lock_delay(),
             check_id: self.bound_check.clone(),
             priority: group.priority,
@@ -129,9 +129,7 @@ impl GroupPlan {
         ) {
             (false, _) => usual,
             (true, false) => usual.with_fence(),
-            (true, true) => usual
-                .with_fence()
-                .with_direct_lock_delay(group.session.direct_lock_delay),
+            (true, true) => direct_terms(&group),
         };
         let is_bound = config.check_mode == CheckMode::Session;
         let bound_check = group.session.check_id.clone().filter(|_| is_bound);
@@ -220,6 +218,14 @@ pub(crate) fn terms(config: &Config, group: &Group) -> LeaseTerms {
     }
 }
 
+/// Returns the terms of a group on a host that can write direct lists.
+pub(crate) fn direct_terms(group: &Group) -> LeaseTerms {
+    let session = &group.session;
+    LeaseTerms::managed(session.long_lock_delay(), session.ttl)
+        .with_fence()
+        .with_direct_lock_delay(session.direct_lock_delay)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -275,6 +281,36 @@ mod tests {
             options.map(need),
             [Optional, Required, Advised, Advised, Optional]
         );
+    }
+
+    #[test]
+    fn a_chosen_lock_delay_is_only_that_of_the_direct_list_where_there_can_be_one() {
+        for (options, has_fence, expected) in [
+            ("lock-delay: 2s", true, (3000, 2000)),
+            ("lock-delay: 1s", true, (3000, 1000)),
+            ("lock-delay: 2s", false, (2000, 2000)),
+            ("lock-delay: 2s, peer-interval: 1s", true, (2000, 2000)),
+            ("lock-delay: 2400ms", true, (2400, 2400)),
+        ] {
+            let config = &config_with(&format!(
+                "ip: 10.77.0.100, netmask: 24, vip-elector: {{{options}}}"
+            ));
+            let machine = Some(MachineId(1));
+            let host = Host {
+                config,
+                machine,
+                has_fence,
+            };
+            let plan = GroupPlan::new(host, &Scale::of(config, &config.groups), &config.groups[0]);
+            let published = plan.binding_settings(watch::channel(None).1).lock_delay;
+            assert_eq!(published, plan.terms.lock_delay());
+            let direct = plan.terms.direct().lock_delay();
+            assert_eq!(
+                (published.as_millis(), direct.as_millis()),
+                expected,
+                "{options}"
+            );
+        }
     }
 
     #[test]

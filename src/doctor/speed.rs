@@ -3,12 +3,18 @@
 use std::time::Duration;
 
 use vip_core::election::lease::{LeaseTerms, MAX_LOCK_DELAY};
+use vip_core::internal::longest_fenced_answer;
 
 use super::report::Findings;
 use crate::config::duration::Go;
 
 /// How long a daemon waits for most answers, whatever its lock-delay is.
 const LONGEST_CALL: Duration = Duration::from_secs(2);
+
+/// Returns how long a proof may take. Behind a fence, a new leader's lease has to last for two answers in a row.
+pub(super) fn longest_answer(terms: &LeaseTerms) -> Duration {
+    terms.longest_answer().max(longest_fenced_answer(terms) / 2)
+}
 
 /// Adds the finding about a store whose proof `took` so long. As for an endpoint, half of the allowed time is worth a warning.
 pub(super) fn judge(
@@ -17,7 +23,7 @@ pub(super) fn judge(
     terms: LeaseTerms,
     findings: &mut Findings,
 ) {
-    let (allowed, ms) = (terms.longest_answer(), took.as_millis());
+    let (allowed, ms) = (longest_answer(&terms), took.as_millis());
     if took >= LONGEST_CALL {
         return findings.problem(
             store,
@@ -84,6 +90,7 @@ mod tests {
                 Level::Warning,
                 "set --lock-delay=5s on",
             ),
+            (600, managed(3, 10).with_fence(), Level::Ok, ""),
             (1200, managed(5, 10), Level::Ok, ""),
             (
                 1900,

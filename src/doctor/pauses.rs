@@ -1,0 +1,91 @@
+//! Pure: judges whether the lock-delay bears the pauses that this host's daemon has had, and finds the value that would.
+
+use std::time::Duration;
+
+use vip_core::election::lease::{LONGEST_DIRECT_LOCK_DELAY, LeaseTerms, MAX_LOCK_DELAY};
+
+use super::report::Findings;
+use crate::config::duration::Go;
+use crate::status::GroupReport;
+
+/// How much of the lock-delay should be left. The lease is shorter than that, and a pause may have begun before it is measured.
+const RESERVE: Duration = Duration::from_millis(500);
+
+/// Adds the finding about a daemon that may hold an address. `terms` are those of its shortest lease.
+pub(super) fn judge(daemon: &GroupReport, terms: LeaseTerms, findings: &mut Findings) {
+    let report = daemon.host_report.as_ref();
+    if let Some(ms) = report.and_then(|report| report.longest_pause_ms) {
+        judge_pause(Duration::from_millis(ms), terms, findings);
+    }
+}
+
+fn judge_pause(pause: Duration, terms: LeaseTerms, findings: &mut Findings) {
+    let (ms, delay) = (pause.as_millis(), terms.lock_delay());
+    let what = format!("the daemon's longest pause of the last day or two took {ms} ms");
+    if pause + RESERVE.min(delay / 2) <= delay {
+        return findings.ok(
+            "pauses",
+            format!("{what}, which a lock-delay of {} bears", Go(delay)),
+        );
+    }
+    let cause = "find out what pauses this machine, such as a snapshot, a backup or swapping";
+    let fitting =
+        Duration::from_secs((pause + RESERVE).as_secs() + 1).max(LONGEST_DIRECT_LOCK_DELAY);
+    let remedy = match (fitting > MAX_LOCK_DELAY, fitting > terms.ttl()) {
+        (true, _) => cause.to_owned(),
+        (false, needs_ttl) => format!(
+            "write lock-delay: {}{} below vip-elector: on all hosts, with which a failover takes longer; or {cause}",
+            Go(fitting),
+            match needs_ttl {
+                true => format!(" and ttl: {}", Go(fitting)),
+                false => String::new(),
+            }
+        ),
+    };
+    findings.warning(
+        "pauses",
+        format!(
+            "{what}; a leader loses the address in a pause of nearly its lock-delay, which is {}",
+            Go(delay)
+        ),
+        remedy,
+    );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::doctor::finding::Level;
+
+    #[test]
+    fn the_remedy_names_a_lock_delay_with_which_there_is_no_warning() {
+        let ms = Duration::from_millis;
+        for (pause, delay, level, remedy) in [
+            (400, 850, Level::Ok, ""),
+            (450, 850, Level::Warning, "write lock-delay: 2s below"),
+            (1490, 850, Level::Warning, "write lock-delay: 2s below"),
+            (1490, 2000, Level::Ok, ""),
+            (1600, 2000, Level::Warning, "write lock-delay: 3s below"),
+            (
+                11_000,
+                2000,
+                Level::Warning,
+                "write lock-delay: 12s and ttl: 12s",
+            ),
+            (90_000, 2000, Level::Warning, "find out"),
+        ] {
+            let mut findings = Findings::default();
+            judge_pause(
+                ms(pause),
+                LeaseTerms::managed(ms(delay), ms(10_000)),
+                &mut findings,
+            );
+            let found = &findings.done()[0];
+            let said = found.remedy.as_deref().unwrap_or_default();
+            assert!(
+                found.level == level && said.starts_with(remedy),
+                "{found:?}"
+            );
+        }
+    }
+}
