@@ -71,6 +71,9 @@ pub(crate) struct Init {
     /// The name of the virtual IP's file and service [default: vip]
     #[arg(long)]
     pub(crate) name: Option<String>,
+    /// About how long a dead host costs, and a pause may last; the same for all addresses [default: 2s]
+    #[arg(long, value_name = "TIME", conflicts_with = "update")]
+    pub(crate) lock_delay: Option<String>,
     /// The folder ca of an earlier init: renew its certificates, add an --ip, or change a machine's address
     #[arg(long, value_name = "DIR")]
     pub(crate) update: Option<PathBuf>,

@@ -9,9 +9,10 @@ use super::certificates::Holder;
 use super::group::Group;
 use super::site::JoinFile;
 use super::{files, fitness, keepalived, system};
-use crate::config::Vip;
+use crate::config::{FenceNeed, Vip};
 use crate::health::script;
 use crate::operate;
+use crate::vip::fence;
 
 pub(super) const KEEPALIVED_CONF: &str = "/etc/keepalived/keepalived.conf";
 
@@ -178,6 +179,18 @@ pub(super) fn installation(join: &JoinFile, new: &[(usize, Group)]) -> Vec<Strin
         }
     }
     problems
+}
+
+/// Warns of a lock-delay that is less safe than the default on this machine, because its kernel has no fence.
+pub(super) fn kernel(join: &JoinFile, new: &[(usize, Group)]) -> Option<String> {
+    let configs = new.iter().flat_map(|(_, group)| files::load(join, group));
+    let need = configs.map(|config| FenceNeed::of(&config)).max()?;
+    let why = (need > FenceNeed::Optional).then(fence::check)??.err()?;
+    Some(format!(
+        "warning: this host cannot mute an address ({why}), and needs that for a lock-delay below 2.5s: if its daemon is \
+         killed, two hosts may answer for a moment. See whether `modprobe nf_tables` works, use another kernel, or take \
+         lock-delay and the two lines below it out of the files in /etc/vip-elector on all machines"
+    ))
 }
 
 /// Says which lines keep a group's check from failing.

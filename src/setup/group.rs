@@ -6,6 +6,17 @@ use serde_json::Value;
 /// Keys of a configuration file with their values, in the order in which they are written.
 pub(super) type Keys = Vec<(String, Value)>;
 
+/// The times of a new site. With that lock-delay, fewer heartbeats and renewals do.
+pub(super) const PATIENT: [(&str, &str); 3] = [
+    ("lock-delay", "2s"),
+    ("peer-interval", "150ms"),
+    ("liveness-ttl", "4s"),
+];
+
+/// What that lock-delay buys.
+pub(super) const PATIENT_MEANS: &str =
+    "a pause of up to 1.5 s, as for a snapshot, moves nothing, and a dead host costs 2 s";
+
 /// The addresses that move together. One file and one service run them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Group {
@@ -46,6 +57,11 @@ impl Group {
         let own = own.iter().map(|(key, value)| (*key, value));
         let options = self.options.iter().map(|(key, value)| (&**key, value));
         for (key, value) in own.chain(options) {
+            if (key, value.as_str()) == (PATIENT[0].0, Some(PATIENT[0].1)) {
+                text += &format!(
+                    "  # With these three times, {PATIENT_MEANS}.\n  # Without them, it is 0.7 s and 0.9 s. Keep them the same on all machines.\n"
+                );
+            }
             text += &format!("  {}", line(key, value));
         }
         text

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::group::Group;
+use super::group::{Group, Keys, PATIENT};
 use super::keepalived::{self, Difference, Import};
 use super::site::Site;
 use crate::cli::setup::Init;
@@ -23,7 +23,9 @@ pub(super) fn add(
     }
     let mut lists = imported(flags, &hosts, &mut warnings, &mut problems);
     lists.extend(typed(flags, &mut problems).map(|group| vec![group]));
+    let times = times(site, flags);
     for group in lists.iter_mut().flatten() {
+        group.options.extend(times.iter().cloned());
         group.name = flags.name.as_ref().unwrap_or(&group.name).clone();
         group.interface = flags.interface.clone().or_else(|| group.interface.take());
         for (option, value) in flags.health() {
@@ -56,6 +58,24 @@ pub(super) fn add(
         }
     }
     (warnings, problems)
+}
+
+/// Returns the times of a new group. All hosts must agree on them, so an update repeats those of the site's first group.
+fn times(site: &Site, flags: &Init) -> Keys {
+    if flags.update.is_some() {
+        let first = site.all().flat_map(|machine| &machine.groups).next();
+        let options = first.into_iter().flat_map(|group| &group.options);
+        return options.filter(|(key, _)| is_time(key)).cloned().collect();
+    }
+    let pair = |(key, value): (&str, &str)| (key.to_owned(), value.into());
+    match flags.lock_delay.as_deref() {
+        Some(chosen) if chosen != PATIENT[0].1 => vec![pair((PATIENT[0].0, chosen))],
+        Some(_) | None => PATIENT.map(pair).into(),
+    }
+}
+
+fn is_time(option: &str) -> bool {
+    PATIENT.iter().any(|(key, _)| *key == option)
 }
 
 /// Returns the groups of each host.
@@ -146,6 +166,6 @@ fn for_witness(group: &Group) -> Group {
     };
     group
         .options
-        .retain(|(key, _)| ["addresses", "lock-delay"].contains(&key.as_str()));
+        .retain(|(key, _)| key == "addresses" || is_time(key));
     group
 }

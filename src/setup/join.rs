@@ -25,7 +25,7 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
     if let Some(root) = &flags.output {
         let (all, problems) = prepare(&join, flags, |_| true).await?;
         refuse(&problems)?;
-        warn_of(&all);
+        warn_of(&join, &all);
         return write_below(root, &join, &all);
     }
     let etcd = Etcd::new(&join)?;
@@ -52,7 +52,7 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
             .context("nothing has changed")?;
     }
 
-    warn_of(&new);
+    warn_of(&join, &new);
     services.name_those_left_off();
     services.note().map_err(try_again)?;
     install(&join, &new).map_err(try_again)?;
@@ -83,7 +83,10 @@ async fn prepare(
     Ok((new, problems))
 }
 
-fn warn_of(groups: &[(usize, Group)]) {
+fn warn_of(join: &JoinFile, groups: &[(usize, Group)]) {
+    if let Some(warning) = checks::kernel(join, groups) {
+        say(warning);
+    }
     for (_, group) in groups {
         for warning in &group.warnings {
             say(format!("warning: {}", vip_store::text::printable(warning)));

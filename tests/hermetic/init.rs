@@ -149,6 +149,44 @@ fn only_the_files_that_an_older_version_would_misread_get_a_new_format() {
 }
 
 #[test]
+fn a_new_site_is_patient_and_an_update_keeps_its_times() {
+    let patient = json!([
+        ["lock-delay", "2s"],
+        ["peer-interval", "150ms"],
+        ["liveness-ttl", "4s"]
+    ]);
+    for (flag, is_released, expected) in [
+        ("", false, patient),
+        (" --lock-delay 5s", false, json!([["lock-delay", "5s"]])),
+        ("", true, json!([])),
+    ] {
+        let folder = tempfile::tempdir().unwrap();
+        run(folder.path(), &format!("{THREE}{flag}")).unwrap();
+        if is_released {
+            let path = folder.path().join("ca/site.json");
+            let mut site = read_json(&path);
+            for machine in site["machines"].as_array_mut().unwrap() {
+                machine["groups"][0]["options"] = json!([]);
+            }
+            fs::write(path, site.to_string()).unwrap();
+        }
+        let update =
+            "init --update ca --output api --name api --ip 192.0.2.20/24 --add-host lb3=192.0.2.14";
+        assert!(run(folder.path(), &format!("{update} --lock-delay 1s")).is_err());
+        run(folder.path(), update).unwrap();
+        for machine in ["lb1", "lb2", "lb3", "arb"] {
+            let file = read_json(&folder.path().join(format!("api/{machine}.join")));
+            for group in [0, 1] {
+                assert_eq!(
+                    file["machine"]["groups"][group]["options"], expected,
+                    "{machine}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
 fn new_certificates_are_valid_in_1970() {
     let folder = tempfile::tempdir().unwrap();
     run(folder.path(), THREE).unwrap();

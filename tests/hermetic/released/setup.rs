@@ -41,7 +41,11 @@ fn init_writes_the_same_files() {
                 r#"["preempt",true],["preempt-delay","#,
                 r#"["reclaim-after","#,
             );
-            assert_same(&json(&folder.join(name)), then.parse().unwrap(), random);
+            assert_same(
+                &without_times(&folder.join(name)),
+                then.parse().unwrap(),
+                random,
+            );
         }
     }
 }
@@ -112,7 +116,7 @@ fn init_writes_the_same_import_and_the_same_further_host() {
     .unwrap();
     let assert_file = |output: &str, name: &str, random: &[&str]| {
         assert_same(
-            &json(&folder.join(output).join(name)),
+            &without_times(&folder.join(output).join(name)),
             V0_5.json(&format!("setup/{name}")),
             random,
         );
@@ -208,6 +212,15 @@ fn valid_today(ca: &X509, key: &str) -> String {
 
 fn certificate(pem: &Value) -> X509 {
     X509::from_pem(pem.as_str().unwrap().as_bytes()).unwrap()
+}
+
+/// Reads a file of a new site, less the times that the releases did not choose. An older site gets none.
+fn without_times(path: &Path) -> Value {
+    let times = r#"["lock-delay","2s"],["peer-interval","150ms"],["liveness-ttl","4s"]"#;
+    let text = json(path).to_string();
+    assert!(text.contains(times), "{text}");
+    let text = text.replace(&format!(",{times}"), "").replace(times, "");
+    text.parse().unwrap()
 }
 
 fn json(path: &Path) -> Value {
