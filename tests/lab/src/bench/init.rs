@@ -33,7 +33,8 @@ const STAGGER: Duration = Duration::from_secs(2);
 
 const NOTES: &str = "\
 Two holders: how long two living hosts had the address, even one that no client reaches, in the worst run.
-etcd: the peak of resident memory, of the largest member. keepalived advertises every second, keepalived-fast every 100 ms.";
+etcd: the peak of resident memory, of the largest member.
+vip-elector has the times of a new site, vip-elector-unset no lock-delay. keepalived advertises every second, keepalived-fast every 100 ms.";
 
 /// Plays the rows, or watches at rest. Returns whether everything was measured, and vip-elector has passed.
 pub(super) fn run(
@@ -97,10 +98,12 @@ fn contenders(
         }
         (named, _) => named,
     };
-    stacks
-        .iter()
-        .map(|stack| Contender::of(*stack, programs))
-        .collect()
+    let each = stacks.iter().map(|stack| Contender::of(*stack, programs));
+    Ok(Vec::from_iter(
+        each.collect::<anyhow::Result<Vec<_>>>()?
+            .into_iter()
+            .flatten(),
+    ))
 }
 
 /// Gives each run a new site, so that an error spoils no other. Returns the table, and whether all have passed.

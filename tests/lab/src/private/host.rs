@@ -1,10 +1,10 @@
 //! Applier: one machine of a site: its files, its programs and its power.
 
-use std::fs;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
+use std::{fs, io};
 
 use anyhow::{Context, ensure};
 use nix::sys::signal::Signal;
@@ -244,10 +244,58 @@ impl Host {
     }
 
     /// Adds an option to the section `vip-elector`, with which the file of `join` ends.
-    pub(super) fn configure(&self, option: &str, value: &str) -> anyhow::Result<()> {
+    pub(crate) fn configure(&self, option: &str, value: &str) -> anyhow::Result<()> {
         let file = self.root.join(CONFIGURATION);
         let text = fs::read_to_string(&file)?;
         Ok(fs::write(file, format!("{text}  {option}: {value}\n"))?)
+    }
+
+    /// Removes these options from the file of `join`.
+    pub(crate) fn unconfigure(&self, options: &[&str]) -> anyhow::Result<()> {
+        let file = self.root.join(CONFIGURATION);
+        let text = fs::read_to_string(&file)?;
+        let is_kept = |line: &&str| !options.iter().any(|it| line.trim_start().starts_with(it));
+        let kept = String::from_iter(text.split_inclusive('\n').filter(is_kept));
+        Ok(fs::write(file, kept)?)
+    }
+
+    /// Sends a signal to its daemon.
+    pub(crate) fn signal_daemon(&self, signal: Signal) -> io::Result<()> {
+        self.daemon.iter().try_for_each(|it| it.signal(signal))
+    }
+
+    /// Sends a signal to all its programs.
+    pub(crate) fn signal(&self, signal: Signal) -> io::Result<()> {
+        self.signal_daemon(signal)?;
+        self.etcd.iter().try_for_each(|it| it.signal(signal))
+    }
+
+    /// Lets each flush of its etcd wait, until the returned process is dropped.
+    pub(crate) fn delay_flushes(&self, milliseconds: u32, logs: &Path) -> anyhow::Result<Process> {
+        let etcd = self.etcd_id().context("its etcd does not run")?;
+        let mut strace = Command::new("strace");
+        strace
+            .args([
+                "-fqq",
+                "-e",
+                "signal=none",
+                "-e",
+                "trace=fdatasync,fsync",
+                "-e",
+            ])
+            .arg(format!(
+                "inject=fdatasync,fsync:delay_enter={milliseconds}000"
+            ))
+            .args(["-p", &etcd.to_string()]);
+        self.start(strace, logs, "strace")
+    }
+
+    /// Returns the processor time that its daemon and its etcd have each used, in seconds.
+    pub(crate) fn processor_seconds(&self) -> [f64; 2] {
+        [&self.daemon, &self.etcd].map(|process| {
+            let usage = process.as_ref().map(|it| vip_lab::usage::usage(&[it.id()]));
+            usage.and_then(Result::ok).map_or(0.0, |it| it.own_seconds)
+        })
     }
 
     /// Returns an operator's command on this machine. It is ended if it hangs.

@@ -1,6 +1,7 @@
 //! Applier: the networks of a site, and the filters in its switches and machines.
 
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 use anyhow::Context;
 use vip_lab::cluster::VIP;
@@ -61,6 +62,19 @@ impl Network {
                 );
             }
         }
+        nft(self.switch.namespace(), &rules).map(drop)
+    }
+
+    /// Lets the switch pass nothing from or to these machines, from now on and for so long. They keep their carrier.
+    pub(crate) fn silence(&self, machines: &[&str], time: Duration) -> anyhow::Result<()> {
+        let element = |machine| format!("\"to-{machine}\" timeout {}ms", time.as_millis());
+        let elements = Vec::from_iter(machines.iter().map(element)).join(", ");
+        let rules = format!(
+            "add table bridge lab; add set bridge lab silent {{ type ifname; flags timeout; }}; \
+             add chain bridge lab silence {{ type filter hook forward priority 0; }}; \
+             add rule bridge lab silence iifname @silent drop; add rule bridge lab silence oifname @silent drop; \
+             add element bridge lab silent {{ {elements} }}"
+        );
         nft(self.switch.namespace(), &rules).map(drop)
     }
 

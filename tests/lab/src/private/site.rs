@@ -30,6 +30,8 @@ const SETTLE_LIMIT: Duration = Duration::from_secs(60);
 /// The pause between two looks. Each starts programs, which take the processor from other sites.
 const POLL_PAUSE: Duration = Duration::from_millis(500);
 
+type Edit<'a> = &'a dyn Fn(&[Host]) -> anyhow::Result<()>;
+
 /// Two hosts, and with vip-elector a witness.
 pub(crate) struct Site {
     pub(crate) hosts: Vec<Host>,
@@ -54,15 +56,15 @@ impl Site {
         disk: &Path,
         logs: &Path,
     ) -> anyhow::Result<Self> {
-        Self::start_with(suffix, software, layout, &[], disk, logs)
+        Self::start_with(suffix, software, layout, (&[], &|_| Ok(())), disk, logs)
     }
 
-    /// Does the same, with more flags for `init`.
+    /// Does the same, with more flags for `init`, and an edit of what `join` has written on the machines.
     pub(crate) fn start_with(
         suffix: &str,
         software: &Software,
         layout: Layout,
-        flags: &[String],
+        (flags, edit): (&[String], Edit<'_>),
         disk: &Path,
         logs: &Path,
     ) -> anyhow::Result<Self> {
@@ -88,6 +90,7 @@ impl Site {
                 flags,
                 &files.path().join("init"),
             )?;
+            edit(&hosts)?;
         }
         let gateway = || add_gateway(&format!("gateway{suffix}"), &networks[0]);
         let gateway = layout.has_gateway.then(gateway).transpose()?;

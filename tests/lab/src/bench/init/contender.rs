@@ -12,27 +12,40 @@ use super::row::Row;
 use crate::bench::keepalived::{Adverts, Instance};
 use crate::bench::script;
 use crate::bench::stack::{Programs, Stack};
-use crate::private::{Layout, Site, Software};
+use crate::private::{Host, Layout, Site, Software};
 
 /// The last byte of the group's second address, which the printer has as well.
 pub(super) const PRINTER: u8 = 101;
 
 /// A program that is measured.
 pub(super) enum Contender {
-    Ours(Software),
+    Ours(Software, LockDelay),
     Keepalived(PathBuf, Adverts),
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum LockDelay {
+    OfNewSite,
+    /// As on a site of 0.5.
+    Unset,
+}
+
 impl Contender {
-    pub(super) fn of(stack: Stack, programs: &Programs) -> anyhow::Result<Self> {
+    pub(super) fn of(stack: Stack, programs: &Programs) -> anyhow::Result<Vec<Self>> {
         let keepalived = || programs.keepalived.clone().map_err(anyhow::Error::msg);
         Ok(match stack {
-            Stack::Ours | Stack::OursEtcd => Self::Ours(Software::Ours {
-                daemon: programs.daemon.clone(),
-                etcd: parts::etcd()?,
-            }),
-            Stack::Keepalived => Self::Keepalived(keepalived()?, Adverts::Default),
-            Stack::KeepalivedFast => Self::Keepalived(keepalived()?, Adverts::Fast),
+            Stack::Ours | Stack::OursEtcd => {
+                let software = Software::Ours {
+                    daemon: programs.daemon.clone(),
+                    etcd: parts::etcd()?,
+                };
+                let delays = [LockDelay::OfNewSite, LockDelay::Unset];
+                delays
+                    .map(|delay| Self::Ours(software.clone(), delay))
+                    .into()
+            }
+            Stack::Keepalived => vec![Self::Keepalived(keepalived()?, Adverts::Default)],
+            Stack::KeepalivedFast => vec![Self::Keepalived(keepalived()?, Adverts::Fast)],
             Stack::OursTuned | Stack::Other | Stack::VipManager => {
                 bail!("with --init, choose --stacks from ours, keepalived and keepalived-fast")
             }
@@ -41,14 +54,15 @@ impl Contender {
 
     pub(super) fn name(&self) -> &'static str {
         match self {
-            Self::Ours(_) => "vip-elector",
+            Self::Ours(_, LockDelay::OfNewSite) => "vip-elector",
+            Self::Ours(_, LockDelay::Unset) => "vip-elector-unset",
             Self::Keepalived(_, Adverts::Default) => "keepalived",
             Self::Keepalived(_, Adverts::Fast) => "keepalived-fast",
         }
     }
 
     pub(super) fn is_ours(&self) -> bool {
-        matches!(self, Self::Ours(_))
+        matches!(self, Self::Ours(..))
     }
 
     /// Starts the site of this `number` for a `row`, or without one for a rest.
@@ -77,21 +91,35 @@ impl Contender {
             flags.push("--health-mode=prefer".to_owned());
             flags.push(format!("--health-command={check}"));
         }
+        let reclaims = row == Some(Row::PreferredStalls);
+        let edit = |hosts: &[Host]| {
+            for host in hosts
+                .iter()
+                .filter(|_| matches!(self, Self::Ours(_, LockDelay::Unset)))
+            {
+                host.unconfigure(&["lock-delay", "peer-interval", "liveness-ttl"])?;
+            }
+            if reclaims {
+                hosts[0].configure("priority", "100")?;
+                hosts[0].configure("reclaim-after", "0s")?;
+            }
+            Ok(())
+        };
         let software = match self {
-            Self::Ours(software) => software.clone(),
+            Self::Ours(software, _) => software.clone(),
             Self::Keepalived(program, adverts) => Software::Keepalived {
                 program: program.clone(),
                 configuration: Instance {
                     adverts: *adverts,
                     hosts: &Site::host_names(&suffix),
                     check: &check,
-                    prefers,
+                    prefers: prefers || reclaims,
                     second,
                 }
                 .configuration(),
             },
         };
-        Site::start_with(&suffix, &software, layout, &flags, logs, logs)
+        Site::start_with(&suffix, &software, layout, (&flags, &edit), logs, logs)
     }
 }
 

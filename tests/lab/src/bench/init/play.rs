@@ -1,17 +1,22 @@
 //! Driver: does one fault to a new site, and measures what that costs the client.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
+use nix::sys::signal::Signal;
+use vip_lab::cluster::VIP;
 use vip_lab::netns::Namespace;
+use vip_lab::observer::Clients;
 use vip_lab::observer::measure::{self, Span};
+use vip_lab::process::Process;
 
 use super::contender::{PRINTER, failure_file};
 use super::results::Cost;
 use super::row::Row;
-use crate::private::{Role, Site, WITNESS, drop_incoming, flush_firewall};
+use crate::private::{Role, Site, WITNESS, drop_incoming, flush_firewall, patiently};
 
 /// How long a whole site is left alone before a fault.
 const CALM: Duration = Duration::from_secs(2);
@@ -27,6 +32,12 @@ const RESTART_GAP: Duration = Duration::from_millis(300);
 const WITNESS_OFF: Duration = Duration::from_secs(8);
 /// How long a machine is off when it reboots.
 const REBOOT_TIME: Duration = Duration::from_secs(10);
+/// The pause that a new site bears.
+const STALL: Duration = Duration::from_millis(1500);
+/// How long each flush waits during a backup. A write then takes most of a second.
+const BUSY_FLUSH_MS: u32 = 250;
+/// How many clients stay connected.
+const CLIENTS: usize = 9;
 const POLL_PAUSE: Duration = Duration::from_millis(200);
 
 /// One run on a site of its own.
@@ -56,12 +67,29 @@ impl Play {
             self.site.restart_daemon(1 - self.site.leader()?)?;
             self.site.settle()?;
         }
+        if row == Row::PreferredStalls {
+            patiently("the preferred host to lead", || {
+                ensure!(self.site.leader()? == 0, "the other one leads");
+                Ok(())
+            })?;
+        }
         let leader = self.aim(row.raft_leader(), phase)?;
+        let clients = Clients::start(&self.site.client, VIP, CLIENTS)?;
+        clients.wait_for(self.site.hosts[leader].name(), FAILOVER_LIMIT)?;
         let etcd_mib = self.site.etcd_peak();
+        let backup = self.begin_backup(row)?;
+        let everybody = Vec::from_iter(0..self.site.hosts.len());
         let mut start = Instant::now();
         let mut returning = None;
         match row {
-            Row::LeaderDies | Row::BothLeadersDie => returning = Some(leader),
+            Row::LeaderDies | Row::BothLeadersDie | Row::DiesDuringBackup => {
+                returning = Some(leader)
+            }
+            Row::StandbyPausesDuringBackup => self.pause(&[1 - leader], Duration::from_secs(1))?,
+            Row::LeaderPauses => self.pause(&[leader], STALL)?,
+            Row::SilentNetwork => self.silence(&everybody, Duration::from_secs(1))?,
+            Row::AllPause => self.pause(&everybody, Duration::from_secs(3))?,
+            Row::PreferredStalls => self.stall_daemon(leader)?,
             Row::StandbyDies => returning = Some(1 - leader),
             Row::WitnessDies => returning = Some(WITNESS),
             Row::RestartWithoutStandby => {
@@ -89,6 +117,7 @@ impl Play {
             self.power_off(host)?;
         }
         let is_served = self.wait_for_service();
+        drop(backup);
         if let Some(host) = returning.filter(|_| is_served) {
             self.power_on(host)?;
             self.site.settle()?;
@@ -98,7 +127,9 @@ impl Play {
         let answers = self.site.probe.answers();
         let moves = answers.windows(2);
         let moves = moves.filter(|pair| pair[1].at > start && pair[0].by != pair[1].by);
+        let holder = answers.last().map(|answer| &*answer.by);
         Ok(Cost {
+            broken: broken(&clients, holder),
             without_service: is_served.then(|| silences.iter().map(|silence| silence.length).sum()),
             moves: moves.count(),
             two_holders: measure::overlap(&self.site.tenures()?, &self.dead, window),
@@ -160,6 +191,46 @@ impl Play {
         Ok(())
     }
 
+    /// Slows the disks of etcd down if the row needs that, until the processes are dropped. keepalived uses no disk.
+    fn begin_backup(&self, row: Row) -> anyhow::Result<Vec<Process>> {
+        if !matches!(row, Row::DiesDuringBackup | Row::StandbyPausesDuringBackup) {
+            return Ok(Vec::new());
+        }
+        let members = self.site.hosts.iter().filter(|_| self.has_witness());
+        let backup = members.map(|host| host.delay_flushes(BUSY_FLUSH_MS, &self.site.logs));
+        let backup = backup.collect();
+        sleep(CALM);
+        backup
+    }
+
+    fn silence(&self, hosts: &[usize], time: Duration) -> anyhow::Result<()> {
+        let names = Vec::from_iter(hosts.iter().map(|host| self.site.hosts[*host].name()));
+        self.site.networks[0].silence(&names, time)
+    }
+
+    /// Stuns machines as a snapshot does: their programs stand still, and no packet gets through.
+    fn pause(&self, hosts: &[usize], time: Duration) -> anyhow::Result<()> {
+        let signal = |signal| {
+            hosts
+                .iter()
+                .try_for_each(|host| self.site.hosts[*host].signal(signal))
+        };
+        self.silence(hosts, time)?;
+        signal(Signal::SIGSTOP)?;
+        sleep(time);
+        Ok(signal(Signal::SIGCONT)?)
+    }
+
+    fn stall_daemon(&self, host: usize) -> anyhow::Result<()> {
+        for _ in 0..4 {
+            self.site.hosts[host].signal_daemon(Signal::SIGSTOP)?;
+            sleep(STALL);
+            self.site.hosts[host].signal_daemon(Signal::SIGCONT)?;
+            sleep(SHORTEST_WATCH);
+        }
+        Ok(())
+    }
+
     fn has_witness(&self) -> bool {
         self.site.hosts.len() > WITNESS
     }
@@ -204,4 +275,11 @@ impl Play {
         }
         probe.now().is_some()
     }
+}
+
+/// Returns how many clients have lost their connection, or still have one to a host that is not the `holder`.
+fn broken(clients: &Clients, holder: Option<&str>) -> usize {
+    let mut contacts = clients.contacts();
+    contacts.retain(|contact| contact.by.as_deref() != holder);
+    BTreeSet::from_iter(contacts.iter().map(|contact| contact.client)).len()
 }

@@ -7,11 +7,11 @@ use vip_lab::observer::measure;
 
 use super::contender::Contender;
 use crate::bench::stack::PROBE_INTERVAL;
-use crate::private::{Layout, Service, Site};
+use crate::private::{Host, Layout, Service, Site};
 use crate::screen::Screen;
 use crate::table::{align, milliseconds};
 
-const HEADINGS: [&str; 8] = [
+const HEADINGS: [&str; 10] = [
     "program",
     "minutes",
     "moves",
@@ -20,9 +20,13 @@ const HEADINGS: [&str; 8] = [
     "etcd's elections",
     "etcd at first",
     "at the end",
+    "daemons' s/min",
+    "etcd's s/min",
 ];
 
-pub(super) const NOTES: &str = "Moves: how often a host lost the address, even if it got it back. No program checks a service.";
+pub(super) const NOTES: &str =
+    "Moves: how often a host lost the address, even if it got it back. No program checks a service.
+Processor time is the sum of all machines.";
 
 /// Returns the table, and whether all was measured and vip-elector's address has stayed.
 pub(super) fn run(
@@ -56,13 +60,24 @@ fn watch(
     site: &Site,
     minutes: u32,
     screen: Screen,
-) -> anyhow::Result<([String; 8], bool)> {
+) -> anyhow::Result<([String; 10], bool)> {
     let raft = || contender.is_ours().then(|| site.raft_leader()).transpose();
     let memory = || site.etcd_peak().map(|mib| format!("{mib} MiB"));
     let (first_raft, first_memory) = (raft()?, memory());
     screen.note(&format!("{} rests for {minutes} min", contender.name()));
-    let start = Instant::now();
+    let used = || {
+        let each = site.hosts.iter().map(Host::processor_seconds);
+        each.fold([0.0; 2], |sum, one| [sum[0] + one[0], sum[1] + one[1]])
+    };
+    let (start, used_before) = (Instant::now(), used());
     std::thread::sleep(Duration::from_secs(60) * minutes);
+    let used_after = used();
+    let rate = |at: usize| {
+        format!(
+            "{:.2}",
+            (used_after[at] - used_before[at]) / f64::from(minutes)
+        )
+    };
     let (window, tenures) = (start..Instant::now(), site.tenures()?);
     let silences = site.probe.silences(window.clone());
     for silence in &silences {
@@ -90,6 +105,8 @@ fn watch(
         elections.unwrap_or_default(),
         first_memory.unwrap_or_default(),
         memory().unwrap_or_default(),
+        rate(0),
+        rate(1),
     ];
     Ok((
         row,

@@ -8,7 +8,7 @@ use crate::bench::record;
 use crate::bench::statistics::Summary;
 use crate::table::{align, milliseconds};
 
-const HEADINGS: [&str; 9] = [
+const HEADINGS: [&str; 10] = [
     "row",
     "program",
     "runs",
@@ -16,13 +16,14 @@ const HEADINGS: [&str; 9] = [
     "ms without service",
     "no failover",
     "moves",
+    "broken",
     "two holders",
     "etcd",
 ];
 
 pub(super) const NOTES: &str = "\
 Three numbers are the minimum, median and maximum. Without service: the sum of all times without an answer.
-No failover: the runs without service after 20 s. Errors: further runs, which could not be measured.";
+No failover: the runs without service after 20 s. Broken: of 9 long connections. Errors: further runs, which could not be measured.";
 
 /// What one run has cost.
 #[derive(Clone, Copy, Debug)]
@@ -31,6 +32,8 @@ pub(super) struct Cost {
     pub(super) without_service: Option<Duration>,
     /// How often the host that answered the client changed.
     pub(super) moves: usize,
+    /// How many connections that were there before are of no use afterwards.
+    pub(super) broken: usize,
     pub(super) two_holders: Duration,
     pub(super) etcd_mib: Option<u64>,
 }
@@ -71,7 +74,7 @@ impl Results {
     }
 }
 
-fn line(row: Row, program: &str, runs: &[Option<Cost>]) -> [String; 9] {
+fn line(row: Row, program: &str, runs: &[Option<Cost>]) -> [String; 10] {
     let costs = || runs.iter().flatten();
     let unserved = costs().filter(|cost| cost.without_service.is_none());
     let two_holders = costs().map(|cost| cost.two_holders).max();
@@ -84,6 +87,7 @@ fn line(row: Row, program: &str, runs: &[Option<Cost>]) -> [String; 9] {
         spread(costs().map(|cost| cost.without_service.map(record::milliseconds))),
         unserved.count().to_string(),
         spread(costs().map(|cost| Some(cost.moves as f64))),
+        spread(costs().map(|cost| Some(cost.broken as f64))),
         two_holders.map(milliseconds).unwrap_or_default(),
         memory.map(|mib| format!("{mib} MiB")).unwrap_or_default(),
     ]
@@ -110,6 +114,7 @@ mod tests {
         Cost {
             without_service: lost.map(Duration::from_millis),
             moves: 1,
+            broken: 0,
             two_holders: Duration::ZERO,
             etcd_mib: None,
         }

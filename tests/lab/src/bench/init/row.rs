@@ -29,6 +29,18 @@ pub(in crate::bench) enum Row {
     RebootWithoutWitness,
     /// The witness is off, and the leader loses power
     CrashWithoutWitness,
+    /// All disks are busy, and the leader loses power
+    DiesDuringBackup,
+    /// All disks are busy, and the standby pauses for 1 s
+    StandbyPausesDuringBackup,
+    /// The leader pauses for 1.5 s
+    LeaderPauses,
+    /// The network is silent for 1 s
+    SilentNetwork,
+    /// All machines pause for 3 s
+    AllPause,
+    /// The daemon of a host that takes the address back stalls for 1.5 s, four times
+    PreferredStalls,
 }
 
 impl Row {
@@ -55,7 +67,13 @@ impl Row {
             | Self::DeadPort
             | Self::DeafLeader
             | Self::Printer
-            | Self::Prefer => Role::Witness,
+            | Self::Prefer
+            | Self::DiesDuringBackup
+            | Self::StandbyPausesDuringBackup
+            | Self::LeaderPauses
+            | Self::SilentNetwork
+            | Self::AllPause
+            | Self::PreferredStalls => Role::Witness,
         }
     }
 
