@@ -102,6 +102,12 @@ impl Standby {
             self.not_before = now + self.backoff.next(&mut core.rng);
             return None;
         };
+        // A slow store answers in any order. The question is as recent for this proof as for an earlier one that is still under way.
+        let is_cleared =
+            |it: &Pending| Some(it.op) == self.cleared && it.issued_at <= sent.issued_at;
+        if self.earlier.iter().any(is_cleared) {
+            self.cleared = Some(sent.op);
+        }
         self.earlier.clear();
         if read.index < core::mem::take(&mut self.hint) {
             self.not_before = now;

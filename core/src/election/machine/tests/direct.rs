@@ -132,7 +132,7 @@ fn announcing() -> (Bench, ListNumber) {
 }
 
 /// A leader whose list with the short lock-delay is in force, and the number of that list.
-fn direct_leader() -> (Bench, ListNumber) {
+pub(super) fn direct_leader() -> (Bench, ListNumber) {
     let (mut bench, _) = announcing();
     let number = confirm_list(&mut bench, 10);
     (bench, number)

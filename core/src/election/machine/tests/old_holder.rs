@@ -159,6 +159,28 @@ fn a_host_asks_before_it_goes_on_with_its_own_lock() {
     assert!(bench.leads());
 }
 
+/// A slow store answers several proofs at once, in any order.
+#[test]
+fn a_proof_that_overtakes_the_one_after_the_question_needs_no_other_question() {
+    for (is_first_lost, leads) in [(false, true), (true, false)] {
+        let mut bench = asking(direct::direct_leader().0);
+        bench.pass(bench.lease().left(bench.now));
+        bench.off();
+        while bench.asks("Read") {
+            bench.answer_read(held(10, "ours"));
+        }
+        answer(&mut bench, false);
+        let first = bench.remove("Read").unwrap();
+        bench.pass(ms(100));
+        if is_first_lost {
+            let result = Err(failure(FailureKind::Unavailable));
+            bench.step(Event::Completed { op: first, result });
+        }
+        bench.answer_read(held(10, "ours"));
+        assert_eq!(bench.leads(), leads);
+    }
+}
+
 #[test]
 fn a_host_that_waits_with_the_lock_hands_it_to_nobody() {
     let mut bench = lapsed();
