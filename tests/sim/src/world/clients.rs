@@ -55,6 +55,27 @@ impl World<'_> {
         }
     }
 
+    /// Excuses an outage up to now, when a new raft leader begins the TTL of a holder anew that its own host has forgotten.
+    /// The new daemon there passes that session's liveness check, so nothing else ends it.
+    pub(super) fn allow_another_ttl(&mut self) {
+        for group in 0..self.groups.len() {
+            for seat in self.seats_of(group) {
+                let holder = self.cluster.newest().holder(self.key(seat));
+                let is_forgotten = holder.is_some_and(|holder| {
+                    let host = self.sessions.owner(&holder);
+                    let daemon =
+                        host.and_then(|host| self.hosts[Seat { host, group }].election.as_ref());
+                    daemon
+                        .and_then(|it| it.machine.status().session)
+                        .is_some_and(|own| own != holder)
+                });
+                if let (true, Some(outage)) = (is_forgotten, &mut self.hosts[seat].outage) {
+                    outage.excuse = Some((self.now, "outages: a forgotten session"));
+                }
+            }
+        }
+    }
+
     /// Checks how long an outage has lasted. If it has had an excuse, it is counted, and begins anew at the end of that.
     fn prolong_outage(&mut self, seat: Seat) {
         let (now, excuse) = (self.now, self.excuse_for_outage(seat));

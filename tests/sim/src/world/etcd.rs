@@ -35,7 +35,10 @@ impl World<'_> {
         let mut members = (last..last + SERVERS).map(|member| member % SERVERS);
         let member = members.find(|it| !refuses(*it)).unwrap_or(last);
         self.hosts[host].member = member;
-        (member + usize::from(matches!(call, Call::WatchThroughLeader { .. }))) % SERVERS
+        // The client watches at all members. So where the manual's times are checked, no watch of the group begins at a dead one.
+        let is_dead = self.hosts.get(member).is_some_and(|it| it.off > 0);
+        let avoids = is_dead && self.schedule.is_shipped && matches!(call, Call::WatchGroup { .. });
+        (member + usize::from(avoids || matches!(call, Call::WatchThroughLeader { .. }))) % SERVERS
     }
 
     /// Lets a daemon turn to the next member, because this request has got no usable answer.

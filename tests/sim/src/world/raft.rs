@@ -380,6 +380,7 @@ impl World<'_> {
         let local = it.clock_reads(self.now);
         it.timers = it.store.timers(local, &mut self.draw);
         it.ttl_wake = None;
+        self.allow_another_ttl();
         self.wake_watches(server, false);
         self.mind_ttl(server);
         self.reachability_changed();

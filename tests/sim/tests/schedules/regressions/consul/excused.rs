@@ -27,6 +27,21 @@ fn a_holder_without_answers_keeps_the_lock() {
     );
 }
 
+/// The new daemon passes the liveness check of a session that it does not know, and no candidate entry names that.
+#[test]
+fn each_raft_leader_begins_the_ttl_of_a_forgotten_session_anew() {
+    let hosts = [0, 1, 2].map(|number| HostPlan {
+        liveness_ttl: Some(ms(3_000)),
+        ..bare_host(number)
+    });
+    let mut faults = vec![(10_000, 10_100, kill(Leader, Record::Lost))];
+    faults.extend((2..8).map(|nth| (nth * 9_000, nth * 9_000, Fault::ChangeRaftLeader)));
+    assert_counted(
+        &schedule(Consul, &hosts, &faults),
+        "outages: a forgotten session",
+    );
+}
+
 /// Host 1 has seen a leader, but its question for the lock-delay was lost. So it waits for the longest that
 /// there can be.
 #[test]
