@@ -71,8 +71,8 @@ pub(crate) struct Init {
     /// The name of the virtual IP's file and service [default: vip]
     #[arg(long)]
     pub(crate) name: Option<String>,
-    /// About how long a dead host costs, and a pause may last; the same for all addresses [default: 2s]
-    #[arg(long, value_name = "TIME", conflicts_with = "update")]
+    /// How long a silent leader keeps the lead; above 2s, a takeover is no longer fast [default: 2s; --update keeps the site's]
+    #[arg(long, value_name = "TIME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub(crate) lock_delay: Option<String>,
     /// The folder ca of an earlier init: renew its certificates, add an --ip, or change a machine's address
     #[arg(long, value_name = "DIR")]

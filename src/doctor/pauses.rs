@@ -25,16 +25,25 @@ fn judge_pause(pause: Duration, terms: LeaseTerms, findings: &mut Findings) {
     if pause + RESERVE.min(delay / 2) <= delay {
         return findings.ok(
             "pauses",
-            format!("{what}, which a lock-delay of {} bears", Go(delay)),
+            format!(
+                "{what}, which moves nothing with a lock-delay of {}",
+                Go(delay)
+            ),
         );
     }
     let cause = "find out what pauses this machine, such as a snapshot, a backup or swapping";
     let fitting =
         Duration::from_secs((pause + RESERVE).as_secs() + 1).max(LONGEST_DIRECT_LOCK_DELAY);
+    let cost = match fitting > LONGEST_DIRECT_LOCK_DELAY {
+        true => {
+            "a dead host then costs about a second more than that, and such a pause moves nothing but may silence the address"
+        }
+        false => "a dead host then costs that long",
+    };
     let remedy = match (fitting > MAX_LOCK_DELAY, fitting > terms.ttl()) {
         (true, _) => cause.to_owned(),
         (false, needs_ttl) => format!(
-            "write lock-delay: {}{} below vip-elector: on all hosts, with which a failover takes longer; or {cause}",
+            "set lock-delay: {}{} below vip-elector: on all machines, in place of any value there, and reload; {cost}; or {cause}",
             Go(fitting),
             match needs_ttl {
                 true => format!(" and ttl: {}", Go(fitting)),
@@ -62,15 +71,15 @@ mod tests {
         let ms = Duration::from_millis;
         for (pause, delay, level, remedy) in [
             (400, 850, Level::Ok, ""),
-            (450, 850, Level::Warning, "write lock-delay: 2s below"),
-            (1490, 850, Level::Warning, "write lock-delay: 2s below"),
+            (450, 850, Level::Warning, "set lock-delay: 2s below"),
+            (1490, 850, Level::Warning, "set lock-delay: 2s below"),
             (1490, 2000, Level::Ok, ""),
-            (1600, 2000, Level::Warning, "write lock-delay: 3s below"),
+            (1600, 2000, Level::Warning, "set lock-delay: 3s below"),
             (
                 11_000,
                 2000,
                 Level::Warning,
-                "write lock-delay: 12s and ttl: 12s",
+                "set lock-delay: 12s and ttl: 12s",
             ),
             (90_000, 2000, Level::Warning, "find out"),
         ] {

@@ -59,7 +59,7 @@ impl Group {
         for (key, value) in own.chain(options) {
             if (key, value.as_str()) == (PATIENT[0].0, Some(PATIENT[0].1)) {
                 text += &format!(
-                    "  # With these three times, {PATIENT_MEANS}.\n  # Without them, it is 0.7 s and 0.9 s. Keep them the same on all machines.\n"
+                    "  # With these three times, {PATIENT_MEANS}.\n  # Without them, it is 0.6 s and 0.9 s. Keep them the same on all machines.\n"
                 );
             }
             text += &format!("  {}", line(key, value));

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 
 use super::certificates::KeyPair;
-use super::group::{PATIENT_MEANS, heartbeat_port};
+use super::group::heartbeat_port;
 use super::site::{FORMAT, JoinFile, Machine, Site};
 use super::{files, init_groups, refuse, say, system};
 use crate::cli::setup::Init;
@@ -275,14 +275,10 @@ fn next_steps(site: &Site, flags: &Init) -> String {
         1 => "\n\nOne machine is only for a trial: nothing can take over from it.",
         _ => "",
     };
-    let patient = match (&flags.update, &flags.lock_delay) {
-        (None, None) => format!(
-            "The site has lock-delay: 2s, so {PATIENT_MEANS}; --lock-delay chooses another.\n\n"
-        ),
-        (_, _) => String::new(),
-    };
+    let delay = init_groups::explain_lock_delay(site, flags);
+    let delay = delay.map_or_else(String::new, |line| line + "\n\n");
     format!(
-        "{patient}Wrote a file for each machine into {folder}/. Next:
+        "{delay}Wrote a file for each machine into {folder}/. Next:
 
 1. Each machine needs vip-elector, and etcd of the same series, at least 3.4 (Debian: apt install etcd-server).
 2. Open TCP {}, {} and UDP {udp} between the machines.

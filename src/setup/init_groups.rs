@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::group::{Group, Keys, PATIENT};
+use super::group::{Group, Keys, PATIENT, PATIENT_MEANS};
 use super::keepalived::{self, Difference, Import};
 use super::site::Site;
 use crate::cli::setup::Init;
@@ -20,6 +20,13 @@ pub(super) fn add(
     let hosts = Vec::from_iter(hosts.map(|host| host.name.as_str()));
     if are_all_named && ![0, 1, hosts.len()].contains(&flags.from.len()) {
         problems.push("give --from once, or once for each --host, in their order".to_owned());
+    }
+    if flags.update.is_some() && flags.lock_delay.is_some() {
+        problems.push(
+            "--update keeps the site's lock-delay, so leave --lock-delay out; to change it, edit the files in /etc/vip-elector \
+             on all machines, and reload"
+                .to_owned(),
+        );
     }
     let mut lists = imported(flags, &hosts, &mut warnings, &mut problems);
     lists.extend(typed(flags, &mut problems).map(|group| vec![group]));
@@ -72,6 +79,26 @@ fn times(site: &Site, flags: &Init) -> Keys {
         Some(chosen) if chosen != PATIENT[0].1 => vec![pair((PATIENT[0].0, chosen))],
         Some(_) | None => PATIENT.map(pair).into(),
     }
+}
+
+/// Says which lock-delay the new groups get, if there are any.
+pub(super) fn explain_lock_delay(site: &Site, flags: &Init) -> Option<String> {
+    let times = times(site, flags);
+    let chosen = times.iter().find(|(key, _)| key == PATIENT[0].0);
+    let delay = chosen.and_then(|(_, value)| value.as_str());
+    Some(match (delay, &flags.update) {
+        (_, Some(_)) if flags.ip.is_empty() && flags.from.is_empty() => return None,
+        (None, _) => "A new address gets no lock-delay, as at the first init. If you have set one in /etc/vip-elector, repeat it in the new file.".to_owned(),
+        (Some(delay), Some(_)) => format!(
+            "A new address gets lock-delay: {delay}, as at the first init. If you have changed that in /etc/vip-elector, change the new file too."
+        ),
+        (Some(delay), None) if delay == PATIENT[0].1 => format!(
+            "The site has lock-delay: 2s, so {PATIENT_MEANS}; --lock-delay chooses another."
+        ),
+        (Some(delay), None) => format!(
+            "The site has lock-delay: {delay}. A dead host costs that long, and about a second more if it is above 2s."
+        ),
+    })
 }
 
 fn is_time(option: &str) -> bool {

@@ -139,7 +139,7 @@ impl Import {
         }
         text += "# For etcd, write `dcs-type: etcd` and `dcs-endpoints`. With no store yet, use `vip-elector init --from FILE`.\n\
                  # All hosts of an address need the same `trigger-key`, and no other address in the store may have it.\n";
-        text += "# keepalived bears a pause of 3 s, and this file one of 0.7 s. For 1.5 s, write `lock-delay: 2s` below `vip-elector:` on all hosts.\n";
+        text += "# keepalived bears a pause of 3 s, and this file one of 0.6 s. For 1.5 s, write `lock-delay: 2s` below `vip-elector:` on all hosts.\n";
         if names.len() > 1 {
             text += &format!(
                 "# Each group needs a file of its own, which `--name GROUP` prints: {all}\n"

@@ -155,12 +155,14 @@ fn a_new_site_is_patient_and_an_update_keeps_its_times() {
         ["peer-interval", "150ms"],
         ["liveness-ttl", "4s"]
     ]);
-    for (flag, is_released, expected) in [
-        ("", false, patient),
-        (" --lock-delay 5s", false, json!([["lock-delay", "5s"]])),
-        ("", true, json!([])),
+    let chosen = json!([["lock-delay", "5s"]]);
+    for (flag, is_released, expected, said) in [
+        ("", false, patient, "gets lock-delay: 2s"),
+        (" --lock-delay 5s", false, chosen, "gets lock-delay: 5s"),
+        ("", true, json!([]), "gets no lock-delay"),
     ] {
         let folder = tempfile::tempdir().unwrap();
+        assert!(run(folder.path(), &format!("{THREE} --lock-delay=")).is_err());
         run(folder.path(), &format!("{THREE}{flag}")).unwrap();
         if is_released {
             let path = folder.path().join("ca/site.json");
@@ -173,7 +175,7 @@ fn a_new_site_is_patient_and_an_update_keeps_its_times() {
         let update =
             "init --update ca --output api --name api --ip 192.0.2.20/24 --add-host lb3=192.0.2.14";
         assert!(run(folder.path(), &format!("{update} --lock-delay 1s")).is_err());
-        run(folder.path(), update).unwrap();
+        assert!(run(folder.path(), update).unwrap().contains(said));
         for machine in ["lb1", "lb2", "lb3", "arb"] {
             let file = read_json(&folder.path().join(format!("api/{machine}.join")));
             for group in [0, 1] {

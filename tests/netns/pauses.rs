@@ -117,7 +117,7 @@ fn pause_and_death(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Er
         .stdout;
     let said = String::from_utf8_lossy(&said);
     assert!(
-        said.contains("write lock-delay: "),
+        said.contains("set lock-delay: "),
         "the pause is too long for the default: {said}"
     );
 

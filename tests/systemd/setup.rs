@@ -106,7 +106,7 @@ pub(crate) fn until_ready(hosts: &Hosts) -> Outcome {
         hosts.shows(
             it,
             "vip-elector status --check",
-            "READY: ...within 2.2 s...",
+            "READY: ...within 3.3 s...",
         )
     })
 }
