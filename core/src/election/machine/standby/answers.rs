@@ -7,11 +7,11 @@ use crate::election::backoff::jitter;
 use crate::election::call::{Answer, Failure, FailureKind, OpId, Pending, VotersChange};
 use crate::election::lease::Lease;
 use crate::election::lock::{LockRead, LockState};
-use crate::election::machine::MachineContext;
 use crate::election::machine::leading::{Leading, ending_of};
 use crate::election::machine::member::Next;
 use crate::election::machine::tenure::{Carried, Tenure};
 use crate::election::machine::times::WATCH_PACE;
+use crate::election::machine::{CALL_TIMEOUT, MachineContext};
 use crate::election::session::SessionId;
 use crate::election::status::StoreOperation;
 use crate::election::time::Timestamp;
@@ -102,9 +102,11 @@ impl Standby {
             self.not_before = now + self.backoff.next(&mut core.rng);
             return None;
         };
-        // A slow store answers in any order. The question is as recent for this proof as for an earlier one that is still under way.
+        // A slow store answers in any order. The question is as recent for this proof as for an earlier one that is still
+        // under way. After a suspend, that one may be far beyond its timeout.
+        let recent = now.before(CALL_TIMEOUT)..=sent.issued_at;
         let is_cleared =
-            |it: &Pending| Some(it.op) == self.cleared && it.issued_at <= sent.issued_at;
+            |it: &Pending| Some(it.op) == self.cleared && recent.contains(&it.issued_at);
         if self.earlier.iter().any(is_cleared) {
             self.cleared = Some(sent.op);
         }

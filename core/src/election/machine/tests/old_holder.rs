@@ -162,7 +162,9 @@ fn a_host_asks_before_it_goes_on_with_its_own_lock() {
 /// A slow store answers several proofs at once, in any order.
 #[test]
 fn a_proof_that_overtakes_the_one_after_the_question_needs_no_other_question() {
-    for (is_first_lost, leads) in [(false, true), (true, false)] {
+    for (is_first_lost, pause, leads) in
+        [(false, 100, true), (true, 100, false), (false, 2100, false)]
+    {
         let mut bench = asking(direct::direct_leader().0);
         bench.pass(bench.lease().left(bench.now));
         bench.off();
@@ -171,7 +173,8 @@ fn a_proof_that_overtakes_the_one_after_the_question_needs_no_other_question() {
         }
         answer(&mut bench, false);
         let first = bench.remove("Read").unwrap();
-        bench.pass(ms(100));
+        bench.now = bench.now + ms(pause);
+        bench.pass(ms(1));
         if is_first_lost {
             let result = Err(failure(FailureKind::Unavailable));
             bench.step(Event::Completed { op: first, result });
