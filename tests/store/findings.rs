@@ -6,7 +6,8 @@ use crate::daemon::Site;
 use crate::relay::Relay;
 
 pub(crate) fn a_slow_store_is_named_with_the_lock_delay_that_fits(url: &str) {
-    let slow = Relay::start(url, Duration::from_millis(350));
+    // More than half of what the default allows behind a fence.
+    let slow = Relay::start(url, Duration::from_millis(750));
     let site = site(&slow.url)
         .more("ip: 192.0.2.10\nnetmask: 32\ninterface: lo\n")
         .flag("--manage-vip");
