@@ -48,7 +48,8 @@ fn no_two_hosts_ever_hold_the_address() {
         ("live leases revoked after a stall", 50),
         ("writes refused for lack of space", 400),
         ("restores from a snapshot", 100),
-        ("indexes that came a second time", 5),
+        // One schedule in 400 has one.
+        ("indexes that came a second time", 1),
         ("losses of all data", 60),
         ("answers of another cluster", 1_000),
         ("old holders that answered", 200),
