@@ -32,7 +32,7 @@ const REPORT: &str = "report.txt";
 const STAGGER: Duration = Duration::from_secs(2);
 
 const NOTES: &str = "\
-Two holders: how long two living hosts had the address, even one that no client reaches, in the worst run.
+Two holders: how long two living hosts had the address, even one that no client reaches, in the worst run. If the leader pauses: how long two answered.
 etcd: the peak of resident memory, of the largest member.
 vip-elector has the times of a new site, vip-elector-unset no lock-delay. keepalived advertises every second, keepalived-fast every 100 ms.";
 

@@ -243,6 +243,14 @@ impl Host {
         Ok(cable.port.move_to(Bridge::Island)?)
     }
 
+    /// Returns where a roll call asks it, if it is on the clients' network.
+    pub(crate) fn client_port(&self) -> Option<(Namespace, Port)> {
+        Some((
+            self.namespace.clone(),
+            self.cable_to_clients()?.port.clone(),
+        ))
+    }
+
     /// Adds an option to the section `vip-elector`, with which the file of `join` ends.
     pub(crate) fn configure(&self, option: &str, value: &str) -> anyhow::Result<()> {
         let file = self.root.join(CONFIGURATION);

@@ -9,14 +9,14 @@ use anyhow::{bail, ensure};
 use nix::sys::signal::Signal;
 use vip_lab::cluster::VIP;
 use vip_lab::netns::Namespace;
-use vip_lab::observer::Clients;
 use vip_lab::observer::measure::{self, Span};
+use vip_lab::observer::{Clients, RollCall};
 use vip_lab::process::Process;
 
 use super::contender::{PRINTER, failure_file};
 use super::results::Cost;
 use super::row::Row;
-use crate::private::{Role, Site, WITNESS, drop_incoming, flush_firewall, patiently};
+use crate::private::{Host, Role, Site, WITNESS, drop_incoming, flush_firewall, patiently};
 
 /// How long a whole site is left alone before a fault.
 const CALM: Duration = Duration::from_secs(2);
@@ -78,6 +78,7 @@ impl Play {
         clients.wait_for(self.site.hosts[leader].name(), FAILOVER_LIMIT)?;
         let etcd_mib = self.site.etcd_peak();
         let backup = self.begin_backup(row)?;
+        let roll_call = self.roll_call(row)?;
         let everybody = Vec::from_iter(0..self.site.hosts.len());
         let mut start = Instant::now();
         let mut returning = None;
@@ -128,13 +129,26 @@ impl Play {
         let moves = answers.windows(2);
         let moves = moves.filter(|pair| pair[1].at > start && pair[0].by != pair[1].by);
         let holder = answers.last().map(|answer| &*answer.by);
+        let tenures = match roll_call {
+            Some(roll_call) => roll_call.answering(VIP.into()),
+            None => self.site.tenures()?,
+        };
+        ensure!(!tenures.is_empty(), "no host was seen with the address");
         Ok(Cost {
             broken: broken(&clients, holder),
             without_service: is_served.then(|| silences.iter().map(|silence| silence.length).sum()),
             moves: moves.count(),
-            two_holders: measure::overlap(&self.site.tenures()?, &self.dead, window),
+            two_holders: measure::overlap(&tenures, &self.dead, window),
             etcd_mib,
         })
+    }
+
+    /// Asks each host whether it answers, if the row pauses a leader: that cannot remove its address, which the kernel mutes.
+    fn roll_call(&self, row: Row) -> anyhow::Result<Option<RollCall>> {
+        let pauses = [Row::LeaderPauses, Row::AllPause, Row::PreferredStalls].contains(&row);
+        let hosts = Vec::from_iter(self.site.hosts.iter().filter_map(Host::client_port));
+        let started = pauses.then(|| RollCall::start(&hosts, [VIP.into()]));
+        Ok(started.transpose()?)
     }
 
     /// Puts etcd's leader in its place, waits, and returns the host with the address.
