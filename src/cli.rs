@@ -6,7 +6,7 @@ mod command;
 mod follow;
 mod help;
 pub(crate) mod keepalived;
-mod later;
+pub(crate) mod later;
 pub mod output;
 pub(crate) mod setup;
 pub(crate) mod similar;
@@ -623,6 +623,9 @@ fn misplaced(cli: &Cli) -> Option<String> {
     }
     if flags.verbose && !is(Command::Doctor) && !cli.follows() {
         return Some("--verbose belongs to doctor and follow".to_owned());
+    }
+    if flags.follow.later.before.is_some() && !is(Command::Doctor) {
+        return Some("--before belongs to doctor".to_owned());
     }
     if flags.watch && !is(Command::Status) {
         return Some("--watch belongs to status".to_owned());

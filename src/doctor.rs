@@ -24,6 +24,7 @@ mod owner;
 mod pauses;
 mod repeats;
 pub mod report;
+pub(crate) mod restart;
 mod service;
 mod speed;
 pub(crate) mod verdict;

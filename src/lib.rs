@@ -12,7 +12,6 @@ pub mod config;
 pub mod daemon;
 pub mod doctor;
 pub mod driver;
-mod etcd_version;
 mod follow;
 pub mod health;
 mod history;
@@ -27,6 +26,7 @@ pub mod runtime;
 #[doc(hidden)]
 pub mod setup;
 pub mod status;
+mod system;
 pub mod systemd;
 pub mod vip;
 mod wording;

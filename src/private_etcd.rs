@@ -8,14 +8,14 @@ mod last_words;
 #[cfg(test)]
 mod tests;
 
+use std::path::Path;
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use nix::sys::statvfs::statvfs;
-
 pub(crate) use self::diagnosis::{Effect, MAKE_ROOM, RENEW, Trouble};
 pub(crate) use self::gather::has_log;
+use crate::system::disk::Disk;
 
 /// The name of etcd's unit, of its user, and of the group that may read the key.
 pub(crate) const ETCD: &str = "vip-elector-etcd";
@@ -24,9 +24,6 @@ pub(crate) const CERTIFICATE: &str = "/etc/vip-elector/etcd/cert.pem";
 pub(crate) const KEY: &str = "/etc/vip-elector/etcd/key.pem";
 pub(crate) const SETTINGS: &str = "/etc/vip-elector/etcd/etcd.env";
 pub(crate) const DATA: &str = "/var/lib/vip-elector-etcd";
-
-/// Where systemd looks for a service's programs.
-pub(crate) const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// As long as `status --check` waits for the store.
 const STORE_TIMEOUT: Duration = Duration::from_millis(3500);
@@ -68,5 +65,6 @@ pub(crate) fn local_trouble() -> Option<String> {
 
 /// Returns whether the member's disk is nearly full. The daemon can see that from its sandbox, too. May block.
 pub(crate) fn lacks_room() -> bool {
-    statvfs(DATA).is_ok_and(|disk| gather::free_bytes(disk) < diagnosis::NEARLY_FULL)
+    Path::new(DATA).exists()
+        && Disk::of(DATA).is_some_and(|disk| disk.free_bytes < diagnosis::NEARLY_FULL)
 }

@@ -1,6 +1,6 @@
 //! Pure: the flags that are newer than version 0.4. A new field of `Flags` would break the programs that build it.
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 
 // Each flag names its `help_heading`, or it would be listed with those of a follower.
 #[derive(Clone, Debug, Default, Args)]
@@ -13,4 +13,15 @@ pub(crate) struct LaterFlags {
     /// As a standby, take over from a leader of lower priority after this time [default: never]
     #[arg(long, value_name = "DURATION", help_heading = "Election")]
     pub(crate) reclaim_after: Option<String>,
+
+    /// For vip-elector-renew: doctor exits with 65 if the unit must not get a new process, and shows why
+    #[arg(long, hide = true, help_heading = "Operation")]
+    pub(crate) before: Option<Restart>,
+}
+
+/// Why a unit is to get a new process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Restart {
+    Renewal,
+    Upgrade,
 }

@@ -7,10 +7,14 @@ use anyhow::Context;
 use super::target::{self, Purpose, Target};
 use super::{print, typed};
 use crate::cli::Cli;
+use crate::cli::later::Restart;
 use crate::cli::style::Style;
 use crate::config::Problems;
 use crate::doctor::{self, report::Level};
 use crate::operate::{self, Settings};
+
+/// The exit status if `--before` forbids a restart: `EX_DATAERR` of sysexits.h.
+const EXIT_NO_RESTART: u8 = 65;
 
 /// Runs the doctor. The exit status is a failure if there are problems.
 pub(super) fn run(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
@@ -21,6 +25,13 @@ pub(super) fn run(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
         store,
     } = target::find(&settings, Purpose::Examine, host_name)?
         .map_err(|it| advise(it, &settings))?;
+    let before = cli.flags.follow.later.before;
+    let has = |word| config.describe().contains(word);
+    // Only TLS can hold an upgrade up, and the doctor takes seconds.
+    if before == Some(Restart::Upgrade) && !["https://", "ca-file", "ca-path"].into_iter().any(has)
+    {
+        return Ok(ExitCode::SUCCESS);
+    }
     let mut report = doctor::run_with(
         store,
         &config,
@@ -33,15 +44,17 @@ pub(super) fn run(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
             .findings
             .splice(..0, doctor::judge_failed_starts(&operate::failed_starts()));
     }
+    let may_restart = before.map(|restart| doctor::restart::judge(restart, &mut report.findings));
     let (flags, style) = (&settings.cli.flags, Style::of_output());
     print(&match (flags.json, flags.verbose) {
         (true, _) => report.json().context("writing the report as JSON")?,
         (false, true) => report.whole_text(style),
         (false, false) => report.text(style),
     })?;
-    Ok(match report.count(Level::Problem) {
-        0 => ExitCode::SUCCESS,
-        _ => ExitCode::FAILURE,
+    Ok(match (may_restart, report.count(Level::Problem)) {
+        (Some(true), _) | (None, 0) => ExitCode::SUCCESS,
+        (Some(false), _) => ExitCode::from(EXIT_NO_RESTART),
+        (None, _) => ExitCode::FAILURE,
     })
 }
 

@@ -10,7 +10,7 @@ use vip_store::text::shell_word;
 
 use super::acl::etcd::Need;
 use super::report::Findings;
-use crate::etcd_version::{Series, Version};
+use crate::system::etcd::{Series, Version};
 
 const GIVE_USER: &str =
     "give the daemon and doctor a user that etcd knows: check etcd-user and etcd-password-file";

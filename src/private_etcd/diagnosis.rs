@@ -7,7 +7,8 @@ use vip_store::validity::Validity;
 
 use super::last_words::LastWords;
 use super::{DATA, ETCD};
-use crate::etcd_version::Version;
+use crate::system::etcd::Version;
+use crate::system::unit;
 
 const MEGABYTE: u128 = 1_000_000;
 
@@ -97,33 +98,24 @@ impl Effect {
 }
 
 impl Unit {
-    pub(super) const PROPERTIES: &str = "--property=LoadState,ActiveState,SubState,UnitFileState,NRestarts,MainPID,ExecMainStartTimestampMonotonic";
-
-    /// Reads what `systemctl show` has printed at the monotonic time `now`.
-    pub(super) fn read(name: &str, shown: &str, now: Duration) -> Option<Self> {
-        let property = |name: &str| {
-            shown
-                .lines()
-                .find_map(|line| line.strip_prefix(name)?.strip_prefix('='))
-        };
-        let started =
-            Duration::from_micros(property("ExecMainStartTimestampMonotonic")?.parse().ok()?);
-        let has_just_crashed =
-            property("NRestarts")? != "0" && now.saturating_sub(started) < SURVIVED;
-        let load_state = property("LoadState").filter(|state| *state != "not-found")?;
-        Some(Self {
+    /// Reads what systemd has shown at the monotonic time `now`.
+    pub(super) fn read(name: &str, shown: &unit::Unit, now: Duration) -> Option<Self> {
+        let started = shown.get("ExecMainStartTimestampMonotonic").parse().ok()?;
+        let age = now.saturating_sub(Duration::from_micros(started));
+        let has_just_crashed = shown.get("NRestarts").parse::<u64>().ok()? > 0 && age < SURVIVED;
+        (shown.get("LoadState") != "not-found").then_some(Self {
             name: name.to_owned(),
-            run: match property("ActiveState")? {
+            run: match shown.get("ActiveState") {
                 // Our units are restarted for ever, so one that has failed waits for somebody to start it.
                 "inactive" | "failed" => Run::Stopped,
-                _ if has_just_crashed || property("SubState")?.starts_with("auto-restart") => {
+                _ if has_just_crashed || shown.get("SubState").starts_with("auto-restart") => {
                     Run::Crashing
                 }
                 _ => Run::Running,
             },
-            pid: property("MainPID")?.parse().ok()?,
-            is_masked: load_state == "masked",
-            is_disabled: property("UnitFileState") == Some("disabled"),
+            pid: shown.get("MainPID").parse().ok()?,
+            is_masked: shown.get("LoadState") == "masked",
+            is_disabled: shown.get("UnitFileState") == "disabled",
         })
     }
 

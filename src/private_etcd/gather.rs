@@ -4,19 +4,18 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, SystemTime};
 
-use nix::sys::statvfs::{FsFlags, Statvfs, statvfs};
 use nix::time::ClockId;
 use vip_store::access::Tls;
 use vip_store::validity::Validity;
 
 use super::diagnosis::{Data, Facts, Member, Run, Unit};
 use super::last_words::{self, LastWords};
-use super::{CA, CERTIFICATE, DATA, ETCD, PATH, SETTINGS};
-use crate::etcd_version::Version;
+use super::{CA, CERTIFICATE, DATA, ETCD, SETTINGS};
+use crate::system::disk::Disk;
+use crate::system::{self, etcd};
 
 const LOG: &str = "member/wal";
 
@@ -45,9 +44,7 @@ fn member() -> Option<Member> {
     if unit.run == Run::Crashing && keeps_running(unit.pid) {
         unit.run = Run::Running;
     }
-    let disk = Path::new(DATA)
-        .ancestors()
-        .find_map(|folder| statvfs(folder).ok());
+    let disk = Disk::of(DATA);
     // Go prints hundreds of lines after some crashes, and an old crash may have had another cause.
     let journal = [
         "journalctl",
@@ -62,31 +59,20 @@ fn member() -> Option<Member> {
         ETCD,
     ];
     let last_words = (unit.run == Run::Crashing)
-        .then(|| last_words::find(&ask(&journal)))
+        .then(|| last_words::find(&system::output_of(&journal).ok()?))
         .flatten();
-    let program = PATH
-        .split(':')
-        .map(|folder| format!("{folder}/etcd"))
-        .find(|path| Path::new(path).exists());
     Some(Member {
-        has_program: program.is_some(),
-        version: program
-            .filter(|_| last_words == Some(LastWords::UnknownEntry))
-            .and_then(|program| Version::of_program(&ask(&[&program, "--version"]))),
+        has_program: etcd::program().is_some(),
+        version: (last_words == Some(LastWords::UnknownEntry))
+            .then(etcd::installed_version)
+            .and_then(Result::ok),
         last_words,
         unit,
         data: data(),
-        free_bytes: disk.map(free_bytes),
+        free_bytes: disk.map(|disk| disk.free_bytes),
         // A monitoring agent's sandbox looks the same, so this only explains a crash.
-        is_read_only: disk.is_some_and(|disk| disk.flags().contains(FsFlags::ST_RDONLY)),
+        is_read_only: disk.is_some_and(|disk| disk.is_read_only),
     })
-}
-
-pub(super) fn free_bytes(disk: Statvfs) -> u128 {
-    match disk.files() > 0 && disk.files_available() == 0 {
-        true => 0,
-        false => u128::from(disk.blocks_available()) * u128::from(disk.fragment_size()),
-    }
 }
 
 /// Returns whether a process is etcd for two seconds. One that has just been mended must not be blamed for the crashes before.
@@ -118,22 +104,7 @@ fn data() -> Data {
 }
 
 fn unit(name: &str) -> Option<Unit> {
-    let shown = ask(&["systemctl", "show", Unit::PROPERTIES, name]);
-    Unit::read(
-        name,
-        &shown,
-        Duration::from(ClockId::CLOCK_MONOTONIC.now().ok()?),
-    )
-}
-
-/// Returns what a program prints within two seconds.
-fn ask(line: &[&str]) -> String {
-    let output = Command::new("timeout")
-        .arg("2")
-        .args(line)
-        .stdin(Stdio::null())
-        .output();
-    output
-        .map(|output| String::from_utf8_lossy(&output.stdout).into_owned())
-        .unwrap_or_default()
+    let shown = system::unit::Unit::named(name)?;
+    let now = Duration::from(ClockId::CLOCK_MONOTONIC.now().ok()?);
+    Unit::read(name, &shown, now)
 }

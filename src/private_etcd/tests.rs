@@ -4,15 +4,15 @@ use vip_store::validity::Validity;
 
 use super::diagnosis::{Data, Effect, Facts, Member, Run, Unit, troubles};
 use super::last_words::{LastWords, find};
-use crate::etcd_version::Version;
 use crate::status::verdict::{State, Verdict, code};
+use crate::system::etcd::Version;
 
 const RUNNING: &str = "LoadState=loaded\nActiveState=active\nSubState=running\nUnitFileState=enabled\nNRestarts=0\nMainPID=7\nExecMainStartTimestampMonotonic=0";
 
 fn unit(changed: &str, age: u64) -> Unit {
     Unit::read(
         "etcd",
-        &format!("{changed}\n{RUNNING}"),
+        &crate::system::unit::Unit(format!("{changed}\n{RUNNING}")),
         Duration::from_secs(age),
     )
     .unwrap()

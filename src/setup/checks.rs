@@ -12,6 +12,7 @@ use super::{files, fitness, keepalived, system};
 use crate::config::{FenceNeed, Vip};
 use crate::health::script;
 use crate::operate;
+use crate::system::unit::{Unit, has_systemd};
 use crate::vip::fence;
 
 pub(super) const KEEPALIVED_CONF: &str = "/etc/keepalived/keepalived.conf";
@@ -117,9 +118,7 @@ pub(super) fn installation(join: &JoinFile, new: &[(usize, Group)]) -> Vec<Strin
     if !nix::unistd::geteuid().is_root() {
         problems.push("join installs services, so run it with sudo".to_owned());
     }
-    if !Path::new("/run/systemd/system").exists()
-        || system::run("systemd-sysusers", &["--version"]).is_err()
-    {
+    if !has_systemd() || system::run("systemd-sysusers", &["--version"]).is_err() {
         problems.push("join needs systemd, with systemd-sysusers; `join --output DIR` writes the files for another init system".to_owned());
     } else if system::systemctl(&["cat", files::ETCD, &files::unit("vip")]).is_err() {
         problems.push("the units of vip-elector are missing; install its package".to_owned());
@@ -219,7 +218,7 @@ fn missing_units(group: &Group) -> impl Iterator<Item = String> {
         .flat_map(|list| list.split(','))
         .map(str::trim);
     let is_missing =
-        |unit: &&str| system::load_state(unit).is_some_and(|state| state == "not-found");
+        |unit: &&str| Unit::named(unit).is_some_and(|unit| unit.get("LoadState") == "not-found");
     units.filter(is_missing).map(|unit| format!("there is no unit {unit} for the health check; install it, or run init again with the right name"))
 }
 

@@ -18,7 +18,7 @@ use super::membership::{Answer, Member};
 use super::retry::WAIT_LIMIT;
 use super::series::Running;
 use super::site::{JoinFile, Machine};
-use crate::etcd_version::Version;
+use crate::system::etcd::Version;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 const MAX_BODY: usize = 4 << 20;

@@ -2,27 +2,25 @@
 
 use std::path::Path;
 
-use nix::sys::statvfs::{FsFlags, statvfs};
-
 use super::etcd::Etcd;
 use super::files::{DATA, SET_ASIDE};
 use super::site::JoinFile;
 use super::{series, system};
+use crate::system::disk::Disk;
+use crate::system::etcd::installed_version;
 
 /// etcd reserves two logs of 64 MB at its start. The rest is for its database.
 const NEEDED_MB: u128 = 140;
 
 /// Says why the disk cannot take a new member's data.
 pub(super) fn disk() -> Option<String> {
-    let disk = Path::new(DATA)
-        .ancestors()
-        .find_map(|folder| statvfs(folder).ok())?;
-    if disk.flags().contains(FsFlags::ST_RDONLY) {
+    let disk = Disk::of(DATA)?;
+    if disk.is_read_only {
         return Some(format!(
             "the disk of {DATA} is read-only; check it, and mount it for writing"
         ));
     }
-    let free = u128::from(disk.blocks_available()) * u128::from(disk.fragment_size()) / 1_000_000;
+    let free = disk.free_bytes / 1_000_000;
     (free < NEEDED_MB).then(|| {
         let mut entries = std::fs::read_dir(DATA).into_iter().flatten().flatten();
         let how = match entries.any(|entry| entry.path().to_string_lossy().starts_with(SET_ASIDE)) {
@@ -45,5 +43,5 @@ pub(super) async fn version(join: &JoinFile, etcd: &Etcd<'_>, is_added: bool) ->
         is_added,
     };
     let release = system::read(Path::new("/etc/os-release")).unwrap_or_default();
-    series::misfit(system::run("etcd", &["--version"]), &site, &release)
+    series::misfit(installed_version(), &site, &release)
 }

@@ -3,7 +3,7 @@
 //! etcd itself only refuses a member that is older than its cluster. It admits one that is two series ahead, whose first entry in
 //! the log then makes the older members panic at every start.
 
-use crate::etcd_version::{Series, Version};
+use crate::system::etcd::{Series, Version};
 
 const OLDEST: Series = Series(3, 4);
 
@@ -26,12 +26,8 @@ pub(super) struct Site {
     pub(super) may_hide_older: bool,
 }
 
-/// Says why the program that has `printed` its version does not fit, on the system of this os-release(5).
-pub(super) fn misfit(
-    printed: anyhow::Result<String>,
-    site: &Site,
-    release: &str,
-) -> Option<String> {
+/// Says why this machine's program does not fit, on the system of this os-release(5).
+pub(super) fn misfit(own: Result<Version, String>, site: &Site, release: &str) -> Option<String> {
     let servers = || site.running.iter().map(|member| member.version.series);
     let clusters = || {
         let all = site.running.iter().filter_map(|member| member.cluster);
@@ -49,12 +45,8 @@ pub(super) fn misfit(
     let usual = servers().min().unwrap_or(DEFAULT).max(lowest);
     let usual = highest.map_or(usual, |highest| usual.min(highest));
 
-    let own = printed.and_then(|printed| {
-        Version::of_program(&printed)
-            .ok_or_else(|| anyhow::anyhow!("`etcd --version` prints no version"))
-    });
     let (what, fitting) = match &own {
-        Err(why) => (format!("etcd is needed on this machine ({why:#})"), usual),
+        Err(why) => (format!("etcd is needed on this machine ({why})"), usual),
         Ok(own) if own.series < OLDEST => (
             format!("this machine has etcd {own}, and vip-elector needs at least {OLDEST}"),
             usual,
@@ -133,7 +125,7 @@ mod tests {
     }
 
     fn judge(own: &str, site: &Site) -> Option<String> {
-        misfit(Ok(format!("etcd Version: {own}\nGit SHA: x\n")), site, "")
+        misfit(Ok(Version::read(own).unwrap()), site, "")
     }
 
     #[track_caller]
@@ -183,7 +175,7 @@ mod tests {
             ("ID=fedora", "dnf install"),
             ("ID=\"rocky\"", "here: copy"),
         ] {
-            let missing = Err(anyhow::anyhow!("not found"));
+            let missing = Err("not found".to_owned());
             let said = misfit(missing, &site(&["3.4.23"], "3.4.0"), release).unwrap();
             assert!(said.contains("3.4.x") && said.contains(advice), "{said}");
         }

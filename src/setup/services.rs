@@ -13,6 +13,7 @@ use super::retry::retry_briefly;
 use super::say;
 use super::site::JoinFile;
 use super::system::{self, systemctl};
+use crate::system::unit::Unit;
 
 pub(super) struct Services {
     started: BTreeSet<String>,
@@ -43,7 +44,8 @@ impl Services {
         let mut left_off = BTreeMap::new();
         for &name in &BTreeSet::from_iter(installed.keys().chain(listed.iter().copied())) {
             let unit = files::unit(name);
-            let is_masked = system::load_state(&unit).is_some_and(|state| state == "masked");
+            let is_masked =
+                Unit::named(&unit).is_some_and(|unit| unit.get("LoadState") == "masked");
             let unmask = is_masked.then(|| format!("sudo systemctl unmask {unit}"));
             let (was_started, has_file) = (started.contains(name), installed.contains_key(name));
             let file = files::configuration(name);

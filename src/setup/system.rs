@@ -14,7 +14,8 @@ use serde::de::DeserializeOwned;
 use super::certificates::Holder;
 use super::files;
 use crate::config::list_directory;
-use crate::private_etcd::{PATH, has_log};
+use crate::private_etcd::has_log;
+use crate::system::PATH;
 
 const LOCK: &str = "/run/vip-elector-setup.lock";
 pub(super) const MAX_FILE: usize = 4 << 20;
@@ -44,12 +45,6 @@ pub(super) fn systemctl(arguments: &[&str]) -> anyhow::Result<()> {
 
 pub(super) fn is_active(unit: &str) -> bool {
     systemctl(&["is-active", unit]).is_ok()
-}
-
-/// Returns a word such as `loaded`, `masked` or `not-found`.
-pub(super) fn load_state(unit: &str) -> Option<String> {
-    let printed = run("systemctl", &["show", "--property=LoadState", "--", unit]).ok()?;
-    Some(printed.trim().strip_prefix("LoadState=")?.to_owned())
 }
 
 pub(super) fn has_data() -> bool {

@@ -33,6 +33,8 @@ pub mod follow;
 #[doc(hidden)]
 pub mod history;
 pub mod hub;
+#[doc(hidden)]
+pub mod internal;
 pub mod names;
 mod owner;
 #[doc(hidden)]

@@ -127,8 +127,9 @@ fn every_option_has_its_line() {
         "version",
     ];
     let command = cli::command();
-    let flags = command.get_arguments().filter_map(|flag| flag.get_long());
-    let flags = flags
+    let shown = command.get_arguments().filter(|flag| !flag.is_hide_set());
+    let flags = shown
+        .filter_map(|flag| flag.get_long())
         .filter(|flag| !of_commands.contains(flag))
         .map(str::to_owned);
     let options = options_of_the_file();

@@ -11,7 +11,6 @@ use std::time::Duration;
 use std::{fs, iter};
 
 use nix::sys::stat::makedev;
-use nix::sys::statvfs::statvfs;
 use nix::time::{ClockId, clock_gettime};
 use nix::unistd::{AccessFlags, Uid, access};
 use vip_base::error_chain::Chain;
@@ -23,6 +22,7 @@ use crate::doctor::host::{Facts, Process, Takeover, is_rival};
 use crate::process::privileges;
 use crate::runtime::RuntimeDirectory;
 use crate::status::takeover;
+use crate::system::disk::Disk;
 use crate::vip::kernel::marks_addresses;
 
 /// Collects the facts about this host.
@@ -115,7 +115,7 @@ pub(super) fn look(config: &Config) -> Facts {
             .map_err(|error| Chain(&error).to_string()),
         unmarked: unlimited && !marks_addresses(),
         runtime_directory: (directory.path().display().to_string(), writable),
-        runtime_full: is_full(directory.path()),
+        runtime_full: Disk::of(directory.path()).is_some_and(|disk| disk.free_bytes == 0),
         daemons,
         second_daemons,
         // Where processes are hidden (`hidepid=`, proc(5)), process 1 is hidden too.
@@ -309,15 +309,6 @@ fn writable(directory: &Path) -> Result<(), String> {
     }
     access(there, AccessFlags::W_OK | AccessFlags::X_OK)
         .map_err(|error| format!("{} cannot be written ({})", there.display(), error.desc()))
-}
-
-/// Returns whether the file system has no room for another file. A file system without a limit
-/// reports zero in total.
-fn is_full(directory: &Path) -> bool {
-    statvfs(existing(directory)).is_ok_and(|disk| {
-        let lacks_blocks = disk.blocks() > 0 && disk.blocks_available() == 0;
-        lacks_blocks || disk.files() > 0 && disk.files_available() == 0
-    })
 }
 
 /// Returns the directory, or the closest existing one above it, in which it would be created.

@@ -4,7 +4,6 @@ use std::ffi::CString;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{self, Path, PathBuf};
-use std::process::{Command, Stdio};
 
 use nix::unistd::{Group, Uid, User, getgrouplist};
 
@@ -13,9 +12,7 @@ use crate::config::Config;
 use crate::doctor::host;
 use crate::doctor::service::{Facts, Obstacle};
 use crate::process::privileges::FileRights;
-
-const PROPERTIES: &str = "--property=Id,MainPID,ActiveState,UnitFileState,WantedBy,ExecStart,User,Group,DynamicUser,\
-     SupplementaryGroups,AmbientCapabilities,ProtectHome,PrivateTmp";
+use crate::system::unit::{DAEMONS, Unit, has_systemd, show};
 
 /// Stands for a dynamic user, who owns no file: the last ID that systemd gives to one.
 const DYNAMIC_ID: u32 = 65_519;
@@ -62,7 +59,7 @@ pub(in crate::doctor) fn look(config: &Config, host: &host::Facts) -> Facts {
 
 /// Returns the unit of the running daemon, or else the one that would read this configuration.
 fn find_unit(config: &Config, daemon: Option<u32>) -> Result<Option<Unit>, String> {
-    if !Path::new("/run/systemd/system").exists() {
+    if !has_systemd() {
         return Ok(None);
     }
     if let Some(pid) = daemon {
@@ -85,7 +82,6 @@ fn find_unit(config: &Config, daemon: Option<u32>) -> Result<Option<Unit>, Strin
     let Some(path) = named.and_then(|it| path::absolute(it).ok()) else {
         return Ok(None);
     };
-    // A pattern finds no unit that is neither started nor enabled.
     let kind = if path.starts_with(FOLLOWER_FILES) {
         "-follow"
     } else {
@@ -95,54 +91,16 @@ fn find_unit(config: &Config, daemon: Option<u32>) -> Result<Option<Unit>, Strin
         "vip-elector{kind}@{}.service",
         path.file_stem().unwrap_or(path.as_os_str()).display()
     );
-    let units = show(&[
-        "vip-elector.service",
-        "vip-elector@*.service",
-        "vip-elector-follow@*.service",
-        &instance,
-    ])?;
+    let units = show(&[&DAEMONS[..], &[&instance]].concat())?;
     let units = units.into_iter().filter(|it| it.reads(&path));
     Ok(units.max_by_key(|it| (it.get("ActiveState") != "inactive", it.is_enabled())))
 }
 
-fn show(names: &[&str]) -> Result<Vec<Unit>, String> {
-    // A systemd that hangs must not keep anybody waiting.
-    let output = Command::new("timeout")
-        .args(["2", "systemctl", "show", PROPERTIES, "--"])
-        .args(names)
-        .stdin(Stdio::null())
-        .output()
-        .map_err(|error| format!("systemctl cannot be started: {error}"))?;
-    if output.stdout.is_empty() {
-        return Err("systemd does not answer".to_owned());
-    }
-    let text = String::from_utf8_lossy(&output.stdout);
-    Ok(text.split("\n\n").map(|it| Unit(it.to_owned())).collect())
-}
-
-/// The properties of a unit, one on each line.
-struct Unit(String);
-
 impl Unit {
-    fn get(&self, name: &str) -> &str {
-        let mut lines = self.0.lines();
-        lines
-            .find_map(|it| it.strip_prefix(name)?.strip_prefix('='))
-            .unwrap_or_default()
-    }
-
     fn reads(&self, path: &Path) -> bool {
         self.get("ExecStart")
             .split([' ', '='])
             .any(|word| Path::new(word) == path)
-    }
-
-    fn is_enabled(&self) -> bool {
-        match self.get("UnitFileState") {
-            "enabled" => true,
-            "indirect" | "static" | "generated" => !self.get("WantedBy").is_empty(),
-            _ => false,
-        }
     }
 
     fn hides(&self, file: &Path) -> bool {

@@ -2,23 +2,13 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 
 use crate::cli::{self, FOLLOWER_FILES};
 use crate::config::{Config, list_directory};
 use crate::operate::text::sentence;
 use crate::private_etcd::Look;
 use crate::runtime::RuntimeDirectory;
-
-/// What to ask, as systemctl(1) names it.
-const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,Result,StatusText,ExecStart";
-
-/// The units of our packages.
-const UNITS: [&str; 3] = [
-    "vip-elector.service",
-    "vip-elector@*.service",
-    "vip-elector-follow@*.service",
-];
+use crate::system::unit::{DAEMONS, Unit, show};
 
 /// Where `vip-elector@.service` has its files.
 const FILES: &str = "/etc/vip-elector";
@@ -60,7 +50,7 @@ pub(crate) fn look_at_machine(config: &Config) -> Option<Look> {
 
 /// Returns why no daemon runs on this host, and what to do, as far as systemd knows it.
 pub fn why_none_runs() -> String {
-    let reasons: Vec<String> = ask().split("\n\n").filter_map(why).collect();
+    let reasons: Vec<String> = units().iter().filter_map(why).collect();
     match reasons.as_slice() {
         [] => "no vip-elector runs on this host".to_owned(),
         reasons => format!("no vip-elector runs on this host: {}", reasons.join("; ")),
@@ -69,13 +59,13 @@ pub fn why_none_runs() -> String {
 
 /// Returns the units that could not start, each with its reason.
 pub(crate) fn failed_starts() -> Vec<String> {
-    ask().split("\n\n").filter_map(failed_start).collect()
+    units().iter().filter_map(failed_start).collect()
 }
 
 /// Returns which commands check the files of this host's services; `None` if systemd knows none.
 pub fn how_to_check() -> Option<String> {
-    let units = ask();
-    let commands = units.split("\n\n").filter_map(|about| {
+    let units = units();
+    let commands = units.iter().filter_map(|about| {
         let (unit, check) = (loaded(about)?, check(about)?);
         Some(format!(
             "{unit} is started with flags, so check it with: {check}"
@@ -85,33 +75,19 @@ pub fn how_to_check() -> Option<String> {
     (!commands.is_empty()).then(|| commands.join("\n"))
 }
 
-/// Returns the properties of each unit: one on each line, and an empty line between two units.
-fn ask() -> String {
-    // A systemd that hangs must not keep anybody waiting.
-    let asked = Command::new("timeout")
-        .args(["2", "systemctl", "show", PROPERTIES])
-        .args(UNITS)
-        .stdin(Stdio::null())
-        .stderr(Stdio::null())
-        .output();
-    let answer = asked.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
-    answer.unwrap_or_default()
-}
-
-fn property<'a>(about: &'a str, name: &str) -> Option<&'a str> {
-    let mut values = about.lines().filter_map(|line| line.strip_prefix(name));
-    values.find_map(|rest| rest.strip_prefix('='))
+fn units() -> Vec<Unit> {
+    show(&DAEMONS).unwrap_or_default()
 }
 
 /// Returns the name of a unit that is installed.
-fn loaded(about: &str) -> Option<&str> {
-    property(about, "Id").filter(|_| property(about, "LoadState") == Some("loaded"))
+fn loaded(about: &Unit) -> Option<&str> {
+    (about.get("LoadState") == "loaded").then(|| about.get("Id"))
 }
 
-fn failed_start(about: &str) -> Option<String> {
+fn failed_start(about: &Unit) -> Option<String> {
     // The text is from the last time that the daemon said something. Only if it has ended by itself, that is why.
-    let said = property(about, "StatusText").filter(|text| !text.is_empty());
-    let said = said.filter(|_| property(about, "Result") == Some("exit-code"))?;
+    let said = Some(about.get("StatusText"));
+    let said = said.filter(|text| !text.is_empty() && about.get("Result") == "exit-code")?;
     Some(format!(
         "{} could not start: {}",
         loaded(about)?,
@@ -120,7 +96,7 @@ fn failed_start(about: &str) -> Option<String> {
 }
 
 /// Returns why a unit does not run.
-fn why(about: &str) -> Option<String> {
+fn why(about: &Unit) -> Option<String> {
     let unit = loaded(about)?;
     match failed_start(about) {
         Some(failure) => {
@@ -129,12 +105,12 @@ fn why(about: &str) -> Option<String> {
                 "{failure}; correct that, and it starts by itself; to see all mistakes: {check}"
             ))
         }
-        None if property(about, "ActiveState") == Some("active") => None,
-        None if property(about, "ActiveState") == Some("activating") => Some(format!(
+        None if about.get("ActiveState") == "active" => None,
+        None if about.get("ActiveState") == "activating" => Some(format!(
             "{unit} is starting; if that does not end, see `systemctl status {unit}`"
         )),
         // The package has this unit for everybody.
-        None if unit == UNITS[0] && !Path::new("/etc/vip-manager.yml").exists() => None,
+        None if unit == DAEMONS[0] && !Path::new("/etc/vip-manager.yml").exists() => None,
         None => Some(format!("{unit} is not started: systemctl start {unit}")),
     }
 }
@@ -142,8 +118,8 @@ fn why(about: &str) -> Option<String> {
 /// Returns the command that checks the files of a unit. Its other flags are left out, because there may be
 /// secrets among them. systemctl prints `{ path=/usr/bin/vip-elector ; argv[]=/usr/bin/vip-elector
 /// --config-dir=/etc/vip ; ignore_errors=no ; ...`.
-fn check(about: &str) -> Option<String> {
-    let (_, words) = property(about, "ExecStart")?.split_once("argv[]=")?;
+fn check(about: &Unit) -> Option<String> {
+    let (_, words) = about.get("ExecStart").split_once("argv[]=")?;
     let (words, _) = words.split_once(" ; ")?;
     // Variables are for systemd to replace.
     let words = words.split(' ').filter(|word| !word.starts_with('$'));
@@ -165,7 +141,9 @@ fn check(about: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    fn why(shown: &str) -> Option<String> {
+        super::why(&super::Unit(shown.to_owned()))
+    }
 
     const FAILED: &str = "Id=vip-elector.service\nLoadState=loaded\nActiveState=activating\nResult=exit-code\n\
          StatusText=ip \"x\" (/etc/vip/a.yml line 3) is no address\n\

@@ -1,6 +1,27 @@
-//! Pure: reads a version of etcd, wherever it was printed.
+//! Applier: finds this machine's program etcd, and reads a version of etcd wherever it was printed.
 
 use std::fmt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+/// Returns the program that a unit would start.
+pub(crate) fn program() -> Option<PathBuf> {
+    let mut paths = super::PATH.split(':').map(|it| Path::new(it).join("etcd"));
+    paths.find(|path| path.exists())
+}
+
+/// Returns the version of that program, or why it is not known.
+pub(crate) fn installed_version() -> Result<Version, String> {
+    let mut command = Command::new(program().ok_or("it is not installed")?);
+    let output = command.arg("--version").stdin(Stdio::null()).output();
+    let output = output.map_err(|error| format!("running `etcd --version`: {error}"))?;
+    let printed = String::from_utf8_lossy(&output.stdout);
+    let read = |line: &str| Version::read(line.strip_prefix("etcd Version: ")?);
+    printed.lines().find_map(read).ok_or_else(|| {
+        let complaint = String::from_utf8_lossy(&output.stderr);
+        String::from(format!("`etcd --version` prints no version. {complaint}").trim_end())
+    })
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Version {
@@ -20,13 +41,6 @@ impl Version {
             series: Series(numbers.next()?, numbers.next()?),
             patch: numbers.next().unwrap_or_default(),
         })
-    }
-
-    /// Reads what `etcd --version` has printed.
-    pub(crate) fn of_program(printed: &str) -> Option<Self> {
-        printed
-            .lines()
-            .find_map(|line| Self::read(line.strip_prefix("etcd Version: ")?))
     }
 }
 

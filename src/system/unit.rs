@@ -1,0 +1,53 @@
+//! Applier: asks systemd about units.
+
+use std::path::Path;
+
+/// The units of our packages that run a daemon.
+pub(crate) const DAEMONS: [&str; 3] = [
+    "vip-elector.service",
+    "vip-elector@*.service",
+    "vip-elector-follow@*.service",
+];
+
+const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,SubState,UnitFileState,WantedBy,Result,StatusText,NRestarts,MainPID,\
+     ExecMainStartTimestampMonotonic,ExecStart,User,Group,DynamicUser,SupplementaryGroups,AmbientCapabilities,ProtectHome,PrivateTmp";
+
+/// What `systemctl show` prints about a unit: one property on each line.
+pub(crate) struct Unit(pub(crate) String);
+
+pub(crate) fn has_systemd() -> bool {
+    Path::new("/run/systemd/system").exists()
+}
+
+/// Returns the units with these names. A pattern finds no unit that is neither started nor enabled.
+pub(crate) fn show(names: &[&str]) -> Result<Vec<Unit>, String> {
+    let shown = super::output_of(&[&["systemctl", "show", PROPERTIES, "--"], names].concat())
+        .map_err(|error| format!("systemctl cannot be started: {error}"))?;
+    match shown.is_empty() {
+        true => Err("systemd does not answer".to_owned()),
+        false => Ok(shown.split("\n\n").map(|it| Unit(it.to_owned())).collect()),
+    }
+}
+
+impl Unit {
+    /// Returns `None` if systemd does not answer.
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        show(&[name]).ok()?.pop()
+    }
+
+    /// Returns a property, by its name in systemd.exec(5) or systemctl(1). It is empty if systemd does not show it.
+    pub(crate) fn get(&self, name: &str) -> &str {
+        let mut lines = self.0.lines();
+        let value = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
+        value.unwrap_or_default()
+    }
+
+    /// Returns whether it starts at boot.
+    pub(crate) fn is_enabled(&self) -> bool {
+        match self.get("UnitFileState") {
+            "enabled" => true,
+            "indirect" | "static" | "generated" => !self.get("WantedBy").is_empty(),
+            _ => false,
+        }
+    }
+}
