@@ -3,8 +3,8 @@
 //!
 //! Each command is a process of its own that ends by itself. None of this code runs in a daemon,
 //! and only the hosts that take part in a group need a daemon. A command writes the operator's
-//! request below the trigger key, which every daemon watches anyway. It then waits, with blocking
-//! reads, until the request has been carried out.
+//! request below the trigger key, which every daemon watches anyway. It then waits
+//! until the request has been carried out.
 
 mod consent;
 mod drain;
@@ -18,10 +18,12 @@ mod rebalance;
 mod refuse;
 mod reload;
 mod render;
+mod resume;
 mod retire;
 mod status;
 mod switchover;
 mod text;
+mod wait;
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
@@ -29,7 +31,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thiserror::Error;
-use tokio::signal::ctrl_c;
 use vip_core::election::call::{Failure, FailureKind};
 use vip_store::admin::Admin;
 pub use vip_store::admin::Note;
@@ -179,6 +180,7 @@ impl Error {
 
     fn and(self, more: &str) -> Self {
         match self {
+            Self::Refused(why) if why.ends_with('?') => Self::Refused(format!("{why} {more}")),
             Self::Refused(why) => Self::Refused(format!("{why}; {more}")),
             Self::Consul(why) => Self::Consul(format!("{why}; {more}")),
             Self::Silent(why) => Self::Silent(format!("{why}; {more}")),
@@ -234,7 +236,6 @@ pub(crate) fn run_with(
         },
         groups: &groups,
         place,
-        who: place.who,
         config: managed.unwrap_or(config),
         lacks_health_check: place.has_daemon && config.lacks_health_check(),
     };
@@ -297,7 +298,6 @@ pub(crate) fn verdicts(
             },
             groups: &groups,
             place,
-            who: place.who,
             config,
             lacks_health_check: false,
         };
@@ -350,7 +350,6 @@ struct Operator<'a, S> {
     config: &'a Config,
     groups: &'a [Arc<Group>],
     place: &'a CommandContext<'a>,
-    who: &'a str,
     /// Whether this host's daemon has none.
     lacks_health_check: bool,
 }
@@ -365,7 +364,7 @@ impl<S: Admin> Operator<'_, S> {
         }
         let vouched = self.vouched_groups().await;
         let done = self.obey(order).await?;
-        self.until_vouched(vouched).await;
+        self.until_vouched(&vouched).await;
         Ok(done)
     }
 
@@ -381,10 +380,7 @@ impl<S: Admin> Operator<'_, S> {
                 {
                     return Ok(true);
                 }
-                let done = match groups.as_slice() {
-                    [group] => self.switch_over(group, to.as_deref()).await.map(|()| true),
-                    groups => self.switch_over_each(groups, to.as_deref()).await,
-                };
+                let done = self.switch_over(&groups, to.as_deref()).await;
                 let is_group = |name: &&String| self.picked(std::slice::from_ref(name)).is_ok();
                 if let Some(group) = to.as_ref().filter(is_group)
                     && !matches!(done, Ok(true))
@@ -402,10 +398,6 @@ impl<S: Admin> Operator<'_, S> {
             (OperatorCommand::Drain(_), []) => Err(Error::NoSuchGroup(
                 "nothing was drained: without a group, no host is known".to_owned(),
             )),
-            (OperatorCommand::Resume(named), [group]) => {
-                let host = named.as_ref().unwrap_or(&group.trigger_value);
-                self.resume(group, host).await.map(|()| true)
-            }
             (OperatorCommand::Drain(named), _) => {
                 for host in self.hosts(named.as_deref()) {
                     self.drain(host).await?;
@@ -417,7 +409,7 @@ impl<S: Admin> Operator<'_, S> {
             }
             (OperatorCommand::Resume(named), _) => {
                 for host in self.hosts(named.as_deref()) {
-                    self.resume_everywhere(host).await?;
+                    self.resume(host).await?;
                 }
                 Ok(true)
             }
@@ -449,20 +441,36 @@ impl<S: Admin> Operator<'_, S> {
         }
     }
 
+    /// Returns the view of the only group, if the command is about one. Such a command has keys and words of its own.
+    fn only<'v>(&self, views: &'v [GroupView]) -> Option<&'v GroupView> {
+        views.first().filter(|_| self.groups.len() == 1)
+    }
+
+    /// Leaves out the groups whose keys belong to other programs, and says so. Fails if that is the only group.
+    fn without_foreign(&self, mut views: Vec<GroupView>) -> Result<Vec<GroupView>, Error> {
+        self.only(&views)
+            .map_or(Ok(()), refuse::foreign_key)
+            .map_err(Error::Refused)?;
+        views.retain(|view| {
+            refuse::foreign_key(view)
+                .inspect_err(|why| self.say(why))
+                .is_ok()
+        });
+        Ok(views)
+    }
+
     const fn store(&self) -> &S {
         &self.inspector.client
     }
 
     fn say(&self, line: &str) {
+        #[cfg(test)]
+        if tests::catches(line) {
+            return;
+        }
         // The command goes on even if nobody reads its output.
         let layout = status::layout(self.place, false);
         let _ = write(&layout.fit(&layout.with_ages(&format!("{line}\n"))));
-    }
-
-    async fn interrupted(&self) {
-        if ctrl_c().await.is_err() {
-            std::future::pending::<()>().await;
-        }
     }
 }
 

@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 use std::io::{self, BufRead, Write};
 
-use tokio::time::Instant;
 use vip_store::admin::Admin;
 
 use super::group::view::GroupView;
 use super::pick::listed;
-use super::switchover::UNTIL_READY;
-use super::{Error, NAMED, Operator, PACE, refuse, text, write};
+use super::wait::UNTIL_READY;
+use super::{Error, NAMED, Operator, refuse, text, write};
 
 /// Whether a command may leave a group without a leader, or move all groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,17 +27,14 @@ impl<S: Admin> Operator<'_, S> {
     /// Returns the state of the groups before a host is drained. If nobody else can lead one of them, waits a
     /// moment for hosts that have just been started.
     pub(super) async fn before_drain(&self, host: &str) -> Result<Vec<GroupView>, Error> {
-        let began = Instant::now();
-        loop {
-            let (views, _) = self.inspector.look_at_all(self.groups).await?;
-            let leaves_nobody = views.iter().any(|view| refuse::leaves_nobody(view, host));
-            let may_pass = leaves_nobody && refuse::may_get_ready(&views, host);
-            let waits = may_pass && self.place.consent != Consent::Given;
-            if !waits || began.elapsed() > UNTIL_READY {
-                return Ok(views);
-            }
-            tokio::time::sleep(PACE).await;
-        }
+        let open = |views: &[GroupView]| {
+            let waits = self.place.consent != Consent::Given && refuse::may_get_ready(views, host);
+            views
+                .iter()
+                .filter(|view| waits && refuse::leaves_nobody(view, host))
+                .count()
+        };
+        Ok(self.views_when(self.groups, UNTIL_READY, open).await?)
     }
 
     /// Returns the hosts that must still be undrained when the drain is written. Of commands that run at the

@@ -13,16 +13,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use tokio::time::{Instant, sleep};
 use vip_core::election::call::FailureKind;
 use vip_core::election::lock::LockState;
-use vip_store::admin::Admin;
+use vip_store::admin::{Admin, GroupState};
 
 use self::outcome::{Line, Outcome, show};
 use self::plan::{Refusal, VirtualIp, Wait};
 use super::group::inspect::PATIENCE;
 use super::text::one_line;
-use super::{Error, Operator, PACE, local};
+use super::wait::LIMIT;
+use super::{Error, Operator, local};
 use crate::config::{Group, Vip};
 use crate::peers::own::has_address;
 
@@ -34,9 +34,6 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 /// How many groups are asked about at once. Each needs a socket.
 const AT_ONCE: usize = 256;
-
-/// How long to wait for the next leader.
-const NEXT_LEADER_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Returns whether all these addresses could be asked for, and no machine has one.
 pub(super) async fn is_unanswered(vips: &[Vip]) -> bool {
@@ -155,24 +152,16 @@ impl<S: Admin> Operator<'_, S> {
     }
 
     /// Waits until these groups have leaders, and says who they are.
-    async fn next_leaders<'a>(&self, mut open: Vec<&'a str>) -> Vec<Line<'a>> {
-        let until = Instant::now() + NEXT_LEADER_TIMEOUT;
-        let mut lines = Vec::new();
-        while !open.is_empty() && Instant::now() < until {
-            sleep(PACE).await;
-            let Ok(read) = self.inspector.states(&open).await else {
-                continue;
-            };
-            for (key, read) in std::mem::take(&mut open).into_iter().zip(read) {
-                if let LockState::Held { value, .. } = read.lock {
-                    lines.push((key, Outcome::Led(one_line(&value))));
-                } else {
-                    open.push(key);
-                }
+    async fn next_leaders<'a>(&self, groups: Vec<&'a str>) -> Vec<Line<'a>> {
+        let mut lines = BTreeMap::from_iter(groups.iter().map(|key| (*key, Outcome::NotLedYet)));
+        let is_open = |key: &mut &'a str, now: &GroupState| {
+            if let LockState::Held { value, .. } = &now.lock {
+                lines.insert(*key, Outcome::Led(one_line(value)));
             }
-        }
-        lines.extend(open.into_iter().map(|key| (key, Outcome::NotLedYet)));
-        lines
+            now.lock.holder().is_none()
+        };
+        let _ = self.settle(LIMIT, groups, is_open).await;
+        lines.into_iter().collect()
     }
 
     fn say_each(&self, lines: Vec<Line<'_>>) {

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use vip_store::admin::Admin;
 
 use super::group::balance;
-use super::handovers::Order;
+use super::handovers::succession::Succession;
 use super::{Error, GroupView, Operator, text};
 
 impl<S: Admin> Operator<'_, S> {
@@ -14,7 +14,7 @@ impl<S: Admin> Operator<'_, S> {
     /// have worked.
     pub(super) async fn rebalance(&self) -> Result<bool, Error> {
         let began = Instant::now();
-        let (views, _) = self.inspector.look_at_all(self.groups).await?;
+        let views = self.views(self.groups).await?;
         let unled = views.iter().filter(|view| view.leader.is_none()).count();
         if unled > 0 {
             let unled = text::groups(unled);
@@ -33,9 +33,9 @@ impl<S: Admin> Operator<'_, S> {
             .collect();
         let orders = moves.iter().filter_map(|one| {
             let view = views.get(one.group.as_str())?;
-            Some(Order::new(view, Some(&one.to)))
+            Some(Succession::new(view, Some(&one.to)))
         });
-        let outcomes = self.hand_over(orders.collect()).await?;
+        let outcomes = self.hand_over(orders.collect(), None).await?;
         Ok(self.report(&outcomes, began))
     }
 }

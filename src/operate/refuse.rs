@@ -161,14 +161,20 @@ pub(super) fn why_not_ready(view: &GroupView, host: &str) -> Option<String> {
     }
 }
 
-/// Checks whether there is a drain of this host to end.
+/// Checks whether a host takes part in any group.
 ///
 /// # Errors
-/// Why there is none: the host does not take part.
-pub(super) fn resume(view: &GroupView, host: &str) -> Result<(), String> {
-    match view.host(host) {
-        Some(_) => Ok(()),
-        None => Err(unknown(view, host)),
+/// Which hosts there are.
+pub(super) fn resume(views: &[GroupView], host: &str) -> Result<(), String> {
+    let known = Vec::from_iter(BTreeSet::from_iter(views.iter().flat_map(hosts)));
+    match views {
+        _ if known.iter().any(|known| known == host) => Ok(()),
+        [view] => Err(no_such_host(&view.group, host, &known)),
+        _ => Err(no_such_host(
+            &format!("any of these {} groups", views.len()),
+            host,
+            &known,
+        )),
     }
 }
 
@@ -176,56 +182,19 @@ pub(super) fn resume(view: &GroupView, host: &str) -> Result<(), String> {
 ///
 /// # Errors
 /// Why the drain would have no effect.
-pub(super) fn drain(view: &GroupView, host: &str) -> Result<(), String> {
-    match view.host(host) {
-        Some(_) => Ok(()),
-        None if view.host_drains.contains_key(host) => Ok(()),
-        None => Err(format!(
-            "{}{}",
-            unknown(view, host),
-            wording::store().put(
-                "; to drain a host that is to come",
-                &shell_word(&drain_key(&view.group, host))
-            )
-        )),
-    }
-}
-
-/// Checks whether a host can be drained in all its groups.
-///
-/// # Errors
-/// Why the drain would have no effect.
-pub(super) fn drain_everywhere(views: &[GroupView], host: &str) -> Result<(), String> {
+pub(super) fn drain(views: &[GroupView], host: &str) -> Result<(), String> {
     if views.iter().any(|view| is_drained(view, host)) {
         return Ok(());
     }
-    resume_everywhere(views, host).map_err(|why| {
-        format!(
-            "{why}{}",
-            wording::store().put(
-                "; to drain a host that is down or is to come",
-                &host_drain_key(host)
-            )
-        )
-    })
-}
-
-/// Checks whether a host takes part in any group.
-///
-/// # Errors
-/// Which hosts there are.
-pub(super) fn resume_everywhere(views: &[GroupView], host: &str) -> Result<(), String> {
-    let hosts = views.iter().flat_map(|view| &view.hosts);
-    let known: BTreeSet<&str> = hosts.map(|host| host.host.as_str()).collect();
-    if known.contains(host) {
-        return Ok(());
-    }
-    let known: Vec<&str> = known.into_iter().collect();
-    Err(format!(
-        "no host {host} takes part in any of these {} groups; {}",
-        views.len(),
-        there_are(&known)
-    ))
+    let (which, key) = match views {
+        [view] => (
+            "is to come",
+            shell_word(&drain_key(&view.group, host)).to_string(),
+        ),
+        _ => ("is down or is to come", host_drain_key(host)),
+    };
+    let how = wording::store().put(&format!("; to drain a host that {which}"), &key);
+    resume(views, host).map_err(|why| format!("{why}{how}"))
 }
 
 /// Returns whether a drain of this host leaves the group without a leader.
@@ -258,26 +227,17 @@ pub(super) fn may_get_ready(views: &[GroupView], instead_of: &str) -> bool {
     })
 }
 
-fn unknown(view: &GroupView, host: &str) -> String {
-    no_such_host(&view.group, host, &hosts(view))
-}
-
 fn hosts(view: &GroupView) -> Vec<String> {
     view.hosts.iter().map(|host| host.host.clone()).collect()
 }
 
 fn no_such_host(group: &str, host: &str, known: &[String]) -> String {
-    let known: Vec<&str> = known.iter().map(String::as_str).collect();
-    format!(
-        "no host {host} takes part in {group}; {}",
-        there_are(&known)
-    )
-}
-
-fn there_are(hosts: &[&str]) -> String {
-    match hosts {
-        [] => "there is none".to_owned(),
-        hosts => format!("there are: {}", hosts.join(", ")),
+    match known {
+        [] => format!("no host {host} takes part in {group}; there is none"),
+        _ => format!(
+            "no host {host} takes part in {group}; there are: {}",
+            known.join(", ")
+        ),
     }
 }
 

@@ -18,10 +18,7 @@ impl<S: Admin> Operator<'_, S> {
                 .is_some_and(|shown| shown.role == HostRole::Missing)
         });
         if missed.is_empty() {
-            let known = match views.as_slice() {
-                [view] => refuse::resume(view, host),
-                views => refuse::resume_everywhere(views, host),
-            };
+            let known = refuse::resume(&views, host);
             return Err(Error::Refused(known.err().unwrap_or_else(|| {
                 format!("{host} is not missing: stop and disable vip-elector there first; one that has died while it was unfit is missed after 10 minutes")
             })));

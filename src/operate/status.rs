@@ -19,6 +19,7 @@ use super::render::list::list;
 use super::render::summary::{FEW, summarize};
 use super::render::table::{refused_reloads, show, show_alone};
 use super::text::one_line;
+use super::wait::interrupted;
 use super::{CommandContext, Error, Operator, PACE, local, pick, write};
 use crate::cli::output;
 use crate::cli::style;
@@ -96,7 +97,7 @@ impl<S: Admin> Operator<'_, S> {
         } = wanted;
         let (mut shown, mut led) = (String::new(), false);
         // One for the whole loop: Ctrl-C also counts while Consul does not answer.
-        let interrupted = self.interrupted();
+        let interrupted = interrupted();
         tokio::pin!(interrupted);
         loop {
             let machine = look_at_machine(self.config);

@@ -1,8 +1,10 @@
 //! Tests of what is shown about a group, and of which commands are refused.
 
+mod outcomes;
 mod refusals;
 mod takeover;
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::num::NonZero;
 
@@ -25,6 +27,15 @@ use crate::status::{
 };
 
 const KEY: &str = "service/web/leader";
+
+thread_local! {
+    /// What the commands of a test have said, if it wants that. The test runner would not hide their output.
+    static SAID: RefCell<Option<String>> = const { RefCell::new(None) };
+}
+
+pub(super) fn catches(line: &str) -> bool {
+    SAID.with_borrow_mut(|said| said.as_mut().map(|said| said.push_str(line)).is_some())
+}
 
 fn lock(session: Option<&str>, value: &str, flags: u64) -> LockState {
     let read = KeyRead {

@@ -147,7 +147,13 @@ pub trait Admin {
         group: &str,
         to: Option<&str>,
         timeout: Duration,
-    ) -> Result<u64, Failure>;
+    ) -> Result<u64, Failure> {
+        let asked = self
+            .ask_for_switchovers(&[(group, to)], timeout)
+            .await
+            .pop();
+        asked.unwrap_or_else(|| Err(unsupported("ask for a switchover")))
+    }
 
     /// Does the same for several groups, each with its next leader, with few requests. Returns a result for each.
     async fn ask_for_switchovers(
@@ -195,7 +201,9 @@ pub trait Admin {
     ) -> Result<(), Failure>;
 
     /// Ends the drain of a host in one group, if there is one.
-    async fn resume(&self, group: &str, host: &str, timeout: Duration) -> Result<(), Failure>;
+    async fn resume(&self, group: &str, host: &str, timeout: Duration) -> Result<(), Failure> {
+        self.resume_each(&[group], host, timeout).await
+    }
 
     /// Ends the drains of a host in each of these groups. After a failure, some of them may have ended.
     async fn resume_each(

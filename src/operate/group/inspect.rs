@@ -10,7 +10,6 @@ use vip_core::election::call::Failure;
 use vip_store::admin::{
     Admin, Check, Freshness, GroupEntries, GroupState, Instance, Note, Session, TriggerKey,
 };
-use vip_store::entries;
 use vip_store::servers::StoreHealth;
 use vip_store::session_name::value_of;
 
@@ -62,14 +61,6 @@ struct Common {
 }
 
 impl<S: Admin> Inspector<S> {
-    /// Returns the present state of one group.
-    ///
-    /// # Errors
-    /// When the store does not show the trigger key or the keys below it.
-    pub(crate) async fn look(&self, group: &Group) -> Result<GroupView, Failure> {
-        Ok(view(group, self.see_whose(group).await?, None))
-    }
-
     async fn see_whose(&self, group: &Group) -> Result<GroupData, Failure> {
         let mut seen = self.see(group).await?;
         let locks = vec![(group.name(), &mut seen.lock)];
@@ -120,9 +111,9 @@ impl<S: Admin> Inspector<S> {
         let host_drains = Arc::clone(&common.host_drains);
         let seen = groups.iter().zip(read).map(|(group, state)| {
             let daemon = daemons.remove(group.name());
-            (group, combine(state, &common, daemon))
+            (&**group, combine(state, &common, daemon))
         });
-        let mut seen: Vec<(&Arc<Group>, GroupData)> = seen.collect();
+        let mut seen: Vec<_> = seen.collect();
         let locks = seen
             .iter_mut()
             .map(|(group, seen)| (group.name(), &mut seen.lock));
@@ -145,10 +136,12 @@ impl<S: Admin> Inspector<S> {
         let lock = self.key_beside(name, key, &entries, PATIENCE).await?.lock;
         let common = self.common(PATIENCE).await;
         let daemon = local::report(&self.directories, name);
-        let mut seen = combine(GroupState { lock, entries }, &common, daemon);
-        if let Some(id) = &group.session.check_id {
-            seen.checks = self.checks(id, nodes(name, &seen)).await;
-        }
+        let mut seen = [(
+            group,
+            combine(GroupState { lock, entries }, &common, daemon),
+        )];
+        self.add_checks(&mut seen).await;
+        let [(_, seen)] = seen;
         Ok(seen)
     }
 
@@ -200,7 +193,7 @@ impl<S: Admin> Inspector<S> {
         let readable = groups.iter().zip(&mut all).filter_map(|(group, read)| {
             let (lock, entries) = (read.key.clone().ok()?.lock, read.entries.clone().ok()?);
             let seen = combine(GroupState { lock, entries }, &common, read.daemon.clone());
-            Some(((group, seen), &mut read.view))
+            Some(((&**group, seen), &mut read.view))
         });
         let (mut seen, places): (Vec<_>, Vec<_>) = readable.unzip();
         if !seen.is_empty() {
@@ -233,21 +226,9 @@ impl<S: Admin> Inspector<S> {
         }
     }
 
-    /// Reads the check of `--check-id` on each node that takes part. Checks that cannot be read are
-    /// left out.
-    async fn checks(&self, id: &str, nodes: BTreeSet<String>) -> BTreeMap<String, Option<Check>> {
-        let mut checks = BTreeMap::new();
-        for node in nodes.into_iter().take(entries::MAX_CANDIDATES) {
-            if let Ok(check) = self.client.read_check(&node, id, PATIENCE).await {
-                checks.insert(node, check);
-            }
-        }
-        checks
-    }
-
-    /// Does the same for several groups, which may all have a check of their own: reads all checks of each
-    /// node at once.
-    async fn add_checks(&self, seen: &mut [(&Arc<Group>, GroupData)]) {
+    /// Reads the check of `--check-id` on each node that takes part. Each group may have its own, so all checks of a node are
+    /// read at once. Checks that cannot be read are left out.
+    async fn add_checks(&self, seen: &mut [(&Group, GroupData)]) {
         let checked = seen
             .iter()
             .filter(|(group, _)| group.session.check_id.is_some());

@@ -1,5 +1,5 @@
-//! Pure: measures how long the lock takes to get from one holder to the next, as blocking reads
-//! show it.
+//! Pure: measures how long the lock takes to get from one holder to the next, as the reads
+//! of a command show it. Times count from the request.
 
 use std::time::Duration;
 
@@ -10,7 +10,6 @@ use vip_core::election::session::SessionId;
 #[derive(Clone, Debug)]
 pub(crate) struct HandoverTimer {
     from: Option<SessionId>,
-    began: Duration,
     free_since: Option<Duration>,
 }
 
@@ -27,10 +26,9 @@ pub(crate) struct Handover {
 
 impl HandoverTimer {
     /// Starts the timer. `from` is the present holder of the lock.
-    pub(crate) fn new(from: Option<SessionId>, now: Duration) -> Self {
+    pub(crate) fn new(from: Option<SessionId>) -> Self {
         Self {
             from,
-            began: now,
             free_since: None,
         }
     }
@@ -41,7 +39,7 @@ impl HandoverTimer {
             LockState::Held { by, .. } if self.from.as_ref() == Some(by) => None,
             LockState::Held { value, .. } => Some(Handover {
                 to: value.clone(),
-                after: now.saturating_sub(self.began),
+                after: now,
                 free: self
                     .free_since
                     .map_or(Duration::ZERO, |since| now.saturating_sub(since)),
@@ -93,20 +91,20 @@ mod tests {
 
     #[test]
     fn a_handover_has_nothing_between_the_hands() {
-        let mut timer = HandoverTimer::new(Some(SessionId::new("a")), ms(1000));
-        assert_eq!(timer.see(ms(1100), &held("a")), None);
-        let passed = timer.see(ms(1210), &held("b")).unwrap();
+        let mut timer = HandoverTimer::new(Some(SessionId::new("a")));
+        assert_eq!(timer.see(ms(100), &held("a")), None);
+        let passed = timer.see(ms(210), &held("b")).unwrap();
         assert_eq!(passed.to, "host of b");
         assert_eq!(passed.words(), "after 0.21 s");
     }
 
     #[test]
     fn a_lock_that_was_free_was_so_from_the_first_sight_of_it() {
-        let mut timer = HandoverTimer::new(Some(SessionId::new("a")), ms(1000));
+        let mut timer = HandoverTimer::new(Some(SessionId::new("a")));
         let index = 7;
-        assert_eq!(timer.see(ms(1100), &LockState::Released { index }), None);
-        assert_eq!(timer.see(ms(1300), &LockState::Released { index }), None);
-        let passed = timer.see(ms(1440), &held("b")).unwrap();
+        assert_eq!(timer.see(ms(100), &LockState::Released { index }), None);
+        assert_eq!(timer.see(ms(300), &LockState::Released { index }), None);
+        let passed = timer.see(ms(440), &held("b")).unwrap();
         assert_eq!(passed.words(), "after 0.44 s; nobody led for 0.34 s");
     }
 }

@@ -4,42 +4,28 @@
 //! the store is silent for seconds, and only leaders that others vouch for keep their addresses.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
 use vip_store::admin::Admin;
 
 use crate::config::Group;
-use crate::operate::{GroupView, HostRole, Operator, PACE};
-
-/// How long to wait for that. Hundreds of groups that have moved at once need a second or two.
-const VOUCHING_TIMEOUT: Duration = Duration::from_secs(5);
+use crate::operate::wait::UNTIL_READY;
+use crate::operate::{GroupView, HostRole, Operator};
 
 impl<S: Admin> Operator<'_, S> {
     /// Returns the groups whose leader other hosts vouch for.
     pub(crate) async fn vouched_groups(&self) -> Vec<Arc<Group>> {
-        let views = self.inspector.look_at_all(self.groups).await;
-        let views = views.map(|(views, _)| views).unwrap_or_default();
+        let views = self.views(self.groups).await.unwrap_or_default();
         let groups = self.groups.iter().zip(&views);
         let vouched = groups.filter(|(_, view)| !view.voters.is_empty());
         vouched.map(|(group, _)| Arc::clone(group)).collect()
     }
 
     /// Waits until other hosts vouch for the leader of each of these groups.
-    pub(crate) async fn until_vouched(&self, mut groups: Vec<Arc<Group>>) {
-        let vouched = async {
-            while !groups.is_empty() {
-                let Ok((views, _)) = self.inspector.look_at_all(&groups).await else {
-                    return;
-                };
-                let mut views = views.into_iter();
-                groups.retain(|_| views.next().is_some_and(|view| lacks_voters(&view)));
-                if !groups.is_empty() {
-                    sleep(PACE).await;
-                }
-            }
-        };
-        let _ = timeout(VOUCHING_TIMEOUT, vouched).await;
+    pub(crate) async fn until_vouched(&self, groups: &[Arc<Group>]) {
+        let open = |views: &[GroupView]| views.iter().filter(|view| lacks_voters(view)).count();
+        if !groups.is_empty() {
+            let _ = self.views_when(groups, UNTIL_READY, open).await;
+        }
     }
 }
 

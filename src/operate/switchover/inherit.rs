@@ -5,14 +5,13 @@
 
 use std::sync::Arc;
 
-use tokio::time::{Instant, sleep};
 use vip_store::admin::Admin;
 
-use super::{LIMIT, UNTIL_READY};
 use crate::config::Group;
 use crate::operate::group::inspect::PATIENCE;
 use crate::operate::group::view::GroupView;
-use crate::operate::{Error, NAMED, Operator, PACE, listed};
+use crate::operate::wait::{self, LIMIT, UNTIL_READY, interruptible};
+use crate::operate::{Error, NAMED, Operator, listed};
 use crate::status::Role;
 use crate::status::reported::Reported::{self, ForeignAddress, Prepared};
 
@@ -35,11 +34,7 @@ impl<S: Admin> Operator<'_, S> {
             }
             self.until_prepared(&groups, to).await
         };
-        let outcome = tokio::select! {
-            outcome = preparing => outcome,
-            () = self.interrupted() => Err(Error::Refused("interrupted".to_owned())),
-        };
-        if let Err(error) = outcome {
+        if let Err(error) = interruptible(preparing).await {
             for (group, index) in groups.iter().zip(requests) {
                 let _ = self
                     .store()
@@ -69,26 +64,25 @@ impl<S: Admin> Operator<'_, S> {
         if own.is_empty() {
             return Ok(own);
         }
-        let until = Instant::now() + UNTIL_READY;
-        loop {
-            let (views, _) = self.inspector.look_at_all(&own).await?;
-            let unled = own
+        let starting = |views: &[GroupView]| {
+            views
                 .iter()
-                .zip(&views)
-                .filter(|(_, view)| view.leader.is_none());
-            if Instant::now() >= until || !unled.clone().any(|(_, view)| is_starting(view)) {
-                let held =
-                    unled.filter(|(_, view)| says(view, ForeignAddress) || says(view, Prepared));
-                return Ok(held.map(|(group, _)| Arc::clone(group)).collect());
-            }
-            sleep(PACE).await;
-        }
+                .filter(|view| view.leader.is_none() && is_starting(view))
+                .count()
+        };
+        let views = self.views_when(&own, UNTIL_READY, starting).await?;
+        let is_held = |view: &GroupView| {
+            view.leader.is_none() && (says(view, ForeignAddress) || says(view, Prepared))
+        };
+        let held = own.into_iter().zip(views).filter(|(_, view)| is_held(view));
+        Ok(held.map(|(group, _)| group).collect())
     }
 
     /// Returns the index of the request. Without a leader, nobody else would delete an earlier one.
     async fn name_first_leader(&self, group: &Group, to: &str) -> Result<u64, Error> {
         let (store, name) = (self.store(), group.name());
-        match self.watch_below(group, 0).await?.request {
+        let entries = wait::read(async || store.read_entries(name, PATIENCE).await);
+        match entries.await?.read.request {
             Some(earlier) if earlier.to.as_deref() == Some(to) => return Ok(earlier.index),
             Some(earlier) => {
                 store
@@ -104,22 +98,23 @@ impl<S: Admin> Operator<'_, S> {
         let waits = groups
             .iter()
             .map(|group| group.session.ttl * 2 + group.session.lock_delay);
-        let until = Instant::now() + waits.max().unwrap_or_default() + LIMIT;
-        loop {
-            let (views, _) = self.inspector.look_at_all(groups).await?;
-            let waits =
-                |view: &&GroupView| !says(view, Prepared) && view.leader.as_deref() != Some(to);
-            let Some(view) = views.iter().find(waits) else {
-                return Ok(());
-            };
-            if view.leader.is_some() || Instant::now() >= until {
-                let (group, why) = (&view.group, view.remarks.join("; "));
-                return Err(Error::Refused(format!(
-                    "{to} would not take {group} over at once: {why}"
-                )));
-            }
-            sleep(PACE).await;
-        }
+        let patience = waits.max().unwrap_or_default() + LIMIT;
+        let waits = |view: &&GroupView| !says(view, Prepared) && view.leader.as_deref() != Some(to);
+        // If another host leads, nothing is left to wait for.
+        let open = |views: &[GroupView]| {
+            views
+                .iter()
+                .filter(waits)
+                .take_while(|view| view.leader.is_none())
+                .count()
+        };
+        let views = self.views_when(groups, patience, open).await?;
+        views.iter().find(waits).map_or(Ok(()), |view| {
+            let (group, why) = (&view.group, view.remarks.join("; "));
+            Err(Error::Refused(format!(
+                "{to} would not take {group} over at once: {why}"
+            )))
+        })
     }
 }
 

@@ -42,8 +42,14 @@ fn what_cannot_work_is_refused_with_the_reason() {
     line("switchover, nobody fit", switchover(&none_fit, None));
     line("switchover, foreign", switchover(&foreign, Some("web2")));
     line("switchover, nobody", switchover(&nobody, Some("web2")));
-    line("drain web4", refuse::drain(&view, "web4"));
-    line("drain web9", refuse::drain(&view, "web9"));
+    line(
+        "drain web4",
+        refuse::drain(std::slice::from_ref(&view), "web4"),
+    );
+    line(
+        "drain web9",
+        refuse::drain(std::slice::from_ref(&view), "web9"),
+    );
     insta::assert_snapshot!("refused", text);
     assert!(refuse::leaves_nobody(&none_fit, "web1"));
     assert!(!refuse::leaves_nobody(&view, "web1"));
@@ -64,8 +70,8 @@ fn a_host_that_has_just_handed_over_may_be_ready_in_a_moment() {
 #[test]
 fn who_drains_an_unknown_host_everywhere_is_told_which_there_are() {
     let views = [seen("desk", usual()), seen("desk", usual())];
-    refuse::drain_everywhere(&views, "web1").unwrap();
-    let why = refuse::drain_everywhere(&views, "web9").unwrap_err();
+    refuse::drain(&views, "web1").unwrap();
+    let why = refuse::drain(&views, "web9").unwrap_err();
     let expected = "no host web9 takes part in any of these 2 groups; there are: web1, web2, web3, web4; to drain a \
                     host that is down or is to come: consul kv put vip-elector/drain/web9";
     assert_eq!(why, expected);

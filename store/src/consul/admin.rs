@@ -158,15 +158,6 @@ impl Admin for Client {
         Ok(read.await?.checks)
     }
 
-    async fn ask_for_switchover(
-        &self,
-        group: &str,
-        to: Option<&str>,
-        timeout: Duration,
-    ) -> Result<u64, Failure> {
-        Client::ask_for_switchover(self, group, to, timeout).await
-    }
-
     async fn ask_for_switchovers(
         &self,
         orders: &[(&str, Option<&str>)],
@@ -213,10 +204,6 @@ impl Admin for Client {
         timeout: Duration,
     ) -> Result<(), Failure> {
         Client::drain_everywhere(self, host, &note.to_bytes(), stand_ins, timeout).await
-    }
-
-    async fn resume(&self, group: &str, host: &str, timeout: Duration) -> Result<(), Failure> {
-        Client::resume(self, group, host, timeout).await
     }
 
     async fn resume_each(

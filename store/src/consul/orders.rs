@@ -6,6 +6,7 @@ use vip_core::election::call::Failure;
 use vip_core::election::lock::FORCED;
 use vip_core::sharing::OPERATIONS;
 
+use crate::admin::Admin;
 use crate::consul::client::Client;
 use crate::consul::error;
 use crate::consul::kv::Entry;
@@ -31,16 +32,7 @@ impl Client {
         to: Option<&str>,
         timeout: Duration,
     ) -> Result<u64, Failure> {
-        let doing = "ask for a switchover";
-        let request = request_key(key);
-        let write = plain(&request, to.unwrap_or_default().as_bytes());
-        let written = self
-            .order(key, &[Op::Cas(write, 0)], doing, timeout)
-            .await?;
-        written
-            .last()
-            .map(|entry| entry.modify_index)
-            .ok_or_else(|| error::unavailable(doing, UNSHOWN))
+        Admin::ask_for_switchover(self, key, to, timeout).await
     }
 
     /// Withdraws a request if it is still the one that was written at `index`.
@@ -85,11 +77,7 @@ impl Client {
     /// # Errors
     /// See [`Failure`].
     pub async fn resume(&self, key: &str, value: &str, timeout: Duration) -> Result<(), Failure> {
-        let drain = drain_key(key, value);
-        let operations = [Op::Delete(&drain)];
-        self.order(key, &operations, &format!("resume {value}"), timeout)
-            .await
-            .map(drop)
+        self.resume_each(&[key], value, timeout).await
     }
 
     /// Drains the host in all its groups, by one key. `note` is a text for people.

@@ -162,15 +162,6 @@ impl Admin for Client {
         Ok(Vec::new())
     }
 
-    async fn ask_for_switchover(
-        &self,
-        group: &str,
-        to: Option<&str>,
-        timeout: Duration,
-    ) -> Result<u64, Failure> {
-        self.order(ASKING, request(group, to), timeout).await
-    }
-
     async fn ask_for_switchovers(
         &self,
         orders: &[(&str, Option<&str>)],
@@ -237,10 +228,6 @@ impl Admin for Client {
         self.order(&format!("drain {host} in all its groups"), txn, timeout)
             .await
             .map(drop)
-    }
-
-    async fn resume(&self, group: &str, host: &str, timeout: Duration) -> Result<(), Failure> {
-        self.resume_each(&[group], host, timeout).await
     }
 
     async fn resume_each(

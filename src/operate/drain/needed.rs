@@ -1,0 +1,88 @@
+//! Driver: finds out which other hosts a drain relies on, to lead or to keep the store's quorum.
+
+use std::collections::BTreeSet;
+
+use vip_store::admin::Admin;
+
+use crate::operate::consent::Consent;
+use crate::operate::group::inspect::PATIENCE;
+use crate::operate::group::view::GroupView;
+use crate::operate::{Error, Operator, refuse, wait};
+use crate::status::verdict::{State, code, shutdown};
+
+impl<S: Admin> Operator<'_, S> {
+    /// Returns a warning if the store cannot spare this host, which is often drained in order to be switched off.
+    pub(in crate::operate) async fn before_shutdown(&self, host: &str) -> Option<String> {
+        // Such a drain has been refused then.
+        if self.place.consent == Consent::Refused {
+            return None;
+        }
+        let views = self.views(self.groups.get(..1)?).await.ok()?;
+        self.quorum_without(host, &views).await.ok()?.err()
+    }
+
+    /// Returns the hosts that must still be undrained when the drain is written, to lead or to keep the store's quorum.
+    pub(super) async fn needed_hosts<'a>(
+        &self,
+        host: &str,
+        views: &'a [GroupView],
+    ) -> Result<Vec<&'a str>, Error> {
+        let mut hosts = BTreeSet::from_iter(self.stand_ins(host, views));
+        if self.place.consent == Consent::Refused {
+            let state = match views.iter().all(|view| refuse::is_drained(view, host)) {
+                true => format!("was drained before; to end that: vip-elector resume {host}"),
+                false => {
+                    "was not drained: leave --unless-last out to drain it all the same".to_owned()
+                }
+            };
+            let refusal = |why| Error::Refused(format!("{why}; {host} {state}"));
+            // Such a standby would take the address and serve nobody, and none takes it from beside a foreign copy.
+            let led = views
+                .iter()
+                .filter(|view| view.leader.as_deref() == Some(host));
+            let defect = led.flat_map(|view| &view.verdict.reasons).find(|reason| {
+                reason.state == State::AtRisk
+                    && [code::FIREWALL, code::HOOK, code::BY_HAND].contains(&&*reason.code)
+            });
+            if let Some(defect) = defect {
+                return Err(refusal(defect.to_string()));
+            }
+            hosts.extend(self.quorum_without(host, views).await?.map_err(refusal)?);
+        }
+        Ok(Vec::from_iter(hosts))
+    }
+
+    /// Returns the hosts whose servers keep the store's quorum while this one is off, or else a warning.
+    async fn quorum_without<'a>(
+        &self,
+        host: &str,
+        views: &'a [GroupView],
+    ) -> Result<Result<Vec<&'a str>, String>, Error> {
+        let Some(view) = views
+            .iter()
+            .find(|view| view.host(host).is_some())
+            .or(views.first())
+        else {
+            return Ok(Ok(Vec::new()));
+        };
+        let entries =
+            wait::read(async || self.store().read_entries(&view.group, PATIENCE).await).await?;
+        let all = views.iter().flat_map(|view| &view.hosts);
+        let mut others = BTreeSet::from_iter(all.map(|other| other.host.as_str()));
+        others.remove(host);
+        let is_drained = |other| views.iter().any(|view| refuse::is_drained(view, other));
+        let others = Vec::from_iter(others.into_iter().map(|other| (other, is_drained(other))));
+        let daemon = view
+            .daemon
+            .as_ref()
+            .and_then(|daemon| daemon.host_report.as_ref());
+        let health = self.inspector.servers().await;
+        Ok(shutdown::relies_on(
+            &health,
+            daemon,
+            &entries.read,
+            host,
+            &others,
+        ))
+    }
+}

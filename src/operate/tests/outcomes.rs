@@ -1,0 +1,371 @@
+//! Tests that `drain`, `resume` and `switchover` end alike with one group and with three, also when a read fails.
+
+use std::cell::Cell;
+use std::path::Path;
+
+use tokio::time::Instant;
+use vip_core::election::lock::LockRead;
+use vip_store::admin::{Freshness, GroupEntries, GroupState, Ownership, TriggerKey};
+
+use super::*;
+use crate::cli::style::Style;
+use crate::config::{self, Sources};
+
+/// What the daemons do. web1 leads, and web2 is its standby.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Daemons {
+    Follow,
+    /// The leader deletes a request without following it.
+    Refuse,
+    AreDeaf,
+    /// The standby is handed the lock, and loses it with its session.
+    LoseSuccessor,
+    /// web1 has been drained, and web2 leads.
+    HaveFollowed,
+}
+
+/// A store in which all groups are alike, and the daemons act 100 ms after a write.
+struct Store {
+    daemons: Daemons,
+    written_at: Cell<Option<Instant>>,
+    requests: RefCell<BTreeSet<String>>,
+    is_drained: Cell<bool>,
+    reads: Cell<usize>,
+    /// The number of the read that gets no answer.
+    failing: Option<usize>,
+}
+
+impl Store {
+    fn answer<T>(&self, value: T) -> Result<T, Failure> {
+        match Some(self.reads.replace(self.reads.get() + 1)) == self.failing {
+            true => Err(Failure {
+                kind: FailureKind::Unavailable,
+                message: "no answer".to_owned(),
+            }),
+            false => Ok(value),
+        }
+    }
+
+    fn write(&self, is_drained: bool) -> Result<(), Failure> {
+        self.written_at
+            .set(self.written_at.get().or(Some(Instant::now())));
+        self.is_drained.set(is_drained);
+        Ok(())
+    }
+
+    fn state(&self, group: &str) -> GroupState {
+        let steps = self
+            .written_at
+            .get()
+            .map_or(0, |at| at.elapsed().as_millis() / 100);
+        let (leader, candidates): (_, &[_]) = match (self.daemons, steps) {
+            (Daemons::HaveFollowed, 0) => (Some("web2"), &["web2"]),
+            (Daemons::HaveFollowed, _) => (Some("web2"), &["web1", "web2"]),
+            (Daemons::AreDeaf | Daemons::Refuse, _) | (_, 0) => (Some("web1"), &["web1", "web2"]),
+            (Daemons::Follow, _) | (Daemons::LoseSuccessor, 1..10) => (Some("web2"), &["web2"]),
+            (Daemons::LoseSuccessor, _) => (None, &[]),
+        };
+        if steps > 0 && self.daemons != Daemons::AreDeaf {
+            self.requests.borrow_mut().clear();
+        }
+        let mut read = usual().below;
+        read.candidates = candidates.iter().map(|host| candidate(host, 0)).collect();
+        read.drained = Vec::from_iter(self.is_drained.get().then(|| "web1".to_owned()));
+        read.request = self
+            .requests
+            .borrow()
+            .contains(group)
+            .then_some(Request { index: 7, to: None });
+        // A leader records its move, unless it is dead.
+        let recorded = leader
+            .filter(|_| self.daemons != Daemons::LoseSuccessor)
+            .unwrap_or("web1");
+        let session = leader.map(|host| format!("of {host}"));
+        GroupState {
+            lock: lock(session.as_deref(), leader.unwrap_or("web2"), LOCK_FLAG),
+            entries: GroupEntries {
+                read,
+                registered: Vec::new(),
+                since: BTreeMap::new(),
+                led_since: None,
+                notes: BTreeMap::new(),
+                last_move: Some(vip_store::history::Move {
+                    at: "2026-11-22T12:00:00Z".to_owned(),
+                    from: None,
+                    to: recorded.to_owned(),
+                    cause: None,
+                }),
+            },
+        }
+    }
+}
+
+impl Admin for Store {
+    async fn read_lock(
+        &self,
+        group: &str,
+        _: Freshness,
+        _: Duration,
+    ) -> Result<TriggerKey, Failure> {
+        self.answer(TriggerKey {
+            lock: self.state(group).lock,
+            value: String::new(),
+            regular: None,
+        })
+    }
+
+    async fn read_entries(&self, group: &str, _: Duration) -> Result<GroupEntries, Failure> {
+        self.answer(self.state(group).entries)
+    }
+
+    async fn read_groups(&self, groups: &[&str], _: Duration) -> Result<Vec<GroupState>, Failure> {
+        self.answer(groups.iter().map(|group| self.state(group)).collect())
+    }
+
+    async fn read_host_drains(&self, _: Duration) -> Result<BTreeMap<String, Note>, Failure> {
+        self.answer(BTreeMap::new())
+    }
+
+    async fn mark_foreign(
+        &self,
+        _: Vec<(&str, &mut LockState)>,
+        _: Duration,
+    ) -> Result<(), Failure> {
+        self.answer(())
+    }
+
+    async fn list_sessions(&self, _: Duration) -> Result<Vec<Session>, Failure> {
+        self.answer(Vec::new())
+    }
+
+    async fn servers(&self, _: Duration) -> Result<Servers, Failure> {
+        let elsewhere = Server {
+            name: "consul1".to_owned(),
+            addresses: Vec::new(),
+            is_up: Some(true),
+        };
+        Ok(Servers {
+            voters: vec![elsewhere],
+            alarms: Ok(Vec::new()),
+        })
+    }
+
+    async fn list_daemons(&self, _: Duration) -> Result<Vec<Instance>, Failure> {
+        self.answer(Vec::new())
+    }
+
+    async fn ask_for_switchovers(
+        &self,
+        orders: &[(&str, Option<&str>)],
+        _: Duration,
+    ) -> Vec<Result<u64, Failure>> {
+        self.requests
+            .borrow_mut()
+            .extend(orders.iter().map(|it| it.0.to_owned()));
+        orders
+            .iter()
+            .map(|_| self.write(false).map(|()| 7))
+            .collect()
+    }
+
+    async fn withdraw_switchover(&self, group: &str, _: u64, _: Duration) -> Result<(), Failure> {
+        self.requests.borrow_mut().remove(group);
+        Ok(())
+    }
+
+    async fn drain(
+        &self,
+        _: &str,
+        _: &str,
+        _: &Note,
+        _: &[&str],
+        _: Duration,
+    ) -> Result<(), Failure> {
+        self.write(true)
+    }
+
+    async fn drain_each(&self, _: &[&str], _: &str, _: &Note, _: Duration) -> Result<(), Failure> {
+        self.write(true)
+    }
+
+    async fn drain_everywhere(
+        &self,
+        _: &str,
+        _: &Note,
+        _: &[&str],
+        _: Duration,
+    ) -> Result<(), Failure> {
+        self.write(true)
+    }
+
+    async fn resume_each(&self, _: &[&str], _: &str, _: Duration) -> Result<(), Failure> {
+        self.write(false)
+    }
+
+    async fn enrol(&self, _: &[&str], _: &str, _: Duration) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    async fn watch_lock(
+        &self,
+        _: &str,
+        _: u64,
+        _: Duration,
+        _: Duration,
+    ) -> Result<LockRead, Failure> {
+        unimplemented!()
+    }
+
+    async fn watch_entries(
+        &self,
+        _: &str,
+        _: u64,
+        _: Duration,
+        _: Duration,
+    ) -> Result<GroupEntries, Failure> {
+        unimplemented!()
+    }
+
+    async fn ownership(&self, _: &str, _: &LockState, _: Duration) -> Result<Ownership, Failure> {
+        unimplemented!()
+    }
+
+    async fn own_node(&self, _: Duration) -> Option<String> {
+        unimplemented!()
+    }
+
+    async fn read_check(&self, _: &str, _: &str, _: Duration) -> Result<Option<Check>, Failure> {
+        unimplemented!()
+    }
+
+    async fn list_checks(&self, _: &str, _: Duration) -> Result<Vec<Check>, Failure> {
+        unimplemented!()
+    }
+
+    async fn resume_everywhere(&self, _: &str, _: Duration) -> Result<(), Failure> {
+        unimplemented!()
+    }
+
+    async fn retire(&self, _: &[&str], _: &str, _: Duration) -> Result<(), Failure> {
+        unimplemented!()
+    }
+
+    async fn force_failovers(
+        &self,
+        _: &[(&str, Option<u64>)],
+        _: Duration,
+    ) -> Vec<Result<(), Failure>> {
+        unimplemented!()
+    }
+}
+
+fn config(groups: usize) -> Config {
+    let read = |path: &Path| {
+        let key = path.with_extension("");
+        Ok(format!(
+            "trigger-key: vip{}\ntrigger-value: desk\ndcs-type: consul\n",
+            key.display()
+        )
+        .into_bytes())
+    };
+    let sources = Sources {
+        environment: &|_| None,
+        read: &read,
+        list: &|_| Ok(Vec::new()),
+        interface_exists: &|_| true,
+        networks: &[],
+        host_name: "desk",
+    };
+    let files = (0..groups).map(|number| format!("--vip-manager-config=/{number}.yml"));
+    let typed = ["vip-elector".to_owned()].into_iter().chain(files);
+    config::load(&crate::cli::parse(typed.map(Into::into)).unwrap(), &sources).unwrap()
+}
+
+/// Returns whether the command has succeeded, for how many seconds it has run, and how often it has read.
+async fn play(
+    config: &Config,
+    command: &OperatorCommand,
+    daemons: Daemons,
+    failing: Option<usize>,
+) -> (bool, u64, usize) {
+    let place = CommandContext {
+        terminal: false,
+        style: Style::of_output(),
+        consent: Consent::Assumed,
+        who: "ada@desk",
+        has_daemon: false,
+    };
+    let client = Store {
+        daemons,
+        written_at: Cell::default(),
+        requests: RefCell::default(),
+        is_drained: Cell::new(daemons == Daemons::HaveFollowed),
+        reads: Cell::default(),
+        failing,
+    };
+    let operator = Operator {
+        inspector: Inspector {
+            client,
+            directories: Vec::new(),
+        },
+        config,
+        groups: &config.groups,
+        place: &place,
+        lacks_health_check: false,
+    };
+    let began = Instant::now();
+    SAID.set(Some(String::new()));
+    let is_well = matches!(operator.carry_out(command).await, Ok(true));
+    let said = SAID.take().unwrap();
+    let names_web2 = [
+        "web2 leads now, after",
+        "web2 has taken over 3 groups",
+        "web1 -> web2  3 groups",
+    ];
+    let has_moved = daemons == Daemons::Follow && operator.store().written_at.get().is_some();
+    assert_eq!(
+        names_web2.iter().any(|words| said.contains(words)),
+        has_moved,
+        "{said}"
+    );
+    let store = operator.store();
+    assert!(
+        store.requests.borrow().is_empty(),
+        "a request is left for the next leader"
+    );
+    (is_well, began.elapsed().as_secs(), store.reads.get())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_command_ends_alike_with_one_group_and_with_three_whichever_read_fails() {
+    let drain = OperatorCommand::Drain(Some("web1".to_owned()));
+    let resume = OperatorCommand::Resume(Some("web1".to_owned()));
+    let to = |host: &str| OperatorCommand::Switchover {
+        to: Some(host.to_owned()),
+        groups: Vec::new(),
+    };
+    for (command, daemons, succeeds, seconds) in [
+        (drain.clone(), Daemons::Follow, true, 0..1),
+        (drain.clone(), Daemons::AreDeaf, false, 15..18),
+        (drain, Daemons::LoseSuccessor, false, 1..2),
+        (resume.clone(), Daemons::HaveFollowed, true, 0..1),
+        (resume, Daemons::Follow, true, 0..1),
+        (to("web2"), Daemons::Follow, true, 0..1),
+        (to("web2"), Daemons::Refuse, false, 0..1),
+        (to("web2"), Daemons::AreDeaf, false, 15..17),
+        (to("web2"), Daemons::LoseSuccessor, false, 1..2),
+        (to("web9"), Daemons::Follow, false, 0..1),
+    ] {
+        for config in [config(1), config(3)] {
+            let (_, _, reads) = play(&config, &command, daemons, None).await;
+            // The reads in the middle of a long wait are all alike.
+            let each = (0..reads).filter(|read| *read < 25 || *read + 12 >= reads);
+            for failing in each.map(Some).chain([None]) {
+                let (is_well, took, _) = play(&config, &command, daemons, failing).await;
+                let case = (&command, daemons, config.groups.len(), failing);
+                assert_eq!(is_well, succeeds, "{case:?}");
+                assert!(seconds.contains(&took), "{case:?}: {took} s");
+            }
+        }
+    }
+}
