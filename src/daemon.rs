@@ -12,17 +12,17 @@ mod group_runtime;
 mod groups;
 mod history;
 mod host;
+mod moves;
 mod network_checks;
 mod ownership;
 mod peer_network;
 mod plan;
-mod reclaim;
+mod probes;
 mod reload;
 mod reload_guard;
 mod reservations;
 mod services;
 mod shutdown;
-mod spread;
 mod stop;
 pub(crate) mod store;
 mod supervisor;
@@ -314,15 +314,11 @@ async fn supervise(
         beside.spawn(enrol::run(board.clone(), store.clone()));
     }
     beside.spawn(store.clone().follow_credentials());
-    beside.spawn(spread::run(
-        board.clone(),
-        store.clone(),
-        settings.spread.subscribe(),
-    ));
-    beside.spawn(reclaim::run(
+    beside.spawn(moves::run(
         board.clone(),
         store.clone(),
         settings.reclaim_after.subscribe(),
+        settings.spread.subscribe(),
     ));
     beside.spawn(words::run(board.words(), store.clone()));
     let mut newest = settings.groups.subscribe();

@@ -18,7 +18,6 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use vip_base::clock::Clock;
-use vip_base::lock::lock;
 use vip_core::election::call::FailureKind;
 use vip_core::election::health::Health;
 use vip_core::election::machine::{Action, DeadlineReason, Event, Machine, Params};
@@ -483,9 +482,11 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             // Claims come in bursts. The rest of one must not be answered while the address is being removed.
             self.claims.take_if(|_| !self.machine.uses_turn());
         } else if self.claims.is_none() {
-            let (sender, claims) = mpsc::channel(1);
-            *lock(&self.snapshot_tx.borrow().about.address_counters.claims) = Some(sender);
-            self.claims = Some(claims);
+            self.claims = self
+                .runner
+                .probes
+                .as_ref()
+                .and_then(|probes| probes.claims());
         }
     }
 
@@ -509,8 +510,12 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
     /// Publishes the status of the machine.
     fn publish(&self, said: EventSummary, status: Status) {
         let now = self.clock.time_of_day();
-        self.snapshot_tx
-            .send_if_modified(|snapshot| snapshot.update_status(now, said, status));
+        let update = |snapshot: &mut Snapshot| snapshot.update_status(now, said, status);
+        if self.snapshot_tx.send_if_modified(update)
+            && let Some(probes) = &self.runner.probes
+        {
+            probes.hear_reports(&self.snapshot_tx.borrow());
+        }
     }
 }
 

@@ -3,9 +3,7 @@
 pub mod add_permits;
 pub mod announcement_queue;
 pub mod answer_monitor;
-pub(crate) mod answer_question;
-mod answer_record;
-mod answers;
+pub(crate) mod ask;
 pub(crate) mod by_hand;
 pub mod conflict_monitor;
 pub mod conflict_questions;
@@ -13,7 +11,6 @@ pub(crate) mod duplicates;
 pub mod fence;
 mod journal;
 pub mod kernel;
-pub(crate) mod old_holder;
 pub(crate) mod own_routes;
 pub(crate) mod probe;
 pub mod reach;

@@ -13,6 +13,7 @@ pub mod health;
 pub mod lease;
 pub mod lock;
 pub mod machine;
+pub(crate) mod moves;
 pub mod note;
 pub mod pacing;
 pub mod peer;

@@ -1,6 +1,10 @@
 //! What the other crates of vip-elector need. It is not offered to other programs, and may change in any version.
 
-pub use crate::election::machine::setback::{FIRST_REST, LONGEST_REST};
 pub use crate::election::machine::slow_store::{FenceNotes, longest_fenced_answer};
+pub use crate::election::moves::{Balancer, Reclaim, Standing};
 pub use crate::follow::machine::BypassNotes;
+pub use crate::vip::leader_watch::{Answerer, Asked, LeaderReport, LeaderWatch};
+pub use crate::vip::others::{HolderQuestion, OtherMachines, leads};
+pub use crate::vip::proxy::{Answered, far_from};
 pub use crate::vip::reconcile::put_back::{OwnAddress, OwnAddressLooks};
+pub use crate::vip::survey::{MOST_ADDRESSES, MOST_MACHINES, Survey, SurveyQuestion, Way};

@@ -7,8 +7,12 @@ pub mod carrier;
 pub mod conflict;
 #[doc(hidden)]
 pub mod duplicates;
+pub(crate) mod leader_watch;
+pub(crate) mod others;
 pub mod pace;
+pub(crate) mod proxy;
 pub mod reconcile;
+pub(crate) mod survey;
 pub mod timetable;
 #[doc(hidden)]
 pub mod watchdog;

@@ -2,22 +2,18 @@
 
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hasher};
-use std::net::IpAddr;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
 
 use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
 use tokio::sync::{Semaphore, oneshot, watch};
 use tracing::warn;
-use vip_base::clock::{self, BootClock};
-use vip_base::lock::lock;
+use vip_base::clock::BootClock;
 use vip_core::election::candidate::Contact;
 use vip_core::election::health::Health;
-use vip_core::election::machine::{Event, Options, Params};
+use vip_core::election::machine::{Options, Params};
 use vip_core::election::note::PreviousSession;
-use vip_core::election::status::{Occupant, Outcome};
-use vip_core::vip::duplicates::Duplicates;
+use vip_core::election::status::Outcome;
+use vip_core::internal::OtherMachines;
 use vip_store::connection::ProvenLock;
 use vip_store::session_name::session_name;
 
@@ -25,14 +21,12 @@ use super::Error;
 use super::addresses::GroupAddresses;
 use super::peer_network::GroupPeers;
 use super::plan::GroupPlan;
+use super::probes::GroupProbes;
 use super::store::GroupStore;
-use crate::config::Group;
 use crate::driver::{self, Environment};
 use crate::peers::wire::group_id;
 use crate::runtime::session::SessionWriter;
-use crate::status::counters::AddressCounters;
 use crate::status::snapshot::Snapshot;
-use crate::vip::duplicates::DuplicateWatch;
 use crate::vip::probe::Prober;
 use crate::wording;
 
@@ -104,20 +98,19 @@ impl GroupRuntime {
             proven: lock.proof.get().cloned(),
         };
         let listeners = peers.as_ref().map(GroupPeers::audience);
-        let counters = Arc::clone(&snapshot_tx.borrow().about.address_counters);
-        // The counters may outlast a reload that changes the addresses.
-        *vip_base::lock::lock(&counters.duplicates) = Duplicates::default();
-        let may_withhold = params.options.asks_before_adding && group.vips.len() > 1;
-        let search = prober.old_holders.clone().filter(|_| may_withhold);
-        let duplicates = search.map(|search| {
-            let (group, counters) = (Arc::clone(&group), Arc::clone(&counters));
-            Box::new(DuplicateWatch::new(
-                search,
-                group,
-                counters,
-                params.terms.lock_delay(),
-            ))
+        let asks = params.options.asks_before_adding;
+        let others = Arc::new(Mutex::new(OtherMachines::new(group.addresses(), asks)));
+        snapshot_tx.send_if_modified(|snapshot| {
+            snapshot.others = Arc::clone(&others);
+            false
         });
+        let probes = Box::new(GroupProbes {
+            prober,
+            group,
+            others,
+            answers: peers.as_ref().and_then(GroupPeers::leader_watch),
+        });
+        let duplicates = probes.duplicate_watch(params.terms.lock_delay());
         let (addresses, link) =
             addresses.start(params.first_order(), listeners, duplicates, &snapshot_tx);
         let world = Environment {
@@ -131,11 +124,6 @@ impl GroupRuntime {
             snapshot_tx,
             turns,
         };
-        let probes = Box::new(GroupProbes {
-            prober,
-            group,
-            counters,
-        });
         let driver = driver::run_with_probes(&name, params, plan.pacing, seed, world, Some(probes));
         addresses.serve(driver).map(move |outcome| match outcome? {
             Outcome::Stopped => Ok(()),
@@ -149,47 +137,5 @@ impl GroupRuntime {
             }
             Outcome::NotALock(found) => Err(Error::NotALock(wording::aimed(&found.message))),
         })
-    }
-}
-
-struct GroupProbes {
-    prober: Arc<Prober>,
-    group: Arc<Group>,
-    counters: Arc<AddressCounters>,
-}
-
-impl driver::Probes for GroupProbes {
-    fn occupant(&self, is_urgent: bool) -> BoxFuture<'static, Option<Occupant>> {
-        let (prober, group) = (Arc::clone(&self.prober), Arc::clone(&self.group));
-        Box::pin(async move { prober.occupant(&group, is_urgent).await })
-    }
-
-    fn old_holder(
-        &self,
-        hosts: Option<Vec<IpAddr>>,
-        met: Option<Vec<IpAddr>>,
-        last: Option<Occupant>,
-    ) -> BoxFuture<'static, Event> {
-        let (prober, group) = (Arc::clone(&self.prober), Arc::clone(&self.group));
-        let counters = Arc::clone(&self.counters);
-        Box::pin(async move {
-            let (asked_at, found) = match (&prober.old_holders, met) {
-                (Some(search), Some(mut met)) => {
-                    met.extend(lock(&counters.host_addresses).iter());
-                    met.sort();
-                    met.dedup();
-                    let (asked_at, replies) = search.survey(&group.vips, &met, last).await;
-                    let mut duplicates = lock(&counters.duplicates);
-                    (asked_at, duplicates.before_lock(&replies, hosts.is_none()))
-                }
-                (Some(search), None) => search.ask(&group.vips, hosts.as_deref(), last).await,
-                (None, _) => (clock::now(), None),
-            };
-            Event::HolderAnswer { asked_at, found }
-        })
-    }
-
-    fn look_for_address(&self) -> (Option<Duration>, bool) {
-        self.prober.look_for_address(&self.group)
     }
 }

@@ -3,7 +3,6 @@
 mod firewall;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,8 +10,8 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use vip_base::clock::tick;
 use vip_base::lock::lock;
-use vip_core::election::candidate::GroupRead;
 use vip_core::election::peer::Neighbours;
+use vip_core::internal::Answerer;
 use vip_netlink::{Netlink, Tables};
 
 use self::firewall::Suspicion;
@@ -22,9 +21,9 @@ use crate::health::Sources;
 use crate::status::Role;
 use crate::status::board::Board;
 use crate::status::snapshot::Snapshot;
-use crate::status::verdict::network::{Answerer, NetworkReport};
+use crate::status::verdict::network::NetworkReport;
 use crate::vip::answer_monitor::AnswerMonitor;
-use crate::vip::answer_question::own_address;
+use crate::vip::ask::source;
 use crate::vip::reach::Reach;
 
 /// How long another machine gets to answer. TCP sends a lost SYN again after a second.
@@ -131,24 +130,6 @@ impl NetworkChecks {
         let mut of_group = |snapshot: &Snapshot| {
             let group = Arc::clone(groups.get(snapshot.about.group.as_str())?);
             let (leads, mut others) = (snapshot.role == Role::Leader, snapshot.network_reports());
-            let mut leader = match &snapshot.status.holder {
-                Some(holder) => others.get(&holder.value).cloned().unwrap_or_default(),
-                None => NetworkReport {
-                    macs: others
-                        .values()
-                        .flat_map(|other| other.macs.clone())
-                        .collect(),
-                    duplicates: duplicates(snapshot),
-                    ..NetworkReport::default()
-                },
-            };
-            let mut standbys = snapshot
-                .ready
-                .iter()
-                .filter_map(|(host, _)| others.get(host));
-            if standbys.any(|standby| standby.answered_by == Answerer::Host) {
-                leader.reaches_neighbour.get_or_insert(true);
-            }
             let interfaces = group
                 .vips
                 .iter()
@@ -157,10 +138,13 @@ impl NetworkChecks {
                 .entry(Vec::from_iter(interfaces))
                 .or_insert_with(|| self.netlink.glance(|tables| place(tables, &group)));
             let monitor = self.answers.as_ref().filter(|_| !leads);
-            let answered_by = monitor.and_then(|monitor| monitor.answerer(group.name(), &leader));
-            pass_on_reports(snapshot, &others);
+            let answered_by = monitor.and_then(|monitor| monitor.answerer(group.name()));
             let own = NetworkReport {
-                duplicates: duplicates(snapshot),
+                duplicates: lock(&snapshot.others)
+                    .duplicates()
+                    .to_report()
+                    .take(MOST_MACS)
+                    .collect(),
                 answered_by: answered_by.unwrap_or_default(),
                 service_port: group.service_port.or(health_port),
                 ..place.clone().unwrap_or_default()
@@ -210,25 +194,6 @@ impl NetworkChecks {
     }
 }
 
-/// Returns the addresses that other machines have, as this host has found or its last leader has reported.
-fn duplicates(snapshot: &Snapshot) -> Vec<(IpAddr, [u8; 6])> {
-    let known = lock(&snapshot.about.address_counters.duplicates);
-    known.to_report().take(MOST_MACS).collect()
-}
-
-/// Tells the question before a takeover what the other hosts have reported. Their reports go when they do.
-fn pass_on_reports(snapshot: &Snapshot, others: &BTreeMap<String, NetworkReport>) {
-    let shared = &snapshot.about.address_counters;
-    if let Some(leader) = snapshot.leader().and_then(|host| others.get(host)) {
-        lock(&shared.duplicates).follow_leader(&leader.duplicates);
-    }
-    let mut addresses = lock(&shared.host_addresses);
-    if addresses.len() > GroupRead::MAX_CANDIDATES {
-        addresses.clear();
-    }
-    addresses.extend(others.values().filter_map(|report| report.address));
-}
-
 /// Returns by which addresses this host is known on the network of a group.
 fn place(tables: &Tables, group: &Group) -> NetworkReport {
     let links = group
@@ -251,7 +216,7 @@ fn place(tables: &Tables, group: &Group) -> NetworkReport {
         let link = tables
             .link(&vip.interface)
             .filter(|link| link.arp && link.mac.is_some())?;
-        own_address(tables, link, vip.address)
+        source::own(tables, link, vip.address)
     };
     NetworkReport {
         macs: macs

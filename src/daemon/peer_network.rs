@@ -19,6 +19,7 @@ use vip_core::election::pacing::Pacing;
 use vip_core::election::peer::{self, Datagram};
 use vip_core::election::session::SessionId;
 use vip_core::election::time::Timestamp;
+use vip_core::internal::LeaderWatch;
 use vip_netlink::Netlink;
 use vip_store::connection::Connection;
 
@@ -385,6 +386,11 @@ impl GroupPeers {
     /// date.
     pub(super) fn audience(&self) -> Listeners {
         self.inbox.listeners()
+    }
+
+    /// Returns what this host finds out about the addresses of its leader, if it asks for them.
+    pub(super) fn leader_watch(&self) -> Option<Arc<Mutex<LeaderWatch>>> {
+        self.answers.as_ref().map(WatchedGroup::leader_watch)
     }
 
     /// Returns the contact that the group publishes. The receiver sees later changes.

@@ -66,8 +66,8 @@ pub(super) struct OfConsul {
 /// Collects all facts.
 pub(super) async fn look(config: &Config, store: &AdminClient, host_name: &str) -> Facts {
     let host = host::look(config);
-    let netlink = &address::open();
-    let own = address::addresses(netlink).await;
+    let network = &address::open(config);
+    let own = address::addresses(network).await;
     let runs = |(_, daemon): &(String, DaemonProcess)| matches!(daemon, Ok(Some(_)) | Err(_));
     let has_credentials = match store {
         Any::Consul(_) => config.access.token.is_some(),
@@ -142,7 +142,7 @@ pub(super) async fn look(config: &Config, store: &AdminClient, host_name: &str) 
         {
             addresses.push(
                 address::look(
-                    netlink,
+                    network,
                     group,
                     vip,
                     daemon.clone(),

@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use futures_util::stream::FuturesUnordered;
+use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tracing::trace;
 use vip_core::election::call::{Answer, Call, Failure, FailureKind, OpId};
@@ -21,6 +22,7 @@ use vip_store::Store;
 use super::journal;
 use crate::peers::Peers;
 use crate::status::counters::Timed;
+use crate::status::snapshot::Snapshot;
 
 /// How long a request waits until a note has been written. That takes microseconds, except when the
 /// disk hangs.
@@ -64,6 +66,12 @@ pub(crate) trait Probes: Send {
 
     /// Carries out [`Action::LookForAddress`]. Returns the fields of [`Event::Looked`].
     fn look_for_address(&self) -> (Option<Duration>, bool);
+
+    /// Returns the machines that claim an address from now on. Nobody answers them for as long as the receiver lives.
+    fn claims(&self) -> Option<mpsc::Receiver<Occupant>>;
+
+    /// Takes what the other hosts have written about the network, for later questions.
+    fn hear_reports(&self, snapshot: &Snapshot);
 }
 
 /// The id of a call that needed no request, and its result.
@@ -87,7 +95,7 @@ pub(super) struct ActionRunner<S, M, O> {
     /// The question which machines answer on the network of the address, while it is under way. The
     /// machine asks it to find out whether this host is cut off.
     pub(super) neighbours: Option<BoxFuture<'static, Option<Neighbours>>>,
-    probes: Option<Box<dyn Probes>>,
+    pub(super) probes: Option<Box<dyn Probes>>,
     /// The question who has the address, while it is under way.
     pub(super) probe: Option<BoxFuture<'static, Option<Event>>>,
     /// A note that is written before the next request, or when the step ends.

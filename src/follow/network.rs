@@ -6,17 +6,16 @@ use std::sync::{Arc, Mutex};
 
 use vip_base::lock::lock;
 use vip_core::election::status::Occupant;
+use vip_core::vip::duplicates::holders;
 
 use super::cluster::Member;
 use crate::config::Vip;
 use crate::vip::fence::leftovers;
-use crate::vip::old_holder::HolderSearch;
 use crate::vip::shared_kernel::SharedKernel;
 
 pub(crate) struct Network {
     kernel: Arc<SharedKernel>,
     vips: Vec<Vip>,
-    search: HolderSearch,
     /// Who has answered the last question.
     pub(super) occupant: Mutex<Option<Occupant>>,
 }
@@ -26,7 +25,6 @@ impl Network {
         Arc::new(Self {
             kernel: Arc::clone(kernel),
             vips: vips.to_vec(),
-            search: HolderSearch::new(Arc::clone(kernel)),
             occupant: Mutex::default(),
         })
     }
@@ -38,7 +36,12 @@ impl Network {
     /// Returns whether one of these hosts answers for the address; without a list, whether any machine does.
     pub(super) async fn is_taken(self: Arc<Self>, hosts: Option<Vec<IpAddr>>) -> bool {
         let last = *lock(&self.occupant);
-        let (_, found) = self.search.ask(&self.vips, hosts.as_deref(), last).await;
+        let (asker, known) = (
+            &self.kernel.announcements.asker,
+            hosts.as_deref().unwrap_or_default(),
+        );
+        let (_, replies) = asker.survey(&self.vips, known, last).await;
+        let found = holders(&replies, hosts.is_none()).next();
         *lock(&self.occupant) = found;
         found.is_some()
     }
@@ -51,7 +54,7 @@ impl Network {
                 .iter()
                 .filter(|host| host.is_ipv4() == vip.address.is_ipv4())
             {
-                if self.search.reaches(vip, **host).await {
+                if self.kernel.announcements.asker.reaches(vip, **host).await {
                     return true;
                 }
             }

@@ -10,7 +10,6 @@ mod plan;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use vip_core::election::call::FailureKind;
@@ -25,12 +24,6 @@ use super::wait::LIMIT;
 use super::{Error, Operator, local};
 use crate::config::{Group, Vip};
 use crate::peers::own::has_address;
-
-/// How often each question is asked, because it may be lost.
-const TRIES: usize = 3;
-
-/// How long an answer may take.
-const PAUSE: Duration = Duration::from_millis(500);
 
 /// How many groups are asked about at once. Each needs a socket.
 const AT_ONCE: usize = 256;

@@ -1,16 +1,14 @@
 //! Pure: the counters of a group since the start of the process.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::Notify;
 use vip_core::election::call::{Call, Change, FailureKind};
-use vip_core::election::status::Occupant;
 use vip_core::election::time::Timestamp;
-use vip_core::vip::duplicates::Duplicates;
 use vip_core::vip::reconcile::Step;
 
 #[doc(hidden)]
@@ -91,12 +89,6 @@ pub struct AddressCounters {
     pub(crate) step: Mutex<Option<Step>>,
     /// Tells the hooks that an address has been added.
     pub(crate) added: Notify,
-    /// Tells the election who claims an address. It is open only while the leader would give way.
-    pub(crate) claims: Mutex<Option<mpsc::Sender<Occupant>>>,
-    /// The addresses that other machines have.
-    pub(crate) duplicates: Mutex<Duplicates>,
-    /// The own addresses that other hosts have reported on this network. In a VRF, a host answers for no other.
-    pub(crate) host_addresses: Mutex<BTreeSet<IpAddr>>,
     /// For each address, one of its routes that is missing, as a sentence.
     pub(crate) refused_routes: Mutex<BTreeMap<IpAddr, String>>,
     /// The prefix length of each copy that somebody else has added beside an address of ours.
@@ -123,9 +115,6 @@ impl AddressCounters {
             connections_ended,
             step: _,
             added: _,
-            claims: _,
-            duplicates: _,
-            host_addresses: _,
             routes: _,
             refused_routes: _,
             copies: _,

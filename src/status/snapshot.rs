@@ -12,7 +12,7 @@ mod why;
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use vip_base::lock::lock;
@@ -27,6 +27,7 @@ use vip_core::election::status::{Ending, Occupant, Phase, Status, VoterSupport};
 use vip_core::election::target::{Blocker, VipReport};
 use vip_core::election::time::Timestamp;
 use vip_core::follow::Seen;
+use vip_core::internal::OtherMachines;
 
 pub(crate) use self::follow::Following;
 use super::pauses::Pauses;
@@ -108,6 +109,8 @@ pub struct Snapshot {
     pub(crate) pauses: Pauses,
     /// How often a lease of this host has run out.
     pub(crate) expired_leases: u32,
+    /// What the group knows of other machines with its addresses. The status only reads it.
+    pub(crate) others: Arc<Mutex<OtherMachines>>,
     /// What the health checks say. The status hides that while this host is drained, or cannot read whether it is.
     pub(crate) passes_checks: bool,
     /// The highest term that this host has had. A later term is always higher.
@@ -176,6 +179,7 @@ impl Snapshot {
             loop_interval: MAX_LOOP_INTERVAL,
             pauses: Pauses::default(),
             expired_leases: 0,
+            others: Arc::default(),
             passes_checks: false,
             highest_term: 0,
             on_voters_since: at,
@@ -489,7 +493,7 @@ impl Snapshot {
 
     /// Returns the machine because of which this leader does not add an address.
     pub(super) fn withholds(&self, address: IpAddr) -> Option<Occupant> {
-        lock(&self.about.address_counters.duplicates).withholds(address)
+        lock(&self.others).duplicates().withholds(address)
     }
 }
 

@@ -20,24 +20,22 @@ use vip_base::error_chain::Chain;
 use vip_base::lock::lock;
 use vip_core::election::time::Timestamp;
 use vip_core::vip::pace::RateLimit;
-use vip_netlink::{Announcer, Error, Interest, Link, Mac, Netlink, NodeKind, ipv6_forwarding};
+use vip_netlink::{Announcer, Error, Link, Mac, Netlink, NodeKind, ipv6_forwarding};
 
 use crate::clients::Clients;
-use crate::vip::answers::{Answers, ExpectedAnswers};
+use crate::vip::ask::Asker;
+use crate::vip::ask::pace::ARP_GAP;
 use crate::vip::fence::AddressFence;
 
 /// The rate limit for announcements: a switch handles broadcast frames on one slow processor, and
 /// drops frames that arrive in a burst.
 const ANNOUNCEMENT_RATE: RateLimit = RateLimit::new(32, Duration::from_millis(1));
 
-/// The time between two routine announcements by ARP, and between two routine probes: no second has two. A switch
-/// with ARP inspection shuts a port at 15 frames a second.
-pub(super) const ARP_GAP: Duration = Duration::from_millis(1100);
-
 /// Announces addresses, and queues announcements that would exceed the rate limit.
 pub struct AnnouncementQueue {
     shared: Arc<Shared>,
-    answers: Answers,
+    /// Sends questions through the same socket.
+    pub(crate) asker: Arc<Asker>,
     // Dropping this ends the tasks.
     _task: JoinSet<()>,
 }
@@ -54,7 +52,7 @@ pub enum Urgency {
 struct Shared {
     netlink: Arc<Netlink>,
     fence: Option<Arc<AddressFence>>,
-    announcer: Announcer,
+    announcer: Arc<Announcer>,
     clients: Option<Clients>,
     queue: Mutex<Queue>,
     filled: Notify,
@@ -90,10 +88,12 @@ impl AnnouncementQueue {
         netlink: Arc<Netlink>,
         clients: Option<Clients>,
     ) -> Result<Self, Error> {
+        let announcer = Arc::new(Announcer::open()?);
+        let asker = Arc::new(Asker::new(Arc::clone(&netlink), Arc::clone(&announcer)));
         let shared = Arc::new(Shared {
             netlink,
             fence,
-            announcer: Announcer::open()?,
+            announcer,
             clients,
             queue: Mutex::new(Queue::new()),
             filled: Notify::new(),
@@ -107,7 +107,7 @@ impl AnnouncementQueue {
         task.spawn(async move { running.run_routine().await });
         Ok(Self {
             shared,
-            answers: Answers::new([Interest::Arp, Interest::Advertisements]),
+            asker,
             _task: task,
         })
     }
@@ -152,8 +152,7 @@ impl AnnouncementQueue {
         address: IpAddr,
         within: Duration,
     ) -> Result<Option<Mac>, Error> {
-        let question = |announcer: &Announcer| announcer.probe(link, address);
-        self.answer_to(question, link, address, within).await
+        self.asker.first_answer(link, None, address, within).await
     }
 
     /// Asks the same as an ordinary neighbour, in the name of this host's own address `source`. That does not
@@ -169,8 +168,9 @@ impl AnnouncementQueue {
         address: IpAddr,
         within: Duration,
     ) -> Result<Option<Mac>, Error> {
-        let question = |announcer: &Announcer| announcer.solicit(link, source, address);
-        self.answer_to(question, link, address, within).await
+        self.asker
+            .first_answer(link, Some(source), address, within)
+            .await
     }
 
     /// Asks who else has an address that this host has, in the name of `source`. Does not wait for an answer.
@@ -182,56 +182,7 @@ impl AnnouncementQueue {
         if self.shared.is_mute(source) {
             return Ok(());
         }
-        self.shared.announcer.solicit(link, source, address)
-    }
-
-    /// Asks who has an address, in the name of `source` or else of nobody, and returns all answers as they come.
-    pub(super) fn ask_all(
-        &self,
-        link: &Link,
-        source: Option<IpAddr>,
-        address: IpAddr,
-    ) -> Result<ExpectedAnswers, Error> {
-        let answers = self.answers.receive(link.index, address)?;
-        match source {
-            Some(source) => self.shared.announcer.solicit(link, source, address)?,
-            None => self.shared.announcer.probe(link, address)?,
-        }
-        Ok(answers)
-    }
-
-    /// As [`Answers::overheard`].
-    pub(super) fn overheard(&self, link: &Link) -> VecDeque<IpAddr> {
-        self.answers.overheard(link.index)
-    }
-
-    /// As [`Announcer::ping`].
-    pub(super) fn ping(&self, link: &Link, source: IpAddr, address: IpAddr) -> Result<(), Error> {
-        self.shared.announcer.ping(link, source, address)
-    }
-
-    async fn answer_to(
-        &self,
-        question: impl FnOnce(&Announcer) -> Result<(), Error>,
-        link: &Link,
-        address: IpAddr,
-        within: Duration,
-    ) -> Result<Option<Mac>, Error> {
-        let mut answers = self.answers.receive(link.index, address)?;
-        question(&self.shared.announcer)?;
-        let answer = async {
-            loop {
-                let mac = answers.next().await;
-                let is_own = self.shared.netlink.look(|tables| tables.is_own(mac));
-                if !is_own.await? {
-                    return Ok(mac);
-                }
-            }
-        };
-        match tokio::time::timeout(within, answer).await {
-            Ok(answered) => answered.map(Some),
-            Err(_) => Ok(None),
-        }
+        self.asker.send(link, Some(source), address)
     }
 }
 
@@ -359,14 +310,6 @@ impl Shared {
     fn queue(&self) -> MutexGuard<'_, Queue> {
         lock(&self.queue)
     }
-}
-
-/// Returns how long to wait before the next question may be sent.
-pub(super) fn take_turn(pace: &Mutex<RateLimit>) -> Duration {
-    let (mut pace, now) = (lock(pace), clock::now());
-    let at = pace.next(now);
-    pace.sent(at);
-    at.since(now)
 }
 
 pub(super) fn node_kind(link: &Link, address: IpAddr) -> NodeKind {

@@ -1,7 +1,7 @@
 //! Applier: asks whether the addresses of other leaders answer this host, for all groups of a process.
 //!
 //! For each address family, one task asks by the timetable that all standbys share. After a surprise it asks again
-//! each second, until it is sure. The tasks are spawned with the monitor and end with it. Aborting them loses nothing.
+//! each second, until [`LeaderWatch`] is sure. The tasks are spawned with the monitor and end with it. Aborting them loses nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,16 +16,16 @@ use vip_base::clock;
 use vip_base::lock::lock;
 use vip_core::election::peer::{Neighbours, Reachability};
 use vip_core::election::session::SessionId;
-use vip_core::vip::answer::{AnswerCount, Outcome};
+use vip_core::internal::{Answerer, Asked, LeaderWatch, MOST_ADDRESSES};
+use vip_core::vip::answer::Outcome;
 use vip_core::vip::timetable::{self, ARP_SLOT, NDP_SLOT, ROUND, Seat};
-use vip_netlink::Netlink;
+use vip_netlink::{Claim, Netlink, Tables};
 
 use crate::config::{Group, Vip};
 use crate::peers::UNKNOWN_LEADER;
-use crate::status::verdict::network::{Answerer, NetworkReport};
 use crate::vip::announcement_queue::AnnouncementQueue;
-use crate::vip::answer_question::{WITHIN, connect, find};
-use crate::vip::answer_record::AnswerRecord;
+use crate::vip::ask::service::connect;
+use crate::vip::ask::{Asker, source};
 use crate::vip::reach::Reach;
 
 /// The shortest time between two ARP requests outside the timetable: all addresses may fall silent at once.
@@ -34,8 +34,8 @@ const REPEAT_GAP: Duration = Duration::from_millis(200);
 /// For how long an answer counts after the next question was due. A silence is noticed as soon.
 const ANSWER_GRACE: Duration = Duration::from_secs(5);
 
-/// How many addresses of a group are asked.
-pub(super) const MOST_ADDRESSES: usize = 8;
+/// How long to wait for each answer: to ARP or NDP, and of the service.
+const WITHIN: Duration = Duration::from_millis(300);
 
 /// Asks whether the addresses of other leaders answer.
 pub struct AnswerMonitor {
@@ -66,16 +66,7 @@ struct GroupState {
     seat: Mutex<Seat>,
     /// Whether a series of questions is under way, for each address.
     is_busy: [AtomicBool; MOST_ADDRESSES],
-    /// The last leader whose addresses were asked, and how each has answered.
-    asked: Mutex<Option<(SessionId, Vec<AnswerRecord>)>>,
-    /// What that leader has reported.
-    reported: Mutex<NetworkReport>,
-    /// Whether nobody answers this host on the network of the first served address, although somebody should.
-    is_isolated: AtomicBool,
-    /// Whether that address, which counts as answering, has missed its last question while another machine answers.
-    is_missed: AtomicBool,
-    /// Whether that leader still leads, as far as this host knows.
-    is_followed: AtomicBool,
+    watch: Arc<Mutex<LeaderWatch>>,
     findings: watch::Sender<Option<Finding>>,
 }
 
@@ -84,7 +75,7 @@ type Question = (Duration, Arc<GroupState>, usize);
 
 struct Shared {
     netlink: Arc<Netlink>,
-    announcements: Arc<AnnouncementQueue>,
+    asker: Arc<Asker>,
     reach: Arc<Reach>,
     /// By name, so that all hosts have them in the same order.
     groups: Mutex<BTreeMap<String, Weak<GroupState>>>,
@@ -107,7 +98,7 @@ impl AnswerMonitor {
     ) -> Self {
         let shared = Arc::new(Shared {
             netlink,
-            announcements,
+            asker: Arc::clone(&announcements.asker),
             reach,
             groups: Mutex::default(),
             ports: Mutex::default(),
@@ -133,22 +124,10 @@ impl AnswerMonitor {
         *lock(&self.shared.ports) = ports.collect();
     }
 
-    /// Returns who has lately answered for all addresses of a group, whose leader now reports this.
-    pub(crate) fn answerer(&self, group: &str, leader: &NetworkReport) -> Option<Answerer> {
+    /// Returns who has lately answered for all addresses of a group.
+    pub(crate) fn answerer(&self, group: &str) -> Option<Answerer> {
         let group = lock(&self.shared.groups).get(group)?.upgrade()?;
-        let before = std::mem::replace(&mut *lock(&group.reported), leader.clone());
-        let mut asked = lock(&group.asked);
-        let (_, records) = asked.as_mut()?;
-        // The leader may now answer from an Ethernet address that it does not report, as after a downgrade.
-        if before.macs != leader.macs {
-            records
-                .iter_mut()
-                .for_each(|record| record.best = Answerer::Nobody);
-        }
-        let served = group.served().into_iter();
-        served
-            .map(|number| records[number].answerer(clock::now()))
-            .min()
+        Some(lock(&group.watch).answerer(clock::now()))
     }
 
     /// Returns a group's access to what is found out. Nothing is asked before it follows a leader.
@@ -159,11 +138,7 @@ impl AnswerMonitor {
             vips: group.vips.clone(),
             seat: Mutex::default(),
             is_busy: Default::default(),
-            asked: Mutex::default(),
-            reported: Mutex::default(),
-            is_isolated: AtomicBool::new(false),
-            is_missed: AtomicBool::new(false),
-            is_followed: AtomicBool::new(false),
+            watch: Arc::new(Mutex::new(LeaderWatch::new(group.addresses().into_iter()))),
             findings: sender,
         });
         lock(&self.shared.groups).insert(state.name.clone(), Arc::downgrade(&state));
@@ -180,24 +155,19 @@ impl WatchedGroup {
     /// Asks for the address of this leader from now on, or for none. A standby that has to look again who
     /// leads pauses for a moment, and then goes on counting.
     pub fn follow(&self, leader: Option<&SessionId>) {
-        let state = &self.state;
-        if let Some(leader) = leader {
-            let mut asked = lock(&state.asked);
-            if asked.as_ref().is_none_or(|(last, _)| last != leader) {
-                let counts = state.asked_vips().map(|_| AnswerRecord::default());
-                *asked = Some((leader.clone(), counts.collect()));
-            }
-        }
-        // What was found in one outage of the store says nothing about the next.
-        let is_over =
-            |(last, _): &mut (SessionId, _)| leader.is_none() && last.as_str() == UNKNOWN_LEADER;
-        if lock(&state.asked).take_if(is_over).is_some() {
-            state.findings.send_replace(None);
-        }
-        let is_followed = leader.is_some();
-        if state.is_followed.swap(is_followed, Ordering::Relaxed) != is_followed {
+        let mut watch = lock(&self.state.watch);
+        if watch.leader().is_some() != leader.is_some() {
             self.bell.send_replace(());
         }
+        watch.follow(leader);
+        // What was found in one outage of the store says nothing about the next.
+        if leader.is_none() && watch.forget(UNKNOWN_LEADER) {
+            self.state.findings.send_replace(None);
+        }
+    }
+
+    pub(crate) fn leader_watch(&self) -> Arc<Mutex<LeaderWatch>> {
+        Arc::clone(&self.state.watch)
     }
 
     /// Sets how many standbys the group has, and how many of them ask before this host.
@@ -206,11 +176,11 @@ impl WatchedGroup {
     }
 
     pub(crate) fn is_isolated(&self) -> bool {
-        self.state.is_isolated.load(Ordering::Relaxed)
+        lock(&self.state.watch).is_isolated()
     }
 
     pub(crate) fn is_missed(&self) -> bool {
-        self.state.is_missed.load(Ordering::Relaxed)
+        lock(&self.state.watch).is_missed()
     }
 
     /// Returns what has last been found, if that is about this leader.
@@ -235,65 +205,23 @@ impl WatchedGroup {
 }
 
 impl GroupState {
-    fn is_followed(&self) -> bool {
-        self.is_followed.load(Ordering::Relaxed)
+    fn leader(&self) -> Option<SessionId> {
+        lock(&self.watch).leader().cloned()
     }
 
     fn asked_vips(&self) -> impl Iterator<Item = (usize, &Vip)> {
         self.vips.iter().take(MOST_ADDRESSES).enumerate()
     }
 
-    /// Returns the numbers of the addresses that the leader should answer for: not those that it leaves to other machines.
-    fn served(&self) -> Vec<usize> {
-        let duplicates = &lock(&self.reported).duplicates;
-        self.asked_vips()
-            .filter(|(_, vip)| {
-                duplicates
-                    .iter()
-                    .all(|(address, _)| *address != vip.address)
-            })
-            .map(|(number, _)| number)
-            .collect()
-    }
-
-    /// Returns the leader whose address is asked, and how that has answered.
-    fn leader(&self, number: usize) -> Option<(SessionId, AnswerRecord)> {
-        let asked = lock(&self.asked);
-        let (leader, records) = asked.as_ref().filter(|_| self.is_followed())?;
-        Some((leader.clone(), records[number]))
-    }
-
-    /// Keeps the record of one address after a question, and returns whether to ask again soon.
-    fn record(
-        &self,
-        leader: SessionId,
-        number: usize,
-        record: AnswerRecord,
-        is_isolated: Option<bool>,
-        is_missed: bool,
-    ) -> bool {
-        let mut asked = lock(&self.asked);
-        // Another host may lead meanwhile, or none.
-        let still = asked.as_mut().filter(|(now, _)| *now == leader);
-        let Some((_, records)) = still.filter(|_| self.is_followed()) else {
-            return false;
-        };
-        records[number] = record;
-        let served = self.served();
-        let is_first = served.first().is_none_or(|first| *first == number);
-        let counts = Vec::from_iter(served.iter().map(|number| records[*number].count));
-        let found = AnswerCount::verdict_of(&counts).filter(|_| !served.is_empty());
-        let finding = Some(Finding { leader, found });
-        // An isolation is told in every round, because the election takes it only while it hears the leader.
-        let is_news = is_isolated
-            .filter(|_| is_first)
-            .is_some_and(|now| self.is_isolated.swap(now, Ordering::Relaxed) || now);
-        let is_news =
-            is_first && (self.is_missed.swap(is_missed, Ordering::Relaxed) || is_missed) || is_news;
-        self.findings.send_if_modified(|last| {
-            std::mem::replace(last, finding.clone()) != finding || is_news
-        });
-        record.count.is_changing()
+    /// Records a question, and returns whether to ask again soon.
+    fn record(&self, asked: &Asked, neighbours: Option<Neighbours>) -> bool {
+        let mut watch = lock(&self.watch);
+        if watch.record(asked, neighbours) {
+            let finding = watch.finding().cloned();
+            let finding = finding.map(|(leader, found)| Finding { leader, found });
+            self.findings.send_replace(finding);
+        }
+        watch.asks_again(asked)
     }
 }
 
@@ -347,7 +275,7 @@ impl Shared {
                 .filter(|(_, vip)| vip.address.is_ipv4() == is_v4);
             addresses.extend(vips.map(|(number, _)| (group, number)));
         }
-        addresses.iter().find(|(group, _)| group.is_followed())?;
+        addresses.iter().find_map(|(group, _)| group.leader())?;
         let seats: Vec<_> = addresses
             .iter()
             .map(|(group, _)| *lock(&group.seat))
@@ -381,58 +309,41 @@ impl Shared {
         let vip = &group.vips[number];
         // While only the service is in question, the leader is spared the frames, but for the one that decides.
         let mut found_on = None;
-        while let Some((leader, mut record)) = group.leader(number) {
-            let served = group.served();
-            if !served.contains(&number) {
-                group.record(leader, number, AnswerRecord::default(), Some(false), false);
-                break;
-            }
-            let (asked_at, again) = (clock::now(), Instant::now() + ROUND);
+        while let Some(leader) = group.leader() {
+            let (at, again) = (clock::now(), Instant::now() + ROUND);
             let port = lock(&self.ports).get(&group.name).copied();
-            let hosts = lock(&group.reported).macs.clone();
-            let found = match found_on.filter(|_| !record.count.is_in_doubt()) {
-                Some(found) => Ok(found),
-                None => find(&self.netlink, &self.announcements, vip, &hosts).await,
+            let found = match found_on.filter(|_| !lock(&group.watch).is_in_doubt(number)) {
+                Some(found) => Some(found),
+                None => self.find(&group, number).await,
             };
-            found_on = port.and(found.ok());
-            let mut answer = match (found, port) {
-                (Err(outcome), _) => Err(outcome),
-                (Ok((_, by)), None) => record.accepts(by).then_some(by).ok_or(Outcome::Missed),
-                (Ok((interface, _)), Some(port)) => {
-                    match connect(interface, vip.address, port).await {
-                        Outcome::Answered => Ok(Answerer::Host),
-                        outcome @ (Outcome::Missed | Outcome::Unknown) => Err(outcome),
-                    }
+            found_on = port
+                .and(found.clone())
+                .filter(|(_, machines)| !machines.is_empty());
+            let service = match found_on.as_ref().zip(port) {
+                Some(((interface, _), port)) => {
+                    Some(connect(*interface, vip.address, port, WITHIN).await)
                 }
+                None => None,
             };
-            if answer == Err(Outcome::Missed) {
+            let asked = Asked {
+                leader,
+                number,
+                at,
+                counts_until: at + round + ANSWER_GRACE,
+                machines: found.map(|(_, machines)| machines),
+                service,
+            };
+            if service == Some(Outcome::Missed)
+                || asked.machines.as_ref().is_some_and(Vec::is_empty)
+            {
                 debug!(address = %vip.address, port, "the leader's address does not answer");
             }
-            let is_in_doubt = std::mem::take(&mut record.is_alone) || record.count.is_in_doubt();
-            let is_isolated = match (found, is_in_doubt) {
-                (Err(Outcome::Missed), false) => None,
-                (Err(Outcome::Missed), true) => {
-                    let neighbours = self.neighbours(&group).await;
-                    record.is_alone = !matches!(neighbours, Some(Neighbours::Others(_)));
-                    Some(shows_dead_port(neighbours, &lock(&group.reported)))
-                }
-                (_, _) => Some(false),
+            let needs_neighbours = lock(&group.watch).needs_neighbours(&asked);
+            let neighbours = match needs_neighbours {
+                true => self.neighbours(&group).await,
+                false => None,
             };
-            if lock(&group.reported).macs != hosts {
-                record.best = Answerer::Nobody;
-            }
-            if record.is_alone {
-                answer = Err(Outcome::Unknown);
-            }
-            record.add(
-                asked_at,
-                answer.map(|by| (by, asked_at + round + ANSWER_GRACE)),
-            );
-            let is_missed = served.first() == Some(&number)
-                && answer == Err(Outcome::Missed)
-                && record.count.verdict() == Some(Reachability::Answers)
-                && matches!(self.neighbours(&group).await, Some(Neighbours::Others(_)));
-            if !group.record(leader, number, record, is_isolated, is_missed) {
+            if !group.record(&asked, neighbours) {
                 break;
             }
             if vip.address.is_ipv4() && found_on.is_none() {
@@ -445,10 +356,30 @@ impl Shared {
         group.is_busy[number].store(false, Ordering::Relaxed);
     }
 
+    /// Asks by ARP or NDP for an address that the leader serves. Returns the number of the interface, and who has answered.
+    async fn find(&self, group: &GroupState, number: usize) -> Option<(u32, Vec<[u8; 6]>)> {
+        let vip = &group.vips[lock(&group.watch)
+            .served()
+            .find(|served| *served == number)?];
+        let place = |tables: &Tables| {
+            let link = tables.link(&vip.interface)?;
+            Some((link.clone(), source::own(tables, link, vip.address)?))
+        };
+        let (link, own) = self.netlink.look(place).await.ok()??;
+        let is_enough = |claim: &Claim| lock(&group.watch).is_enough(&claim.mac.0);
+        let claims = self
+            .asker
+            .who_answers(&link, Some(own), vip.address, WITHIN, is_enough);
+        Some((
+            link.index,
+            claims.await.ok()?.iter().map(|claim| claim.mac.0).collect(),
+        ))
+    }
+
     /// Returns whether any other machine answers on the network of the first served address. Without one,
     /// this host may be the one that is cut off.
     async fn neighbours(&self, group: &GroupState) -> Option<Neighbours> {
-        let vip = &group.vips[*group.served().first()?];
+        let vip = &group.vips[lock(&group.watch).served().next()?];
         let mut connected = self.connected.lock().await;
         if let Some((_, found)) = connected
             .get(&vip.interface)
@@ -462,14 +393,5 @@ impl Shared {
         let found = self.reach.ask(&vip.interface, None, &vips, WITHIN).await;
         connected.insert(vip.interface.clone(), (Instant::now(), found));
         found
-    }
-}
-
-/// Of two hosts that know no third machine, either may have the dead port. So that counts only if the leader reaches one.
-fn shows_dead_port(neighbours: Option<Neighbours>, leader: &NetworkReport) -> bool {
-    match neighbours {
-        Some(Neighbours::Nobody) => leader.reaches_neighbour != Some(false),
-        Some(Neighbours::Alone) => leader.reaches_neighbour == Some(true),
-        Some(Neighbours::Others(_) | Neighbours::LeaderHost) | None => false,
     }
 }

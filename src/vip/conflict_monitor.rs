@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
 use tracing::{debug, warn};
 use vip_base::clock;
@@ -52,6 +52,8 @@ struct Shared {
     announcements: Arc<AnnouncementQueue>,
     monitored: Mutex<BTreeMap<Place, (MonitoredGroup, AddressDefence)>>,
     questions: ConflictQuestions,
+    /// Tells the election of a group who claims an address. It is open only while the leader would give way.
+    claims: Mutex<BTreeMap<String, mpsc::Sender<Occupant>>>,
     v4: Notify,
     v6: Notify,
     /// Rings when an address has come up.
@@ -69,6 +71,7 @@ impl ConflictMonitor {
             announcements,
             monitored: Mutex::default(),
             questions,
+            claims: Mutex::default(),
             v4: Notify::new(),
             v6: Notify::new(),
             asking: Notify::new(),
@@ -103,13 +106,22 @@ impl ConflictMonitor {
         self.shared.monitored().remove(&(interface, address));
         self.shared.bell(address.is_ipv4()).notify_one();
     }
+
+    /// Passes the claims of a group's addresses on instead of answering them, for as long as the receiver lives.
+    pub(crate) fn pass_claims_on(&self, group: &str) -> mpsc::Receiver<Occupant> {
+        let (sender, receiver) = mpsc::channel(1);
+        let mut claims = lock(&self.shared.claims);
+        claims.retain(|_, sender| !sender.is_closed());
+        claims.insert(group.to_owned(), sender);
+        receiver
+    }
 }
 
-impl MonitoredGroup {
+impl Shared {
     /// Passes a claim on to the election if that waits for one, and returns whether it does.
-    fn gives_way_to(&self, Claim { address, mac, .. }: Claim) -> bool {
-        let claims = lock(&self.counters.claims);
-        let Some(claims) = claims.as_ref().filter(|claims| !claims.is_closed()) else {
+    fn gives_way_to(&self, group: &str, Claim { address, mac, .. }: Claim) -> bool {
+        let claims = lock(&self.claims);
+        let Some(claims) = claims.get(group).filter(|claims| !claims.is_closed()) else {
             return false;
         };
         // One claim is enough.
@@ -119,9 +131,7 @@ impl MonitoredGroup {
         });
         true
     }
-}
 
-impl Shared {
     async fn run(&self, interest: Interest) {
         let is_v4 = interest == Interest::Arp;
         loop {
@@ -222,7 +232,7 @@ impl Shared {
         }
         let verdict = match self.monitored().get_mut(&key) {
             // An announcement would take the clients to an address that is about to go.
-            Some((group, _)) if !is_answer && group.gives_way_to(claim) => return,
+            Some((group, _)) if !is_answer && self.gives_way_to(&group.group, claim) => return,
             Some((group, guard)) => {
                 let verdict = guard.hear(clock::now(), is_answer);
                 if verdict != Verdict::Ignore {

@@ -10,7 +10,7 @@
 //! on the network can hide such answers from the operator, but not claims.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -18,15 +18,14 @@ use tokio::time::sleep;
 use tracing::{debug, warn};
 use vip_base::error_chain::Chain;
 use vip_base::lock::lock;
-use vip_netlink::{Address, Error, Link, Mac, Netlink, Tables};
+use vip_netlink::{Error, Mac, Netlink, Tables};
 
-use crate::vip::announcement_queue::{ARP_GAP, AnnouncementQueue};
+use crate::vip::announcement_queue::AnnouncementQueue;
+use crate::vip::ask::pace::least_gap;
+use crate::vip::ask::source;
 
 /// In which time every address is asked for once. With many addresses, it takes longer.
 const ROUND: Duration = Duration::from_secs(60);
-
-/// The shortest time between two questions. Every machine of the network receives them.
-const GAP: Duration = Duration::from_millis(20);
 
 /// How long an address is up, at least, before it is asked for. Until then, its last holder may still
 /// answer.
@@ -64,7 +63,7 @@ impl ConflictQuestions {
     pub async fn ask_for_all(&self, places: &[Place]) {
         self.ask_for_own(places).await;
         sleep(HEAD_START).await;
-        let gap = gap(places.len());
+        let gap = ROUND / u32::try_from(places.len()).unwrap_or(u32::MAX).max(1);
         for place in places {
             self.ask_for(*place).await;
             sleep(gap.max(least_gap(place.1))).await;
@@ -101,18 +100,13 @@ impl ConflictQuestions {
 
     /// Asks for one address of this host itself on each interface and for each family.
     async fn ask_for_own(&self, places: &[Place]) {
-        let wanted: BTreeSet<_> = places
-            .iter()
-            .map(|(at, vip)| (*at, vip.is_ipv4()))
-            .collect();
+        let wanted =
+            BTreeMap::from_iter(places.iter().map(|&(at, vip)| ((at, vip.is_ipv4()), vip)));
         let own = |tables: &Tables| -> BTreeSet<Place> {
-            let own = wanted.iter().filter_map(|(interface, is_v4)| {
-                let mut own = own_addresses(tables, *interface);
+            let own = wanted.iter().filter_map(|(&(interface, _), &vip)| {
                 // Somebody may have put a virtual IP here as well, with a network.
-                let own = own.find(|own| {
-                    own.address.is_ipv4() == *is_v4 && !places.contains(&(*interface, own.address))
-                })?;
-                Some((*interface, own.address))
+                let is_vip = |own: &IpAddr| places.contains(&(interface, *own));
+                Some((interface, source::unique(tables, interface, vip, is_vip)?))
             });
             own.collect()
         };
@@ -140,7 +134,7 @@ impl ConflictQuestions {
             // An answer would make the kernel give up an address that it is still checking.
             let usable = tables.at(interface, address).any(|one| !one.tentative);
             let link = tables.link_at(interface).filter(|_| usable)?;
-            Some((link.clone(), source(tables, link, address)?))
+            Some((link.clone(), source::neutral(tables, interface, address)?))
         };
         let asked = match self.netlink.look(there).await {
             Ok(Some((link, source))) => self.announcements.ask_others(&link, source, address),
@@ -156,52 +150,5 @@ impl ConflictQuestions {
 
     fn controls(&self) -> MutexGuard<'_, BTreeMap<Place, Control>> {
         lock(&self.controls)
-    }
-}
-
-/// Returns in whose name to ask for an address of this host.
-///
-/// For IPv4, that is nobody: an ARP probe. The same question for IPv6 would be answered to all nodes, which
-/// would then look for the address there. So it comes from another address of the interface.
-pub(crate) fn source(tables: &Tables, link: &Link, address: IpAddr) -> Option<IpAddr> {
-    if address.is_ipv4() {
-        return Some(Ipv4Addr::UNSPECIFIED.into());
-    }
-    let mut own = own_addresses(tables, link.index).map(|own| own.address);
-    own.find(|own| own.is_ipv6() && *own != address)
-}
-
-/// Returns the addresses of this host itself on an interface. The virtual IPs that vip-elector adds provide
-/// no network.
-pub(crate) fn own_addresses(tables: &Tables, interface: u32) -> impl Iterator<Item = &Address> {
-    let networks = tables.networks(interface);
-    networks.filter(|own| !own.tentative && !own.dad_failed)
-}
-
-const fn least_gap(address: IpAddr) -> Duration {
-    if address.is_ipv4() { ARP_GAP } else { GAP }
-}
-
-/// Returns the time between two questions of a round.
-fn gap(number: usize) -> Duration {
-    let number = u32::try_from(number).unwrap_or(u32::MAX).max(1);
-    (ROUND / number).max(GAP)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_round_takes_a_minute_and_longer_with_thousands_of_ipv6_addresses() {
-        for (number, expected) in [
-            (0, 60_000),
-            (1, 60_000),
-            (600, 100),
-            (3000, 20),
-            (10_000, 20),
-        ] {
-            assert_eq!(gap(number), Duration::from_millis(expected), "{number}");
-        }
     }
 }

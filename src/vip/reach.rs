@@ -18,15 +18,18 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tracing::debug;
 use vip_base::clock;
 use vip_base::lock::lock;
 use vip_core::election::peer::Neighbours;
 use vip_core::election::time::Timestamp;
+use vip_core::internal::Answered;
 use vip_netlink::{Link, Mac, Netlink, Tables, is_covered};
 
 use crate::vip::announcement_queue::AnnouncementQueue;
+use crate::vip::ask::source::{self, Source};
+use crate::vip::ask::{Asker, answers_probe};
 
 /// How many machines are asked: the gateways, and the machines that were seen last.
 const ASKED: usize = 8;
@@ -37,7 +40,7 @@ const SHARED: Duration = Duration::from_millis(50);
 /// Finds out who answers on a network, for all groups of a process.
 pub struct Reach {
     netlink: Arc<Netlink>,
-    announcements: Arc<AnnouncementQueue>,
+    asker: Arc<Asker>,
     answers: Mutex<BTreeMap<Question, Arc<Answer>>>,
 }
 
@@ -60,7 +63,12 @@ impl Reply {
     /// Returns whether this comes from the machine that `other` comes from. A gateway with proxy ARP answers
     /// ordinary requests for a dead host, but no probes.
     fn is_by_proxy(&self, other: &Self) -> bool {
-        !self.to_probe && self.mac == other.mac && self.address.is_ipv4() == other.address.is_ipv4()
+        let answered = Answered {
+            for_own: false,
+            for_others: self.mac == other.mac && self.address.is_ipv4() == other.address.is_ipv4(),
+            to_probe: self.to_probe,
+        };
+        answered.is_proxy()
     }
 }
 
@@ -69,7 +77,7 @@ impl Reach {
     pub fn new(netlink: Arc<Netlink>, announcements: Arc<AnnouncementQueue>) -> Self {
         Self {
             netlink,
-            announcements,
+            asker: Arc::clone(&announcements.asker),
             answers: Mutex::default(),
         }
     }
@@ -124,7 +132,7 @@ impl Reach {
             false => Some(Neighbours::Nobody),
         };
         // An idle standby has spoken to nobody. A port in a wrong VLAN hears machines, too, but those of another network.
-        let mut overheard = self.announcements.overheard(&link);
+        let mut overheard = self.asker.overheard(&link);
         overheard.retain(|one| one.is_ipv4() && is_third(one) && !others.contains(one));
         let keep_near =
             |tables: &Tables| overheard.retain(|one| is_covered(*one, tables.networks(link.index)));
@@ -167,8 +175,8 @@ impl Reach {
         within: Duration,
     ) -> Option<Reply> {
         let source = self.source(link, leader, vips).await;
-        let own = source.map(|(own, _)| own);
-        if !matches!(source, Some((_, true))) {
+        let own = source.map(|own| own.address);
+        if !source.is_some_and(|own| own.is_near) {
             // Its address belongs to another network, and it may ignore a request in our name.
             return self
                 .answer(link, leader, &[None, None, own, own], within)
@@ -176,10 +184,11 @@ impl Reach {
         }
         let mut reply = self.answer(link, leader, &[own; 4], within).await?;
         for _ in 0..2 {
-            if !reply.to_probe
-                && let Ok(mut answers) = self.announcements.ask_all(link, None, leader)
-            {
-                reply.to_probe = timeout(within / 4, answers.next_to_probe()).await.is_ok();
+            if !reply.to_probe {
+                let claims = self
+                    .asker
+                    .who_answers(link, None, leader, within / 4, answers_probe);
+                reply.to_probe = claims.await.iter().flatten().any(answers_probe);
             }
         }
         Some(reply)
@@ -199,7 +208,7 @@ impl Reach {
             sleep(delay).await;
             // Twice, because a frame may be lost. A machine may ignore an address of another network.
             let sources = match self.source(link, address, vips).await {
-                Some((own, is_near)) => [Some(own), is_near.then_some(own)],
+                Some(own) => [Some(own.address), own.is_near.then_some(own.address)],
                 None => [None, None],
             };
             self.answer(link, address, &sources, within - delay).await
@@ -226,15 +235,11 @@ impl Reach {
             // Late timers must not add up: a failover waits for this.
             end = end + each;
             let within = end.since(clock::now()).max(each / 2);
-            let answer = match *source {
-                Some(own) => {
-                    self.announcements
-                        .ask_from(link, own, address, within)
-                        .await
-                }
-                None => self.announcements.ask(link, address, within).await,
-            };
-            if let Ok(Some(mac)) = answer {
+            if let Ok(Some(mac)) = self
+                .asker
+                .first_answer(link, *source, address, within)
+                .await
+            {
                 return Some(Reply {
                     address,
                     mac,
@@ -246,30 +251,14 @@ impl Reach {
         None
     }
 
-    /// Returns the best address of this host in whose name to ask for `address`, and whether both are in one network.
-    /// To ask in the name of a virtual IP would claim it.
     async fn source(
         &self,
         link: &Link,
         address: IpAddr,
         vips: &BTreeSet<IpAddr>,
-    ) -> Option<(IpAddr, bool)> {
+    ) -> Option<Source> {
         let best = |tables: &Tables| {
-            // An interface without an address borrows one, as the kernel does for ARP.
-            let lenders = tables
-                .links()
-                .filter(|other| address.is_ipv4() && other.index != link.index);
-            let all = [link]
-                .into_iter()
-                .chain(lenders)
-                .flat_map(|link| tables.addresses(link.index));
-            all.filter(|own| {
-                own.address.is_ipv4() == address.is_ipv4() && !own.address.is_loopback()
-            })
-            .filter(|own| !own.tentative && !own.dad_failed)
-            .filter(|own| !own.is_ours() && !vips.contains(&own.address))
-            .map(|own| (own.address, is_covered(address, [own].into_iter())))
-            .min_by_key(|(_, is_near)| !is_near)
+            source::own_or_borrowed(tables, link, address, |it| vips.contains(it))
         };
         self.netlink.look(best).await.ok()?
     }

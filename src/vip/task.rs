@@ -7,8 +7,8 @@
 
 use std::future::Future;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -18,10 +18,8 @@ use vip_base::clock::Clock;
 use vip_base::lock::lock;
 use vip_core::election::target::{VipOrder, VipReport, VipTarget};
 use vip_core::election::time::Timestamp;
-use vip_core::internal::{OwnAddress, OwnAddressLooks};
-use vip_core::vip::aggregate;
+use vip_core::internal::{OtherMachines, OwnAddress, OwnAddressLooks, leads};
 use vip_core::vip::announce::Announcing;
-use vip_core::vip::duplicates::Reply;
 use vip_core::vip::reconcile::{Next, Observed, Reconciler, Step};
 
 use crate::status::counters::AddressCounters;
@@ -91,7 +89,6 @@ pub(crate) async fn run_on_host<K: Kernel, C: Clock>(
     let hands = kernels
         .into_iter()
         .map(|(address, announcing, kernel)| ManagedAddress {
-            address,
             kernel,
             own_address,
             reconciler: Reconciler::new(announcing),
@@ -104,6 +101,10 @@ pub(crate) async fn run_on_host<K: Kernel, C: Clock>(
         reports: vec![None; hands.len()],
         addresses: hands,
         turn: AddPermit::new(turns),
+        others: duplicates
+            .as_ref()
+            .map(|watch| Arc::clone(&watch.others))
+            .unwrap_or_default(),
         duplicates,
     };
     while task
@@ -126,7 +127,9 @@ pub(crate) async fn run_on_host<K: Kernel, C: Clock>(
             changed = link.orders.changed() => if changed.is_err() { break },
             () = changed(&mut task.addresses) => {}
             () = task.turn.come() => {}
-            Some(replies) = async { task.duplicates.as_mut()?.replies().await } => task.record(&replies),
+            Some(replies) = async { task.duplicates.as_mut()?.replies().await } => {
+                task.duplicates.iter().for_each(|watch| watch.record(&replies, &task.reports));
+            }
             () = sleep => {}
         }
     }
@@ -145,10 +148,6 @@ pub(crate) async fn run_on_host<K: Kernel, C: Clock>(
     }
 }
 
-const fn leads(order: &VipOrder) -> bool {
-    matches!(order.target, VipTarget::HeldUntil(_))
-}
-
 /// Returns the newest order.
 type Newest<'a> = &'a (dyn Fn() -> VipOrder + Sync);
 
@@ -157,6 +156,7 @@ struct Task<K> {
     /// The last report of each address.
     reports: Vec<Option<VipReport>>,
     turn: AddPermit,
+    others: Arc<Mutex<OtherMachines>>,
     duplicates: Option<Box<DuplicateWatch>>,
 }
 
@@ -181,7 +181,8 @@ impl<K: Kernel> Task<K> {
             wake_at = self.round(clock, link, order).await;
         }
         self.turn.end_pass();
-        if let Some(report) = self.report(link, &order()) {
+        let report = lock(&self.others).report(&order(), &self.reports);
+        if let Some(report) = report {
             link.reports.send_if_modified(|last| {
                 let modified = last.as_ref() != Some(&report);
                 *last = Some(report);
@@ -189,41 +190,6 @@ impl<K: Kernel> Task<K> {
             });
         }
         wake_at
-    }
-
-    fn report(&self, link: &Link, order: &VipOrder) -> Option<VipReport> {
-        let mut report = aggregate::report(&self.reports)?;
-        if self.duplicates.is_some() && leads(order) {
-            // The order has not been carried out before that.
-            lock(&link.counters.duplicates).has_asked().then_some(())?;
-            // An address that stays off needs no fence, and must not cost the others their fast takeover.
-            let mut each = self.reports.iter().flatten().enumerate();
-            report.is_fenced |= report.held
-                && each.all(|(number, own)| own.is_fenced || self.stays_off(link, number));
-        }
-        Some(report)
-    }
-
-    fn is_up(&self, number: usize) -> bool {
-        self.reports[number]
-            .as_ref()
-            .is_some_and(|report| report.held)
-    }
-
-    /// Returns whether an address must not be added, because another machine has it or may have it.
-    fn stays_off(&self, link: &Link, number: usize) -> bool {
-        let found = lock(&link.counters.duplicates);
-        let is_free =
-            found.has_asked() && found.withholds(self.addresses[number].address).is_none();
-        self.duplicates.is_some() && !is_free && !self.is_up(number)
-    }
-
-    fn record(&self, replies: &[(IpAddr, Reply)]) {
-        let lacking = (0..self.addresses.len()).filter(|number| !self.is_up(*number));
-        let lacking = Vec::from_iter(lacking.map(|number| self.addresses[number].address));
-        if let Some(duplicates) = &self.duplicates {
-            duplicates.record(replies, &lacking);
-        }
     }
 
     fn is_blocked(&self) -> bool {
@@ -240,16 +206,9 @@ impl<K: Kernel> Task<K> {
     ) -> Option<Timestamp> {
         let mut wake_at: Option<Timestamp> = None;
         for number in 0..self.addresses.len() {
-            let (before, after) = self.reports.split_at(number);
-            let others = before.iter().chain(after.iter().skip(1));
-            let stays_off = self.stays_off(link, number);
             let own = || {
-                let mut own = aggregate::order_for(&order(), others.clone());
-                if stays_off && leads(&own) {
-                    // Not `Absent`: the first look may yet find the address of an adopted session.
-                    own.target = VipTarget::Kept;
-                }
-                own
+                let order = order();
+                lock(&self.others).order_for(number, &order, &self.reports)
             };
             let (report, at) = self.addresses[number]
                 .pass(clock, link, &own, &mut self.turn)
@@ -281,7 +240,6 @@ async fn changed<K: Kernel>(addresses: &mut [ManagedAddress<K>]) {
 
 /// One address of the group.
 struct ManagedAddress<K> {
-    address: IpAddr,
     kernel: K,
     own_address: fn(&K) -> OwnAddress,
     reconciler: Reconciler,

@@ -291,14 +291,12 @@ fn every_library_has_one_home() {
             "src/process/memory.rs",
             "src/vip/shared_kernel.rs",
             "src/vip/announcement_queue.rs",
-            "src/vip/answers.rs",
+            "src/vip/ask",
             "src/vip/answer_monitor.rs",
             "src/vip/by_hand.rs",
             "src/vip/kernel",
             "src/vip/fence",
-            "src/vip/answer_question.rs",
             "src/vip/unmarked.rs",
-            "src/vip/old_holder.rs",
             "src/vip/probe.rs",
             "src/vip/reach.rs",
             "src/vip/route.rs",
@@ -332,11 +330,53 @@ fn every_library_has_one_home() {
             "src/setup/etcd.rs",
         ],
     );
+    only("statvfs", &["src/system/disk.rs"]);
     only("anyhow", &["src/commands", "src/setup"]);
     only("httparse", &["src/status/http.rs"]);
     only("caps", &["src/process/privileges.rs"]);
     only("serde_yaml", &["src/config"]);
     only("clap", &["src/cli", "src/main.rs"]);
+}
+
+/// Checks that only this file or folder has these words outside comments.
+fn only_in(home: &str, words: &[&str]) {
+    let mut unused = BTreeSet::from_iter(words);
+    for (path, text) in sources("src") {
+        let lines = text
+            .lines()
+            .filter(|line| !line.trim_start().starts_with("//"));
+        let code = String::from_iter(lines.flat_map(str::split_whitespace));
+        for word in words.iter().filter(|word| code.contains(*word)) {
+            assert!(
+                path.to_string_lossy().contains(home),
+                "{} has {word}",
+                path.display()
+            );
+            unused.remove(word);
+        }
+    }
+    assert!(unused.is_empty(), "{home} lacks {unused:?}");
+}
+
+#[test]
+fn one_place_asks_the_network_and_one_reads_each_fact_of_the_machine() {
+    only_in(
+        "src/vip/ask/",
+        &[".solicit(", "announcer.probe(", ".ping(", "DISCARD"],
+    );
+    only_in(
+        "src/system/unit.rs",
+        &["\"show\",PROPERTIES", "\"/run/systemd/system\""],
+    );
+    only_in("src/system/etcd.rs", &["etcdVersion:"]);
+    only_in("src/operate/wait.rs", &["ctrl_c()"]);
+}
+
+#[test]
+fn what_happens_to_an_address_does_not_depend_on_the_verdict() {
+    for (path, text) in sources("src/vip src/driver.rs src/driver") {
+        assert!(!text.contains("status::verdict"), "{}", path.display());
+    }
 }
 
 #[derive(serde::Deserialize)]

@@ -322,7 +322,7 @@ fn doctor_of_another_group(host: &Host) -> Result<Found, Box<dyn Error>> {
     run_doctor(command.arg(format!("--vip-manager-config={}", copy.display())))
 }
 
-fn run_doctor(command: &mut Command) -> Result<Found, Box<dyn Error>> {
+pub(crate) fn run_doctor(command: &mut Command) -> Result<Found, Box<dyn Error>> {
     let output = command.output()?;
     let report: Value =
         serde_json::from_slice(&output.stdout).map_err(|error| format!("{error}: {output:?}"))?;

@@ -10,6 +10,8 @@ use vip_lab::cluster::{Cluster, Program, Setup, Trouble};
 use vip_lab::time::until;
 
 use crate::DAEMON;
+use crate::doctor::run_doctor;
+use crate::mistakes::{start_with_key, wait_until_added};
 
 pub(crate) type Outcome<T = ()> = Result<T, Box<dyn Error>>;
 type Test = fn(&mut Cluster, &str, &str) -> Outcome;
@@ -26,7 +28,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             .store_apart()
             .daemon(Program::manager(DAEMON).proxied())
     };
-    let tests: [(&str, Setup, Test); 9] = [
+    let tests: [(&str, Setup, Test); 10] = [
         (
             "a_forced_failover_changes_only_the_key_that_it_saw",
             two(),
@@ -66,6 +68,11 @@ pub(crate) fn trials() -> Vec<Trial> {
             "a_forced_failover_ignores_a_gateway_that_answers_for_all",
             two(),
             gateway,
+        ),
+        (
+            "doctor_a_forced_failover_and_a_first_leader_agree_beside_proxy_arp",
+            two(),
+            proxy_arp,
         ),
         (
             "a_forced_failover_changes_only_the_groups_that_wait",
@@ -191,6 +198,51 @@ fn gateway(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
     let (is_done, said) = run(cluster, other, &FORCE)?;
     assert!(is_done && said.contains("leads now"), "{said}");
     Ok(())
+}
+
+fn proxy_arp(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
+    replace(cluster, &[leader, other])?;
+    // Without a delay, the proxy answers within every wait.
+    let proxy = cluster.client();
+    proxy.sysctl("net/ipv4/neigh/eth0/proxy_delay", "0")?;
+    for setting in ["forwarding", "proxy_arp_pvlan"] {
+        proxy.sysctl(&format!("net/ipv4/conf/eth0/{setting}"), "1")?;
+    }
+    // What the doctor says about the address: as root, and without the right to send ARP.
+    let levels = |cluster: &Cluster| -> Outcome<Vec<String>> {
+        let host = cluster.host(other)?;
+        let mut levels = Vec::new();
+        for rights in ["+net_raw", "-net_raw"] {
+            host.namespace()
+                .ip(&["neighbour", "flush", "dev", "eth0"])?;
+            let mut command = host.command("setpriv");
+            command.args([
+                &format!("--bounding-set={rights}"),
+                "--inh-caps=-all",
+                DAEMON,
+            ]);
+            let file = host.directory().join("vip-manager.yml");
+            command
+                .args(["doctor", "--json", "--manage-vip", "--config"])
+                .arg(file);
+            let (_, found) = run_doctor(&mut command)?;
+            let about_it = found.iter().filter(|it| it["about"] == "address");
+            levels.extend(about_it.map(|it| it["level"].as_str().unwrap_or_default().to_owned()));
+        }
+        Ok(levels)
+    };
+    set_address(cluster, leader, "add")?;
+    assert_eq!(levels(cluster)?, ["warning"; 2]);
+    refused(cluster, other, &FORCE, "on the machine with the MAC")?;
+    set_address(cluster, leader, "del")?;
+    assert_eq!(levels(cluster)?, ["ok"; 2]);
+    let (is_done, said) = run(cluster, other, &FORCE)?;
+    assert!(is_done && said.contains("leads now"), "{said}");
+    for host in [other, leader] {
+        cluster.stop_daemon(host)?;
+    }
+    let began = start_with_key(cluster, other, "new")?;
+    wait_until_added(cluster, other, began)
 }
 
 fn overtaken(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {

@@ -175,7 +175,7 @@ fn die(cluster: &mut Cluster, host: &str) -> Outcome {
     Ok(cluster.cut_off(host, Network::Clients)?)
 }
 
-fn start_with_key(cluster: &mut Cluster, host: &str, key: &str) -> Outcome<Instant> {
+pub(crate) fn start_with_key(cluster: &mut Cluster, host: &str, key: &str) -> Outcome<Instant> {
     let (began, right) = (Instant::now(), cluster.key().to_owned());
     start_with(cluster, host, &right, key).map(|()| began)
 }
@@ -207,7 +207,7 @@ fn has_added(cluster: &Cluster, host: &str, since: Instant) -> Outcome<bool> {
         .any(|event| *event.host == *host && event.at > since))
 }
 
-fn wait_until_added(cluster: &Cluster, host: &str, since: Instant) -> Outcome {
+pub(crate) fn wait_until_added(cluster: &Cluster, host: &str, since: Instant) -> Outcome {
     Ok(until("the address", LIMIT, || {
         match has_added(cluster, host, since) {
             Ok(true) => Ok(()),

@@ -1,36 +1,28 @@
 //! Applier: asks the kernel about a virtual IP, its interface, and the other addresses there.
 
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::IpAddr;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::sync::Arc;
 use std::{fs, iter};
 
 use nix::net::if_::if_nametoindex;
-use tokio::net::UdpSocket;
-use tokio::time::timeout;
 use vip_base::error_chain::Chain;
 use vip_core::election::target::Blocker;
 use vip_core::vip::reconcile::{Observed, ObservedLink, ObservedVip, VipState};
 use vip_netlink::{Address, Link, Netlink, Tables, ipv6_disabled, is_covered};
 
-use crate::config::{Group, Vip};
+use crate::config::{Config, Group, Vip};
 use crate::daemon::claimed_by;
 use crate::doctor::DaemonProcess;
 use crate::doctor::address::{Facts, OwnAddress, VipCopy};
 use crate::runtime::RuntimeDirectory;
 use crate::runtime::address::AddressFile;
+use crate::vip::ask::{Asker, Manner, datagram};
 use crate::vip::kernel::marks_addresses;
 use crate::vip::route::{goes_by_gateway, needs_route};
 use crate::vip::unmarked::Evidence;
-
-/// How long a machine on the network may take to answer. The kernel sends three ARP requests, one
-/// second apart.
-const ANSWERS_WITHIN: Duration = Duration::from_millis(1500);
-
-/// The port of the discard service (RFC 863). A host that has the address either refuses the
-/// datagram or throws it away.
-const DISCARD: u16 = 9;
 
 /// Where other programs keep the addresses that they add at boot.
 const CONFIGURATIONS: [&str; 10] = [
@@ -49,9 +41,25 @@ const CONFIGURATIONS: [&str; 10] = [
 /// The size limit for a configuration file, in bytes; larger files are skipped.
 const MOST_READ: u64 = 256 * 1024;
 
+pub(super) struct Network {
+    pub(super) netlink: Arc<Netlink>,
+    /// `None` without `CAP_NET_RAW`.
+    asker: Option<Asker>,
+    vips: BTreeSet<IpAddr>,
+}
+
 /// Opens the socket for all questions to the kernel. Each socket lists all addresses of the host once.
-pub(super) fn open() -> Result<Netlink, String> {
-    Netlink::open().map_err(|error| Chain(&error).to_string())
+pub(super) fn open(config: &Config) -> Result<Network, String> {
+    let netlink = Arc::new(Netlink::open().map_err(|error| Chain(&error).to_string())?);
+    Ok(Network {
+        asker: Asker::open(Arc::clone(&netlink)).ok(),
+        vips: config
+            .groups
+            .iter()
+            .flat_map(|group| group.addresses())
+            .collect(),
+        netlink,
+    })
 }
 
 /// Collects the facts about one virtual IP of a group. It asks the network who has the address only
@@ -61,7 +69,7 @@ pub(super) fn open() -> Result<Netlink, String> {
 ///
 /// The kernel's error message, when the kernel does not show its interfaces and addresses.
 pub(super) async fn look(
-    netlink: &Result<Netlink, String>,
+    network: &Result<Network, String>,
     group: &Group,
     vip: &Vip,
     daemon: DaemonProcess,
@@ -69,9 +77,10 @@ pub(super) async fn look(
     lost_leader: Option<String>,
     knows_leader: bool,
 ) -> Result<Facts, String> {
-    let netlink = netlink.as_ref()?;
+    let network = network.as_ref()?;
     let recorded = records(group, vip);
-    let seen = netlink
+    let seen = network
+        .netlink
         .look(|tables| KernelView::of(tables, vip, &recorded))
         .await;
     let KernelView {
@@ -83,7 +92,7 @@ pub(super) async fn look(
         carried,
     } = seen.map_err(|error| Chain(&error).to_string())?;
     let answers = match &leader {
-        None if knows_leader && carried.is_empty() => answers(netlink, vip.address).await,
+        None if knows_leader && carried.is_empty() => network.answers(vip).await,
         None | Some(_) => None,
     };
     let (named_in, unread) = named_in(vip.address);
@@ -113,8 +122,8 @@ pub(super) async fn look(
 }
 
 /// Returns all addresses of this host; `None` where they cannot be read.
-pub(super) async fn addresses(netlink: &Result<Netlink, String>) -> Option<Vec<IpAddr>> {
-    let netlink = netlink.as_ref().ok()?;
+pub(super) async fn addresses(network: &Result<Network, String>) -> Option<Vec<IpAddr>> {
+    let netlink = &network.as_ref().ok()?.netlink;
     let all = |tables: &Tables| {
         let links = tables.links();
         let addresses = links.flat_map(|link| tables.addresses(link.index));
@@ -236,35 +245,19 @@ fn records(group: &Group, vip: &Vip) -> Vec<Evidence> {
         .collect()
 }
 
-/// Sends a datagram to the address and returns whether a machine has it, as far as ARP, NDP or a
-/// refusal shows.
-///
-/// `None` where no datagram could be sent, and where the kernel relies on an answer from before:
-/// the machine that gave it may have lost the address since.
-async fn answers(netlink: &Netlink, address: IpAddr) -> Option<bool> {
-    let any: IpAddr = match address {
-        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    };
-    let socket = UdpSocket::bind((any, 0)).await.ok()?;
-    socket
-        .connect(SocketAddr::new(address, DISCARD))
-        .await
-        .ok()?;
-    let asked_at = Instant::now();
-    socket.send(&[]).await.ok()?;
-    let mut nothing = [0; 1];
-    let answer = timeout(ANSWERS_WITHIN, socket.recv(&mut nothing)).await;
-    let refused = answer.is_ok_and(|answer| match answer {
-        Ok(_) => true,
-        Err(error) => error.kind() == ErrorKind::ConnectionRefused,
-    });
-    if refused {
-        return Some(true);
-    }
-    match netlink.last_answer(address).await.ok()? {
-        Some(age) if age > asked_at.elapsed() => None,
-        answer => Some(answer.is_some()),
+impl Network {
+    /// Returns whether a machine has the address, as a first leader would find it; `None` if that cannot be told.
+    async fn answers(&self, vip: &Vip) -> Option<bool> {
+        let is_vip = |other: &IpAddr| self.vips.contains(other);
+        if let Some(asker) = &self.asker
+            && let Ok(Some(link)) = self.netlink.link(&vip.interface).await
+            && let Ok(found) = asker
+                .occupant(&link, vip.address, is_vip, Manner::Report)
+                .await
+        {
+            return Some(found.is_some());
+        }
+        datagram::is_neighbour(&self.netlink, vip.address, is_vip).await
     }
 }
 

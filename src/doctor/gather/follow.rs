@@ -13,7 +13,7 @@ use crate::runtime::RuntimeDirectory;
 use crate::vip::takeover;
 
 pub(in crate::doctor) async fn look(config: &Config, source: &Source) -> Facts {
-    let (host, netlink) = (host::look(config), address::open());
+    let (host, network) = (host::look(config), address::open(config));
     let directories = RuntimeDirectory::all(RuntimeDirectory::variable().as_deref());
     let cluster = source.cluster().await;
     let asked_at = Instant::now();
@@ -34,8 +34,9 @@ pub(in crate::doctor) async fn look(config: &Config, source: &Source) -> Facts {
         };
         for vip in &group.vips {
             let named = cluster.named_addresses();
-            let found = match &netlink {
-                Ok(netlink) => netlink
+            let found = match &network {
+                Ok(network) => network
+                    .netlink
                     .look(|it| takeover::find(it, vip, &named))
                     .await
                     .ok(),
@@ -46,7 +47,7 @@ pub(in crate::doctor) async fn look(config: &Config, source: &Source) -> Facts {
                 Some(Err(why)) => AddressFacts::Guarded(why),
                 Some(Ok(None)) | None => {
                     let facts = address::look(
-                        &netlink,
+                        &network,
                         group,
                         vip,
                         process.clone(),

@@ -1,5 +1,6 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::num::NonZero;
+use std::time::Duration;
 
 use vip_core::election::lock::{FORCED, VACANT};
 use vip_core::election::session::SessionId;

@@ -9,6 +9,7 @@ use vip_core::election::status::{Feature, StoreOperation, StoreProblem};
 use vip_core::election::time::Timestamp;
 use vip_core::election::voters::UNLISTED_WAIT;
 use vip_core::follow::Seen;
+use vip_core::internal::Answerer;
 use vip_store::entries::MAX_REPORT;
 use vip_store::text::shell_word;
 
@@ -17,7 +18,7 @@ use crate::status::checks::Checks;
 use crate::status::leader::{Asker, who_leads};
 use crate::status::mistakes::{IF_WITHHELD, withheld};
 use crate::status::verdict::State::{AtRisk, Down};
-use crate::status::verdict::network::{Answerer, NetworkReport};
+use crate::status::verdict::network::NetworkReport;
 use crate::status::verdict::servers::is_refused;
 use crate::status::verdict::store::keep_running;
 use crate::status::verdict::{self, Election, Facts, HostReport, Patroni, Reason, State, code};

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
+use vip_core::internal::Answerer;
 
 use super::value::State::Unknown;
 use super::value::{Verdict, code};
@@ -21,6 +22,7 @@ pub(crate) struct NetworkReport {
     /// Whether its connection to that port of other hosts passes their firewall; `None` if the try does not tell.
     pub(crate) passes: BTreeMap<String, Option<bool>>,
     /// Who answers this standby for the leader's address.
+    #[serde(with = "AnswererName")]
     pub(crate) answered_by: Answerer,
     /// Whether it can ask there, and the address of no leader has answered. One that does proves the port for all groups.
     pub(crate) awaits_answer: bool,
@@ -33,15 +35,12 @@ pub(crate) struct NetworkReport {
     pub(crate) duplicates: Vec<(IpAddr, [u8; 6])>,
 }
 
-/// Who has answered for an address. The better proof is the greater one.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum Answerer {
-    #[default]
+/// How a report names an [`Answerer`].
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Answerer", rename_all = "kebab-case")]
+enum AnswererName {
     Nobody,
-    /// A machine that is not known as a host of the group, such as a gateway with proxy ARP.
     Anybody,
-    /// A host of the group, or the service behind the address.
     Host,
 }
 
@@ -52,6 +51,16 @@ impl NetworkReport {
             awaits_answer: true,
             ..Self::default()
         }
+    }
+
+    /// Returns those of its Ethernet addresses that can be read.
+    pub(crate) fn macs(&self) -> impl Iterator<Item = [u8; 6]> {
+        self.macs.iter().filter_map(|text| {
+            let bytes = text
+                .split(':')
+                .map(|byte| u8::from_str_radix(byte, 16).ok());
+            bytes.collect::<Option<Vec<_>>>()?.try_into().ok()
+        })
     }
 
     pub(crate) fn passes_to(&self, host: &str) -> Option<bool> {

@@ -13,9 +13,9 @@ use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
 
 /// For how long the host is not a candidate, at first.
-pub const FIRST_REST: Duration = Duration::from_secs(10);
+pub(crate) const FIRST_REST: Duration = Duration::from_secs(10);
 /// The longest such time. A setback that has been over for as long is forgotten.
-pub const LONGEST_REST: Duration = Duration::from_secs(600);
+pub(crate) const LONGEST_REST: Duration = Duration::from_secs(600);
 
 /// A host that has led for so long is able to hold the address.
 const HOLDS: Duration = Duration::from_secs(60);

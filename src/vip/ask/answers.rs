@@ -60,7 +60,6 @@ impl Answers {
         }
     }
 
-    /// Returns the machines that have last spoken on an interface, as a client does that looks for an address by ARP.
     pub(super) fn overheard(&self, interface: u32) -> VecDeque<IpAddr> {
         lock(&self.overheard)
             .get(&interface)
@@ -105,18 +104,8 @@ impl ExpectedAnswers {
         std::iter::from_fn(|| Some(self.answers.try_recv().ok()?.mac)).collect()
     }
 
-    /// Waits for the next machine that answers. Cancel safe.
-    pub(super) async fn next(&mut self) -> Mac {
-        self.next_claim().await.mac
-    }
-
-    /// Waits for an answer to a probe, and passes over late ones to ordinary requests. By ARP, it is the reply to no address;
-    /// by NDP, it is the one that goes to all nodes, unsolicited (RFC 4861 section 7.2.4). Cancel safe.
-    pub(super) async fn next_to_probe(&mut self) {
-        while self.next_claim().await.is_answer != self.place.1.is_ipv4() {}
-    }
-
-    async fn next_claim(&mut self) -> Claim {
+    /// Waits for the next answer. Cancel safe.
+    pub(super) async fn next(&mut self) -> Claim {
         match self.answers.recv().await {
             Some(claim) => claim,
             None => std::future::pending().await,

@@ -1,0 +1,136 @@
+use super::spread::SETTLED;
+use super::*;
+use crate::election::balance::Move;
+use crate::election::candidate::DEMOTION;
+use crate::election::time::Timestamp;
+
+const OWN: &str = "web1";
+
+/// Returns a group that `leader` has led for long, as `OWN` sees it.
+fn group(number: usize, leader: &str, ready: &[(&str, i32)]) -> Standing {
+    Standing {
+        leader: Some(leader.to_owned()),
+        leads: leader == OWN,
+        in_role_for: Duration::MAX,
+        ready: ready
+            .iter()
+            .map(|(host, of)| ((*host).to_owned(), *of))
+            .collect(),
+        address_answers: Some(true),
+        ..Standing::of(&format!("vips/{number}"), OWN, &Status::default())
+    }
+}
+
+/// Returns a group that web2 leads, with the priorities of the entries. This host's configured one is 0.
+fn led_by_other(own: i32, leader: i32) -> Standing {
+    group(0, "web2", &[(OWN, own), ("web2", leader)])
+}
+
+fn reclaims(reclaim: &mut Reclaim, second: u64, after: u64, group: &Standing) -> bool {
+    let (now, after) = (
+        Timestamp::from_boot(Duration::from_secs(second)),
+        Duration::from_secs(after),
+    );
+    !reclaim
+        .due(now, Some(after), core::slice::from_ref(group))
+        .is_empty()
+}
+
+fn ever_reclaims(group: &Standing) -> bool {
+    let reclaim = &mut Reclaim::default();
+    (0..60).any(|second| reclaims(reclaim, second, 0, group))
+}
+
+/// Returns what this host hands over at each of these times.
+fn spread<const N: usize>(groups: &[Standing], times: [Duration; N]) -> [Vec<Move>; N] {
+    let mut balancer = Balancer::default();
+    times.map(|time| balancer.due(Timestamp::from_boot(time), groups))
+}
+
+fn forty(leader: &str, ready: &[(&str, i32)]) -> Vec<Standing> {
+    (0..40).map(|number| group(number, leader, ready)).collect()
+}
+
+#[test]
+fn only_a_higher_priority_counts_and_a_failing_check_never_helps() {
+    for (own, leader, outranks) in [
+        (0, -1, true),
+        (0, 0, false),
+        (-DEMOTION, -1, false),
+        (-DEMOTION, -1 - DEMOTION, true),
+        (0, 1 - DEMOTION, false),
+    ] {
+        assert_eq!(
+            ever_reclaims(&led_by_other(own, leader)),
+            outranks,
+            "{own}, {leader}"
+        );
+    }
+}
+
+#[test]
+fn a_host_that_nobody_has_reached_leaves_the_address_where_it_is() {
+    let status = Status {
+        ending: Some(Ending::Unanswered("web2".to_owned())),
+        ..Status::default()
+    };
+    let mut group = led_by_other(0, -1);
+    group.is_in_doubt = Standing::of("", OWN, &status).is_in_doubt;
+    assert!(!ever_reclaims(&group));
+    (group.is_in_doubt, group.address_answers) = (false, Some(false));
+    assert!(!ever_reclaims(&group));
+}
+
+#[test]
+fn the_delay_begins_again_after_a_break_and_a_request_is_repeated_slowly() {
+    let reclaim = &mut Reclaim::default();
+    let asked = (0..25).filter(|second| {
+        let own = if *second == 3 { -DEMOTION } else { 0 };
+        reclaims(reclaim, *second, 5, &led_by_other(own, -1))
+    });
+    assert_eq!(Vec::from_iter(asked), [9, 19]);
+}
+
+#[test]
+fn each_lease_that_runs_out_puts_the_request_off_for_longer() {
+    let (reclaim, group) = (&mut Reclaim::default(), &mut led_by_other(0, -1));
+    let waits = [0, 100, 200, 1000].map(|expired_at| {
+        group.expired_leases += 1;
+        (0..100).find(|wait| reclaims(reclaim, expired_at + wait, 0, group))
+    });
+    assert_eq!(waits, [11, 21, 41, 11].map(Some));
+}
+
+#[test]
+fn a_host_that_has_had_no_answer_yet_waits_longer() {
+    let (reclaim, group) = (&mut Reclaim::default(), &mut led_by_other(0, -1));
+    group.address_answers = None;
+    let asked = [0, 5, 10].map(|second| reclaims(reclaim, second, 0, group));
+    assert_eq!(asked, [false, false, true]);
+}
+
+#[test]
+fn a_settled_host_gets_some_groups_at_a_time_and_none_twice() {
+    let groups = forty(OWN, &[(OWN, 0), ("web2", 0)]);
+    let times = [Duration::ZERO, SETTLED, SETTLED + PACE / 2, SETTLED + PACE];
+    let [at_once, first, meanwhile, second] = spread(&groups, times);
+    assert_eq!((at_once, meanwhile), (vec![], vec![]));
+    assert_eq!(first.len(), 2, "20 should move");
+    assert!(first.iter().all(|one| one.from == OWN && one.to == "web2"));
+    // The handovers were refused. Other groups get their turn.
+    assert_eq!(second.len(), 2);
+    assert!(second.iter().all(|one| !first.contains(one)));
+}
+
+#[test]
+fn a_group_stays_if_it_was_moved_here_or_is_led_by_another_or_a_better_host() {
+    let mut moved_here = forty(OWN, &[(OWN, 0), ("web2", 0)]);
+    moved_here
+        .iter_mut()
+        .for_each(|group| group.in_role_for = Duration::ZERO);
+    let led_by_other = forty("web2", &[(OWN, 0), ("web2", 0), ("web3", 0)]);
+    let led_by_better = forty(OWN, &[(OWN, 10), ("web2", 0)]);
+    for groups in [moved_here, led_by_other, led_by_better] {
+        assert_eq!(spread(&groups, [Duration::ZERO, SETTLED]), [[], []]);
+    }
+}

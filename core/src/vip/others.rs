@@ -1,0 +1,248 @@
+//! Pure: what one group knows of the other machines on its network, and which of its addresses stay off because of them.
+//! [`duplicates`](super::duplicates) has the argument.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+use core::net::IpAddr;
+
+use super::aggregate;
+use super::duplicates::{Duplicates, Reply, holders};
+use super::survey::MOST_ADDRESSES;
+use crate::election::candidate::GroupRead;
+use crate::election::status::Occupant;
+use crate::election::target::{VipOrder, VipReport, VipTarget};
+
+/// The election asks this before a takeover, and the VIP task while it leads.
+#[derive(Debug, Default)]
+pub struct OtherMachines {
+    /// The group's addresses, if its leader may leave some of them out.
+    addresses: Vec<IpAddr>,
+    duplicates: Duplicates,
+    /// The own addresses that other hosts have reported on this network. In a VRF, a host answers for no other.
+    host_addresses: BTreeSet<IpAddr>,
+    /// How many batches of the addresses have had their first question in this tenure, or needed none.
+    passed: usize,
+    /// The addresses whose first question is under way.
+    new: Vec<IpAddr>,
+}
+
+/// The survey before a takeover.
+#[derive(Debug)]
+pub struct HolderQuestion {
+    /// The own addresses of the hosts that are known.
+    pub hosts: Vec<IpAddr>,
+    counts_strangers: bool,
+    /// Whether a stranger with only some of the addresses leaves the others to this host.
+    spares_others: bool,
+}
+
+impl OtherMachines {
+    /// Returns what is known at the start. A group with one address leaves none out.
+    pub fn new(addresses: Vec<IpAddr>, asks_before_adding: bool) -> Self {
+        let may_withhold = asks_before_adding && addresses.len() > 1;
+        Self {
+            addresses: if may_withhold { addresses } else { Vec::new() },
+            ..Self::default()
+        }
+    }
+
+    /// Returns whether a leader of this group asks for its addresses before it adds them.
+    pub const fn may_withhold(&self) -> bool {
+        !self.addresses.is_empty()
+    }
+
+    /// Returns which addresses other machines have.
+    pub const fn duplicates(&self) -> &Duplicates {
+        &self.duplicates
+    }
+
+    /// Records what the leader reports as duplicates, and the hosts as their own addresses. A report goes when its host does.
+    pub fn hear_reports(
+        &mut self,
+        of_leader: Option<&[(IpAddr, [u8; 6])]>,
+        hosts: impl Iterator<Item = IpAddr>,
+    ) {
+        if let Some(reported) = of_leader {
+            self.duplicates.follow_leader(reported);
+        }
+        if self.host_addresses.len() > GroupRead::MAX_CANDIDATES {
+            self.host_addresses.clear();
+        }
+        self.host_addresses.extend(hosts);
+    }
+
+    /// Plans [`AskForHolder`](crate::election::machine::Action::AskForHolder) with its `hosts`. `met` is
+    /// [`hosts_beside_duplicates`](crate::election::machine::Machine::hosts_beside_duplicates).
+    pub fn holder_question(
+        &self,
+        hosts: Option<Vec<IpAddr>>,
+        met: Option<Vec<IpAddr>>,
+    ) -> HolderQuestion {
+        let with_reported = |met| {
+            (&BTreeSet::from_iter(met) | &self.host_addresses)
+                .into_iter()
+                .collect()
+        };
+        HolderQuestion {
+            counts_strangers: hosts.is_none(),
+            spares_others: met.is_some(),
+            hosts: met.map(with_reported).or(hosts).unwrap_or_default(),
+        }
+    }
+
+    /// Records the replies to that. Returns the machine that holds back the lock, and with it the whole group.
+    pub fn old_holder(
+        &mut self,
+        question: &HolderQuestion,
+        replies: &[(IpAddr, Reply)],
+    ) -> Option<Occupant> {
+        match question.spares_others {
+            true => self
+                .duplicates
+                .before_lock(replies, question.counts_strangers),
+            false => holders(replies, question.counts_strangers).next(),
+        }
+    }
+
+    /// Makes the next tenure ask anew. The caller drops a question that is under way.
+    pub fn end_tenure(&mut self) {
+        self.duplicates.end_tenure();
+        self.passed = 0;
+    }
+
+    /// Returns what a leader has to ask for once its last question has ended, and whether that is a repetition; `None` if it
+    /// may add every address. The first question for an address is urgent, because its clients wait for it.
+    pub fn next_question(&mut self) -> Option<(Vec<IpAddr>, bool)> {
+        let open_among = |addresses: &[IpAddr]| {
+            let is_open = |address: &IpAddr| !self.is_free(*address);
+            Vec::from_iter(addresses.iter().copied().filter(is_open))
+        };
+        let batches = self.addresses.chunks(MOST_ADDRESSES).map(open_among);
+        let next = batches
+            .zip(1..)
+            .skip(self.passed)
+            .find(|(open, _)| !open.is_empty());
+        let all = open_among(&self.addresses);
+        (self.new, self.passed) = next.unwrap_or((Vec::new(), usize::MAX));
+        match self.new.is_empty() {
+            true => (!all.is_empty()).then_some((all, true)),
+            false => Some((self.new.clone(), false)),
+        }
+    }
+
+    /// Records the replies to that. `reports` has the last report of each address. Returns the addresses that are withheld
+    /// after their first question, each with the machine that is the reason.
+    pub fn record(
+        &mut self,
+        replies: &[(IpAddr, Reply)],
+        reports: &[Option<VipReport>],
+    ) -> Vec<(IpAddr, Occupant)> {
+        let all = self.addresses.iter().zip(reports);
+        let lacking = Vec::from_iter(all.filter(|(_, report)| !is_up(report)).map(|it| *it.0));
+        self.duplicates.while_leading(replies, &lacking);
+        let withheld = |address: &IpAddr| Some((*address, self.duplicates.withholds(*address)?));
+        self.new.iter().filter_map(withheld).collect()
+    }
+
+    /// Returns the order for one address. It never asks for more than [`aggregate::order_for`] does.
+    pub fn order_for(
+        &self,
+        number: usize,
+        order: &VipOrder,
+        reports: &[Option<VipReport>],
+    ) -> VipOrder {
+        let others = reports[..number].iter().chain(&reports[number + 1..]);
+        let mut own = aggregate::order_for(order, others);
+        if leads(&own) && self.stays_off(number, reports) {
+            // Not `Absent`: the first look may yet find the address of an adopted session.
+            own.target = VipTarget::Kept;
+        }
+        own
+    }
+
+    /// Returns the report for the whole group, once there is one.
+    pub fn report(&self, order: &VipOrder, reports: &[Option<VipReport>]) -> Option<VipReport> {
+        let mut report = aggregate::report(reports)?;
+        if self.may_withhold() && leads(order) {
+            // The order has not been carried out before that.
+            self.duplicates.has_asked().then_some(())?;
+            // An address that stays off needs no fence, and must not cost the others their fast takeover.
+            let mut each = reports.iter().flatten().enumerate();
+            report.is_fenced |= report.held
+                && each.all(|(number, own)| own.is_fenced || self.stays_off(number, reports));
+        }
+        Some(report)
+    }
+
+    /// Returns whether an address must not be added, because another machine has it or may have it.
+    fn stays_off(&self, number: usize, reports: &[Option<VipReport>]) -> bool {
+        let address = self.addresses.get(number);
+        address.is_some_and(|address| !self.is_free(*address)) && !is_up(&reports[number])
+    }
+
+    fn is_free(&self, address: IpAddr) -> bool {
+        self.duplicates.has_asked() && self.duplicates.withholds(address).is_none()
+    }
+}
+
+/// Returns whether an order is that of a leader.
+pub const fn leads(order: &VipOrder) -> bool {
+    matches!(order.target, VipTarget::HeldUntil(_))
+}
+
+fn is_up(report: &Option<VipReport>) -> bool {
+    report.as_ref().is_some_and(|report| report.held)
+}
+
+#[cfg(test)]
+mod tests {
+    use core::time::Duration;
+
+    use super::*;
+    use crate::election::lease::{Lease, LeaseTerms};
+    use crate::election::time::Timestamp;
+
+    fn address(number: usize) -> IpAddr {
+        [10, 0, 0, number as u8].into()
+    }
+
+    /// Returns the numbers of the addresses that a leader may add.
+    fn ordered(others: &OtherMachines, count: usize) -> Vec<usize> {
+        let terms = LeaseTerms::managed(Duration::from_secs(3), Duration::from_secs(10));
+        let order = VipOrder {
+            version: 1,
+            target: VipTarget::HeldUntil(Lease::new(terms, Timestamp::ZERO)),
+        };
+        let is_ordered =
+            |number: &usize| leads(&others.order_for(*number, &order, &vec![None; count]));
+        (0..count).filter(is_ordered).collect()
+    }
+
+    #[test]
+    fn a_single_address_needs_no_question_of_its_leader() {
+        let mut others = OtherMachines::new(vec![address(0)], true);
+        assert!(others.next_question().is_none());
+        assert_eq!(ordered(&others, 1), [0]);
+    }
+
+    #[test]
+    fn beside_a_printer_each_batch_is_asked_for_at_once_and_then_only_its_address() {
+        let mut others = OtherMachines::new((0..10).map(address).collect(), true);
+        for _tenure in 0..2 {
+            assert_eq!(ordered(&others, 10), [0; 0]);
+            for (count, is_repetition, added) in [(8, false, 7), (2, false, 9), (1, true, 9)] {
+                let (addresses, repeats) = others.next_question().unwrap();
+                assert_eq!((addresses.len(), repeats), (count, is_repetition));
+                let reply = |asked: &IpAddr| match *asked == address(0) {
+                    true => (*asked, Reply::Stranger([2; 6])),
+                    false => (*asked, Reply::Silence),
+                };
+                let replies = Vec::from_iter(addresses.iter().map(reply));
+                let told = others.record(&replies, &[const { None }; 10]);
+                assert_eq!(told.len(), usize::from(count == 8));
+                assert_eq!(ordered(&others, 10), Vec::from_iter(1..=added));
+            }
+            others.end_tenure();
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Pure: tells a machine that has an address from one that answers ARP or NDP for every address.
+
+use core::net::IpAddr;
+
+/// What else a machine has answered, besides the question for the address. What was not asked counts as not answered.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Answered {
+    /// The question for an address that only the asking host has. Some proxies spare that one.
+    pub for_own: bool,
+    /// Those for addresses that it is unlikely to have as well, such as the two of [`far_from`].
+    pub for_others: bool,
+    /// A probe for the address, which comes from no address. Proxy ARP answers none.
+    pub to_probe: bool,
+}
+
+impl Answered {
+    /// Returns whether its answer says nothing about who has the address.
+    pub const fn is_proxy(self) -> bool {
+        self.for_own || self.for_others && !self.to_probe
+    }
+}
+
+/// Returns two addresses that differ from this one and from each other by a third of the last byte's range, so that no
+/// machine is likely to have all three. A leader may have all virtual IPs, so the next address stands in for one of those.
+pub fn far_from(address: IpAddr, is_vip: impl Fn(&IpAddr) -> bool) -> [IpAddr; 2] {
+    let next = |distance: u8, taken: IpAddr| {
+        let mut further = (0..=u8::MAX).map(|more| shifted(address, distance.wrapping_add(more)));
+        further
+            .find(|other| !is_vip(other) && *other != taken)
+            .unwrap_or(address)
+    };
+    let first = next(85, address);
+    [first, next(170, first)]
+}
+
+fn shifted(address: IpAddr, distance: u8) -> IpAddr {
+    let shift = |last: &mut u8| *last = last.wrapping_add(distance).clamp(1, 254);
+    match address {
+        IpAddr::V4(address) => {
+            let mut bytes = address.octets();
+            shift(&mut bytes[3]);
+            bytes.into()
+        }
+        IpAddr::V6(address) => {
+            let mut bytes = address.octets();
+            shift(&mut bytes[15]);
+            bytes.into()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each row stands for something that a real network has.
+    #[test]
+    fn a_machine_is_told_by_what_else_it_answers() {
+        for (what, for_own, for_others, to_probe, is_proxy) in [
+            ("a holder", false, false, true, false),
+            (
+                "a holder behind a switch that drops probes",
+                false,
+                false,
+                false,
+                false,
+            ),
+            ("a router with proxy ARP", false, true, false, true),
+            (
+                "a holder that is such a router, too",
+                false,
+                true,
+                true,
+                false,
+            ),
+            ("a cloud's gateway", true, true, true, true),
+            (
+                "one that knows only the addresses in use",
+                true,
+                false,
+                true,
+                true,
+            ),
+        ] {
+            let answered = Answered {
+                for_own,
+                for_others,
+                to_probe,
+            };
+            assert_eq!(answered.is_proxy(), is_proxy, "{what}");
+        }
+    }
+
+    #[test]
+    fn a_gateway_is_asked_for_addresses_that_are_no_virtual_ips() {
+        let at = |last| IpAddr::from([10, 0, 0, last]);
+        assert_eq!(
+            far_from(at(100), |other| *other == at(100)),
+            [at(185), at(14)]
+        );
+        let is_vip = |other: &IpAddr| (at(100)..at(200)).contains(other);
+        assert_eq!(far_from(at(100), is_vip), [at(200), at(14)]);
+        assert_eq!(far_from(at(190), is_vip), [at(19), at(200)]);
+        let is_vip = |other: &IpAddr| (at(10)..=at(200)).contains(other);
+        assert_eq!(far_from(at(10), is_vip), [at(201), at(202)]);
+    }
+}

@@ -1,0 +1,71 @@
+//! Driver: with `--reclaim-after` or `--spread`, asks for the switchovers that the core wants, as an operator would.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tracing::{debug, info, warn};
+use vip_base::clock;
+use vip_core::election::balance::Move;
+use vip_core::internal::{Balancer, Reclaim, Standing};
+use vip_store::connection::Connection;
+
+use crate::status::board::Board;
+use crate::status::snapshot::Snapshot;
+
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Runs for as long as it is polled.
+pub(super) async fn run(
+    board: Board,
+    store: impl Connection,
+    reclaim_after: watch::Receiver<Option<Duration>>,
+    spreads: watch::Receiver<bool>,
+) {
+    let (mut reclaim, mut balancer) = (Reclaim::default(), Balancer::default());
+    loop {
+        clock::tick(LOOK_INTERVAL).await;
+        let (now, after, spreads) = (clock::now(), *reclaim_after.borrow(), *spreads.borrow());
+        let present = (after.is_some() || spreads).then(|| board.groups().borrow().present.clone());
+        let groups = Vec::from_iter(
+            present
+                .iter()
+                .flat_map(|all| all.iter())
+                .map(|group| standing(&group.borrow())),
+        );
+        for Standing { group, own, .. } in reclaim.due(now, after, &groups) {
+            match store.request_switchover(group, own, CALL_TIMEOUT).await {
+                Ok(()) => info!(
+                    group,
+                    "asked for a switchover, because this host has a higher priority and reclaim-after"
+                ),
+                Err(error) => warn!(
+                    group,
+                    error = error.message,
+                    "cannot ask for the switchover of reclaim-after; trying again"
+                ),
+            }
+        }
+        for Move { group, from, to } in balancer.due(now, if spreads { &groups } else { &[] }) {
+            info!(
+                group,
+                to, "handing this group over, because {to} leads fewer than {from}"
+            );
+            if let Err(error) = store.request_switchover(&group, &to, CALL_TIMEOUT).await {
+                debug!(group, error = error.message, "cannot ask for the handover");
+            }
+        }
+    }
+}
+
+fn standing(group: &Snapshot) -> Standing {
+    let about = &group.about;
+    Standing {
+        priority: about.priority,
+        ready: Arc::clone(&group.ready),
+        in_role_for: group.since.elapsed().unwrap_or_default(),
+        expired_leases: group.expired_leases,
+        ..Standing::of(&about.group, &about.value, &group.status)
+    }
+}

@@ -1,0 +1,114 @@
+//! Wires the election of one group to the questions who else has its addresses.
+
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use vip_base::clock;
+use vip_base::lock::lock;
+use vip_core::election::machine::Event;
+use vip_core::election::status::Occupant;
+use vip_core::internal::{Answerer, LeaderReport, LeaderWatch, OtherMachines};
+
+use crate::config::Group;
+use crate::driver::Probes;
+use crate::status::snapshot::Snapshot;
+use crate::vip::ask::Asker;
+use crate::vip::duplicates::DuplicateWatch;
+use crate::vip::probe::Prober;
+
+pub(super) struct GroupProbes {
+    pub(super) prober: Arc<Prober>,
+    pub(super) group: Arc<Group>,
+    pub(super) others: Arc<Mutex<OtherMachines>>,
+    /// `None` where this host does not ask for the addresses of its leader.
+    pub(super) answers: Option<Arc<Mutex<LeaderWatch>>>,
+}
+
+impl GroupProbes {
+    /// Returns what asks for the VIP task, if the group has an address that it could leave out.
+    pub(super) fn duplicate_watch(&self, lock_delay: Duration) -> Option<Box<DuplicateWatch>> {
+        Some(Box::new(DuplicateWatch {
+            asker: self.asker().filter(|_| lock(&self.others).may_withhold())?,
+            others: Arc::clone(&self.others),
+            group: Arc::clone(&self.group),
+            lock_delay,
+            runtime: Handle::current(),
+            question: JoinSet::new(),
+        }))
+    }
+
+    fn asker(&self) -> Option<Arc<Asker>> {
+        Some(Arc::clone(
+            &self.prober.kernel.as_ref()?.announcements.asker,
+        ))
+    }
+}
+
+impl Probes for GroupProbes {
+    fn occupant(&self, is_urgent: bool) -> BoxFuture<'static, Option<Occupant>> {
+        let (prober, group) = (Arc::clone(&self.prober), Arc::clone(&self.group));
+        Box::pin(async move { prober.occupant(&group, is_urgent).await })
+    }
+
+    fn old_holder(
+        &self,
+        hosts: Option<Vec<IpAddr>>,
+        met: Option<Vec<IpAddr>>,
+        last: Option<Occupant>,
+    ) -> BoxFuture<'static, Event> {
+        let (group, others) = (Arc::clone(&self.group), Arc::clone(&self.others));
+        let asker = self.asker();
+        Box::pin(async move {
+            let question = lock(&others).holder_question(hosts, met);
+            let (asked_at, replies) = match asker {
+                Some(asker) => asker.survey(&group.vips, &question.hosts, last).await,
+                None => (clock::now(), Vec::new()),
+            };
+            let found = lock(&others).old_holder(&question, &replies);
+            Event::HolderAnswer { asked_at, found }
+        })
+    }
+
+    fn look_for_address(&self) -> (Option<Duration>, bool) {
+        self.prober.look_for_address(&self.group)
+    }
+
+    fn claims(&self) -> Option<mpsc::Receiver<Occupant>> {
+        let conflicts = &self.prober.kernel.as_ref()?.conflicts;
+        Some(conflicts.pass_claims_on(self.group.name()))
+    }
+
+    fn hear_reports(&self, snapshot: &Snapshot) {
+        let (reports, mut others) = (snapshot.network_reports(), lock(&self.others));
+        let leader = snapshot.leader().and_then(|host| reports.get(host));
+        let hosts = reports.values().filter_map(|report| report.address);
+        others.hear_reports(leader.map(|report| &report.duplicates[..]), hosts);
+        let Some(answers) = &self.answers else { return };
+        let mut report = LeaderReport::default();
+        if snapshot.status.holder.is_none() {
+            // A standby that only reads the lock again keeps what it knows of its leader.
+            if !snapshot.may_be_old() {
+                return;
+            }
+            // While the store does not answer, any host may have the address.
+            report
+                .macs
+                .extend(reports.values().flat_map(|it| it.macs()));
+            report.left_out = others.duplicates().to_report().map(|it| it.0).collect();
+        } else if let Some(leader) = leader {
+            report.macs.extend(leader.macs());
+            report.left_out = leader.duplicates.iter().map(|it| it.0).collect();
+            report.reaches_neighbour = leader.reaches_neighbour;
+        }
+        let mut standbys = snapshot.ready.iter().filter_map(|it| reports.get(&it.0));
+        if standbys.any(|standby| standby.answered_by == Answerer::Host) {
+            report.reaches_neighbour.get_or_insert(true);
+        }
+        lock(answers).hear_report(report);
+    }
+}

@@ -1,0 +1,109 @@
+//! Pure: in whose name this host asks. To ask in the name of a virtual IP would claim it.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use vip_netlink::{Address, Link, Tables, is_covered};
+
+/// An address of this host itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Source {
+    pub(crate) address: IpAddr,
+    /// Whether its network has the address that is asked for. A machine may ignore a request from another network.
+    pub(crate) is_near: bool,
+}
+
+/// Returns the best address of the interface to which `asked` can answer.
+pub(crate) fn own(tables: &Tables, link: &Link, asked: IpAddr) -> Option<IpAddr> {
+    Some(best(tables.addresses(link.index), asked, |_| false)?.address)
+}
+
+/// Does the same, but an interface without an address borrows one, as the kernel does for ARP.
+pub(crate) fn own_or_borrowed(
+    tables: &Tables,
+    link: &Link,
+    asked: IpAddr,
+    is_vip: impl Fn(&IpAddr) -> bool,
+) -> Option<Source> {
+    let is_lender = |other: &&Link| asked.is_ipv4() && other.index != link.index;
+    let links = [link].into_iter().chain(tables.links().filter(is_lender));
+    let all = links.flat_map(|link| tables.addresses(link.index));
+    best(all, asked, is_vip)
+}
+
+/// Returns an address that only this host has, so that whoever else answers for it is a proxy. An address without a network
+/// does not count, because several hosts may have it.
+pub(crate) fn unique(
+    tables: &Tables,
+    interface: u32,
+    vip: IpAddr,
+    is_vip: impl Fn(&IpAddr) -> bool,
+) -> Option<IpAddr> {
+    Some(best(tables.networks(interface), vip, is_vip)?.address)
+}
+
+/// Returns in whose name to ask for an address that this host has.
+///
+/// For IPv4, that is nobody: an ARP probe. The same question for IPv6 would be answered to all nodes, which
+/// would then look for the address there. So it comes from another address of the interface.
+pub(crate) fn neutral(tables: &Tables, interface: u32, asked: IpAddr) -> Option<IpAddr> {
+    match asked {
+        IpAddr::V4(_) => Some(Ipv4Addr::UNSPECIFIED.into()),
+        IpAddr::V6(_) => unique(tables, interface, asked, |_| false),
+    }
+}
+
+fn best<'a>(
+    addresses: impl Iterator<Item = &'a Address>,
+    asked: IpAddr,
+    is_vip: impl Fn(&IpAddr) -> bool,
+) -> Option<Source> {
+    let usable = addresses
+        .filter(|own| !own.tentative && !own.dad_failed && !own.address.is_loopback())
+        .filter(|own| own.address.is_ipv4() == asked.is_ipv4())
+        .filter(|own| !own.is_ours() && own.address != asked && !is_vip(&own.address));
+    let sources = usable.map(|own| Source {
+        address: own.address,
+        is_near: is_covered(asked, [own].into_iter()),
+    });
+    sources.min_by_key(|source| !source.is_near)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Reads an address with its prefix. `?` marks one that the kernel still checks, and `!` a duplicate.
+    fn address(text: &str) -> Address {
+        let (address, prefix) = text.trim_end_matches(['?', '!']).split_once('/').unwrap();
+        Address {
+            address: address.parse().unwrap(),
+            prefix: prefix.parse().unwrap(),
+            valid: None,
+            created: None,
+            protocol: None,
+            tentative: text.ends_with('?'),
+            dad_failed: text.ends_with('!'),
+            is_transient: false,
+        }
+    }
+
+    #[test]
+    fn a_settled_address_of_the_same_network_comes_first_and_no_virtual_ip_is_used() {
+        for (own, asked, expected) in [
+            ("10.1.0.1/24 10.0.0.1/24", "10.0.0.9", "10.0.0.1 near"),
+            ("10.1.0.1/24 10.2.0.1/24", "10.0.0.9", "10.1.0.1"),
+            ("10.0.0.1/32", "10.0.0.9", "10.0.0.1"),
+            ("10.0.0.9/24 10.0.0.8/24 127.0.0.1/8", "10.0.0.9", ""),
+            ("fe80::1/64 10.0.0.1/24", "fd00::9", "fe80::1"),
+            ("fe80::1/64 fd00::1/64", "fd00::9", "fd00::1 near"),
+            ("fd00::1/64? fd00::2/64! 10.0.0.1/24", "fd00::9", ""),
+        ] {
+            let all = Vec::from_iter(own.split(' ').map(address));
+            let is_vip = |other: &IpAddr| *other == IpAddr::from([10, 0, 0, 8]);
+            let words =
+                |it: Source| format!("{}{}", it.address, if it.is_near { " near" } else { "" });
+            let found = best(all.iter(), asked.parse().unwrap(), is_vip);
+            assert_eq!(found.map(words).unwrap_or_default(), expected, "{own}");
+        }
+    }
+}
