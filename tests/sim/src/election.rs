@@ -2,6 +2,7 @@
 //! driver and their VIP task remember between two calls.
 
 use std::collections::VecDeque;
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use vip_core::election::status::Occupant;
 use vip_core::election::target::{VipOrder, VipReport};
 use vip_core::election::time::Timestamp;
 use vip_core::election::voters::VoterKind;
+use vip_core::internal::{LeaderWatch, OtherMachines};
 use vip_core::sharing::{LocalGroupId, Ticket};
 use vip_core::vip::reconcile::{Observed, Reconciler, Step};
 use vip_core::vip::watchdog::Watchdog;
@@ -24,6 +26,7 @@ use vip_store::Outcome;
 use crate::invariants::FirstWait;
 use crate::network::NODES;
 use crate::request::Request;
+use crate::world::Reclaim;
 
 /// A group that runs.
 #[derive(Debug)]
@@ -82,6 +85,12 @@ pub struct Election {
     pub(crate) probe: Option<Probe>,
     /// The machine that has announced the address, if the driver has not handled that yet.
     pub(crate) claim: Option<usize>,
+    /// What it knows of other machines with its addresses.
+    pub(crate) others: OtherMachines,
+    /// What it has found out about its leader's address, and whether the driver has yet to handle that.
+    pub(crate) leader_watch: LeaderWatch,
+    pub(crate) has_finding: bool,
+    pub(crate) reclaim: Reclaim,
     /// How long it has to wait as a first leader.
     pub(crate) first_wait: FirstWait,
     /// For each host, whether the machine was given a heartbeat of it.
@@ -166,6 +175,10 @@ pub struct Task {
     pub stage: Stage,
     /// How many looks and steps the current pass has had.
     pub turns: u32,
+    /// The last report of each address.
+    pub reports: Vec<Option<VipReport>>,
+    /// The number of its question who else has an address, while that is under way.
+    pub survey: Option<u64>,
     /// The last report that it or the watchdog has sent.
     pub said: Option<VipReport>,
     /// Whether the driver has ended. The task then ends as soon as the address is off.
@@ -217,6 +230,8 @@ impl Election {
         machine: Machine,
         reconciler: Reconciler,
         first: VipOrder,
+        addresses: &[IpAddr],
+        asks_before_adding: bool,
     ) -> Self {
         Self {
             id,
@@ -243,6 +258,11 @@ impl Election {
             found_holder: None,
             probe: None,
             claim: None,
+            others: OtherMachines::new(addresses.to_vec(), asks_before_adding),
+            // Only the first address is modelled well enough to be asked for.
+            leader_watch: LeaderWatch::new(addresses.iter().copied().take(1)),
+            has_finding: false,
+            reclaim: Reclaim::default(),
             first_wait: FirstWait::new(now),
             has_heard: [false; NODES],
             last_heartbeat: None,
@@ -259,6 +279,8 @@ impl Election {
                 watchdog: Watchdog::default(),
                 stage: Stage::Idle,
                 turns: 0,
+                reports: vec![None; addresses.len()],
+                survey: None,
                 said: None,
                 ending: false,
                 turn: 0,

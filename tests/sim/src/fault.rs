@@ -224,11 +224,13 @@ pub enum Fault {
         back: Duration,
         is_steady: bool,
     },
+    /// A machine that is no host of the group has the second of its two addresses.
+    SecondAddressTaken,
 }
 
 impl Fault {
     /// The names of all kinds, as returned by [`kind`](Self::kind).
-    const KINDS: [&str; 55] = [
+    const KINDS: [&str; 56] = [
         "kill",
         "freeze",
         "freeze daemon and server",
@@ -284,6 +286,7 @@ impl Fault {
         "reboot",
         "stray warning",
         "slow store",
+        "second address taken",
     ];
 
     /// Returns the names of the kinds that the schedules of one group have on a store.
@@ -362,6 +365,7 @@ impl Fault {
             Self::Reboot { .. } => 52,
             Self::StrayWarning => 53,
             Self::SlowStore { .. } => 54,
+            Self::SecondAddressTaken => 55,
         }]
     }
 
@@ -432,6 +436,7 @@ impl Fault {
             | Self::Silence
             | Self::StrayWarning
             | Self::SlowStore { .. }
+            | Self::SecondAddressTaken
             | Self::Stranger { .. }
             | Self::Replay => None,
         }

@@ -44,6 +44,8 @@ pub struct Network {
     weather: Vec<(usize, NetworkConditions)>,
     /// Whether messages are lost, late or duplicated only by faults.
     calm: bool,
+    /// Whether datagrams take the store's network.
+    pub has_heartbeat_network: bool,
 }
 
 impl Network {
@@ -100,7 +102,9 @@ impl Network {
 
     /// Returns whether datagrams from one node's daemon reach another's.
     pub fn talks(&self, from: usize, to: usize) -> bool {
-        self.passes(from, to) && self.peers[from][to] == 0 && self.has_ports(from, to)
+        self.passes(from, to)
+            && self.peers[from][to] == 0
+            && (self.has_heartbeat_network || self.has_ports(from, to))
     }
 
     /// Returns whether two nodes reach each other on the network of the address.

@@ -17,6 +17,18 @@ pub enum InternalRule {
     NoHandoverBesideCopy,
     /// A late answer of the store counts while the fence works. Broken, the machine never learns that it does, as in 0.5.0.
     SlowGrantCounts,
+    /// A machine that also answers for the own address of a host is an old holder. Broken, no host is pinged.
+    OldHolderIsRecognised,
+    /// A leader adds no address for which another machine has answered. Broken, it learns of no answer.
+    TakenAddressStaysOff,
+    /// A standby asks for its leader's address, which shows a dead port there. Broken, it relies on heartbeats.
+    StandbyAsksForAddress,
+    /// A standby whose own port is dead is no candidate. Broken, its machine is not told.
+    DeadPortWithdraws,
+    /// With `reclaim-after`, a preferred host asks for the lead. Broken, it never does.
+    PreferredHostReclaims,
+    /// It rests after its lease has run out. Broken, that is not counted, as in 0.5.0.
+    ReclaimRestsAfterExpiry,
 }
 
 impl InternalRule {
@@ -27,24 +39,37 @@ impl InternalRule {
             .map(Self::Kernel)
             .into_iter()
             .chain(features)
-            .chain([Self::NoHandoverBesideCopy, Self::SlowGrantCounts])
+            .chain([
+                Self::NoHandoverBesideCopy,
+                Self::SlowGrantCounts,
+                Self::OldHolderIsRecognised,
+                Self::TakenAddressStaysOff,
+                Self::StandbyAsksForAddress,
+                Self::DeadPortWithdraws,
+                Self::PreferredHostReclaims,
+                Self::ReclaimRestsAfterExpiry,
+            ])
     }
 
     /// Returns the rule if it is about a busy kernel.
     pub const fn of_kernel(self) -> Option<KernelRule> {
-        match self {
-            Self::Kernel(rule) => Some(rule),
-            Self::Feature(_) | Self::NoHandoverBesideCopy | Self::SlowGrantCounts => None,
+        if let Self::Kernel(rule) = self {
+            Some(rule)
+        } else {
+            None
         }
     }
 }
 
 impl fmt::Display for InternalRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&match self {
-            Self::Kernel(rule) => format!("{rule:?}"),
-            Self::Feature(rule) => format!("{rule:?}"),
-            Self::NoHandoverBesideCopy | Self::SlowGrantCounts => format!("{self:?}"),
-        })
+        // Of `Kernel(Name)` and `Feature(Name)`, only the inner name is left.
+        let name = format!("{self:?}");
+        f.pad(
+            name.trim_end_matches(')')
+                .rsplit('(')
+                .next()
+                .unwrap_or_default(),
+        )
     }
 }

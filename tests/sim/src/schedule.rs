@@ -7,6 +7,7 @@ mod direct;
 mod etcd;
 mod mix;
 mod moves;
+mod neighbours;
 mod plan;
 mod ports;
 mod reboots;
@@ -28,6 +29,7 @@ use vip_core::election::voters;
 use vip_store::access::StoreKind;
 
 pub use self::busy::has_busy_kernel;
+pub use self::neighbours::has_neighbours;
 pub use self::reboots::{has_reboot, has_stray_warnings};
 pub use self::scenarios::has_scenario;
 pub use self::slow::has_slow_store;
@@ -65,6 +67,21 @@ pub struct Schedule {
     pub only_group: Option<usize>,
     /// Whether the first leader of the key probes for the address. Most schedules need a leader sooner than that allows.
     pub has_probes: bool,
+    /// What else the site has.
+    pub surroundings: Surroundings,
+}
+
+/// What only some sites have.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Surroundings {
+    /// Whether standbys ask for their leader's address.
+    pub asks_leader: bool,
+    /// Whether datagrams take the store's network, and so pass a dead port.
+    pub has_heartbeat_network: bool,
+    /// Whether the group has two addresses.
+    pub has_second_address: bool,
+    /// The `reclaim-after` of all hosts.
+    pub reclaim_after: Option<Duration>,
 }
 
 /// The configuration of one host.
@@ -149,6 +166,9 @@ impl Schedule {
         if ports::has(seed) {
             return ports::draw(seed);
         }
+        if has_neighbours(seed) {
+            return neighbours::draw(seed);
+        }
         if has_scenario(seed) {
             return scenarios::draw(seed);
         }
@@ -189,7 +209,10 @@ impl Schedule {
     }
 
     /// Adds the faults that schedules of every kind may have, and those of the store.
-    fn complete(self, store: StoreKind) -> Self {
+    fn complete(mut self, store: StoreKind) -> Self {
+        // Most other schedules do without, so that a seed that once found something still does.
+        self.surroundings.asks_leader |=
+            self.seed % 11 == 2 || ports::has(self.seed) || has_scenario(self.seed);
         reboots::add_stray_warnings(match store {
             StoreKind::Consul => busy::add(self),
             StoreKind::Etcd => etcd::convert(busy::add(self)),
@@ -208,6 +231,7 @@ impl Schedule {
             session_classes: vec![0],
             only_group: None,
             has_probes: false,
+            surroundings: Surroundings::default(),
         }
     }
 
@@ -485,6 +509,9 @@ impl fmt::Display for Schedule {
         }
         if self.has_probes {
             writeln!(f, "a first leader probes for the address")?;
+        }
+        if self.surroundings != Surroundings::default() {
+            writeln!(f, "{:?}", self.surroundings)?;
         }
         if self.drops_questions() {
             writeln!(f, "the network drops questions for the holder")?;

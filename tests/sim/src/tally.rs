@@ -5,6 +5,79 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use vip_core::election::machine::Event;
+
+/// An event of the machine, or one of its other methods that the simulation calls.
+#[derive(Clone, Copy, Debug)]
+#[expect(missing_docs, reason = "each has the name of its event or method")]
+pub enum Given {
+    DeadlineReached,
+    Completed,
+    Vip,
+    Remembered,
+    Heard,
+    Vouched,
+    Neighbours,
+    Probed,
+    HolderAnswer,
+    Looked,
+    Reachability,
+    Moved,
+    Health,
+    Withdraw,
+    Stop,
+    Turn,
+    NoteFence,
+    SetIsolated,
+    SetAddressMissed,
+}
+
+impl Given {
+    /// All of them, each with its name in the machine.
+    pub const ALL: [(Self, &str); 19] = [
+        (Self::DeadlineReached, "DeadlineReached"),
+        (Self::Completed, "Completed"),
+        (Self::Vip, "Vip"),
+        (Self::Remembered, "Remembered"),
+        (Self::Heard, "Heard"),
+        (Self::Vouched, "Vouched"),
+        (Self::Neighbours, "Neighbours"),
+        (Self::Probed, "Probed"),
+        (Self::HolderAnswer, "HolderAnswer"),
+        (Self::Looked, "Looked"),
+        (Self::Reachability, "Reachability"),
+        (Self::Moved, "Moved"),
+        (Self::Health, "Health"),
+        (Self::Withdraw, "Withdraw"),
+        (Self::Stop, "Stop"),
+        (Self::Turn, "Turn"),
+        (Self::NoteFence, "note_fence"),
+        (Self::SetIsolated, "set_isolated"),
+        (Self::SetAddressMissed, "set_address_missed"),
+    ];
+
+    pub(crate) const fn of(event: &Event) -> Self {
+        match event {
+            Event::DeadlineReached => Self::DeadlineReached,
+            Event::Completed { .. } => Self::Completed,
+            Event::Vip(_) => Self::Vip,
+            Event::Remembered { .. } => Self::Remembered,
+            Event::Heard { .. } => Self::Heard,
+            Event::Vouched(_) => Self::Vouched,
+            Event::Neighbours(_) => Self::Neighbours,
+            Event::Probed(_) => Self::Probed,
+            Event::HolderAnswer { .. } => Self::HolderAnswer,
+            Event::Looked { .. } => Self::Looked,
+            Event::Reachability { .. } => Self::Reachability,
+            Event::Moved(_) => Self::Moved,
+            Event::Health(_) => Self::Health,
+            Event::Withdraw => Self::Withdraw,
+            Event::Stop => Self::Stop,
+            Event::Turn => Self::Turn,
+        }
+    }
+}
+
 /// Counts over one or several schedules.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
@@ -28,6 +101,8 @@ pub struct Tally {
     /// The longest time from the end of a leader's daemon to another leader, if nothing else went
     /// wrong: first where the leader's agent noticed the end, then where other hosts did.
     pub longest_takeover: [Duration; 2],
+    /// One bit for each [`Given`] that a machine has got.
+    pub(crate) given: u32,
 }
 
 impl Tally {
@@ -39,6 +114,15 @@ impl Tally {
     /// Counts one occurrence of anything else.
     pub fn saw(&mut self, what: &'static str) {
         *self.seen.entry(what).or_default() += 1;
+    }
+
+    pub(crate) const fn gave(&mut self, input: Given) {
+        self.given |= 1 << input as u32;
+    }
+
+    /// Returns whether any machine has got this input.
+    pub const fn has_given(&self, input: Given) -> bool {
+        self.given & 1 << input as u32 != 0
     }
 
     /// Counts how long it took to replace a leader. `watched` says whether other hosts listened to
@@ -58,6 +142,7 @@ impl Tally {
     pub fn add(&mut self, other: &Self) {
         self.schedules += other.schedules;
         self.events += other.events;
+        self.given |= other.given;
         self.simulated += other.simulated;
         for (kind, count) in &other.faults {
             *self.faults.entry(kind).or_default() += count;

@@ -16,6 +16,7 @@ mod event;
 mod fence;
 mod first_leader;
 mod groups;
+mod leader_address;
 mod lists;
 mod lone_leader;
 mod notes;
@@ -26,9 +27,11 @@ mod preference;
 mod promises;
 mod questions;
 mod raft;
+mod reclaim;
 mod replies;
 mod requests;
 mod restore;
+mod second_address;
 mod shutdown;
 mod slow_store;
 mod state;
@@ -43,11 +46,13 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use vip_core::election::rules::Rule;
+use vip_core::sharing::LocalGroupId;
 use vip_store::access::StoreKind;
 
 use self::event::Event;
 use self::first_leader::FirstTenure;
 use self::promises::Overdue;
+pub(crate) use self::reclaim::Reclaim;
 use self::state::{Group, Host, Node};
 use self::strangers::ForeignAddress;
 use self::takeover::LostLeader;
@@ -195,6 +200,8 @@ struct World<'a> {
     staying: Vec<Seat>,
     /// The addresses that other programs have up.
     foreign: Vec<ForeignAddress>,
+    /// How many active faults give the second address to a stranger.
+    second_address_taken: u32,
     first_tenure: FirstTenure,
     overdue: Overdue,
     tally: Tally,
@@ -242,6 +249,7 @@ impl<'a> World<'a> {
             rides_out: None,
             staying: Vec::new(),
             foreign: Vec::new(),
+            second_address_taken: 0,
             first_tenure: FirstTenure::default(),
             overdue: Overdue::default(),
             tally: Tally::default(),
@@ -250,6 +258,7 @@ impl<'a> World<'a> {
     }
 
     fn begin(&mut self) {
+        self.network.has_heartbeat_network = self.schedule.surroundings.has_heartbeat_network;
         self.found_cluster();
         for host in 0..self.hosts.len() {
             self.at(self.hosts[host].plan.starts, Event::Start { host });
@@ -333,7 +342,46 @@ impl<'a> World<'a> {
                 voter,
             } => self.vouched(seat, by, question, voter),
             Event::Answered { seat, id, found } => self.answered(seat, id, found),
-            Event::HolderAnswer { seat, asked, found } => self.holder_answered(seat, asked, found),
+            Event::HolderAnswer {
+                seat,
+                asked,
+                question,
+                replies,
+            } => self.holder_answered(seat, asked, &question, &replies),
+            Event::Survey { seat, id, .. }
+            | Event::Surveyed { seat, id, .. }
+            | Event::Second { seat, id }
+            | Event::LeaderAnswer { seat, id, .. }
+                if !self.is_running(seat, id) =>
+            {
+                // A frozen daemon goes on later, and one that has ended never does.
+                if self.hosts[seat]
+                    .election
+                    .as_ref()
+                    .is_some_and(|it| it.id == id)
+                {
+                    self.after(Duration::from_millis(100), event);
+                }
+            }
+            Event::Survey {
+                seat,
+                id,
+                number,
+                addresses,
+            } => self.survey_as_leader(seat, id, number, &addresses),
+            Event::Surveyed {
+                seat,
+                number,
+                replies,
+                is_taken,
+                ..
+            } => self.surveyed(seat, number, &replies, is_taken),
+            Event::Second { seat, id } => {
+                self.ask_for_leader(seat);
+                self.reclaim(seat);
+                self.after(Duration::from_secs(1), Event::Second { seat, id });
+            }
+            Event::LeaderAnswer { seat, asked, .. } => self.leader_answered(seat, &asked),
             Event::Probe { host, process } => self.probed(host, process),
             Event::Drive { host, process } => self.drive(host, process),
             Event::Look { seat, id, turn } => self.turn(seat, id, turn),
@@ -350,6 +398,12 @@ impl<'a> World<'a> {
             Event::Reload { host } => self.reload(host),
             Event::GroupTooLong { seat, id } => self.group_too_long(seat, id),
         }
+    }
+
+    /// Returns whether this run of a group goes on, in a process that is not frozen.
+    fn is_running(&self, seat: Seat, id: LocalGroupId) -> bool {
+        let election = self.hosts[seat].election.as_ref();
+        election.is_some_and(|it| it.id == id) && self.hosts[seat.host].is_awake()
     }
 
     /// Returns whether nothing has happened so far but the steps of a scenario.

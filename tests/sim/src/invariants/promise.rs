@@ -39,6 +39,12 @@ pub enum Promise {
     LoneListGoes,
     /// While the store answers within a second, a host with a fence leads soon after a death or a pause, and stays.
     SlowStoreHasLeader,
+    /// A standby whose port is dead leaves the candidates, also while it hears heartbeats.
+    DeadPortWithdraws,
+    /// A leader adds an address that it has withheld once nobody else has it.
+    FreeAddressIsAdded,
+    /// With `reclaim-after` of up to 5 s, a fit host of higher priority gets the lead, also after one rest of 10 s.
+    PreferredHostReclaims,
 }
 
 impl Promise {
@@ -51,6 +57,8 @@ impl Promise {
             Self::PredecessorGoes | Self::TenureIsTakenBack => Duration::from_secs(1),
             Self::PreparedGivesWay => Duration::from_secs(2),
             Self::FailingHandsOverAtOnce => Duration::from_secs(3),
+            Self::DeadPortWithdraws | Self::FreeAddressIsAdded => Duration::from_secs(10),
+            Self::PreferredHostReclaims => Duration::from_secs(30),
             Self::SomebodyLeads
             | Self::FailingHandsOver
             | Self::LongWaitShows
@@ -68,6 +76,9 @@ impl Promise {
             Self::RestartIsFree => "address lost to a restart",
             Self::RebootIsFree => "address lost to a reboot",
             Self::SlowStoreHasLeader => "no steady leader beside a slow store",
+            Self::DeadPortWithdraws => "a candidate with a dead port",
+            Self::FreeAddressIsAdded => "a free address stays off",
+            Self::PreferredHostReclaims => "a preferred host waits in vain",
             Self::LoneListGoes => "a lone list stays",
             Self::SomebodyLeads => "a fit host waits in vain",
             Self::LongWaitShows => "a long wait without a word",

@@ -72,6 +72,10 @@ pub enum Violation {
     DirectLoneList(usize),
     /// This leader deletes a warning before it can do without the store.
     EarlyAnswer(usize),
+    /// This leader has added an address for which a stranger has answered, or for which it has not asked.
+    TakenAddressAdded(usize),
+    /// This host asks for the lead right after its lease has run out.
+    EarlyReclaim(usize),
     /// A violation in this one of several groups.
     InGroup(usize, Box<Self>),
 }
@@ -100,6 +104,8 @@ impl Violation {
             Self::UnwarnedLoneList(_) => "a lone list without a warning",
             Self::DirectLoneList(_) => "a direct lone list",
             Self::EarlyAnswer(_) => "a warning answered too early",
+            Self::TakenAddressAdded(_) => "a taken address added",
+            Self::EarlyReclaim(_) => "a reclaim without a rest",
             Self::Idle(_) => "a session that nobody uses",
             Self::LockedForNobody(_) => "a key locked for nobody",
             Self::TooManyRequests(..) => "too many requests under way",
@@ -177,6 +183,8 @@ impl fmt::Display for Violation {
                 "host{host} no longer leads a group to which nothing has happened"
             ),
             Self::LostToBusyKernel(host)
+            | Self::TakenAddressAdded(host)
+            | Self::EarlyReclaim(host)
             | Self::EarlyRelease(host)
             | Self::HandoverBesideCopy(host)
             | Self::BesideStranger(host)

@@ -17,6 +17,7 @@ use crate::election::Stop;
 use crate::group::{self, Seat};
 use crate::invariants::Violation;
 use crate::rules::InternalRule;
+use crate::tally::Given;
 use crate::trace::Who;
 
 /// A limit on the calls into a machine at one instant. No legitimate chain of events needs as many.
@@ -95,6 +96,11 @@ impl World<'_> {
                 local
             };
             let is_answer = matches!(input, Input::Completed { .. });
+            if self.schedule.surroundings.reclaim_after.is_some() {
+                election.reclaim.see(&input);
+            }
+            self.tally.gave(Given::of(&input));
+            self.tally.gave(Given::NoteFence);
             election.machine.note_fence(fence_works);
             let actions = election.machine.step(at, input);
             election.deadline = election.machine.deadline().map(|(at, _)| at);
@@ -138,6 +144,7 @@ impl World<'_> {
             } else {
                 return self
                     .next_probe_result(seat)
+                    .or_else(|| self.next_finding(seat))
                     .or_else(|| self.next_result(seat, local));
             },
         )
@@ -179,7 +186,7 @@ impl World<'_> {
                 Action::AskNeighbours { leader, within } => {
                     self.ask_neighbours(seat, leader, within)
                 }
-                Action::AskForHolder { hosts, .. } => self.ask_for_holder(seat, hosts.as_deref()),
+                Action::AskForHolder { hosts, .. } => self.ask_for_holder(seat, hosts),
                 Action::Remember { op, note } => {
                     let kept = self.remember(seat, note);
                     if let Some(election) = &mut self.hosts[seat].election {
@@ -232,6 +239,7 @@ impl World<'_> {
         self.trace
             .say(self.now, Who::Seat(seat), || "leads no longer".to_owned());
         self.hosts[seat].led_until = self.now;
+        self.note_expiry(seat);
         self.end_lone_tenure(seat);
         self.look_at_end_of_tenure(seat);
         if self

@@ -1,12 +1,15 @@
 //! Pure: the events of a simulation.
 
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
 use vip_core::election::candidate::Secret;
 use vip_core::election::peer::{Datagram, Neighbours};
 use vip_core::election::voters::VoterKind;
+use vip_core::internal::{Asked, HolderQuestion};
 use vip_core::sharing::LocalGroupId;
+use vip_core::vip::duplicates::Reply;
 use vip_store::Outcome;
 
 use crate::group::Seat;
@@ -65,7 +68,31 @@ pub(super) enum Event {
     HolderAnswer {
         seat: Seat,
         asked: Duration,
-        found: Option<usize>,
+        question: HolderQuestion,
+        replies: Vec<(IpAddr, Reply)>,
+    },
+    /// A leader asks which of its addresses other machines have.
+    Survey {
+        seat: Seat,
+        id: LocalGroupId,
+        number: u64,
+        addresses: Vec<IpAddr>,
+    },
+    /// It learns that. `is_taken` is whether the stranger has answered for the second address, if that was asked for.
+    Surveyed {
+        seat: Seat,
+        id: LocalGroupId,
+        number: u64,
+        replies: Vec<(IpAddr, Reply)>,
+        is_taken: Option<bool>,
+    },
+    /// A daemon does what it does once a second beside its election.
+    Second { seat: Seat, id: LocalGroupId },
+    /// A standby learns who has answered for its leader's address.
+    LeaderAnswer {
+        seat: Seat,
+        id: LocalGroupId,
+        asked: Box<Asked>,
     },
     /// A daemon learns the health of its host.
     Probe { host: usize, process: u64 },

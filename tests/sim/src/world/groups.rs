@@ -115,7 +115,15 @@ impl World<'_> {
             machine.break_rule(FeatureRule::WarningIsHeeded);
         }
         let reconciler = Reconciler::new(Announcing::of(ADDRESS));
-        let mut election = Election::new(id, self.now, machine, reconciler, first);
+        let mut election = Election::new(
+            id,
+            self.now,
+            machine,
+            reconciler,
+            first,
+            self.addresses(),
+            !plan.old,
+        );
         election.first_wait.knows_of_leader = knows_of_leader;
         match before {
             PreviousSession::Nothing => {}
@@ -140,6 +148,10 @@ impl World<'_> {
         self.follow_order(seat);
         self.do_all(seat, actions);
         self.plan_turn(seat, Duration::ZERO);
+        if self.schedule.surroundings.asks_leader {
+            let pause = self.millis(0, 1_000);
+            self.after(pause, Event::Second { seat, id });
+        }
     }
 
     fn options(&self, seat: Seat, plan: &HostPlan, secret: u64) -> Options {

@@ -118,21 +118,16 @@ impl World<'_> {
         self.pump(host);
     }
 
-    /// Finds out for a host's daemon which neighbours answer on the network of the address. These
-    /// are the machines that are switched on and whose ports are in that network.
-    pub(super) fn ask_neighbours(&mut self, seat: Seat, leader: Option<IpAddr>, within: Duration) {
-        let host = seat.host;
-        let leader = leader.and_then(group::host_at);
+    /// Returns which neighbours answer a host on the network of the address. These are the machines that are switched on and
+    /// whose ports are in that network.
+    pub(super) fn neighbours_of(&self, host: usize, leader: Option<usize>) -> Neighbours {
         let answers = |other: &usize| {
             let is_on = self.hosts.get(*other).is_none_or(|other| other.off == 0);
             *other != host && is_on && self.network.sees(host, *other)
         };
         let it = &self.hosts[host];
-        let Some(election) = &self.hosts[seat].election else {
-            return;
-        };
         let mut others = (0..self.nodes.len()).filter(|other| Some(*other) != leader);
-        let found = if leader.is_some_and(|leader| answers(&leader)) {
+        if leader.is_some_and(|leader| answers(&leader)) {
             Neighbours::LeaderHost
         } else if others.any(|other| answers(&other)) {
             Neighbours::Others(it.clock.read(self.now))
@@ -140,6 +135,14 @@ impl World<'_> {
             Neighbours::Nobody
         } else {
             Neighbours::Alone
+        }
+    }
+
+    /// Finds that out for a host's machine.
+    pub(super) fn ask_neighbours(&mut self, seat: Seat, leader: Option<IpAddr>, within: Duration) {
+        let found = self.neighbours_of(seat.host, leader.and_then(group::host_at));
+        let Some(election) = &self.hosts[seat].election else {
+            return;
         };
         let id = election.id;
         self.tally.saw(match found {

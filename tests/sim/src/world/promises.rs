@@ -74,7 +74,9 @@ impl World<'_> {
     }
 
     fn owed_by_leader(&self, leader: usize, list: Option<&Voters>) -> Vec<(Promise, usize)> {
-        let mut open = Vec::new();
+        let mut open = Vec::from_iter(self.owed_by_dead_port(leader));
+        open.extend(self.owed_second_address(leader));
+        open.extend(self.owed_to_preferred_host(leader));
         let it = &self.hosts[leader];
         if self.hosts[Seat::first(leader)].unfit > 0
             || self.agent_answers(leader) && it.check.shows_illness(self.now)

@@ -6,13 +6,21 @@ use std::time::Duration;
 use vip_core::election::machine::HOLDER_ANSWER_TIME;
 use vip_core::election::rules::Rule;
 use vip_core::election::session::SessionId;
+use vip_core::internal::{HolderQuestion, Survey, Way};
+use vip_core::vip::duplicates::Reply;
 
-use super::strangers::occupant;
+use super::groups::ADDRESS;
+use super::second_address::SECOND_ADDRESS;
+use super::strangers::{STRANGER, occupant};
 use super::{Event, World};
 use crate::group::{self, Seat};
 use crate::invariants::Violation;
 use crate::network::NODES;
+use crate::rules::InternalRule;
 use crate::trace::Who;
+
+/// How long a round of a survey takes.
+pub(super) const ROUND: Duration = HOLDER_ANSWER_TIME;
 
 /// Why a question could not show that another host has the address.
 #[derive(Clone, Copy, Debug)]
@@ -53,48 +61,115 @@ pub(super) struct Sight {
 }
 
 impl World<'_> {
-    /// Sends the question of a host. Kernels answer it, whatever their daemons do. With `hosts`, only those count.
-    pub(super) fn ask_for_holder(&mut self, seat: Seat, hosts: Option<&[IpAddr]>) {
+    /// Sends the question of a host. Kernels answer it, whatever their daemons do. With `hosts`, only those should count.
+    pub(super) fn ask_for_holder(&mut self, seat: Seat, hosts: Option<Vec<IpAddr>>) {
         let mut sight = self.sight(seat);
-        let counts =
-            |machine| hosts.is_none_or(|hosts| hosts.contains(&group::address(machine).ip()));
-        let mut found = self.ask_foreign_holders(seat, counts);
-        for other in self.seats_of(seat.group).filter(|other| *other != seat) {
-            if sight.hidden[other.host].is_some() {
+        let mut heard = vec![(ADDRESS, self.ping_and_note_losses(seat, &mut sight))];
+        for other in heard[0].1.iter().filter(|machine| **machine != STRANGER) {
+            let counts = hosts
+                .as_ref()
+                .is_none_or(|it| it.contains(&group::address(*other).ip()));
+            if sight.hidden[*other].is_some() {
                 continue;
-            }
-            if self
-                .network
-                .transit(&mut self.draw)
-                .is_none_or(|it| it > HOLDER_ANSWER_TIME)
-            {
-                sight.hidden[other.host] = Some(Hidden::Lost);
-            } else if counts(other.host) {
-                found = Some(other.host);
+            } else if counts {
                 self.lost_leader_answered();
             } else if self.hosts[seat]
                 .election
                 .as_ref()
-                .is_some_and(|it| !it.has_heard[other.host])
+                .is_some_and(|it| !it.has_heard[*other])
                 && self.hosts[seat.host].plan.peer_interval.is_some()
             {
-                sight.hidden[other.host] = Some(Hidden::NeverMet);
+                sight.hidden[*other] = Some(Hidden::NeverMet);
             }
         }
-        self.trace.say(self.now, Who::Seat(seat), || {
-            format!("asks for the holder among {hosts:?}: {found:?}")
-        });
-        self.hosts[seat].question = Some(sight);
-        if let Some(election) = &mut self.hosts[seat].election {
-            election.probe = None;
+        if self.schedule.surroundings.has_second_address {
+            heard.push((SECOND_ADDRESS, self.ping_second_address(seat, ROUND)));
         }
-        let (clock, asked) = (self.hosts[seat.host].clock, self.now);
-        let pause = clock.lasts(HOLDER_ANSWER_TIME * (1 + u32::from(found.is_some())));
-        self.after(pause, Event::HolderAnswer { seat, asked, found });
+        self.hosts[seat].question = Some(sight);
+        let Some(election) = &mut self.hosts[seat].election else {
+            return;
+        };
+        election.probe = None;
+        let question = election
+            .others
+            .holder_question(hosts, election.machine.hosts_beside_duplicates());
+        let (asked, (replies, took)) = (self.now, self.survey(seat, &heard, &question.hosts));
+        self.trace.say(self.now, Who::Seat(seat), || {
+            format!("asks for the holder, {question:?}: {replies:?}")
+        });
+        self.after(
+            took,
+            Event::HolderAnswer {
+                seat,
+                asked,
+                question,
+                replies,
+            },
+        );
+    }
+
+    /// Returns the machines that answer a host's ping for the first address.
+    pub(super) fn ping_first_address(&mut self, seat: Seat) -> Vec<usize> {
+        self.ping_and_note_losses(seat, &mut self.sight(seat))
+    }
+
+    fn ping_and_note_losses(&mut self, seat: Seat, sight: &mut Sight) -> Vec<usize> {
+        let mut machines = self.ping_foreign_holders(seat);
+        for other in self.seats_of(seat.group).filter(|other| *other != seat) {
+            if sight.hidden[other.host].is_some() {
+                continue;
+            }
+            match self.network.transit(&mut self.draw) {
+                Some(transit) if transit <= ROUND => machines.push(other.host),
+                Some(_) | None => sight.hidden[other.host] = Some(Hidden::Lost),
+            }
+        }
+        machines
+    }
+
+    /// Plays the rounds of the shipped survey. `heard` has for each address the machines that answer its first ping, and
+    /// they answer all later questions, too. Returns the replies, and how long that takes.
+    pub(super) fn survey(
+        &self,
+        seat: Seat,
+        heard: &[(IpAddr, Vec<usize>)],
+        hosts: &[IpAddr],
+    ) -> (Vec<(IpAddr, Reply)>, Duration) {
+        let pings_hosts = self.game.broken_internal != Some(InternalRule::OldHolderIsRecognised);
+        let (mut survey, mut rounds) = (Survey::new(heard.iter().map(|it| it.0), None), 0);
+        while let Some(questions) = survey.next_round(|| true) {
+            rounds += 1;
+            for (number, (question, (_, machines))) in questions.iter().zip(heard).enumerate() {
+                survey.note_asked(number);
+                for &machine in machines {
+                    let is_host =
+                        machine != STRANGER && hosts.contains(&group::address(machine).ip());
+                    for (way, answers) in [
+                        (Way::Ping, true),
+                        (Way::Claim, question.asks_for_claim),
+                        (Way::AsHost, question.pings_hosts && pings_hosts && is_host),
+                    ] {
+                        if answers {
+                            survey.hear(number, way, occupant(machine).mac);
+                        }
+                    }
+                }
+            }
+        }
+        (
+            survey.replies(),
+            self.hosts[seat.host].clock.lasts(ROUND * rounds),
+        )
     }
 
     /// Gives a daemon the result of its question, unless it has asked another one since.
-    pub(super) fn holder_answered(&mut self, seat: Seat, asked: Duration, found: Option<usize>) {
+    pub(super) fn holder_answered(
+        &mut self,
+        seat: Seat,
+        asked: Duration,
+        question: &HolderQuestion,
+        replies: &[(IpAddr, Reply)],
+    ) {
         let asked_at = self.hosts[seat.host].clock.read(asked);
         let it = &mut self.hosts[seat];
         let Some(election) = it
@@ -104,11 +179,12 @@ impl World<'_> {
         else {
             return;
         };
-        if let Some(host) = found {
+        let found = election.others.old_holder(question, replies);
+        if let Some(occupant) = found {
             self.tally.saw("old holders that answered");
-            election.found_holder = Some((host, asked));
+            election.found_holder = Some((occupant.mac[5].into(), asked));
         }
-        election.holder_answer = Some((asked_at, found.map(occupant)));
+        election.holder_answer = Some((asked_at, found));
         if found.is_some() {
             self.note_rival(seat, "rivals heard by a question");
         }

@@ -18,6 +18,7 @@ use super::lists::SentList;
 use super::lone_leader::LoneLeader;
 use super::preference::PreferredCheck;
 use super::questions::Sight;
+use super::second_address::SecondAddress;
 use super::shutdown::Shutdown;
 use crate::clock::Clock;
 use crate::election::Election;
@@ -86,6 +87,7 @@ pub(super) struct Node {
 #[derive(Debug, Default)]
 pub(super) struct SeatState {
     pub(super) kernel: Kernel,
+    pub(super) second_address: SecondAddress,
     pub(super) election: Option<Election>,
     /// How many active faults have taken the group out of the configuration.
     pub(super) removed: u32,

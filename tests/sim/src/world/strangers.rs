@@ -1,5 +1,5 @@
 //! Pure: other programs that have the address, on a host or on another machine, and how daemons hear of them: by a probe, as
-//! `vip::probe` sends it, or by an announcement, as `vip::conflict_monitor` passes it on.
+//! `vip::ask` sends it, or by an announcement, as `vip::conflict_monitor` passes it on.
 
 use std::time::Duration;
 
@@ -59,15 +59,8 @@ impl World<'_> {
 
     /// Sends a probe. It is ARP, which also passes a network that drops the question for the holder.
     pub(super) fn send_probe(&mut self, seat: Seat) {
-        let holders = self
-            .seats_of(seat.group)
-            .filter(|other| self.has_address(*other));
-        let machines = Vec::from_iter(
-            holders
-                .map(|holder| holder.host)
-                .chain(self.foreign_machines()),
-        );
-        let found = machines
+        let found = self
+            .machines_with_address(seat.group)
             .into_iter()
             .find(|machine| self.hears(seat, *machine, ANSWER_TIME));
         self.trace
@@ -103,19 +96,20 @@ impl World<'_> {
         Some(Input::Probed(probe.found.map(occupant)))
     }
 
-    /// Returns a machine that counts, and that answers the question for the holder with another program's address.
-    pub(super) fn ask_foreign_holders(
-        &mut self,
-        seat: Seat,
-        counts: impl Fn(usize) -> bool,
-    ) -> Option<usize> {
-        if self.drops_questions() {
-            return None;
-        }
-        let machines = Vec::from_iter(self.foreign_machines());
+    /// Returns the machines that answer ARP for the address, where they are reached.
+    pub(super) fn machines_with_address(&self, group: usize) -> Vec<usize> {
+        let holders = self.seats_of(group).filter(|it| self.has_address(*it));
+        holders
+            .map(|it| it.host)
+            .chain(self.foreign_machines())
+            .collect()
+    }
+
+    /// Returns the machines that answer a ping with another program's address.
+    pub(super) fn ping_foreign_holders(&mut self, seat: Seat) -> Vec<usize> {
+        let mut machines = Vec::from_iter(self.foreign_machines());
+        machines.retain(|it| !self.drops_questions() && self.hears(seat, *it, HOLDER_ANSWER_TIME));
         machines
-            .into_iter()
-            .find(|machine| counts(*machine) && self.hears(seat, *machine, HOLDER_ANSWER_TIME))
     }
 
     /// Returns another program's address on a machine that a host reaches.
@@ -158,7 +152,7 @@ impl World<'_> {
     }
 
     /// Draws whether a frame of a machine reaches a host in time.
-    fn hears(&mut self, seat: Seat, machine: usize, within: Duration) -> bool {
+    pub(super) fn hears(&mut self, seat: Seat, machine: usize, within: Duration) -> bool {
         self.is_neighbour(seat, machine)
             && (self.network.transit(&mut self.draw)).is_some_and(|delay| delay <= within)
     }

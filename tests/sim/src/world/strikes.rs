@@ -180,6 +180,7 @@ impl World<'_> {
             Fault::FailPreferredCheck { .. } => self.fail_preferred_check(seat, false),
             Fault::ForeignAddress { .. } => self.add_foreign_address(host, true),
             Fault::Stranger { announces } => self.add_foreign_address(STRANGER, announces),
+            Fault::SecondAddressTaken => self.second_address_taken += 1,
             Fault::Replay => self.network.replays += 1,
             Fault::DeleteEntry { .. } => {
                 let entry = entries::candidate_key(key, &self.hosts[host].plan.identity.value());
@@ -285,6 +286,7 @@ impl World<'_> {
             Fault::FailPreferredCheck { .. } => self.fail_preferred_check(seat, true),
             Fault::ForeignAddress { .. } => self.remove_foreign_address(host),
             Fault::Stranger { .. } => self.remove_foreign_address(STRANGER),
+            Fault::SecondAddressTaken => self.second_address_taken -= 1,
             Fault::Replay => self.network.replays -= 1,
             Fault::NoMemory { full, .. } => {
                 self.hosts[host].full -= 1;

@@ -12,7 +12,7 @@ use vip_core::sharing::LocalGroupId;
 use vip_core::vip::reconcile::{Next, Step};
 
 use super::{Event, World};
-use crate::election::Stage;
+use crate::election::{Election, Stage};
 use crate::group::Seat;
 use crate::kernel::{KernelRule, Request};
 use crate::trace::Who;
@@ -62,17 +62,22 @@ impl World<'_> {
         let host = &self.hosts[seat.host];
         let local = host.clock.read(self.now);
         let runs = host.is_awake() && host.locks.blocked.is_none();
+        let is_due = |it: &Election| it.id == id && it.task.turn == turn && runs;
+        let Some(election) = self.hosts[seat].election.as_ref().filter(|it| is_due(it)) else {
+            return;
+        };
+        if matches!(election.task.stage, Stage::Idle) {
+            self.follow_duplicates(seat);
+        }
         let it = &mut self.hosts[seat];
         let Some(election) = &mut it.election else {
             return;
         };
-        if election.id != id || election.task.turn != turn || !runs {
-            return;
-        }
         let task = &mut election.task;
+        let newest = election.others.order_for(0, &task.order, &task.reports);
         match std::mem::replace(&mut task.stage, Stage::Idle) {
             Stage::Idle => {
-                task.using = task.order;
+                task.using = newest;
                 (task.news, task.changed) = (false, false);
                 task.turns = 0;
                 task.reconciler.begin();
@@ -84,7 +89,7 @@ impl World<'_> {
             Stage::Fencing(step) | Stage::Blocked(step) => return self.act(seat, step, true),
         }
         if KernelRule::NewestOrder.is_kept(self.game.broken_kernel_rule()) {
-            task.using = task.order;
+            task.using = newest;
         }
         task.turns += 1;
         if task.turns > STEPS_PER_PASS {
@@ -107,6 +112,7 @@ impl World<'_> {
 
     /// Lets the VIP task report the state of the address, and wait.
     fn rest(&mut self, seat: Seat, report: VipReport, wake_at: Option<Timestamp>) {
+        self.follow_second_address(seat, &report);
         let Some(election) = &mut self.hosts[seat].election else {
             return;
         };
@@ -117,9 +123,11 @@ impl World<'_> {
             self.depart(seat);
             return;
         }
-        if task.said.as_ref() != Some(&report) {
-            task.said = Some(report.clone());
-            election.report = Some(report);
+        task.reports[0] = Some(report);
+        let report = election.others.report(&task.order, &task.reports);
+        if report.is_some() && task.said != report {
+            task.said.clone_from(&report);
+            election.report = report;
             self.wake_driver(seat.host, self.now);
         }
         if again {

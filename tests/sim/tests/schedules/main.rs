@@ -16,6 +16,8 @@ use vip_sim::trace::Trace;
 mod busy_kernel;
 mod etcd;
 mod follow;
+mod inputs;
+mod neighbours;
 mod reboots;
 mod regressions;
 mod scenarios;
@@ -24,7 +26,7 @@ mod simulation;
 mod slow_store;
 
 /// The kinds of fault that few schedules have.
-const RARE_FAULTS: [&str; 11] = [
+const RARE_FAULTS: [&str; 12] = [
     "address on a stranger",
     "foreign address",
     "host moved",
@@ -34,6 +36,7 @@ const RARE_FAULTS: [&str; 11] = [
     "reboot",
     "restart",
     "restored as a new cluster",
+    "second address taken",
     "slow store",
     "store silent",
 ];

@@ -1,0 +1,116 @@
+//! Pure: a standby that asks for its leader's address once a second, as `vip::answer_monitor` does, and what it owes if its own
+//! port is dead. Only ARP is modelled, and the leader's report is known at once.
+
+use std::time::Duration;
+
+use vip_core::election::machine::Event as Input;
+use vip_core::internal::{Asked, LeaderReport};
+
+use super::strangers::occupant;
+use super::{Event, World};
+use crate::group::Seat;
+use crate::invariants::Promise;
+use crate::request::KEY;
+use crate::rules::InternalRule;
+use crate::tally::Given;
+
+/// How long a standby waits for an answer.
+const ANSWER_TIME: Duration = Duration::from_millis(300);
+
+impl World<'_> {
+    /// Follows the leader that the machine names, and asks for its address.
+    pub(super) fn ask_for_leader(&mut self, seat: Seat) {
+        let plan = *self.hosts[seat.host].running_plan();
+        let asks = self.schedule.surroundings.asks_leader
+            && self.game.broken_internal != Some(InternalRule::StandbyAsksForAddress)
+            && plan.peer_interval.is_some()
+            && !plan.witness
+            && !plan.old;
+        let at = self.hosts[seat.host].clock.read(self.now);
+        let Some(election) = self.hosts[seat].election.as_mut().filter(|_| asks) else {
+            return;
+        };
+        let (id, holder) = (election.id, election.machine.status().holder);
+        let leader = holder.map(|holder| holder.session);
+        election.leader_watch.follow(leader.as_ref());
+        let Some(leader) = leader else { return };
+        if let Some(host) = self.sessions.owner(&leader) {
+            self.read_report(seat, seat.on(host));
+        }
+        let machines = self.machines_with_address(seat.group);
+        let machines = machines
+            .into_iter()
+            .filter(|machine| self.hears(seat, *machine, ANSWER_TIME));
+        let asked = Box::new(Asked {
+            leader,
+            number: 0,
+            at,
+            counts_until: at + Duration::from_secs(6),
+            machines: Some(machines.map(|machine| occupant(machine).mac).collect()),
+            service: None,
+        });
+        self.after(ANSWER_TIME, Event::LeaderAnswer { seat, id, asked });
+    }
+
+    /// Records the result of that question.
+    pub(super) fn leader_answered(&mut self, seat: Seat, asked: &Asked) {
+        let neighbours = self.neighbours_of(seat.host, None);
+        let Some(election) = &mut self.hosts[seat].election else {
+            return;
+        };
+        let watch = &mut election.leader_watch;
+        let neighbours = watch.needs_neighbours(asked).then_some(neighbours);
+        election.has_finding |= watch.record(asked, neighbours);
+        self.pump(seat.host);
+    }
+
+    /// Takes the newest finding for the machine, as the driver does.
+    pub(super) fn next_finding(&mut self, seat: Seat) -> Option<Input> {
+        let tells_isolation = self.game.broken_internal != Some(InternalRule::DeadPortWithdraws);
+        let election = self.hosts[seat].election.as_mut()?;
+        std::mem::take(&mut election.has_finding).then_some(())?;
+        let watch = &election.leader_watch;
+        let (leader, found) = watch.finding()?.clone();
+        election
+            .machine
+            .set_isolated(watch.is_isolated() && tells_isolation);
+        election.machine.set_address_missed(watch.is_missed());
+        self.tally.gave(Given::SetIsolated);
+        self.tally.gave(Given::SetAddressMissed);
+        if watch.is_isolated() {
+            self.tally.saw("standbys that found their port dead");
+        } else if watch.is_missed() {
+            self.tally.saw("addresses that missed a question");
+        }
+        Some(Input::Reachability { leader, found })
+    }
+
+    /// If nothing has happened but that its port has died, a standby that hears a healthy leader is no candidate.
+    pub(super) fn owed_by_dead_port(&self, leader: usize) -> Option<(Promise, usize)> {
+        let is_shown = self.schedule.surroundings.has_heartbeat_network
+            && self.disturbances().count() == 1
+            && self.answers(Seat::first(leader));
+        let candidates = is_shown.then(|| self.cluster.newest().group(KEY).candidates)?;
+        let mut hosts = candidates
+            .iter()
+            .filter_map(|it| self.sessions.owner(&it.session));
+        let host = hosts.find(|host| !self.network.has_clients(*host))?;
+        Some((Promise::DeadPortWithdraws, host))
+    }
+
+    fn read_report(&mut self, seat: Seat, leader: Seat) {
+        let of_leader = self.hosts[leader].election.as_ref();
+        let duplicates = of_leader.map(|it| Vec::from_iter(it.others.duplicates().to_report()));
+        let report = LeaderReport {
+            macs: vec![occupant(leader.host).mac],
+            left_out: duplicates.iter().flatten().map(|it| it.0).collect(),
+            reaches_neighbour: Some(self.is_reached(leader)),
+        };
+        if let Some(election) = &mut self.hosts[seat].election {
+            election.leader_watch.hear_report(report);
+            election
+                .others
+                .hear_reports(duplicates.as_deref(), std::iter::empty());
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! Pure: a group with two addresses, of which a stranger may have the second.
+//!
+//! Only the first one has a kernel and a reconciler. The second is up together with it, from when its leader orders that too.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+
+use vip_core::election::target::VipReport;
+use vip_core::internal::leads;
+use vip_core::sharing::LocalGroupId;
+use vip_core::vip::duplicates::{REPEATS, Reply};
+
+use super::groups::ADDRESS;
+use super::strangers::STRANGER;
+use super::{Event, World};
+use crate::group::Seat;
+use crate::invariants::{Promise, Violation};
+use crate::rules::InternalRule;
+
+pub(super) const SECOND_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 2));
+
+/// What a host has of the second address.
+#[derive(Debug, Default)]
+pub(super) struct SecondAddress {
+    is_added: bool,
+    /// Whether the stranger has answered the last question for it in this tenure; `None` before the first.
+    is_taken: Option<bool>,
+}
+
+impl World<'_> {
+    pub(super) fn addresses(&self) -> &'static [IpAddr] {
+        match self.schedule.surroundings.has_second_address {
+            true => &[ADDRESS, SECOND_ADDRESS],
+            false => &[ADDRESS],
+        }
+    }
+
+    /// Returns the machines that have the second address and answer a host's ping for it.
+    pub(super) fn ping_second_address(&mut self, seat: Seat, within: Duration) -> Vec<usize> {
+        let hosts = self
+            .seats_of(seat.group)
+            .filter(|it| self.has_second_address(*it));
+        let stranger = (self.second_address_taken > 0).then_some(STRANGER);
+        let mut machines = Vec::from_iter(hosts.map(|it| it.host).chain(stranger));
+        machines.retain(|machine| !self.drops_questions() && self.hears(seat, *machine, within));
+        machines
+    }
+
+    /// Keeps a leader's question under way, as `vip::duplicates` does at the start of each pass.
+    pub(super) fn follow_duplicates(&mut self, seat: Seat) {
+        let lock_delay = self.hosts[seat.host].running_plan().lock_delay;
+        let (number, it) = (self.numbers + 1, &mut self.hosts[seat]);
+        let Some(election) = it.election.as_mut().filter(|it| it.others.may_withhold()) else {
+            return;
+        };
+        if !leads(&election.task.order) {
+            election.others.end_tenure();
+            (election.task.survey, it.second_address.is_taken) = (None, None);
+        } else if election.task.survey.is_none()
+            && let Some((addresses, is_repetition)) = election.others.next_question()
+        {
+            let pause = lock_delay / REPEATS * u32::from(is_repetition);
+            (election.task.survey, self.numbers) = (Some(number), number);
+            let id = election.id;
+            self.after(
+                pause,
+                Event::Survey {
+                    seat,
+                    id,
+                    number,
+                    addresses,
+                },
+            );
+        }
+    }
+
+    /// Sends that question.
+    pub(super) fn survey_as_leader(
+        &mut self,
+        seat: Seat,
+        id: LocalGroupId,
+        number: u64,
+        addresses: &[IpAddr],
+    ) {
+        let heard = Vec::from_iter(addresses.iter().map(|address| match *address == ADDRESS {
+            true => (*address, self.ping_first_address(seat)),
+            false => (
+                *address,
+                self.ping_second_address(seat, super::questions::ROUND),
+            ),
+        }));
+        let (mut replies, took) = self.survey(seat, &heard, &[]);
+        if self.game.broken_internal == Some(InternalRule::TakenAddressStaysOff) {
+            replies
+                .iter_mut()
+                .for_each(|(_, reply)| *reply = Reply::Silence);
+        }
+        let second = heard.iter().find(|(address, _)| *address == SECOND_ADDRESS);
+        let is_taken = second.map(|(_, machines)| machines.contains(&STRANGER));
+        self.after(
+            took,
+            Event::Surveyed {
+                seat,
+                id,
+                number,
+                replies,
+                is_taken,
+            },
+        );
+    }
+
+    /// Records its replies, unless the tenure has ended since.
+    pub(super) fn surveyed(
+        &mut self,
+        seat: Seat,
+        number: u64,
+        replies: &[(IpAddr, Reply)],
+        is_taken: Option<bool>,
+    ) {
+        let it = &mut self.hosts[seat];
+        let Some(election) = it
+            .election
+            .as_mut()
+            .filter(|it| it.task.survey == Some(number))
+        else {
+            return;
+        };
+        election.task.survey = None;
+        // A stranger with all addresses prevents no failover, as in a group of one.
+        let has_all =
+            replies.len() == 2 && replies.iter().all(|(_, reply)| *reply != Reply::Silence);
+        it.second_address.is_taken = is_taken
+            .map(|it| it && !has_all)
+            .or(it.second_address.is_taken);
+        if !election
+            .others
+            .record(replies, &election.task.reports)
+            .is_empty()
+        {
+            self.tally.saw("addresses withheld");
+        }
+        self.kernel_changed(seat);
+    }
+
+    /// Adds the second address if it is ordered, and makes its report from that of the first one.
+    pub(super) fn follow_second_address(&mut self, seat: Seat, first: &VipReport) {
+        let it = &mut self.hosts[seat];
+        let Some(election) = it.election.as_mut().filter(|it| it.task.reports.len() == 2) else {
+            return;
+        };
+        let (task, second) = (&mut election.task, &mut it.second_address);
+        let order = election.others.order_for(1, &task.order, &task.reports);
+        let is_new = first.held && leads(&order) && !second.is_added;
+        second.is_added = first.held && second.is_added || is_new;
+        task.reports[1] = Some(VipReport {
+            held: second.is_added,
+            is_fenced: first.is_fenced && second.is_added,
+            blocker: None,
+            ..*first
+        });
+        if is_new && election.others.may_withhold() && second.is_taken != Some(false) {
+            self.violation = Some(Violation::TakenAddressAdded(seat.host));
+        }
+    }
+
+    /// A fit leader adds the second address soon after the stranger has gone.
+    pub(super) fn owed_second_address(&self, leader: usize) -> Option<(Promise, usize)> {
+        let seat = Seat::first(leader);
+        let is_owed = self.schedule.surroundings.has_second_address
+            && self.second_address_taken == 0
+            && !self.has_second_address(seat)
+            && self.is_fit(seat);
+        is_owed.then_some((Promise::FreeAddressIsAdded, leader))
+    }
+
+    fn has_second_address(&self, seat: Seat) -> bool {
+        self.hosts[seat].second_address.is_added && self.has_address(seat)
+    }
+}

@@ -1,0 +1,100 @@
+//! Tests of what the daemons decide by the clients' network: a dead port, a taken address, an old holder and `reclaim-after`.
+//!
+//! The sweeps of the other modules run these schedules too.
+
+use vip_sim::StoreKind;
+use vip_sim::rules::InternalRule;
+use vip_sim::schedule::has_neighbours;
+use vip_sim::simulation::Simulation;
+use vip_sim::tally::Tally;
+use vip_sim::trace::Trace;
+use vip_sim::world::RunOptions;
+
+use crate::assert_seen;
+
+const STORES: [StoreKind; 2] = [StoreKind::Consul, StoreKind::Etcd];
+
+const MUST_BE_SEEN: [(&str, u64); 5] = [
+    ("standbys that found their port dead", 100),
+    ("addresses that missed a question", 30),
+    ("addresses withheld", 10),
+    ("reclaims", 20),
+    ("reclaims after a rest", 5),
+];
+
+/// The violation by which each broken rule shows.
+const NOTICED_AS: [(InternalRule, &str); 5] = [
+    (InternalRule::StandbyAsksForAddress, "nobody answers"),
+    (
+        InternalRule::DeadPortWithdraws,
+        "a candidate with a dead port",
+    ),
+    (InternalRule::TakenAddressStaysOff, "a taken address added"),
+    (
+        InternalRule::PreferredHostReclaims,
+        "a preferred host waits in vain",
+    ),
+    (
+        InternalRule::ReclaimRestsAfterExpiry,
+        "a reclaim without a rest",
+    ),
+];
+
+fn seeds() -> impl Iterator<Item = u64> {
+    (0..).filter(|seed| has_neighbours(*seed)).take(150)
+}
+
+fn is_noticed(
+    store: StoreKind,
+    rule: InternalRule,
+    kind: &str,
+    seeds: impl Iterator<Item = u64>,
+) -> bool {
+    let options = RunOptions {
+        store,
+        broken_internal: Some(rule),
+        ..RunOptions::default()
+    };
+    let mut violations =
+        seeds.filter_map(|seed| options.run_seed(seed, Trace::default()).violation);
+    violations.any(|(_, violation)| violation.kind() == kind)
+}
+
+#[test]
+fn the_daemons_find_what_is_wrong_and_act_on_it() {
+    for store in STORES {
+        let options = RunOptions {
+            store,
+            ..RunOptions::default()
+        };
+        let mut tally = Tally::default();
+        for seed in seeds() {
+            let ended = options.run_seed(seed, Trace::default());
+            assert_eq!(ended.violation, None, "{}", options.replay(seed, &[]));
+            tally.add(&ended.tally);
+        }
+        assert_seen(
+            &tally,
+            (&["port cut", "second address taken"], 20),
+            &MUST_BE_SEEN,
+        );
+    }
+}
+
+#[test]
+fn every_rule_about_the_network_is_missed_where_it_is_broken() {
+    for store in STORES {
+        for (rule, kind) in NOTICED_AS {
+            assert!(
+                is_noticed(store, rule, kind, seeds()),
+                "{rule:?} on {store:?}"
+            );
+        }
+        // An old holder is only met after a hazard, which other schedules have.
+        let rule = InternalRule::OldHolderIsRecognised;
+        assert!(
+            is_noticed(store, rule, "two holders", 0..2_000),
+            "{rule:?} on {store:?}"
+        );
+    }
+}
