@@ -14,7 +14,7 @@ use super::handovers::succession::Succession;
 use super::handovers::{NoHandover, Outcome};
 use super::pick::listed;
 use super::render::reasons::Reasons;
-use super::wait::{LIMIT, UNTIL_READY};
+use super::wait::{LIMIT, UNTIL_READY, until};
 use super::{Error, NAMED, Operator, refuse, text};
 use crate::config::Group;
 use crate::status::reported::Reported;
@@ -75,21 +75,20 @@ impl<S: Admin> Operator<'_, S> {
                 .filter(|view| is_there && !shows(view) || refuse::is_passing(view, to))
                 .count()
         };
-        let views = self.views(groups).await?;
-        if let Some(to) = to {
-            // The operator knows better than the pause that a host makes after it could not hold the address.
-            let is_pausing = |view: &&GroupView| {
-                view.host(to)
-                    .is_some_and(|host| Reported::Pausing.is_in(&host.health))
-            };
-            self.store()
-                .enrol(&groups_where(&views, is_pausing), to, PATIENCE)
-                .await?;
-        }
-        match passing(&views) {
-            0 => Ok(views),
-            _ => Ok(self.views_when(groups, UNTIL_READY, passing).await?),
-        }
+        let look = async || {
+            let (views, _) = self.inspector.look_at_all(groups).await?;
+            if let Some(to) = to {
+                // The operator knows better than the pause that a host makes after it could not hold the address.
+                let is_pausing = |view: &&GroupView| {
+                    view.host(to)
+                        .is_some_and(|host| Reported::Pausing.is_in(&host.health))
+                };
+                let pausing = groups_where(&views, is_pausing);
+                self.store().enrol(&pausing, to, PATIENCE).await?;
+            }
+            Ok((passing(&views), views))
+        };
+        Ok(until(UNTIL_READY, look).await?)
     }
 
     /// Prints who leads the only group, which was as `before`, or fails with the reason why the right host does not.
