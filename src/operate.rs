@@ -362,7 +362,11 @@ impl<S: Admin> Operator<'_, S> {
         if matches!(order, OperatorCommand::Switchover { to: None, groups } if groups.is_empty()) {
             self.agree_to_move_all()?;
         }
-        let vouched = self.vouched_groups().await;
+        if let OperatorCommand::Switchover { groups, .. } = order {
+            // A mistyped name needs no store.
+            self.picked(groups)?;
+        }
+        let vouched = self.vouched_groups().await?;
         let done = self.obey(order).await?;
         self.until_vouched(&vouched).await;
         Ok(done)

@@ -9,15 +9,19 @@ use vip_store::admin::Admin;
 
 use crate::config::Group;
 use crate::operate::wait::UNTIL_READY;
-use crate::operate::{GroupView, HostRole, Operator};
+use crate::operate::{Error, GroupView, HostRole, Operator};
 
 impl<S: Admin> Operator<'_, S> {
-    /// Returns the groups whose leader other hosts vouch for.
-    pub(crate) async fn vouched_groups(&self) -> Vec<Arc<Group>> {
-        let views = self.views(self.groups).await.unwrap_or_default();
+    /// Returns the groups whose leader other hosts vouch for. Fails only if the store is silent: the command would then
+    /// wait as long again.
+    pub(crate) async fn vouched_groups(&self) -> Result<Vec<Arc<Group>>, Error> {
+        let views = match self.views(self.groups).await.map_err(Error::from) {
+            Err(silent @ Error::Silent(_)) => return Err(silent),
+            views => views.unwrap_or_default(),
+        };
         let groups = self.groups.iter().zip(&views);
         let vouched = groups.filter(|(_, view)| !view.voters.is_empty());
-        vouched.map(|(group, _)| Arc::clone(group)).collect()
+        Ok(vouched.map(|(group, _)| Arc::clone(group)).collect())
     }
 
     /// Waits until other hosts vouch for the leader of each of these groups.
