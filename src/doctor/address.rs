@@ -324,14 +324,14 @@ fn judge_answer(facts: &Facts, findings: &mut Findings) {
             "address",
             format!("{address} answers: {lost}, whose session has ended, may still lead"),
             format!(
-                "look again when the lock has a holder; if {lost} is off, see who has the address: ip neighbour show {address}"
+                "look again when the lock has a holder; if {lost} is off, see who has the address: ping -c1 {address}; ip neighbour show {address}"
             ),
         ),
         None => findings.problem(
             "address",
             format!("nobody leads, and somebody on the network has {address}"),
             format!(
-                "see who: ip neighbour show {address}; if it is a host of this group, compare trigger-key; where it is that \
+                "see who: ping -c1 {address}; ip neighbour show {address}; if it is a host of this group, compare trigger-key; where it is that \
                  machine's own, choose another virtual IP, else stop what adds it there"
             ),
         ),

@@ -165,7 +165,7 @@ fn examined(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
         host.namespace()
             .ip(&[&neighbour[..], &before, &[state]].concat())?;
         let (code, found) = doctor(host)?;
-        has(&found, "ok", "address", "10.77.0.200 is not on eth0");
+        has(&found, "ok", "address", "nobody has 10.77.0.200");
         assert_eq!(code, Some(0), "{state}: {found:#?}");
     }
 
