@@ -211,10 +211,11 @@ impl World<'_> {
     }
 
     /// Returns the kind of a failure as the client finds it out: only the check of the service says
-    /// that the service is ill, and only if it has output.
+    /// that the service is ill, and only if it fails at the agent, with output.
     fn told_kind(&self, server: usize, host: usize, kind: FailureKind) -> FailureKind {
+        let symptom = self.hosts[host].check.symptom(self.now);
         let is_ill = self.check_at(server, host, CHECK) == Some(Health::Critical)
-            && self.hosts[host].check.symptom(self.now) != Some(Symptom::Silent);
+            && symptom.is_some_and(|symptom| symptom != Symptom::Silent);
         if kind == FailureKind::CheckCritical && !is_ill {
             FailureKind::CheckPending
         } else {
