@@ -108,6 +108,12 @@ impl World<'_> {
         if holder.is_some_and(|host| self.is_deaf(host)) {
             return Some("outages: a holder without answers");
         }
+        // Its voters hear it, and it cannot write that it is cut off.
+        let is_stuck =
+            |host| self.runs(host) && !self.network.has_clients(host) && !self.reaches_store(host);
+        if self.network.has_heartbeat_network && self.holder(seat.group).is_some_and(is_stuck) {
+            return Some("outages: a dead port and no store");
+        }
         let restored = self.groups[seat.group].invariants.restored.as_ref()?;
         let is_recent = restored.came_after(self.now.saturating_sub(MAX_LOCK_DELAY));
         (is_recent && self.waits_for_long(seat)).then_some("outages: a wait after a restore")

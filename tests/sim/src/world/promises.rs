@@ -180,7 +180,7 @@ impl World<'_> {
         })
     }
 
-    fn reaches_store(&self, host: usize) -> bool {
+    pub(super) fn reaches_store(&self, host: usize) -> bool {
         let is_reached = |leader| self.quorum(leader) && self.network.joined(host, leader);
         self.runs(host)
             && self.network.is_calm()
