@@ -16,7 +16,7 @@ use crate::busy_kernel::assert_kernels_were_busy;
 use crate::{assert_no_violation, assert_repeatable, assert_seen};
 
 /// The seeds that are run with the correct daemon and with every broken one.
-const SLICE: Range<u64> = 0..10_500;
+const SLICE: Range<u64> = 0..12_000;
 
 /// What must have happened in these runs, and at least how often, so that the result means
 /// something.
