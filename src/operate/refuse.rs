@@ -187,10 +187,7 @@ pub(super) fn drain(views: &[GroupView], host: &str) -> Result<(), String> {
         return Ok(());
     }
     let (which, key) = match views {
-        [view] => (
-            "is to come",
-            shell_word(&drain_key(&view.group, host)).to_string(),
-        ),
+        [view] => ("is to come", shell_word(&drain_key(&view.group, host))),
         _ => ("is down or is to come", host_drain_key(host)),
     };
     let how = wording::store().put(&format!("; to drain a host that {which}"), &key);

@@ -80,7 +80,7 @@ impl Asker {
             && let Ok(claim) = timeout_at(until, answers.next()).await
         {
             let is_own = self.netlink.look(|tables| tables.is_own(claim.mac));
-            if !claims.contains(&claim) && !(self.ignores_own && is_own.await?) {
+            if !(claims.contains(&claim) || self.ignores_own && is_own.await?) {
                 claims.push(claim);
             }
         }
