@@ -125,7 +125,7 @@ mod tests {
     }
 
     fn judge(own: &str, site: &Site) -> Option<String> {
-        misfit(Ok(Version::read(own).unwrap()), site, "")
+        misfit(Version::read(own).ok_or_else(String::new), site, "")
     }
 
     #[track_caller]
