@@ -154,8 +154,9 @@ impl World<'_> {
         let is_all = self.now > first.at && later.iter().all(|timed| self.now < timed.at);
         let has_voters = !(0..self.hosts.len()).any(|host| self.has_twin(host));
         let is_kept = self.leader_since(0).is_some_and(|since| since < first.at);
-        // A first leader that probes may not have come up by then.
-        (!self.schedule.has_probes && is_quick && is_all && has_voters && !is_kept)
+        // A first leader that probes may not have come up by then, and a reclaim is a wanted move.
+        let stays = !self.schedule.has_probes && self.schedule.surroundings.reclaim_after.is_none();
+        (stays && is_quick && is_all && has_voters && !is_kept)
             .then_some((Promise::RestartIsFree, self.victims[0]))
     }
 
