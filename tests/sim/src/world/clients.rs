@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use vip_core::election::lease::MAX_LOCK_DELAY;
 use vip_core::election::lock::LockState;
+use vip_core::election::peer::Neighbours;
 use vip_core::election::status::LockDelay;
 
 use super::World;
@@ -113,6 +114,15 @@ impl World<'_> {
             |host| self.runs(host) && !self.network.has_clients(host) && !self.reaches_store(host);
         if self.network.has_heartbeat_network && self.holder(seat.group).is_some_and(is_stuck) {
             return Some("outages: a dead port and no store");
+        }
+        // The standby cannot tell whose port it is, and the leader hears it on the other network.
+        let is_unproven = |host| {
+            let found = self.neighbours_of(seat.host, Some(host));
+            !self.network.has_clients(host)
+                && matches!(found, Neighbours::Nobody | Neighbours::Alone)
+        };
+        if self.network.has_heartbeat_network && self.holder(seat.group).is_some_and(is_unproven) {
+            return Some("outages: a dead port and no third machine");
         }
         let restored = self.groups[seat.group].invariants.restored.as_ref()?;
         let is_recent = restored.came_after(self.now.saturating_sub(MAX_LOCK_DELAY));
