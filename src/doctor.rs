@@ -324,6 +324,15 @@ pub(crate) fn judge_failed_starts(failures: &[String]) -> Vec<report::Finding> {
     findings.done()
 }
 
+/// Returns a problem for each enabled service that does not run beside the one that is examined.
+pub(crate) fn judge_stopped(services: &[crate::status::verdict::Reason]) -> Vec<report::Finding> {
+    let mut findings = Findings::of(None);
+    for service in services {
+        findings.problem("service", &service.what, &service.remedy);
+    }
+    findings.done()
+}
+
 fn judge_consul(
     config: &Config,
     facts: &gather::OfConsul,

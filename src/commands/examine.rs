@@ -39,11 +39,11 @@ pub(super) fn run(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
         host_name,
         settings.user(),
     )?;
-    if !settings.has_daemon() && !operate::names_a_group(cli) {
-        report
-            .findings
-            .splice(..0, doctor::judge_failed_starts(&operate::failed_starts()));
-    }
+    let of_services = match settings.has_daemon() || operate::names_a_group(cli) {
+        true => doctor::judge_stopped(&operate::stopped_services(cli)),
+        false => doctor::judge_failed_starts(&operate::failed_starts()),
+    };
+    report.findings.splice(..0, of_services);
     let may_restart = before.map(|restart| doctor::restart::judge(restart, &mut report.findings));
     let (flags, style) = (&settings.cli.flags, Style::of_output());
     print(&match (flags.json, flags.verbose) {

@@ -23,7 +23,12 @@ pub(super) fn run_for_each(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCod
         matches!(cli.command, Some(Command::Status | Command::History)) || !settings.cli.follows()
     });
     if each.is_empty() {
-        return run(cli, host_name);
+        let settings = Settings::of(&typed::arguments(), cli.clone())?;
+        let code = carry_out(&settings, host_name);
+        if settings.has_daemon() {
+            name_stopped_services(cli)?;
+        }
+        return code;
     }
     let mut worst = ExitCode::SUCCESS;
     for (number, settings) in each.iter().enumerate() {
@@ -39,7 +44,23 @@ pub(super) fn run_for_each(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCod
             worst = code;
         }
     }
+    name_stopped_services(cli)?;
     Ok(worst)
+}
+
+/// Ends `status` with the services that are missing in it.
+fn name_stopped_services(cli: &Cli) -> anyhow::Result<()> {
+    if cli.command != Some(Command::Status) {
+        return Ok(());
+    }
+    for service in operate::stopped_services(cli) {
+        if cli.flags.list {
+            let _ = writeln!(io::stderr(), "vip-elector: {service}");
+        } else {
+            print(&format!("\nAT RISK: {service}\n"))?;
+        }
+    }
+    Ok(())
 }
 
 fn carry_out(settings: &Settings, host_name: &str) -> anyhow::Result<ExitCode> {

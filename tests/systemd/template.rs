@@ -258,6 +258,15 @@ fn side_by_side(site: &Site) -> Outcome {
     site.systemctl(&["stop", WEB])?;
     let said = site.run(&["vip-elector", "status"])?;
     assert!(said.starts_with("service/pg/leader  host1 leads"), "{said}");
+    // The other daemon does not hide a service that should run.
+    for (verb, is_missed) in [("enable", true), ("disable", false)] {
+        site.systemctl(&[verb, WEB])?;
+        for command in ["status", "status --check", "doctor"] {
+            let said = site.run(&["sh", "-c", &format!("vip-elector {command} || true")])?;
+            let names_it = said.contains(&format!("{WEB} is not started"));
+            assert_eq!(names_it, is_missed, "{command}: {said}");
+        }
+    }
     let said = site.run(&["vip-elector", "--complete", "groups"])?;
     assert_eq!(said, "service/pg/leader\n");
     assert!(!site.has("10.77.0.201")?);

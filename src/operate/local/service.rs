@@ -3,11 +3,13 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::cli::{self, FOLLOWER_FILES};
+use super::settings::names_a_group;
+use crate::cli::{self, Cli, FOLLOWER_FILES};
 use crate::config::{Config, list_directory};
 use crate::operate::text::sentence;
 use crate::private_etcd::Look;
 use crate::runtime::RuntimeDirectory;
+use crate::status::verdict::{Reason, State, code};
 use crate::system::unit::{DAEMONS, Unit, show};
 
 /// Where `vip-elector@.service` has its files.
@@ -44,7 +46,7 @@ pub(crate) fn look_at_machine(config: &Config) -> Option<Look> {
     let file = config.groups.first().map(|group| &group.file);
     let file =
         file.filter(|file| config.directory.is_none() && file.parent() == Some(Path::new(FILES)));
-    let unit = file.and_then(|file| Some(format!("vip-elector@{}", file.file_stem()?.to_str()?)));
+    let unit = file.and_then(|file| unit_of(file));
     config.wording().is_private.then(|| Look::begin(unit))
 }
 
@@ -60,6 +62,41 @@ pub fn why_none_runs() -> String {
 /// Returns the units that could not start, each with its reason.
 pub(crate) fn failed_starts() -> Vec<String> {
     units().iter().filter_map(failed_start).collect()
+}
+
+/// Returns a reason for each unit that starts at boot and does not run, if the command is about the whole host. No daemon
+/// speaks for its addresses.
+pub(crate) fn stopped_services(cli: &Cli) -> Vec<Reason> {
+    let is_named = names_a_group(cli) || cli.flags.daemon.is_some() || !cli.groups().is_empty();
+    if is_named || RuntimeDirectory::variable().is_some() {
+        return Vec::new();
+    }
+    // A pattern finds only the units that systemd has in memory.
+    let of_files = Vec::from_iter(installed_files().iter().filter_map(|file| unit_of(file)));
+    let names = DAEMONS
+        .into_iter()
+        .chain(of_files.iter().map(String::as_str));
+    let mut units = show(&Vec::from_iter(names)).unwrap_or_default();
+    units.sort_by(|one, other| one.get("Id").cmp(other.get("Id")));
+    units.dedup_by(|one, other| one.get("Id") == other.get("Id"));
+    units.iter().filter_map(stopped).collect()
+}
+
+/// Returns the unit that reads an installed file.
+fn unit_of(file: &Path) -> Option<String> {
+    let kind = if file.starts_with(FOLLOWER_FILES) {
+        "-follow"
+    } else {
+        ""
+    };
+    Some(format!("vip-elector{kind}@{}", file.file_stem()?.to_str()?))
+}
+
+fn stopped(about: &Unit) -> Option<Reason> {
+    let why = why(about).filter(|_| about.is_enabled())?;
+    let unit = about.get("Id");
+    let remedy = format!("if this host is not to run it: systemctl disable --now {unit}");
+    Some(State::AtRisk.because(code::NO_STANDBY, why, remedy))
 }
 
 /// Returns which commands check the files of this host's services; `None` if systemd knows none.
@@ -97,7 +134,8 @@ fn failed_start(about: &Unit) -> Option<String> {
 
 /// Returns why a unit does not run.
 fn why(about: &Unit) -> Option<String> {
-    let unit = loaded(about)?;
+    let runs = matches!(about.get("ActiveState"), "active" | "reloading");
+    let unit = loaded(about).filter(|_| !runs)?;
     match failed_start(about) {
         Some(failure) => {
             let check = check(about).unwrap_or_else(|| format!("systemctl status {unit}"));
@@ -105,7 +143,6 @@ fn why(about: &Unit) -> Option<String> {
                 "{failure}; correct that, and it starts by itself; to see all mistakes: {check}"
             ))
         }
-        None if about.get("ActiveState") == "active" => None,
         None if about.get("ActiveState") == "activating" => Some(format!(
             "{unit} is starting; if that does not end, see `systemctl status {unit}`"
         )),
@@ -161,6 +198,20 @@ mod tests {
             said.ends_with(": vip-elector check-config --config-dir=/etc/vip"),
             "{said}"
         );
+    }
+
+    #[test]
+    fn only_an_enabled_unit_is_missed() {
+        let is_missed = |state: &str, file: &str| {
+            let shown = format!(
+                "Id=vip-elector@a.service\nLoadState=loaded\nActiveState={state}\nUnitFileState={file}"
+            );
+            super::stopped(&super::Unit(shown)).is_some()
+        };
+        for state in ["inactive", "failed", "activating"] {
+            assert!(is_missed(state, "enabled") && !is_missed(state, "disabled"));
+        }
+        assert!(!is_missed("active", "enabled") && !is_missed("reloading", "enabled"));
     }
 
     #[test]

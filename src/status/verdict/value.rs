@@ -159,8 +159,13 @@ impl fmt::Display for Reason {
 
 impl Verdict {
     pub(crate) fn unknown(what: impl AsRef<str>, remedy: impl AsRef<str>) -> Self {
+        Self::of(State::Unknown.because(code::NOT_CHECKED, what, remedy))
+    }
+
+    pub(crate) fn of(reason: Reason) -> Self {
         Self {
-            reasons: vec![State::Unknown.because(code::NOT_CHECKED, what, remedy)],
+            state: reason.state,
+            reasons: vec![reason],
             ..Self::default()
         }
     }
@@ -251,7 +256,7 @@ pub(crate) fn check_line(all: &[(String, Verdict)]) -> (String, u8) {
             .count(),
         all.len(),
     ) {
-        (_, 1) if group.is_empty() => String::new(),
+        (_, _) if group.is_empty() => String::new(),
         (_, 1) => format!("{group}: "),
         (_, all) if worst.state == State::Ready => format!("{all} groups: "),
         (some, all) => format!("{some} of {all} groups: {group}: "),
