@@ -105,6 +105,7 @@ impl Probes for GroupProbes {
             report.left_out = leader.duplicates.iter().map(|it| it.0).collect();
             report.reaches_neighbour = leader.reaches_neighbour;
         }
+        report.left_out.extend(snapshot.unknown_to_leader());
         let mut standbys = snapshot.ready.iter().filter_map(|it| reports.get(&it.0));
         if standbys.any(|standby| standby.answered_by == Answerer::Host) {
             report.reaches_neighbour.get_or_insert(true);

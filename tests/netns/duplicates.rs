@@ -37,7 +37,30 @@ pub(crate) fn trials() -> Vec<Trial> {
             let more = Vec::from_iter((160..200).map(|last| format!(", 10.77.0.{last}")));
             Ok(setup(FILE.replace(']', &(more.concat() + "]"))).run(among_many)?)
         }),
+        Trial::test(
+            "a_standby_does_not_miss_an_address_that_only_its_file_has",
+            move || {
+                let file = FILE.split("  addresses:").next().unwrap_or_default();
+                Ok(setup(file.to_owned()).run(rolled_out)?)
+            },
+        ),
     ]
+}
+
+fn rolled_out(cluster: &mut Cluster, leader: &str) -> Outcome {
+    let standby = cluster
+        .others(leader)
+        .next()
+        .ok_or("no standby")?
+        .name()
+        .to_owned();
+    cluster.stop_daemon(&standby)?;
+    let file = cluster.host(&standby)?.directory().join("group.yml");
+    let text = std::fs::read_to_string(&file)? + "  addresses: [10.77.0.201]\n";
+    std::fs::write(file, text)?;
+    cluster.start_daemon(&standby)?;
+    until_says(cluster, &standby, "--json", "have different virtual IPs")?;
+    until_says(cluster, &standby, "--json", "\"address-answers\": true")
 }
 
 fn beside_printer(cluster: &mut Cluster, first: &str) -> Outcome {

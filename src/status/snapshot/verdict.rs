@@ -1,6 +1,7 @@
 //! Pure: gives the verdict its facts as a daemon has them.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use vip_base::lock::lock;
 use vip_core::election::call::FailureKind;
@@ -119,6 +120,19 @@ impl Snapshot {
         all.filter(|(host, _)| *host != self.about.value)
             .filter_map(|(host, content)| Some((host.clone(), read(content)?)))
             .collect()
+    }
+
+    /// Returns those of this host's addresses that the leader's file lacks, as while an added one is rolled out. A leader that
+    /// names none of them tells nothing.
+    pub(crate) fn unknown_to_leader(&self) -> Vec<IpAddr> {
+        let Some((entries, leader)) = self.entries.as_ref().zip(self.status.holder.as_ref()) else {
+            return Vec::new();
+        };
+        let named = entries.vips.of(&leader.session);
+        let own = self.about.vips.iter().map(|vip| vip.address);
+        let (common, mut rest): (Vec<_>, Vec<_>) = own.partition(|it| named.contains(it));
+        rest.retain(|_| !common.is_empty());
+        rest
     }
 
     /// Returns whether the store shows a host now as this one's leader, or as a standby of this leader.
