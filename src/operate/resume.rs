@@ -43,10 +43,16 @@ impl<S: Admin> Operator<'_, S> {
             self.say(&format!("{who} is drained no more; it takes no part now"));
             return Ok(());
         }
+        let mut is_witness = false;
         let back = self.settle(UNTIL_READY, drained.clone(), |_, now| {
-            !takes_part(host, now)
+            is_witness = now.entries.read.witnesses.iter().any(|it| it.value == host);
+            !is_witness && !takes_part(host, now)
         });
         let missing = interruptible(async { Ok(back.await?) }).await?;
+        if is_witness && missing.is_empty() {
+            self.say(&format!("{who} is drained no more, and is a witness"));
+            return Ok(());
+        }
         let now = match missing.is_empty() {
             true => Vec::new(),
             false => self.views(self.groups).await?,

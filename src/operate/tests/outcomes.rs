@@ -22,6 +22,8 @@ enum Daemons {
     LoseSuccessor,
     /// web1 has been drained, and web2 leads.
     HaveFollowed,
+    /// web1 has been drained, and is a witness.
+    AreWitness,
 }
 
 /// A store in which all groups are alike, and the daemons act 100 ms after a write.
@@ -59,7 +61,7 @@ impl Store {
             .get()
             .map_or(0, |at| at.elapsed().as_millis() / 100);
         let (leader, candidates): (_, &[_]) = match (self.daemons, steps) {
-            (Daemons::HaveFollowed, 0) => (Some("web2"), &["web2"]),
+            (Daemons::HaveFollowed, 0) | (Daemons::AreWitness, _) => (Some("web2"), &["web2"]),
             (Daemons::HaveFollowed, _) => (Some("web2"), &["web1", "web2"]),
             (Daemons::AreDeaf | Daemons::Refuse, _) | (_, 0) => (Some("web1"), &["web1", "web2"]),
             (Daemons::Follow, _) | (Daemons::LoseSuccessor, 1..10) => (Some("web2"), &["web2"]),
@@ -70,6 +72,8 @@ impl Store {
         }
         let mut read = usual().below;
         read.candidates = candidates.iter().map(|host| candidate(host, 0)).collect();
+        read.witnesses =
+            Vec::from_iter((self.daemons == Daemons::AreWitness).then(|| candidate("web1", 0)));
         read.drained = Vec::from_iter(self.is_drained.get().then(|| "web1".to_owned()));
         read.request = self
             .requests
@@ -299,7 +303,10 @@ async fn play(
         daemons,
         written_at: Cell::default(),
         requests: RefCell::default(),
-        is_drained: Cell::new(daemons == Daemons::HaveFollowed),
+        is_drained: Cell::new(matches!(
+            daemons,
+            Daemons::HaveFollowed | Daemons::AreWitness
+        )),
         reads: Cell::default(),
         failing,
     };
@@ -349,6 +356,7 @@ async fn a_command_ends_alike_with_one_group_and_with_three_whichever_read_fails
         (drain.clone(), Daemons::AreDeaf, false, 15..18),
         (drain, Daemons::LoseSuccessor, false, 1..2),
         (resume.clone(), Daemons::HaveFollowed, true, 0..1),
+        (resume.clone(), Daemons::AreWitness, true, 0..1),
         (resume, Daemons::Follow, true, 0..1),
         (to("web2"), Daemons::Follow, true, 0..1),
         (to("web2"), Daemons::Refuse, false, 0..1),
