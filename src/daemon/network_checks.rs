@@ -147,6 +147,7 @@ impl NetworkChecks {
                     .collect(),
                 answered_by: answered_by.unwrap_or_default(),
                 service_port: group.service_port.or(health_port),
+                is_health_port: group.service_port.is_none() && health_port.is_some(),
                 ..place.clone().unwrap_or_default()
             };
             others.retain(|host, _| snapshot.is_counterpart(host));

@@ -139,6 +139,7 @@ pub(crate) fn judged(
         .collect();
     view.verdict = judge(&Facts {
         leader: view.leader.as_deref(),
+        own: Some(own),
         election: Some(Election {
             lock: &state,
             entries: &seen.below,

@@ -11,7 +11,7 @@ use vip_core::follow::Seen;
 use vip_store::servers::{Server, Servers, StoreHealth};
 
 use super::network::NetworkReport;
-use super::servers::ServerFaults;
+use super::servers::{Running, ServerFaults};
 use super::value::Reason;
 use crate::status::GroupReport;
 use crate::wording::{self, Wording};
@@ -19,6 +19,8 @@ use crate::wording::{self, Wording};
 #[derive(Clone, Copy)]
 pub(crate) struct Facts<'a> {
     pub(crate) leader: Option<&'a str>,
+    /// The name of this host.
+    pub(crate) own: Option<&'a str>,
     /// The report of this host's daemon, if one runs.
     pub(crate) daemon: Option<&'a GroupReport>,
     /// Why the store does not show the group. What is known of other hosts may be old then.
@@ -105,6 +107,7 @@ impl<'a> Facts<'a> {
     pub(crate) fn of(daemon: Option<&'a GroupReport>) -> Self {
         Self {
             leader: daemon.and_then(|daemon| daemon.leader.as_deref()),
+            own: daemon.map(|daemon| daemon.value.as_str()),
             daemon,
             silent_store: None,
             election: None,
@@ -137,6 +140,19 @@ impl<'a> Facts<'a> {
             .map(|daemon| daemon.value.as_str())
             .zip(self.own_report().cloned());
         stored.chain(own).collect()
+    }
+
+    /// Returns the servers of the store whose machines are on. One that has lost its address still has this host's name.
+    pub(super) fn running(&self, reports: &Reports<'_>) -> Running<'a> {
+        let live = self.election.into_iter().flat_map(Election::live);
+        let heard = live.filter_map(|entry| self.server_on(&entry.value, reports));
+        let own = self
+            .own_report()
+            .and_then(|report| report.server.as_deref());
+        Running {
+            own: own.or(self.own),
+            heard: heard.map(|server| server.name.as_str()).collect(),
+        }
     }
 
     /// Returns the server of the store that runs on a host.

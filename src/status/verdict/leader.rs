@@ -91,7 +91,9 @@ pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
     if !election.entries.candidates.is_empty() {
         return down(&format!("nobody leads: {why}"), WAIT);
     }
-    let remedy = absent(election, "").next().map(|reason| reason.to_string());
+    let remedy = absent(facts, election, "")
+        .next()
+        .map(|reason| reason.to_string());
     down(
         &format!("nobody leads: {why}; there is no standby"),
         remedy

@@ -9,6 +9,10 @@ use vip_core::internal::Answerer;
 use super::value::State::Unknown;
 use super::value::{Verdict, code};
 
+/// The remedy while a proof is still on its way. A fault that keeps it away becomes a reason of its own.
+pub(super) const WAIT: &str =
+    "that is normal for some seconds after a move or a start, so ask again";
+
 /// What a host has seen there at its last look.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
@@ -17,6 +21,9 @@ pub(crate) struct NetworkReport {
     pub(crate) macs: Vec<String>,
     pub(crate) address: Option<IpAddr>,
     pub(crate) service_port: Option<u16>,
+    /// Whether that is only the port of its health check. Nobody tries that one at the virtual IP.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_health_port: bool,
     /// False if that port of that address refuses even the host itself.
     pub(crate) listens: bool,
     /// Whether its connection to that port of other hosts passes their firewall; `None` if the try does not tell.
@@ -80,10 +87,9 @@ pub(super) fn judge(
 ) {
     if of_standby.awaits_answer {
         let what = format!("{standby} has had no answer from the address yet");
-        let remedy = format!("if that lasts, see the switch ports of {standby} and {leader}");
         return verdict
             .reasons
-            .push(Unknown.because(code::NOT_CHECKED, what, remedy));
+            .push(Unknown.because(code::NOT_CHECKED, what, WAIT));
     }
     verdict.unchecked.extend(match of_standby.answered_by {
         Answerer::Nobody => Some(format!("whether the address answers {standby}")),
@@ -92,6 +98,9 @@ pub(super) fn judge(
         )),
         Answerer::Host => None,
     });
+    verdict.unchecked.extend(of_standby.is_health_port.then(|| {
+        "a firewall rule that closes only the virtual IP, for lack of a service-port".to_owned()
+    }));
     let ways = [
         of_standby.passes_to(leader),
         of_leader.and_then(|report| report.passes_to(standby)),
@@ -105,10 +114,9 @@ pub(super) fn judge(
             .push("firewalls, for lack of a health-port or service-port".to_owned());
     } else if is_pending {
         let what = format!("{leader} has not reached the service's port on {standby} yet");
-        let remedy = format!("if that lasts, see the firewall of {standby}");
         verdict
             .reasons
-            .push(Unknown.because(code::NOT_CHECKED, what, remedy));
+            .push(Unknown.because(code::NOT_CHECKED, what, WAIT));
     } else if ways != [Some(true); 2] {
         verdict
             .unchecked

@@ -90,6 +90,7 @@ impl ServerFaults {
         &self,
         store: &Wording,
         raft_leader: Option<&String>,
+        running: &Running<'_>,
     ) -> Option<(String, String)> {
         let [silent, leaderless, slow, deaf] =
             [&self.silent, &self.leaderless, &self.slow, &self.deaf].map(|names| names.join(", "));
@@ -100,7 +101,7 @@ impl ServerFaults {
         Some(if !silent.is_empty() {
             (
                 format!("is down on {silent}"),
-                switch_on(store, &self.silent.join(" and ")),
+                running.revive(store, &self.silent, " and "),
             )
         } else if !leaderless.is_empty() {
             (
@@ -123,7 +124,7 @@ impl ServerFaults {
                     "is slow on {slow}, where a write takes more than {:?}",
                     store.commit_limit
                 ),
-                format!("relieve or replace the disk of {first}, or else check the network there"),
+                format!("see what is busy on {first}: its disk, its processor or its network"),
             )
         } else {
             match &self.deaf[..] {
@@ -135,6 +136,32 @@ impl ServerFaults {
                 ),
             }
         })
+    }
+}
+
+/// The servers whose machines are known to be on.
+#[derive(Default)]
+pub(super) struct Running<'a> {
+    pub(super) own: Option<&'a str>,
+    /// A daemon beside each of these has a session.
+    pub(super) heard: Vec<&'a str>,
+}
+
+impl Running<'_> {
+    /// Returns the remedy for `silent` servers. `and` joins those that may be off.
+    pub(super) fn revive(&self, store: &Wording, silent: &[String], and: &str) -> String {
+        let names = silent.iter().map(String::as_str);
+        let (own, others): (Vec<_>, Vec<_>) = names.partition(|name| Some(*name) == self.own);
+        let (heard, off): (Vec<_>, Vec<_>) =
+            others.into_iter().partition(|it| self.heard.contains(it));
+        let off = (!off.is_empty()).then(|| switch_on(store, &off.join(and)));
+        let heard = heard
+            .iter()
+            .map(|name| format!("{name} is on, so {}", store.revive_server));
+        let own = own.iter().map(|name| {
+            format!("{name} is this machine: see {}'s log here, and whether the machine's address has changed", store.title)
+        });
+        Vec::from_iter(off.into_iter().chain(heard).chain(own)).join("; ")
     }
 }
 

@@ -5,7 +5,7 @@ use vip_store::servers::StoreHealth;
 use vip_store::text::shell_word;
 
 use super::facts::{HostReport, server_on};
-use super::servers::ServerFaults;
+use super::servers::{Running, ServerFaults};
 use crate::wording;
 
 /// Returns those of the `others` whose servers have to stay while `host` is off. Each comes with whether it is drained: such a
@@ -65,12 +65,21 @@ pub(crate) fn relies_on<'a>(
     let drained = drained
         .first()
         .filter(|_| faults.leave_quorum(servers, &[own], true));
-    let remedy = match (drained, faults.explain(store, health.raft_leader.as_ref())) {
+    let live = entries.candidates.iter().chain(&entries.witnesses);
+    let heard = live.filter_map(|entry| server_of(&entry.value));
+    let running = Running {
+        own: daemon.and_then(|report| report.server.as_deref()),
+        heard: heard.map(|server| server.name.as_str()).collect(),
+    };
+    let remedy = match (
+        drained,
+        faults.explain(store, health.raft_leader.as_ref(), &running),
+    ) {
         (Some(other), _) => format!(
             "{other} is drained, and may be switched off, too; first run vip-elector resume {}",
             shell_word(other)
         ),
-        (None, Some((fault, remedy))) => format!("it {fault}; first {remedy}"),
+        (None, Some((fault, remedy))) => format!("it {fault}; mend that first: {remedy}"),
         (None, None) => "it needs three servers, each on a machine of its own".to_owned(),
     };
     Err(format!(

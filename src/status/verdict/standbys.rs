@@ -7,12 +7,11 @@ use vip_core::election::candidate::{Candidate, GroupRead, differ, is_demoted};
 use vip_store::text::shell_word;
 
 use super::facts::{Election, Facts, HostReport, Reports};
-use super::network::{self, NetworkReport};
+use super::network::{self, NetworkReport, WAIT};
 use super::value::State::{AtRisk, Ready, Unknown};
 use super::value::{Reason, State, Verdict, code};
 use crate::status::mistakes::list;
 use crate::status::reported::Reported;
-use crate::status::takeover::OPEN_THE_PORT;
 use crate::wording;
 
 /// What is allowed for taking the lock, adding the address and announcing it.
@@ -77,7 +76,7 @@ pub(super) fn judge(
     }
     let standby = standbys.min_by_key(|standby| is_demoted(standby.priority));
     add_failing(entries, leader, standby, reports, verdict);
-    let absent = Vec::from_iter(absent(election, leader));
+    let absent = Vec::from_iter(absent(facts, election, leader));
     match (standby, absent.first()) {
         (Some(_), _) => verdict.notes.extend(absent),
         (None, first) => {
@@ -186,7 +185,11 @@ fn is_fit(election: Election<'_>, host: &Candidate) -> bool {
 
 /// Returns the hosts that belong to the group and could not lead, each with what would bring it back. Drained ones
 /// come first, because one command does it.
-pub(super) fn absent(election: Election<'_>, leader: &str) -> impl Iterator<Item = Reason> {
+pub(super) fn absent(
+    facts: &Facts<'_>,
+    election: Election<'_>,
+    leader: &str,
+) -> impl Iterator<Item = Reason> {
     let GroupRead {
         known,
         members,
@@ -214,6 +217,10 @@ pub(super) fn absent(election: Election<'_>, leader: &str) -> impl Iterator<Item
             }
             Some(why) => (format!("cannot lead: {why}"), format!("mend that on {host}")),
             None if members.iter().any(|member| member.value == *host) => ("cannot lead".to_owned(), "vip-elector status says why".to_owned()),
+            None if facts.own == Some(host) => ("is missing".to_owned(), "start vip-elector on this host, or see its log".to_owned()),
+            None if facts.server_on(host, &Reports::new()).is_some_and(|server| server.is_up == Some(true)) => {
+                ("is missing".to_owned(), format!("{host} is on, so start vip-elector there; if it is not to return: vip-elector retire {word}"))
+            }
             None => ("is missing".to_owned(), format!("switch on {host}, or start vip-elector there; if it is gone for good: vip-elector retire {word}")),
         };
         Ready.because(code::NO_STANDBY, format!("{host} {what}"), remedy)
@@ -299,7 +306,9 @@ fn judge_vouching(
         verdict.reasons.push(AtRisk.because(
             code::CLOSED_PORT,
             what,
-            format!("if that lasts, {OPEN_THE_PORT}"),
+            format!(
+                "{WAIT}; if it stays, vip-elector status on {leader} says whom it does not hear"
+            ),
         ));
     }
     // The only other host stays a voter even while it runs the raft leader, and that may come to it at any time.
@@ -314,7 +323,7 @@ fn judge_vouching(
         let what = format!(
             "if {only} is lost while it runs {store}'s raft leader, nobody vouches for {leader}, which drops the address and its connections"
         );
-        let remedy = absent(election, leader).last().map_or_else(
+        let remedy = absent(facts, election, leader).last().map_or_else(
             || {
                 "run vip-elector on a third machine, as a standby or with `witness: true`"
                     .to_owned()

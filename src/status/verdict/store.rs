@@ -3,7 +3,7 @@
 use vip_store::servers::{Server, StoreHealth};
 
 use super::facts::{Facts, Reports};
-use super::servers::{ServerFaults, switch_on};
+use super::servers::{Running, ServerFaults, switch_on};
 use super::value::State::{AtRisk, Down, Ready, Unknown};
 use super::value::{Verdict, code};
 use crate::status::Role;
@@ -101,14 +101,19 @@ pub(super) fn shows_only_lock(facts: &Facts<'_>, reports: &Reports<'_>) -> bool 
 /// Returns why the store is silent and what to do, if that is known of its servers.
 pub(super) fn cause_of_silence(facts: &Facts<'_>) -> Option<(String, String)> {
     let (store, faults) = (facts.store, faults(facts)?);
-    let (fault, mut remedy) = faults.explain(store, None)?;
+    // The entries of other hosts may be old.
+    let running = Running {
+        heard: Vec::new(),
+        ..facts.running(&Reports::new())
+    };
+    let (fault, mut remedy) = faults.explain(store, None, &running)?;
     let silent = faults.silent.len();
     // The store goes on without a minority, so the cause is another one.
     if 2 * (silent + faults.leaderless.len() + faults.slow.len()) < faults.voters {
         return None;
     }
     if silent == faults.voters.div_ceil(2) {
-        remedy = switch_on(store, &faults.silent.join(" or "));
+        remedy = running.revive(store, &faults.silent, " or ");
     }
     Some((
         format!("{} {fault}", store.title),
@@ -177,7 +182,11 @@ fn judge_quorum(
     let (title, all) = (facts.store.title, &health.servers.voters);
     let can_spare =
         |server: &Server, if_unseen| faults.leave_quorum(&health.servers, &[server], if_unseen);
-    let fault = faults.explain(facts.store, health.raft_leader.as_ref());
+    let fault = faults.explain(
+        facts.store,
+        health.raft_leader.as_ref(),
+        &facts.running(reports),
+    );
     let needed = Vec::from_iter(
         all.iter()
             .filter(|server| server.is_up != Some(false) && !can_spare(server, true)),

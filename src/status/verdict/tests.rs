@@ -348,6 +348,28 @@ fn a_site_whose_third_host_is_off_is_not_told_to_get_one() {
 }
 
 #[test]
+fn a_missing_host_whose_server_answers_is_not_to_be_switched_on() {
+    let verdict = after(|site| {
+        site.stop("c");
+        site.servers.voters[2].name = "c".to_owned();
+    });
+    let remedy = &verdict.reasons[0].remedy;
+    assert!(remedy.starts_with("c is on, so start"), "{remedy}");
+}
+
+#[test]
+fn ready_says_that_nobody_tries_a_health_port_at_the_address() {
+    for is_health_port in [false, true] {
+        let verdict = after(|site| {
+            let network = json!({"service-port": 80, "is-health-port": is_health_port});
+            site.says("b", "network", network);
+        });
+        let says_so = verdict.unchecked.concat().contains("only the virtual IP");
+        assert_eq!((verdict.state, says_so), (Ready, is_health_port));
+    }
+}
+
+#[test]
 fn a_host_that_runs_is_the_first_remedy_for_the_lack_of_a_standby() {
     let verdict = after(|site| {
         site.stop("b");

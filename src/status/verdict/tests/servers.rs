@@ -30,11 +30,11 @@ fn switch_c_off(health: &mut StoreHealth) {
 fn a_slow_server_does_not_count() {
     let slow = verdict(|health| health.slow = names("sc"));
     assert_only(&slow, AtRisk, code::STORE_QUORUM, Some("a"));
-    assert!(slow.reasons[0].remedy.contains("disk of sc,"));
+    assert!(slow.reasons[0].remedy.contains("busy on sc:"));
     let all = verdict(|health| {
         (health.slow, health.raft_leader) = (names("sa sb sc"), Some("sb".into()))
     });
-    assert!(all.reasons[0].remedy.contains("disk of sb,"));
+    assert!(all.reasons[0].remedy.contains("busy on sb:"));
 }
 
 #[test]
@@ -75,11 +75,33 @@ fn a_command_takes_from_its_daemon_what_one_look_cannot_show() {
 fn a_machine_that_is_off_comes_before_its_symptoms() {
     let mut site = Site::sound();
     site.keys.remove("voters");
+    site.stop("c");
     let reasons = site.verdict_on(&PRIVATE_ETCD, health(switch_c_off)).reasons;
     assert!(
         reasons[0].remedy.starts_with("switch on sc;") && !reasons[0].remedy.contains("etcdctl")
     );
     assert_eq!(reasons[1].code, code::CLOSED_PORT);
+}
+
+#[test]
+fn nobody_is_told_to_switch_on_this_machine_or_one_that_is_heard() {
+    let heard = verdict(switch_c_off).reasons.remove(0).remedy;
+    assert_eq!(heard, "sc is on, so run there: sudo vip-elector doctor");
+    let (_, own) = store::cause_of_silence(&Facts {
+        own: Some("sc"),
+        servers: Some(&Ok(health(|health| {
+            switch_c_off(health);
+            health.slow = names("sb");
+        }))),
+        store: &PRIVATE_ETCD,
+        ..Facts::of(None)
+    })
+    .unwrap();
+    assert!(own.starts_with("sc is this machine:"), "{own}");
+    assert!(
+        !own.contains("switch on") && !own.contains("doctor"),
+        "{own}"
+    );
 }
 
 #[test]
@@ -137,7 +159,7 @@ fn a_machine_can_be_spared_only_if_the_others_are_sound_and_stay() {
     };
     assert_eq!(without_b(Ok(health(|_| ())), false), Ok(vec!["a", "c"]));
     for (health, is_c_drained, words) in [
-        (Ok(health(switch_c_off)), false, "first switch on sc"),
+        (Ok(health(switch_c_off)), false, "sc is on, so"),
         (
             Ok(health(|health| health.deaf = names("sa sc"))),
             false,
