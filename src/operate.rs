@@ -48,11 +48,10 @@ use self::local::in_force::{self, GroupsInForce};
 pub use self::local::names::known_names;
 pub(crate) use self::local::report as ask_daemon;
 pub use self::local::report_in;
-pub(crate) use self::local::service::{
-    failed_starts, installed_files, look_at_machine, stopped_services,
-};
+pub(crate) use self::local::service::{failed_starts, installed_files, look_at_machine};
 pub use self::local::service::{how_to_check, why_none_runs};
 pub(crate) use self::local::settings::names_a_group;
+pub(crate) use self::local::settings::stopped_services;
 pub use self::local::settings::{Settings, SettingsError};
 pub(crate) use self::pick::listed;
 pub use self::reload::Reload;

@@ -3,8 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::settings::names_a_group;
-use crate::cli::{self, Cli, FOLLOWER_FILES};
+use crate::cli::{self, FOLLOWER_FILES};
 use crate::config::{Config, list_directory};
 use crate::operate::text::sentence;
 use crate::private_etcd::Look;
@@ -64,11 +63,9 @@ pub(crate) fn failed_starts() -> Vec<String> {
     units().iter().filter_map(failed_start).collect()
 }
 
-/// Returns a reason for each unit that starts at boot and does not run, if the command is about the whole host. No daemon
-/// speaks for its addresses.
-pub(crate) fn stopped_services(cli: &Cli) -> Vec<Reason> {
-    let is_named = names_a_group(cli) || cli.flags.daemon.is_some() || !cli.groups().is_empty();
-    if is_named || RuntimeDirectory::variable().is_some() {
+/// Returns a reason for each unit that starts at boot and does not run. No daemon speaks for its addresses.
+pub(super) fn stopped_units() -> Vec<Reason> {
+    if RuntimeDirectory::variable().is_some() {
         return Vec::new();
     }
     // A pattern finds only the units that systemd has in memory.

@@ -21,13 +21,14 @@ use thiserror::Error;
 use super::PATIENCE;
 use super::control::directories;
 use super::daemons::{RunningDaemon, running};
-use super::service::{installed_files, why_none_runs};
+use super::service::{installed_files, stopped_units, why_none_runs};
 use crate::cli::{self, Cli, Command};
 use crate::config::process_environment;
 use crate::operate::pick;
 use crate::operate::text::one_line;
 use crate::process::privileges::{self, FileRights};
 use crate::status::GroupReport;
+use crate::status::verdict::Reason;
 
 /// How many daemons are listed at most.
 const LISTED: usize = 20;
@@ -141,7 +142,7 @@ impl Settings {
     /// # Errors
     /// See [`of`](Self::of).
     pub fn of_each(typed: &[OsString], cli: &Cli) -> Result<Vec<Self>, SettingsError> {
-        if names_a_group(cli) || cli.flags.daemon.is_some() || !cli.groups().is_empty() {
+        if !is_about_host(cli) {
             return Ok(Vec::new());
         }
         let found = running(&directories()).seen;
@@ -248,6 +249,18 @@ pub(crate) fn names_a_group(cli: &Cli) -> bool {
         || cli.follows()
         || flags.trigger_key.is_some()
         || flags.daemon.is_none() && ["VIP_TRIGGER_KEY", "VIP_KEY"].into_iter().any(is_set)
+}
+
+fn is_about_host(cli: &Cli) -> bool {
+    !names_a_group(cli) && cli.flags.daemon.is_none() && cli.groups().is_empty()
+}
+
+/// Returns a reason for each enabled service that does not run, if the command is about the whole host.
+pub(crate) fn stopped_services(cli: &Cli) -> Vec<Reason> {
+    match is_about_host(cli) {
+        true => stopped_units(),
+        false => Vec::new(),
+    }
 }
 
 /// Returns the daemon that a command is about; `None` if none runs.
