@@ -1,4 +1,4 @@
-//! Applier: tries whether a TCP port can be reached, without its server noticing.
+//! Applier: checks whether a TCP port can be reached, without its server noticing.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 /// How long another machine gets to answer.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_millis(1200);
 
-/// How many connections are begun in that time, while none has an answer. TCP itself repeats a lost SYN only after a second.
+/// How many connections are attempted in that time, until one is answered. TCP itself repeats a lost SYN only after a second.
 const TRIES: u32 = 4;
 
 /// Begins a connection, and resets it in place of the handshake's last ACK. The server never sees it: MySQL would block a host

@@ -1,7 +1,7 @@
 //! Applier: tries the links from this machine's member of etcd to the other members.
 //!
-//! Raft sends nothing between two followers until their leader is lost, so no commit shows that their link is broken. What etcd
-//! counts about it changes with each series. This asks only the network and the kernel.
+//! Raft sends nothing between two followers until their leader is lost, so no commit shows that their link is broken. etcd's own
+//! counters differ between release series, so this module asks only the network and the kernel.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -22,7 +22,7 @@ pub(super) async fn try_all(health: &StoreHealth, own: &Server) -> Links {
     let Some(own_port) = peer_port(health, &own.name) else {
         return Links::new();
     };
-    // When a link has been mended, new connections work. But etcd keeps the old ones, and TCP tries those up to 2 minutes apart.
+    // After a link is repaired, new connections work. But etcd keeps its old connections, which TCP retries up to 2 minutes apart.
     let listed = spawn_blocking(move || retransmissions(own_port)).await;
     let mut stuck = listed.ok().and_then(Result::ok).unwrap_or_default();
     stuck.retain(|(_, count)| *count >= STUCK_AFTER);

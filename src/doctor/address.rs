@@ -167,7 +167,7 @@ fn judge_network(facts: &Facts, findings: &mut Findings) {
         findings.problem(
             "kernel",
             format!("{interface} answers ARP only for networks that it has an address in (arp_ignore=2)"),
-            format!("give {interface} one in that of {address}, or sysctl -w net.ipv4.conf.{interface}.arp_ignore=1"),
+            format!("give {interface} an address in the network of {address}, or sysctl -w net.ipv4.conf.{interface}.arp_ignore=1"),
         );
     }
 }
@@ -271,7 +271,7 @@ fn judge_copy(facts: &Facts, copy: &VipCopy, findings: &mut Findings) {
             format!(
                 "{address} is on {interface}, too, where somebody else has put it: it stays there when another host leads"
             ),
-            "as IPVS has it, that is right with arp_ignore=1 and arp_announce=2; else take it off there",
+            "for IPVS, that is right with arp_ignore=1 and arp_announce=2; else take it off there",
         ),
     }
 }

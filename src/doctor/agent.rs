@@ -27,7 +27,7 @@ pub fn judge(facts: &Facts, vips: &[IpAddr], findings: &mut Findings) {
     } else if let Some((file, _)) = unread {
         findings.unknown(
             "agent",
-            format!("{file} cannot be read: it may say the agent's address, or not"),
+            format!("{file} cannot be read: it may or may not set the agent's address"),
             format!("see that it does, or {remedy}"),
         );
     } else if let Some(vip) = vips.iter().find(|vip| is_private(vip)) {

@@ -14,7 +14,7 @@ pub(super) struct Section<'a> {
     pub(super) findings: Vec<&'a Finding>,
 }
 
-/// What findings have in common that differ only in the group and in numbers, such as its address.
+/// The key shared by findings that differ only in their group and in numbers, such as the address.
 type Kind = (Level, &'static str, String);
 
 impl Section<'_> {
@@ -41,8 +41,8 @@ pub(super) fn one_by_one<'a>(findings: &[&'a Finding]) -> Vec<Section<'a>> {
     arrange(findings, BTreeMap::new())
 }
 
-/// Returns what more than a few groups share once, as the first of them has it. If there is such a thing, the
-/// worst findings come first; else all stay in the order of their groups.
+/// Lists a finding that more than a few groups share only once, as worded for the first group. If any finding is shared, the
+/// worst findings come first; otherwise all stay in the order of their groups.
 pub(super) fn summarized<'a>(findings: &[&'a Finding]) -> Vec<Section<'a>> {
     let mut shared: BTreeMap<Kind, Vec<&'a str>> = BTreeMap::new();
     for finding in findings {

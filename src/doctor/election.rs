@@ -66,7 +66,7 @@ pub enum Vouching {
 }
 
 impl Facts {
-    /// Returns who leads. Without a view, only the lock and the daemon tell.
+    /// Returns who leads. Without a view, the lock and the daemon are the only sources.
     pub(super) fn leader(&self) -> Option<String> {
         if let Some(view) = &self.view {
             return view.leader.clone();
@@ -257,7 +257,7 @@ fn judge_vouching(facts: &Facts, candidates: &[Candidate], findings: &mut Findin
     let hosts = candidates.iter().chain(&facts.members);
     let mut others = hosts.filter(|host| host.value != facts.value);
     if let Some(other) = others.clone().find(|host| !host.vouches) {
-        // A host that only lacks its port keeps no other one from vouching.
+        // A host that only lacks its port does not stop the others from vouching.
         let cost = match facts.lock_state().and_then(LockState::list) {
             Some(_) => "the leader has one voter less",
             None => cost,

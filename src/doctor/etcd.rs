@@ -21,7 +21,7 @@ pub(super) struct Facts {
     pub(super) endpoints: Vec<Asked>,
     /// How many members have a vote.
     pub(super) members: Option<usize>,
-    /// The name with which the rights were tried.
+    /// The user whose rights were tested.
     pub(super) user: Option<String>,
     pub(super) rights: Vec<(Need, Result<(), Failure>)>,
     /// The trigger keys that another program holds.
@@ -184,7 +184,7 @@ const fn cure_for_stalls(Version { series, patch }: Version) -> Option<&'static 
 }
 
 fn judge_rights(Facts { user, rights, .. }: &Facts, findings: &mut Findings) {
-    // The shell that has made the role often still has root's name in it.
+    // The shell in which the role was created often still has `ETCDCTL_USER` set to root.
     if user.as_deref() == Some("root") {
         findings.warning(
             "user",

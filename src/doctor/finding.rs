@@ -58,7 +58,7 @@ impl Level {
 }
 
 impl Finding {
-    /// How the finding of a ready group begins. The struct is released, and has no field for that.
+    /// The prefix that marks the finding of a ready group. The struct is part of the released API, and has no field for this.
     const READY: &str = "ready: ";
 
     /// Returns whether [`Findings::ready`] has made it.

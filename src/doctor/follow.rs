@@ -24,9 +24,9 @@ pub(super) struct Facts {
 }
 
 pub(super) enum AddressFacts {
-    /// Another program has added it, and the follower would take it over.
+    /// Another program has added the address, and the follower would take it over.
     TakenOver(Vip),
-    /// It would not, for this reason.
+    /// The follower would not take the address over, for this reason.
     Guarded(String),
     Usual(Result<Box<address::Facts>, String>),
 }

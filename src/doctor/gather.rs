@@ -33,8 +33,8 @@ use crate::status::GroupReport;
 /// to lead has no voters yet, and a host that was lost is still listed.
 const SETTLED: Duration = Duration::from_secs(5);
 
-/// How many groups are looked at at the same time. Whether somebody has an address that nobody leads takes
-/// more than a second to find out, and a place in the kernel's neighbour table.
+/// How many groups are examined at once. Checking whether a machine has the address of a leaderless group takes
+/// more than a second, and an entry in the kernel's neighbour table.
 const GROUPS_AT_ONCE: usize = 64;
 
 /// How many of them ask the store at the same time.
@@ -51,7 +51,7 @@ pub(super) struct Facts {
     pub(super) host: doctor::host::Facts,
     /// The facts about each group, with those about its virtual IPs if this host manages them.
     pub(super) groups: Vec<(doctor::election::Facts, Vec<Address>)>,
-    /// Whose the trigger key of each group is.
+    /// Who owns the trigger key of each group.
     pub(super) owners: Vec<doctor::owner::Facts>,
 }
 

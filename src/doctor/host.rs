@@ -98,7 +98,7 @@ pub fn judge(facts: &Facts, findings: &mut Findings) {
     judge_clock(facts, findings);
 }
 
-/// Adds those that concern a follower, apart from its rivals and its port.
+/// Adds the findings that concern a follower, apart from its rivals and its port.
 pub(super) fn judge_follower(facts: &Facts, findings: &mut Findings) {
     judge_daemons(facts, findings);
     if facts.manage_vip {
@@ -289,7 +289,7 @@ fn judge_heartbeats(facts: &Facts, findings: &mut Findings) {
         Some(false) if runs => findings.warning(
             "heartbeats",
             format!("the daemon does not listen on UDP {listen}"),
-            "look at its log for what it could not have, and restart it",
+            "look at its log for the reason, and restart it",
         ),
         Some(false) => findings.ok("heartbeats", format!("UDP {listen} is free")),
     }
@@ -313,7 +313,7 @@ fn judge_takeover(facts: &Facts, cost: &str, findings: &mut Findings) {
                 false => "for a faster takeover, run Linux 4.18 or later that was built with this; all else works without",
             },
         ),
-        // What is said of the privileges comes first.
+        // The missing capabilities have their own finding, and must be fixed first.
         Some(Takeover::Forbidden) if lacks_capabilities => findings.unknown(
             "takeover",
             "whether the kernel can mute an address is not known without CAP_NET_ADMIN and CAP_NET_RAW",

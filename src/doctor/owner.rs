@@ -6,7 +6,7 @@ use vip_store::admin::Ownership;
 use super::report::Findings;
 use crate::wording;
 
-/// Whose a trigger key is, or why the store has not said that.
+/// Who owns a trigger key, or why the store did not say.
 pub(super) type Facts = Result<Ownership, Failure>;
 
 /// Adds the findings that follow from the facts.

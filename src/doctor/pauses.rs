@@ -1,4 +1,4 @@
-//! Pure: judges whether the lock-delay bears the pauses that this host's daemon has had, and finds the value that would.
+//! Pure: judges whether the lock-delay is long enough for the pauses that this host's daemon has had, and finds a value that is.
 
 use std::time::Duration;
 

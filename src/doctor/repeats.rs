@@ -1,4 +1,4 @@
-//! Pure: says the error of an endpoint once, though every request to the store has failed with it.
+//! Pure: reports an endpoint's error only once, even if every request to the store has failed with it.
 
 use super::finding::{Finding, Level};
 

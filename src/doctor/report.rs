@@ -35,7 +35,7 @@ impl Report {
     }
 
     /// Returns the findings that need attention, each with its remedy, and one line that counts the
-    /// others. What many groups share stands once.
+    /// others. A finding that many groups share appears once.
     pub fn text(&self, style: Style) -> String {
         let well = self.count(Level::Ok);
         let Self {

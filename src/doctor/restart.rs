@@ -6,12 +6,12 @@ use vip_store::internal::has_unfit_ca;
 use super::finding::{Finding, Level};
 use crate::cli::later::Restart;
 
-/// The findings about the way to the key. A failing health check must not hold a renewal up.
+/// The findings about access to the key. A failing health check must not block a renewal.
 const ACCESS: [&str; 7] = ["consul", "etcd", "token", "acl", "user", "lock", "leader"];
 
 /// Keeps only the findings that stand in the way, and returns whether the unit may be restarted.
 pub(crate) fn judge(restart: Restart, findings: &mut Vec<Finding>) -> bool {
-    // The verdict has the trouble of the running process, which the restart is to end.
+    // The verdict describes the running process, whose trouble the restart is meant to fix.
     findings.retain(|finding| finding.about != "verdict");
     // Only the store can tell half a password from a whole one.
     let is_key_read = findings.iter().any(|finding| {
@@ -23,7 +23,7 @@ pub(crate) fn judge(restart: Restart, findings: &mut Vec<Finding>) -> bool {
             finding.level == Level::Problem && ACCESS.contains(&finding.about)
                 || finding.level >= Level::Warning && Cause::Tls.is_in(&finding.what)
         }
-        // A new version may refuse a CA that the old one takes. A server that does not answer holds no upgrade up.
+        // A new version may refuse a CA that the old one accepts. A server that does not answer does not block an upgrade.
         Restart::Upgrade => has_unfit_ca(&finding.what),
     };
     if findings.iter().any(is_obstacle) {

@@ -8,13 +8,13 @@ use crate::private_etcd::{ETCD, KEY};
 
 /// What is known about the service that uses this configuration.
 pub(super) struct Facts {
-    /// Its unit, if it has one, and whether that starts at a boot; or why systemd has not said that.
+    /// The service's unit, if any, and whether it starts at boot; or why systemd did not say.
     pub(super) unit: Result<Option<(String, bool)>, String>,
     /// The files that it cannot read, each with its option; `None` if this user cannot try that.
     pub(super) closed_files: Option<Vec<(&'static str, String, Obstacle)>>,
 }
 
-/// What keeps a service from a file.
+/// Why a service cannot read a file.
 pub(super) enum Obstacle {
     Permissions,
     Sandbox,

@@ -16,7 +16,7 @@ pub(super) fn longest_answer(terms: &LeaseTerms) -> Duration {
     terms.longest_answer().max(longest_fenced_answer(terms) / 2)
 }
 
-/// Adds the finding about a store whose proof `took` so long. As for an endpoint, half of the allowed time is worth a warning.
+/// Adds the finding about how long the store's proof `took`. As for an endpoint, half of the allowed time is worth a warning.
 pub(super) fn judge(
     store: &'static str,
     took: Duration,

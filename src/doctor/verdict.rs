@@ -26,7 +26,7 @@ pub(super) fn judge(verdict: &Verdict, is_new: bool, findings: &mut Findings) {
 }
 
 pub(crate) fn add(reason: &Reason, findings: &mut Findings) {
-    // These do not wait for a loss: something fails already.
+    // These codes mean that something is failing already, before any machine is lost.
     const FAILS: [&str; 7] = [
         code::CUT_OFF,
         code::NO_ADDRESS,
@@ -60,7 +60,7 @@ fn remedy(reason: &Reason) -> String {
     }
 }
 
-/// Returns the subject under which released versions have reported the same.
+/// Returns the subject under which released versions reported this reason.
 fn subject(reason: &Reason) -> &'static str {
     match reason.code.as_str() {
         code::CUT_OFF | code::NO_ADDRESS | code::TWO_HOLDERS => "address",

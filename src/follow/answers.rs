@@ -20,7 +20,7 @@ pub(crate) struct Answers {
     group: String,
     /// Who should have the address, unless that is this host or nobody. Empty if Patroni does not say who.
     holder: Option<String>,
-    /// Counts the holders, so that one which comes back is not judged by its last time.
+    /// Counts the changes of holder, so that a returning holder is not judged by its previous term.
     term: u64,
     answers: Option<bool>,
 }
@@ -40,7 +40,7 @@ impl Answers {
         }
     }
 
-    /// Has the address asked while this state says that it is elsewhere, and returns whether it answers.
+    /// Keeps probing the address while `state` says that it is elsewhere, and returns whether it answers.
     pub(super) fn check(&mut self, state: &Following) -> Option<bool> {
         let name = state.status.holder.as_ref().map_or("", |it| &it.value);
         let holder = state.replaced.then_some(name);

@@ -21,7 +21,7 @@ pub(crate) const NOT_IN_V3: &str = "check trigger-key and dcs-endpoints; if Patr
 pub(crate) struct Cluster {
     /// The members, this host included. While they cannot be read, they stay as they were.
     pub(crate) members: BTreeMap<String, Member>,
-    /// The others that were members once, the latest first. A follower outlives its Patroni, and that may come back unseen.
+    /// The former members, the latest first. A follower outlives its Patroni, which may come back unnoticed.
     pub(crate) former: Vec<(String, Member)>,
     pub(crate) times: Times,
     /// When the newest list was asked for; `None` if there has been none.
@@ -32,7 +32,7 @@ pub(crate) struct Cluster {
     pub(crate) unlisted: Option<String>,
     /// This host's name in Patroni.
     pub(crate) name: Option<String>,
-    /// Where the API of this host's Patroni begins, and what it has last said.
+    /// The base URL of this host's Patroni API, and its last answer.
     pub(crate) own_api: Option<Url>,
     pub(crate) own: Option<Result<Status, String>>,
     /// The leader according to `/cluster`. That is no proof.
@@ -43,7 +43,7 @@ pub(crate) struct Cluster {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Member {
     pub(crate) api: Option<Url>,
-    /// The addresses of the host of its API, and of its PostgreSQL.
+    /// The addresses of the member's API host, and of its PostgreSQL.
     pub(crate) addresses: Vec<IpAddr>,
     pub(crate) database: Vec<IpAddr>,
 }

@@ -273,7 +273,7 @@ impl Driver {
         {
             self.requests
                 .push(look.map(|_| (Event::DeadlineReached, None)).boxed());
-            // Two that do not hear each other may have taken the address at the same instant. The later name gives way.
+            // Two followers that do not hear each other may have taken the address at once. The one whose name sorts later gives way.
             if matches!(self.machine.position(now), Position::Holding { .. }) {
                 let asking = Arc::clone(network)
                     .is_taken(None)
@@ -301,7 +301,7 @@ impl Driver {
                         self.replicas.passed_over(sent, &cluster, peers, network)
                     })
                     .unwrap_or_default();
-                // Unlike the primary, another replica will do as well.
+                // An unfit replica declines, because another replica can serve instead. The primary has no substitute.
                 let declines = source.settings().is_for_replicas && !self.reporter.is_fit();
                 async move {
                     let read = match declines {

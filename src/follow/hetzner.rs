@@ -17,7 +17,7 @@ use crate::status::snapshot::{About, Snapshot};
 
 const HOOK: &str = include_str!("hetzner.sh");
 
-/// The hook's exit status if another server has the address, and if it cannot keep itself from repeating a refused login.
+/// The hook's exit statuses: another server has the address; the hook cannot record a refused login, and so might repeat it.
 const ELSEWHERE: i32 = 10;
 const NOT_NOTED: i32 = 11;
 
@@ -28,7 +28,7 @@ const MOVE_TIMEOUT: Duration = Duration::from_secs(180);
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 const LONGEST_PAUSE: Duration = Duration::from_secs(120);
 
-/// The longest pause while a move of the last leader may be under way. Until its end, Hetzner shows the route before it.
+/// The longest pause while the last leader's move may be under way. Hetzner shows the old route until a move ends.
 const EARLY_PAUSE: Duration = Duration::from_secs(20);
 
 /// How often the route is checked after that.

@@ -60,7 +60,7 @@ impl Memory {
             failover: record.failover,
         };
         (cluster.name, cluster.settings.pause) = (Some(record.name), record.is_paused);
-        // Too old for an address for replicas.
+        // Mark the list as old, so that it cannot justify taking an address for replicas.
         cluster.listed_at = Some(Timestamp::ZERO);
         record.was_holder
     }
@@ -71,7 +71,7 @@ impl Memory {
         let (Some(name), Some(_), None) = (&cluster.name, cluster.listed_at, &self.writing) else {
             return;
         };
-        // The next process would wait for each of them.
+        // Keep only the former members that may still have a lease, because the next process waits for each one.
         let former = cluster
             .former
             .iter()

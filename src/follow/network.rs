@@ -46,7 +46,7 @@ impl Network {
         found.is_some()
     }
 
-    /// Returns whether that question would reach this member.
+    /// Returns whether the probe of `is_taken` would reach this member.
     pub(super) async fn reaches(&self, member: &Member) -> bool {
         let hosts = BTreeSet::from_iter(member.addresses.iter().chain(&member.database));
         for vip in &self.vips {
@@ -69,7 +69,7 @@ impl Network {
     pub(super) fn is_muted(&self) -> bool {
         self.vips.iter().any(|vip| match &self.kernel.fence {
             Some(fence) => fence.mutes(vip.address),
-            // The last process may have had one.
+            // The last process may have had a fence.
             None => leftovers::is_mute(vip.address),
         })
     }

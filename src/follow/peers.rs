@@ -22,7 +22,7 @@ use crate::clients::Clients;
 use crate::peers::socket::{Listeners, PeerSocket};
 use crate::peers::wire::{Key, list, uuid};
 
-/// The time between two hellos, and after which a follower that has sent none counts as silent.
+/// The time between two hellos, and how long a follower may go without sending one before it counts as silent.
 pub(super) const HELLO_INTERVAL: Duration = Duration::from_secs(1);
 const SILENCE: Duration = Duration::from_secs(4);
 

@@ -1,7 +1,7 @@
 //! Driver: decides when an address for replicas is not left to a member with an earlier name.
 //!
-//! That is so if its follower declines. If its follower is silent, only the ping keeps the two hosts apart. So a member is
-//! passed over then only if a ping would find it, or if it has vanished as a whole.
+//! A member is passed over if its follower declines. If its follower is silent, only the ping keeps the two hosts apart, so it is
+//! passed over only if a ping would find it, or if it has vanished altogether.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -39,7 +39,7 @@ impl Replicas {
             .collect()
     }
 
-    /// Returns a look at the earlier members whose followers are silent, if there are any.
+    /// Returns a future that checks the earlier members whose followers are silent, if there are any.
     pub(super) fn look(
         &self,
         now: Timestamp,

@@ -23,19 +23,19 @@ use crate::status::hosts::Part;
 use crate::status::snapshot::{About, Following};
 use crate::wording;
 
-/// How long after the start the others have had time to answer, and Patroni to start.
+/// How long after startup the other followers get to answer, and Patroni gets to start.
 const SETTLING: Duration = Duration::from_secs(5);
 
 pub(super) struct Reporter {
     group: String,
-    /// This host's name until Patroni has said it.
+    /// The name to use for this host until Patroni reports one.
     name: String,
     pub(super) address: Option<VipReport>,
     pub(super) health: Health,
     pub(super) is_stopping: bool,
     /// The machine that answers for the address while this host waits.
     pub(super) occupant: Option<Occupant>,
-    /// When the newest read that has ended was sent, and why it has failed.
+    /// When the newest finished read was sent, and its error if it failed.
     read: Option<(Timestamp, Option<Failure>)>,
     started_at: Option<Timestamp>,
     logged: Logged,
@@ -262,7 +262,7 @@ impl Reporter {
             }
             (false, false)
                 if logged.why != *reason
-                    // That is logged once where it is found out. Its words may change at each try.
+                    // A failing check is logged once, where it is detected. Its message may change with each try.
                     && *cause != Cause::Unhealthy
                     && status.trouble.is_none()
                     && status.phase == Phase::Standby =>
@@ -272,7 +272,7 @@ impl Reporter {
             (_, _) => {}
         }
         logged.why.clone_from(reason);
-        // That Patroni has answered before the store is worth no warning.
+        // Do not warn just because Patroni answered before the store did.
         let on_word = status.backing.is_some() && matches!(self.read, Some((_, Some(_))));
         if !std::mem::replace(&mut logged.on_word, on_word) && on_word {
             warn!(

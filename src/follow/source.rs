@@ -106,7 +106,7 @@ impl Source {
         self.read_without(cluster, &[]).await
     }
 
-    /// Does the same. An address for replicas is not left to these members, whose followers would not take it.
+    /// Reads who leads. An address for replicas skips the `unable` members, whose followers would not take it.
     pub(super) async fn read_without(
         &self,
         cluster: &Cluster,
@@ -130,7 +130,7 @@ impl Source {
                 Ok(Seen::Other(Some(documents::name(&key.value))))
             }
             (Some(key), None) => {
-                // Where this host's Patroni answers, its 503 keeps a host with a copied file from the address.
+                // If this host's Patroni answers, its 503 already stops a host with a copied file from taking the address.
                 let member = cluster
                     .members
                     .get(&self.value)
@@ -217,7 +217,7 @@ impl Source {
         if !matches(own) {
             return Ok(Seen::Other(None));
         }
-        // A replica that is cut off says that it is one. Only a list from the store shows that the others still count on it.
+        // A cut-off replica still calls itself a replica. Only a list from the store shows that the others still count on it.
         let is_recent = |at| clock::now().since(at) < self.follow.terms.lock_delay / 2;
         if !cluster.has_us() || !cluster.listed_at.is_some_and(is_recent) {
             return Err(unavailable("Patroni has not listed this host as a member lately; see that it reaches its store".to_owned()));

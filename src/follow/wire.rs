@@ -65,14 +65,14 @@ pub(super) struct Codec {
     key: hmac::Key,
 }
 
-/// Returns what stands for a set of addresses. A lease is handed over for all of them or for none.
+/// Returns the ID of a set of addresses. A lease is handed over for all of them or for none.
 pub(crate) fn id_of(mut addresses: Vec<IpAddr>) -> GroupId {
     addresses.sort_unstable();
     let texts: Vec<_> = addresses.iter().map(IpAddr::to_string).collect();
     group_id(&texts.join(" "))
 }
 
-/// Returns the number for the hellos of a follower that sends heartbeats. It ends in 32 ones; earlier versions draw all of it.
+/// Returns the number for the hellos of a follower that sends heartbeats. Its low 32 bits are set; in earlier versions, all are random.
 pub(super) fn hello_of(random: u128) -> u128 {
     random | u128::from(u32::MAX)
 }
@@ -173,7 +173,7 @@ impl Codec {
         Some((*kind, body))
     }
 
-    /// Returns what the lists of clients are signed with that answer a hello with this number.
+    /// Returns the secret that signs the client lists sent in answer to the hello with this `number`.
     pub(super) fn secret_for(&self, number: u128) -> Secret {
         let tag = hmac::sign(&self.key, &number.to_be_bytes());
         Secret(tag.as_ref().try_into().unwrap_or_default())

@@ -96,7 +96,7 @@ impl<S: Admin> Operator<'_, S> {
             wide,
         } = wanted;
         let (mut shown, mut led) = (String::new(), false);
-        // One for the whole loop: Ctrl-C also counts while Consul does not answer.
+        // One listener for the whole loop, so that Ctrl-C also works while Consul does not answer.
         let interrupted = interrupted();
         tokio::pin!(interrupted);
         loop {
@@ -166,7 +166,7 @@ impl<S: Admin> Operator<'_, S> {
                     Some(_) | None => Ok(led),
                 };
             }
-            // Without a terminal, a report follows only where more has changed than an age.
+            // Without a terminal, print a new report only if something other than an age has changed.
             let known = match *json || self.place.terminal {
                 true => text.clone(),
                 false => shown_on(self.place.style.into()),

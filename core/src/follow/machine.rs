@@ -53,7 +53,7 @@ pub struct Machine {
     peers: Peers,
     /// When this host's Patroni was last asked, and its answer.
     own_patroni: (Timestamp, Option<Answer>),
-    /// When the last request was sent that this host's Patroni answered with its failsafe mode active.
+    /// The send time of the last request that this host's Patroni answered with its failsafe mode active.
     failsafe_at: Option<Timestamp>,
     /// The newest answered read, and when it was sent.
     seen: Option<(Timestamp, Seen)>,

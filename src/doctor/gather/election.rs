@@ -78,7 +78,7 @@ impl<S: Admin> Reader<'_, S> {
         }
     }
 
-    /// Finds out whose a trigger key is.
+    /// Finds out who owns a trigger key.
     pub(super) async fn owner(&self, group: &Facts) -> owner::Facts {
         let store = &self.inspector.client;
         match group.lock_state() {

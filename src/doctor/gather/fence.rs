@@ -10,7 +10,7 @@ pub(in crate::doctor) async fn look(config: &Config) -> Facts {
         && config.kernel_lease == KernelLease::Auto
         && !config.address_options.is_witness;
     Facts {
-        // Who may not look is told so with the finding about the takeover.
+        // If this user may not read the fence, the finding about the takeover says so.
         leftovers: leftovers::find().await.unwrap_or_default(),
         disturbs_ntpd: renews
             && processes()

@@ -54,7 +54,7 @@ pub(in crate::doctor) fn look(
         .or_else(|| daemon.and_then(user_of))
         .filter(|(user, _)| own.is_root() && *user != own.as_raw());
     let said = daemon.and_then(|_| said(config));
-    // Only root may ask any daemon.
+    // Only root is sure to have permission to ask the daemon.
     let is_silent = said.is_none() && daemon.is_some() && own.is_root() && !answers(config);
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let has_command = config
@@ -65,7 +65,7 @@ pub(in crate::doctor) fn look(
         // Where that is refused, the command runs outside, and is still compared with the daemon's own result.
         let _ = privileges::enter_mounts_of(pid);
     }
-    // Not by the option: a daemon that has been taken over could forge that.
+    // Check the process rather than the option, which a compromised daemon could forge.
     let keeps = daemons.is_none() && daemon.is_some_and(privileges::is_unrestricted);
     if !keeps {
         privileges::forbid_new().map_err(io::Error::other)?;

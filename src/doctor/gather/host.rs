@@ -287,7 +287,7 @@ fn holder(lock: &Path, locked: &[(FileId, u32)]) -> io::Result<Option<u32>> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         file => file?,
     };
-    // On Btrfs, the table has another device than stat(2).
+    // On Btrfs, `/proc/locks` and stat(2) report different devices.
     let has_open = |pid: u32| {
         let open = fs::read_dir(format!("/proc/{pid}/fd"))
             .into_iter()

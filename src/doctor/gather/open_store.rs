@@ -1,4 +1,4 @@
-//! Applier: finds out where the store would take a write without credentials, by one that it can never carry out.
+//! Applier: finds out where the store accepts writes without credentials, by sending a write that can never take effect.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -65,7 +65,7 @@ async fn ways_from_the_network(endpoint: &Endpoint) -> Option<Vec<(SocketAddr, U
     let listeners = listeners.filter(|it| it.port() == address.port() && is_outer(it));
     let ways = listeners.filter_map(|listener| {
         let mut url = url.clone();
-        // Another socket may ask for a certificate where that on loopback does not.
+        // Another socket may ask for a certificate even if the loopback socket does not.
         if !listener.ip().is_unspecified() {
             url.set_ip_host(listener.ip()).ok()?;
         }

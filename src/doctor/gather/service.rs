@@ -26,7 +26,7 @@ pub(in crate::doctor) fn look(config: &Config, host: &host::Facts) -> Facts {
     let rights = match daemon {
         Some(pid) => FileRights::of(pid).ok(),
         None => {
-            // For a running daemon, these are among the facts about the host.
+            // For a running daemon, the facts about the host already cover the configuration files.
             files.extend(config.groups.iter().map(|it| ("config", it.file.clone())));
             known.and_then(Unit::rights)
         }

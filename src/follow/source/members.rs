@@ -18,12 +18,12 @@ use super::{Source, is_own};
 use crate::config::LOCAL_API;
 use crate::follow::cluster::{Cluster, Member};
 
-/// The time between two looks: at least, in the store, and at `/cluster`, which makes Patroni ask the store.
+/// The pauses between two lookups: the minimum, the pause for the store, and the pause for `/cluster`, which makes Patroni ask the store.
 const LEAST_PAUSE: Duration = Duration::from_millis(500);
 const STORE_PAUSE: Duration = Duration::from_secs(5);
 const CLUSTER_PAUSE: Duration = Duration::from_secs(30);
 
-/// How long a daemon waits for `/cluster`. To give up earlier and ask again would take another of Patroni's threads.
+/// How long a daemon waits for `/cluster`. Giving up earlier and asking again would tie up another of Patroni's threads.
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How many members are known at most.
@@ -113,7 +113,7 @@ impl Source {
         pause
     }
 
-    /// Returns `false` if the store does not allow it.
+    /// Lists the members from the store. Returns `false` if the store denies access.
     async fn list_in_store(&self, store: &AnyAdmin, prefix: &str, cluster: &mut Cluster) -> bool {
         let [members, failsafe, config] =
             ["members/", "failsafe", "config"].map(|it| format!("{prefix}/{it}"));
@@ -141,7 +141,7 @@ impl Source {
         if let Some(times) = documents::times(&config) {
             (cluster.settings, cluster.times) = (Settings::parse(&config), times);
         }
-        // Patroni leaves that key as it is when the mode is turned off.
+        // Patroni leaves the `failsafe` key in place when failsafe mode is turned off.
         let mut all = match cluster.settings.failsafe_mode {
             true => documents::failsafe(&failsafe),
             false => Members::new(),

@@ -20,9 +20,9 @@ pub struct GroupData {
     pub lock: LockState,
     /// The keys below the trigger key.
     pub below: GroupRead,
-    /// Since when each candidate has been one, as its entry says, by trigger value.
+    /// When each host became a candidate, according to its entry, by trigger value.
     pub since: BTreeMap<String, String>,
-    /// Since when the leader leads that has written the list of voters.
+    /// When the leader that wrote the list of voters began to lead.
     pub led_since: Option<String>,
     /// The newest move on record.
     pub last_move: Option<Move>,
@@ -73,7 +73,7 @@ pub(crate) struct HostData {
 }
 
 impl HostData {
-    /// Returns whether nothing shows that its daemon runs. A member's entry may outlive that.
+    /// Returns whether there is no sign that the host's daemon runs. A member's entry may outlive its daemon.
     pub(crate) fn is_off(&self) -> bool {
         self.sessions.is_empty() && !self.alive.unwrap_or(self.is_member)
     }
@@ -120,7 +120,7 @@ pub(crate) fn parts(group: &str, seen: &GroupData) -> BTreeMap<String, HostData>
         .known_services()
         .filter_map(|service| Some((service.host_of(group)?, service)))
         .collect();
-    // What a process has registered last is what it says now.
+    // A process's newest registration overrides its earlier ones.
     services.sort_by_key(|((_, number), _)| *number);
     for ((value, _), service) in services {
         let part = parts.entry(value.to_owned()).or_default();

@@ -28,7 +28,7 @@ use crate::status::verdict::servers::ServerFaults;
 /// The timeout of each request.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Of how many nodes the checks are read at once.
+/// How many nodes have their checks read at once.
 const NODES_AT_ONCE: usize = 8;
 
 /// How many groups are examined at once.
@@ -82,7 +82,8 @@ impl<S: Admin> Inspector<S> {
         Ok(views(groups, self.see_all(groups).await?, None))
     }
 
-    /// Does the same, and also asks the store's servers, without which no group is ready. One that is off takes its time.
+    /// Returns the state of several groups, and also asks the store's servers: no group counts as ready without that check.
+    /// A server that is off delays the result.
     pub(crate) async fn judge_all(
         &self,
         groups: &[Arc<Group>],
@@ -92,7 +93,7 @@ impl<S: Admin> Inspector<S> {
         let has_waited = servers
             .as_ref()
             .is_ok_and(|health| !ServerFaults::of(health, None).all_commit());
-        // A few lost packets make a new connection miss the first look.
+        // Ask again: a few lost packets can make a new connection time out.
         if servers
             .as_ref()
             .is_ok_and(|health| is_news(health, &seen.0))
@@ -105,7 +106,7 @@ impl<S: Admin> Inspector<S> {
         if !has_waited || first.0.iter().all(|view| view.verdict.state != State::Down) {
             return Ok(first);
         }
-        // The wait for the server of a lost leader is long enough for a takeover.
+        // A takeover may have finished while we waited for the lost leader's server, so read the groups again.
         Ok(
             match tokio::time::timeout(checks::TIMEOUT / 3, self.see_all(groups)).await {
                 Ok(Ok(seen)) => views(groups, seen, Some(&servers)),
@@ -195,7 +196,7 @@ impl<S: Admin> Inspector<S> {
     }
 
     /// Returns each group, and all sessions. Each group has requests of its own, so that a refusal shows
-    /// which right is missing, and hides no other group. Whose the keys are is left to the caller.
+    /// which right is missing, and hides no other group. The caller checks who owns the keys.
     pub(crate) async fn examine(
         &self,
         groups: &[Arc<Group>],

@@ -29,7 +29,7 @@ pub fn survey(group: &str, own: &str, check_id: Option<&str>, seen: GroupData) -
     judged(group, own, check_id, seen, None, (Duration::ZERO, 0))
 }
 
-/// Does the same with what else the verdict needs: the store's servers, the TTL of the sessions, and the time.
+/// Combines the data about a group with what else the verdict needs: the store's servers, the TTL of the sessions, and the time.
 pub(crate) fn judged(
     group: &str,
     own: &str,
@@ -62,7 +62,7 @@ pub(crate) fn judged(
     }));
     let asker = Asker::Command(&seen.below, &hosts);
     let leader = who_leads(asker, Some(&state), seen.daemon.as_ref());
-    // A name that only the key has may be any text.
+    // A name that appears only in the key may contain arbitrary text.
     let leader = leader.map(|name| match parts.contains_key(name) {
         true => name.to_owned(),
         false => one_line(name),

@@ -58,7 +58,7 @@ pub struct GroupView {
     pub members: Vec<String>,
     /// Sentences about why nobody leads, why this host does not lead, and what is unusual.
     pub remarks: Vec<String>,
-    /// Those of the remarks that tell of something wrong.
+    /// The remarks that report a problem.
     #[serde(skip)]
     pub faults: Vec<String>,
     /// What could not be read, and why.
@@ -149,7 +149,7 @@ impl HostRole {
 }
 
 impl HostView {
-    /// Returns whether the host's check fails, and only prefers.
+    /// Returns whether the host fails a check that only lowers its priority.
     pub(crate) fn is_failing(&self) -> bool {
         self.priority.is_some_and(is_demoted)
     }
@@ -182,7 +182,7 @@ impl GroupView {
     }
 }
 
-/// Returns the names of the groups of which something is true.
+/// Returns the names of the groups that match a predicate.
 pub(crate) fn groups_where(views: &[GroupView], is_so: impl Fn(&&GroupView) -> bool) -> Vec<&str> {
     views
         .iter()

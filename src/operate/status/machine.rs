@@ -1,4 +1,4 @@
-//! Applier: what `status` knows only on a machine of the private etcd: its troubles, and how the last one can serve.
+//! Applier: what `status` knows only on a machine of the private etcd: its troubles, and how the last machine left can serve alone.
 
 use std::fs;
 use std::net::IpAddr;
@@ -65,8 +65,8 @@ pub(super) async fn amend(view: &mut GroupView, config: &Config, troubles: &[Tro
     }
 }
 
-/// Returns how this host can serve a group alone, or the way back if it does; `None` if it must not. `config` has the addresses
-/// and routes.
+/// Returns the commands to serve a group from this host alone, or to stop doing so; `None` if this host must not serve.
+/// `config` has the addresses and routes.
 pub(super) async fn way_to_serve(view: &mut GroupView, config: &Config) -> Option<String> {
     let group = config
         .groups
@@ -77,7 +77,7 @@ pub(super) async fn way_to_serve(view: &mut GroupView, config: &Config) -> Optio
     if !(serves || may_be_last(view, config) && is_unanswered(&group.vips).await) {
         return None;
     }
-    // The condition says it.
+    // `CONDITION`, printed with the commands, already covers a host that is cut off.
     view.verdict
         .reasons
         .retain(|reason| reason.code != code::CUT_OFF);
@@ -144,7 +144,7 @@ async fn hand_made(view: &GroupView) -> Vec<IpAddr> {
         .unwrap_or_default()
 }
 
-/// Returns whether a program runs that rightly has the address until we replace it.
+/// Returns whether keepalived or vip-manager is running. Either may rightly hold the address until vip-elector replaces it.
 fn runs_predecessor() -> bool {
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
     let mut names =

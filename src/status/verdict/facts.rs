@@ -72,14 +72,14 @@ pub(crate) struct Patroni {
 pub struct HostReport {
     /// The key outlives the daemon, and counts only while this session holds the host's entry or the lock.
     pub(crate) session: String,
-    /// When it was written, in seconds since 1970. A daemon that is locked out of the store may keep its session, and can show
-    /// that only by no longer writing.
+    /// When the report was written, in seconds since 1970. A daemon that is locked out of the store may keep its session, so an old
+    /// report is the only sign of the lockout.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) at: Option<u64>,
     pub(crate) leads: bool,
     /// The server of the store that runs on this host.
     pub(crate) server: Option<String>,
-    /// What the daemon has found on the way from there to the other servers.
+    /// The state of the links from that server to the others.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) links: Links,
     /// What the daemon has lately seen of all servers. That is for commands on its host, and is not kept in the store.
@@ -88,19 +88,19 @@ pub struct HostReport {
     pub(crate) beside_raft_leader: bool,
     pub(crate) reasons: Vec<Reason>,
     pub(crate) unchecked: Vec<String>,
-    /// Why a check fails that only prefers. Whether it does is in the host's entry, which is written sooner.
+    /// Why the host fails a check that only lowers its priority. The failure itself shows in the host's entry, which is written sooner.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) failing: Option<String>,
     /// Whether the address of another leader answers this host. That is not kept in the store.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) address_answers: bool,
-    /// Whether its checks pass although it does not count as healthy, because it is or may be drained. Nor is that kept.
+    /// Whether the host passes its checks but does not count as healthy, because it is or may be drained. Not kept in the store.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) passes_checks: bool,
-    /// The kinds of reasons that have [lasted](super::patience), if the daemon keeps track of them. Nor are they kept.
+    /// The kinds of reasons that have [lasted](super::patience), if the daemon keeps track of them. Not kept in the store.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) lasting: Option<BTreeSet<String>>,
-    /// The daemon's longest recent pause, if it has had one. Nor is that kept.
+    /// The daemon's longest recent pause, if it has had one. Not kept in the store.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) longest_pause_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -110,7 +110,7 @@ pub struct HostReport {
 pub(super) type Reports<'a> = BTreeMap<&'a str, HostReport>;
 
 impl<'a> Facts<'a> {
-    /// Returns the facts of somebody who knows only what this host's daemon says.
+    /// Returns the facts that come from this host's daemon alone.
     pub(crate) fn of(daemon: Option<&'a GroupReport>) -> Self {
         Self {
             leader: daemon.and_then(|daemon| daemon.leader.as_deref()),
@@ -149,7 +149,7 @@ impl<'a> Facts<'a> {
         stored.chain(own).collect()
     }
 
-    /// Returns the servers of the store whose machines are on. One that has lost its address still has this host's name.
+    /// Returns the servers of the store whose machines are on. If the local server has lost its address, this host's name identifies it.
     pub(super) fn running(&self, reports: &Reports<'_>) -> Running<'a> {
         let live = self.election.into_iter().flat_map(Election::live);
         let heard = live.filter_map(|entry| self.server_on(&entry.value, reports));
@@ -174,7 +174,7 @@ impl<'a> Facts<'a> {
     }
 }
 
-/// Does the same. The host may not know it: its daemon is of an earlier version, or the server is in a container.
+/// Returns the server that runs on `host`. The host's report may not name it, if the daemon is older or the server is in a container.
 pub(super) fn server_on<'a>(
     servers: &'a Servers,
     host: &str,

@@ -1,4 +1,4 @@
-//! Pure: what a daemon's own report says against its group. Other hosts read these sentences, so each names the host.
+//! Pure: the problems that a daemon's own report shows in its group. Other hosts read these sentences, so each names the host.
 
 use vip_base::calendar::whole_seconds;
 
@@ -15,9 +15,9 @@ const NOT_UP: &str = "if that lasts, its log says why; vip-elector switchover mo
 /// Returns the reasons that a host writes to the store, where they stay for up to two seconds after they are over.
 pub(crate) fn reasons_to_share(daemon: &GroupReport) -> Vec<Reason> {
     let mut reasons = reasons(daemon);
-    // The leader hears from all standbys whether its address answers, and alone says that it is down.
+    // Only the leader reports the address as down, because it hears from all standbys whether the address answers.
     reasons.retain(|reason| daemon.role == Role::Leader || reason.state != Down);
-    // A silent store is over once this is written.
+    // If this report gets written, the store is no longer silent.
     reasons.retain(|reason| reason.code != code::STORE_SILENT);
     // Every new leader lacks the address for a moment.
     for reason in &mut reasons {
@@ -58,7 +58,7 @@ pub(crate) fn reasons(daemon: &GroupReport) -> Vec<Reason> {
             IF_CUT_OFF,
         );
     } else if leads && network.is_some_and(|network| network.reaches_neighbour == Some(false)) {
-        // No standby says whether any other machine is left there.
+        // Without a standby's word, it is unknown whether any other machine is left on that network.
         add(Unknown, code::CUT_OFF, CUT_OFF, IF_CUT_OFF);
     }
     if let Some(port) = network
@@ -80,7 +80,7 @@ pub(crate) fn reasons(daemon: &GroupReport) -> Vec<Reason> {
             ),
         );
     }
-    // A leader that withholds an address says why. To move the group would not help.
+    // A leader that withholds an address says why. Moving the group would not help.
     let mut reported = daemon.host_report.iter().flat_map(|report| &report.reasons);
     let withholds = reported.any(|reason| reason.state == Down && reason.code == code::NO_ADDRESS);
     if let Some(lacking) = daemon

@@ -58,7 +58,7 @@ pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
     if daemon.is_some_and(|daemon| daemon.old_holder.is_some()) {
         return down("nobody leads by this store", WAIT);
     }
-    // To bring the last leader back is the wrong advice while another host serves by hand.
+    // Do not advise bringing the last leader back while another host has the address added by hand.
     let mut others = election
         .unfit
         .iter()

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// What a daemon has found on the way from its machine to another server. The clearer fault is the greater one.
+/// The state of the link from a daemon's machine to another server. Clearer faults compare as greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Link {
@@ -26,7 +26,7 @@ pub(super) fn between(one: &str, other: &str, tried: &BTreeMap<&str, &Links>) ->
     if ends == [Some(Link::Unreached); 2] {
         return Some(Link::Closed);
     }
-    // An end that is contradicted has not yet noticed that the other machine is back.
+    // `Open` wins over `Unreached`: one end has not yet noticed that the other machine is back.
     [Link::Closed, Link::Stuck, Link::Open, Link::Unreached]
         .into_iter()
         .find(|link| ends.contains(&Some(*link)))

@@ -1,4 +1,4 @@
-//! Pure: adds to a verdict what a command has found on its own machine, and takes out the symptoms of that.
+//! Pure: adds the troubles that a command has found on its own machine to a verdict, and removes their symptoms.
 
 use super::leader::is_long_wait;
 use super::value::{State, Verdict, code};
@@ -22,7 +22,7 @@ impl Verdict {
 
     /// Puts this machine's troubles before what follows from them.
     pub(crate) fn explain_by(&mut self, troubles: &[Trouble], is_store_silent: bool) {
-        // A risk would say that the address is served.
+        // `AtRisk` would imply that the address is served.
         let risk = if self.state == State::Unknown {
             State::Unknown
         } else {
@@ -40,7 +40,7 @@ impl Verdict {
             remedy,
         } in troubles
         {
-            // The daemon has found the same, and says less about it.
+            // Drop the daemon's reason for the same trouble, which has less detail.
             self.reasons.retain(|reason| reason.remedy != *remedy);
             let (code, symptoms): (_, &[&str]) = match effect {
                 Effect::LockedOut => (

@@ -9,33 +9,33 @@ use vip_core::internal::Answerer;
 use super::value::State::Unknown;
 use super::value::{Verdict, code};
 
-/// The remedy while a proof is still on its way. A fault that keeps it away becomes a reason of its own.
+/// The remedy while a proof is pending. A fault that blocks the proof is reported as a separate reason.
 pub(super) const WAIT: &str =
     "that is normal for some seconds after a move or a start, so ask again";
 
-/// What a host has seen there at its last look.
+/// What a host saw on its network when it last checked.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub(crate) struct NetworkReport {
-    /// From which Ethernet addresses it would answer for a virtual IP.
+    /// The Ethernet addresses from which the host would answer for a virtual IP.
     pub(crate) macs: Vec<String>,
     pub(crate) address: Option<IpAddr>,
     pub(crate) service_port: Option<u16>,
-    /// Whether that is only the port of its health check. Nobody tries that one at the virtual IP.
+    /// Whether `service_port` is only the port of the health check, which is never tried at the virtual IP.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_health_port: bool,
-    /// False if that port of that address refuses even the host itself.
+    /// False if even the host itself is refused at `address` and `service_port`.
     pub(crate) listens: bool,
-    /// Whether its connection to that port of other hosts passes their firewall; `None` if the try does not tell.
+    /// Whether this host gets through each other host's firewall to the service port; `None` if the attempt was inconclusive.
     pub(crate) passes: BTreeMap<String, Option<bool>>,
     /// Who answers this standby for the leader's address.
     #[serde(with = "AnswererName")]
     pub(crate) answered_by: Answerer,
-    /// Whether it can ask there, and the address of no leader has answered. One that does proves the port for all groups.
+    /// Whether this host can probe the network, but no leader's address has answered yet. One answer proves the interface for all groups.
     pub(crate) awaits_answer: bool,
-    /// Whether a machine answers this leader. It asks only while no standby has an answer from it.
+    /// Whether any machine answers this leader. The leader asks only while no standby gets an answer from it.
     pub(crate) reaches_neighbour: Option<bool>,
-    /// Whether its service's port is closed to a host whose own is open.
+    /// Whether this host's service port is closed to another host whose own service port is open.
     pub(crate) is_closed: bool,
     /// The addresses that it leaves to other machines, with their MACs.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -60,7 +60,7 @@ impl NetworkReport {
         }
     }
 
-    /// Returns those of its Ethernet addresses that can be read.
+    /// Returns the host's Ethernet addresses, skipping any that do not parse.
     pub(crate) fn macs(&self) -> impl Iterator<Item = [u8; 6]> {
         self.macs.iter().filter_map(|text| {
             let bytes = text

@@ -66,7 +66,7 @@ pub(super) fn judge(
         ));
         return None;
     };
-    // Between followers, silence more often means that none runs.
+    // If a follower is silent, it is more likely not running than behind a closed port.
     reasons.retain(|it| it.code != code::CLOSED_PORT);
     for member in &daemon.silent_hosts {
         let remedy = format!(

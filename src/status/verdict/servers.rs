@@ -19,7 +19,7 @@ const RECOVERING: &str =
 pub(crate) struct ServerFaults {
     /// How many servers there are.
     pub(super) voters: usize,
-    /// They do not answer at all.
+    /// The servers that do not answer at all.
     pub(super) silent: Vec<String>,
     pub(super) leaderless: Vec<String>,
     pub(super) slow: Vec<String>,
@@ -31,7 +31,7 @@ pub(crate) struct ServerFaults {
 }
 
 impl ServerFaults {
-    /// Returns the faults of one look. It cannot tell a slow disk from a slow flush: this host's `daemon` can.
+    /// Returns the faults that one check shows. A single check cannot tell a slow disk from one slow flush, but this host's `daemon` can.
     pub(crate) fn of(health: &StoreHealth, daemon: Option<&Self>) -> Self {
         let voters = health.servers.voters.iter();
         let silent = voters.filter(|server| {
@@ -51,8 +51,8 @@ impl ServerFaults {
         }
     }
 
-    /// Adds the links that daemons have `tried` from each server. Where one has, the store's own word counts only if both
-    /// ends agree: one late failure of a request makes a member of etcd take a sound peer for lost.
+    /// Adds the links that daemons have `tried` from each server. For those links, the store's own report counts only if both
+    /// ends agree: one late failure of a request makes a member of etcd consider a healthy peer lost.
     pub(super) fn with_links(
         mut self,
         health: &StoreHealth,
@@ -113,8 +113,8 @@ impl ServerFaults {
         self.silent.is_empty() && self.leaderless.is_empty() && self.slow.is_empty()
     }
 
-    /// Returns whether a majority could commit without the machines of these servers. `if_unseen` says whether a server counts of
-    /// which it is not known whether it is up.
+    /// Returns whether a majority could commit without the machines of the `lost` servers. `if_unseen` says whether a server in an
+    /// unknown state counts as up.
     pub(super) fn leave_quorum(
         &self,
         servers: &Servers,
@@ -198,7 +198,7 @@ impl ServerFaults {
 #[derive(Default)]
 pub(super) struct Running<'a> {
     pub(super) own: Option<&'a str>,
-    /// A daemon beside each of these has a session.
+    /// The servers whose machines run a daemon that has a session.
     pub(super) heard: Vec<&'a str>,
 }
 
@@ -220,7 +220,7 @@ impl Running<'_> {
     }
 }
 
-/// Returns whether a server has answered. The election takes a login or a handshake that fails for silence, and tries again.
+/// Returns whether a server has answered with a refusal. The election treats a failed login or handshake as silence, and retries.
 pub(crate) fn is_refused(kind: FailureKind, message: &str) -> bool {
     matches!(kind, FailureKind::Denied | FailureKind::Refused)
         || Cause::WrongPassword.is_in(message)

@@ -8,7 +8,7 @@ use super::facts::{HostReport, server_on};
 use super::servers::{Running, ServerFaults};
 use crate::wording;
 
-/// Returns those of the `others` whose servers have to stay while `host` is off. Each comes with whether it is drained: such a
+/// Returns the `others` whose servers must stay up while `host` is off. The flag in `others` marks a host as drained: such a
 /// host may be switched off at any moment.
 ///
 /// # Errors

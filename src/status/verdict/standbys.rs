@@ -16,10 +16,10 @@ use crate::status::mistakes::list;
 use crate::status::reported::Reported;
 use crate::wording;
 
-/// What is allowed for taking the lock, adding the address and announcing it.
+/// The time allowed for taking the lock, adding the address and announcing it.
 const TAKING: Duration = Duration::from_millis(500);
 
-/// What is allowed for noticing that frequent heartbeats have ended.
+/// The time allowed for noticing that frequent heartbeats have stopped.
 const NOTICING: Duration = Duration::from_millis(1500);
 
 /// Returns how long the loss of a machine interrupts the service, if there is a standby.
@@ -56,13 +56,13 @@ pub(super) fn judge(
             Some(report) => {
                 network::judge((standby, report), (leader, network_of(leader)), verdict)
             }
-            // It runs version 0.4.
+            // The standby runs version 0.4.
             None if !vips.is_empty() && reports.contains_key(standby.as_str()) => {
                 verdict
                     .unchecked
                     .push(format!("port, firewall and hooks of {standby}"));
             }
-            // It has just started or was resumed, and its last process did report.
+            // The standby has just started or was resumed, and its last process did report.
             None if !reports.contains_key(standby.as_str())
                 && has_reported(standby)
                 && shares_reports =>
@@ -84,7 +84,7 @@ pub(super) fn judge(
         (Some(_), _) => verdict.notes.extend(absent),
         (None, first) => {
             let why = String::from_iter(absent.iter().map(|reason| format!("; {}", reason.what)));
-            // A file of `join` has the name and the address of its own machine.
+            // A file written by `join` cannot be copied: it has the name and the address of its own machine.
             let second_host = match wording::store().is_private {
                 true => {
                     "start vip-elector on a second host that has joined, or add one with `init --update --add-host`"
@@ -164,7 +164,7 @@ fn weigh_own_silence(
     }
 }
 
-/// Adds the hosts whose check fails and only prefers. Such a standby is no risk if the `best` one passes.
+/// Adds the hosts that fail a check that only lowers their priority. Such a standby is no risk if the `best` standby passes.
 fn add_failing(
     entries: &GroupRead,
     leader: &str,
@@ -308,7 +308,7 @@ fn judge_vouching(
     verdict: &mut Verdict,
 ) {
     let store = wording::store().title;
-    // Where that is off, the time allows for the store's election.
+    // If vouching is off, the failover time already allows for the store's election.
     if election.live().any(|entry| entry.machine.is_none()) {
         return;
     }
@@ -337,7 +337,7 @@ fn judge_vouching(
             format!("vip-elector status on {leader} says whom it does not hear"),
         ));
     }
-    // The only other host stays a voter even while it runs the raft leader, and that may come to it at any time.
+    // The only other host stays a voter even while it runs the raft leader, and its server may become raft leader at any time.
     if let [only] = Vec::from_iter(
         others
             .iter()

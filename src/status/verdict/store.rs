@@ -84,8 +84,8 @@ fn sees_address(facts: &Facts<'_>) -> bool {
             .is_some_and(|report| report.address_answers)
 }
 
-/// Returns whether the store names a leader that may well lack the address. One that is too slow for leases and reports still
-/// answers a patient read.
+/// Returns whether the store names a leader that may well lack the address. A store that is too slow for leases and reports still
+/// answers a read with a long timeout.
 pub(super) fn shows_only_lock(facts: &Facts<'_>, reports: &Reports<'_>) -> bool {
     let health = facts.servers.and_then(|health| health.as_ref().ok());
     let cannot_commit = health.is_some_and(|health| {
@@ -110,7 +110,7 @@ pub(super) fn cause_of_silence(facts: &Facts<'_>) -> Option<(String, String)> {
     };
     let (fault, mut remedy) = faults.explain(store, None, &running)?;
     let silent = faults.silent.len();
-    // The store goes on without a minority, so the cause is another one.
+    // The store survives the loss of a minority, so something else is the cause.
     if 2 * (silent + faults.leaderless.len() + faults.slow.len()) < faults.voters {
         return None;
     }
@@ -243,7 +243,7 @@ fn judge_quorum(
     let reason = AtRisk
         .because(code::STORE_QUORUM, what, remedy)
         .if_lost(machine);
-    // Too few servers do not become more by themselves.
+    // Postpone the advice only for a fault: waiting does not help if there are too few servers.
     verdict
         .reasons
         .insert(place, postpone(reason, fault.and(facts.daemon)));

@@ -40,7 +40,7 @@ pub(crate) mod code {
     pub(crate) const TWO_HOLDERS: &str = "two-holders";
 }
 
-/// Whether a failover would work. The worse one is greater.
+/// Whether a failover would work. Worse states compare as greater.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -61,7 +61,7 @@ pub enum State {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Reason {
-    /// What follows from it.
+    /// The state that this reason puts the group in.
     pub state: State,
     /// Its kind, for programs.
     pub code: String,
@@ -72,7 +72,7 @@ pub struct Reason {
     /// A host, or a server of the store, whose loss would not be survived.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub machine: Option<String>,
-    /// The remedy that it gets if it [lasts](super::patience).
+    /// The remedy to show if the reason [lasts](super::patience).
     #[serde(skip)]
     pub(crate) postponed: Option<String>,
 }
@@ -94,7 +94,7 @@ pub struct Verdict {
     pub notes: Vec<Reason>,
     /// What the verdict does not cover.
     pub unchecked: Vec<String>,
-    /// Whether another host would take over from the leader's.
+    /// Whether another host would take over if the leader's host were lost.
     #[serde(skip)]
     pub(crate) replaces_leader: bool,
 }
@@ -102,7 +102,7 @@ pub struct Verdict {
 impl State {
     pub(crate) const ALL: [Self; 4] = [Self::Ready, Self::AtRisk, Self::Down, Self::Unknown];
 
-    /// Returns the number by which monitoring plugins say it.
+    /// Returns the exit status that monitoring plugins use for this state.
     pub(crate) const fn number(self) -> u8 {
         match self {
             Self::Ready => 0,
@@ -158,7 +158,7 @@ impl Reason {
         }
     }
 
-    /// Returns it in lines of bounded length, whoever has written it.
+    /// Returns the reason with each text cut to one line of bounded length, because another host may have written it.
     fn bounded(&self) -> Self {
         Self {
             machine: self.machine.as_deref().map(line),
@@ -195,7 +195,7 @@ impl Verdict {
             .insert(0, State::Unknown.because(code, what, remedy));
     }
 
-    /// No risk remains one, because that would say that the address is served.
+    /// Turns each `AtRisk` into `Unknown`, because `AtRisk` would imply that the address is served.
     pub(super) fn drop_risks(&mut self) {
         let risks = self
             .reasons
@@ -204,7 +204,7 @@ impl Verdict {
         risks.for_each(|reason| reason.state = State::Unknown);
     }
 
-    /// Derives the state from the reasons. `takeover` is how long one takes, if it would work: nothing is ready without it.
+    /// Derives the state from the reasons. `takeover` is how long a takeover takes; `None` if it would fail, which rules out `Ready`.
     pub(crate) fn conclude(mut self, takeover: Option<Duration>) -> Self {
         let doubts_service = |reason: &Reason| {
             reason.state == State::Unknown

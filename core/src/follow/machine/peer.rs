@@ -193,7 +193,7 @@ impl Peer {
             .is_some_and(|it| it.from <= at && at <= it.to)
     }
 
-    /// Returns when every lease has ended that the peer got from reads before `from`.
+    /// Returns the time by which all leases that the peer got from reads before `from` have ended.
     pub(super) fn reads_end(
         &self,
         terms: &Terms,
