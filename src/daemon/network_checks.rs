@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use vip_base::clock::tick;
 use vip_base::lock::lock;
 use vip_core::election::peer::Neighbours;
@@ -72,15 +72,20 @@ impl NetworkChecks {
         let mut suspicions = BTreeMap::<String, Suspicion>::new();
         board.update_checks(|checks| checks.network = Some(Arc::default()));
         let mut awaits_answer = true;
+        let (mut roles, mut looked_at) = (None, Instant::now());
         loop {
-            // Every host's verdict waits for a standby's first answer.
-            match self.answers.as_ref().filter(|_| awaits_answer) {
-                Some(answers) => tokio::select! {
-                    () = tick(OWN_PACE) => {}
-                    () = answers.first_answer() => {}
-                },
-                None => tick(OWN_PACE).await,
+            let first_answer = async {
+                self.answers.as_ref()?.first_answer().await;
+                Some(())
+            };
+            // After a move, every host's verdict waits for the next look, and then for a standby's first answer.
+            tokio::select! {
+                () = tick(OWN_PACE) => {}
+                Some(()) = change_of_roles(&board, roles.as_ref()) => {}
+                Some(()) = first_answer, if awaits_answer => {}
             }
+            roles = first_group(&board).map(|group| roles_in(&group.borrow()));
+            let since_last = std::mem::replace(&mut looked_at, Instant::now()).elapsed();
             let health_port = health
                 .borrow()
                 .probe
@@ -120,7 +125,8 @@ impl NetworkChecks {
                 firewall::record(&mut own, &known.others, &knocks);
                 let name = known.group.name().to_owned();
                 let suspicion = suspicions.entry(name.clone()).or_default();
-                own.is_closed = suspicion.update(&known.group.trigger_value, &own, &known.others);
+                own.is_closed =
+                    suspicion.update(&known.group.trigger_value, &own, &known.others, since_last);
                 reports.insert(name, own);
             }
             awaits_answer = reports.values().all(|report| report.awaits_answer);
@@ -199,6 +205,29 @@ impl NetworkChecks {
         }
         found
     }
+}
+
+/// What says whom this host has to ask: its role, the leader, the number of standbys, and whether the store is in trouble.
+type Roles = (Role, Option<String>, usize, bool);
+
+fn roles_in(group: &Snapshot) -> Roles {
+    (
+        group.role,
+        group.leader().map(str::to_owned),
+        group.ready.len(),
+        group.status.trouble.is_some(),
+    )
+}
+
+/// A loss of a machine or of the network concerns all groups, so the first one stands for them.
+fn first_group(board: &Board) -> Option<watch::Receiver<Snapshot>> {
+    board.groups().borrow().present.first().cloned()
+}
+
+async fn change_of_roles(board: &Board, last: Option<&Roles>) -> Option<()> {
+    let (mut group, last) = (first_group(board)?, last?);
+    let changed = group.wait_for(|group| roles_in(group) != *last).await;
+    changed.ok().map(drop)
 }
 
 /// Returns by which addresses this host is known on the network of a group.

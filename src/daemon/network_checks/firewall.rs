@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use tokio::net::TcpSocket;
@@ -20,8 +21,8 @@ use crate::status::verdict::network::NetworkReport;
 /// How many ports are asked at once.
 const AT_ONCE: usize = 8;
 
-/// After how many looks without a difference a port is no longer suspected. By then, a dead host has left the group.
-const LOOKS: u8 = 8;
+/// For how long a port is still suspected while there is no difference. By then, a dead host has left the group.
+const SUSPECTED_FOR: Duration = Duration::from_secs(16);
 
 type Knocks = BTreeMap<SocketAddr, Result<(), ErrorKind>>;
 type Others = BTreeMap<String, NetworkReport>;
@@ -29,27 +30,33 @@ type Others = BTreeMap<String, NetworkReport>;
 /// That this host's port is closed. It outlasts the host that has shown it, because nobody else could.
 #[derive(Default)]
 pub(super) struct Suspicion {
-    looks_left: u8,
+    left: Duration,
 }
 
 impl Suspicion {
     /// Returns whether the port of this `host` counts as closed after one more look.
-    pub(super) fn update(&mut self, host: &str, own: &NetworkReport, others: &Others) -> bool {
+    pub(super) fn update(
+        &mut self,
+        host: &str,
+        own: &NetworkReport,
+        others: &Others,
+        since_last: Duration,
+    ) -> bool {
         let both_ways = others
             .iter()
             .map(|(name, other)| (other.passes_to(host), own.passes_to(name)));
         if own.service_port.is_none() || both_ways.clone().any(|(to_us, _)| to_us == Some(true)) {
-            self.looks_left = 0;
+            self.left = Duration::ZERO;
         } else if own.listens
             && both_ways
                 .clone()
                 .any(|ways| ways == (Some(false), Some(true)))
         {
-            self.looks_left = LOOKS;
+            self.left = SUSPECTED_FOR;
         } else if !others.is_empty() {
-            self.looks_left = self.looks_left.saturating_sub(1);
+            self.left = self.left.saturating_sub(since_last);
         }
-        self.looks_left > 0
+        !self.left.is_zero()
     }
 }
 
@@ -122,11 +129,11 @@ mod tests {
         let mut look = |to_us: Option<bool>, to_other| {
             let others =
                 Others::from_iter(to_us.map(|passes| ("b".to_owned(), report("a", passes))));
-            suspicion.update("a", &report("b", to_other), &others)
+            suspicion.update("a", &report("b", to_other), &others, SUSPECTED_FOR / 8)
         };
         assert!(!look(Some(false), false) && !look(Some(true), false));
         assert!(look(Some(false), true) && !look(Some(true), true));
         assert!(look(Some(false), true) && (0..100).all(|_| look(None, false)));
-        assert!((0..LOOKS).any(|_| !look(Some(false), false)));
+        assert!((0..8).any(|_| !look(Some(false), false)));
     }
 }
